@@ -1,6 +1,7 @@
 """The connection to PostgreSQL: one engine a process, the same session rules for everyone."""
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from psycopg import Error as PostgresError
@@ -10,6 +11,7 @@ from sqlalchemy.engine import ExceptionContext
 # Before any engine is made: SQLAlchemy copies what psycopg knows of types when it makes one.
 import infra.postgres.arrays  # noqa: F401 - teaches psycopg to send our arrays
 from infra.postgres.client_deadlines import MARGIN_SECONDS, PING_SECONDS, BoundedConnection
+from infra.postgres.host_order import HostOrder
 from infra.postgres.session import connection_arguments, prepare_sessions, time_limits
 from infra.postgres.sqlstates import entry_of
 from infra.settings import Settings
@@ -53,11 +55,14 @@ def create_database_engine(settings: Settings, *, application_name: str) -> Engi
 
 def bound_waits(engine: Engine, *, answer_seconds: float, commit_seconds: float) -> None:
     """Give every wait of an engine's connections a deadline on our side."""
+    hosts = HostOrder()
 
     def connect(
         _dialect: object, _record: object, conninfo: Sequence[str], options: dict[str, Any]
     ) -> BoundedConnection:
-        return BoundedConnection.open(" ".join(conninfo), options, commit_seconds=commit_seconds)
+        return hosts.connect(
+            options, partial(BoundedConnection.open, " ".join(conninfo), commit_seconds=commit_seconds)
+        )
 
     def wait_for_statements(driver: BoundedConnection, *_: object) -> None:
         driver.answer_seconds = answer_seconds

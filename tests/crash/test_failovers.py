@@ -114,10 +114,11 @@ def diagnose(place: Place) -> dict[str, dict[str, Any]]:
     return {check["name"]: check for check in json.loads(said)["checks"]}
 
 
-def takes_writes(place: Place) -> bool:
-    """Whether `holdfast doctor` finds the server that takes writes, and nothing wrong with writing there."""
+def doctor_finds_the_primary(place: Place) -> None:
+    """`holdfast doctor` finds the server that takes writes, and nothing wrong with writing there."""
     found = diagnose(place)
-    return bool(found["database"]["ok"] and found["writes"]["ok"])
+    assert found["database"]["ok"], found["database"]
+    assert found["writes"]["ok"], found["writes"]
 
 
 def causes(place: Place) -> set[str]:
@@ -136,7 +137,7 @@ def test_a_primary_that_is_killed_costs_no_order_when_its_standby_is_promoted(
     pair.promote()
     after = place.orders(ORDERS)
     end(place, child, [*before, *during, *after])
-    assert takes_writes(place)
+    doctor_finds_the_primary(place)
 
 
 def test_a_primary_that_is_read_only_for_a_while_is_an_outage_and_said_to_be_one(
@@ -163,7 +164,7 @@ def test_a_switch_over_whose_old_primary_stays_up_costs_no_order(place: Place, p
     pair.switch_over()
     after = place.orders(ORDERS)
     end(place, child, [*before, *after])
-    assert takes_writes(place)
+    doctor_finds_the_primary(place)
 
 
 def test_a_primary_that_is_frozen_is_left_for_the_promoted_standby(place: Place, pair: PostgresPair) -> None:
@@ -179,7 +180,7 @@ def test_a_primary_that_is_frozen_is_left_for_the_promoted_standby(place: Place,
         pair.promote()
         after = place.orders(ORDERS)
         end(place, child, [*before, *during, *after])
-        assert takes_writes(place)
+        doctor_finds_the_primary(place)
     finally:
         pair.thaw(frozen)
 

@@ -11,7 +11,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -108,7 +108,9 @@ class Member(PrivatePostgres):
         assert postmaster is not None, "the server runs"
         os.kill(postmaster.pid, number)
         for child in children_of(postmaster):
-            os.kill(child.pid, number)
+            # A session whose client has left ends as soon as it runs.
+            with suppress(ProcessLookupError):
+                os.kill(child.pid, number)
 
 
 class PostgresPair:

@@ -1,5 +1,7 @@
 """No session that met a server which can't work is used again, and no wait for a server is for ever."""
 
+import re
+import socket
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -246,6 +248,22 @@ def test_a_statement_without_a_time_out_is_waited_for_as_long_as_the_server_live
         with engine.connect() as working, pytest.raises(DBAPIError) as late:
             working.execute(text("SELECT pg_sleep(3)"))
         assert isinstance(late.value.orig, errors.QueryCanceled), "the next one has its time-out again"
+
+
+def test_a_host_that_does_not_answer_is_waited_for_once_and_not_by_every_session(pair: PostgresPair) -> None:
+    """Else `holdfast doctor`, whose checks have a session each, says that a healthy primary hangs."""
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        ports = f"port={silent.getsockname()[1]},{pair.primary.port}"
+        url = re.sub(r"port=\d+,\d+", ports, pair.url(DATABASE))
+        engine = create_database_engine(
+            settings_of(pair).model_copy(update={"database_url": url}), application_name="tests"
+        )
+        assert len(sessions_of(engine, 3)) == 3
+        engine.dispose()
+        silent.settimeout(0)
+        silent.accept()[0].close()
+        with pytest.raises(BlockingIOError):
+            silent.accept()
 
 
 def test_a_frozen_primary_is_waited_for_until_the_deadline_and_the_promoted_server_found(
