@@ -1,6 +1,7 @@
 """What waits in queues and who consumes them, asked over plain AMQP."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -76,21 +77,23 @@ class QueueDepth:
         Raises:
             DepthRefused: this user has no right on the queue.
         """
+        return self.of_all([queue_name])(queue_name)
+
+    def of_all(self, queue_names: Iterable[str]) -> Callable[[str], int]:
+        """Ask for several queues on one connection; return what answers for each of them as a call does."""
         parameters = connection_parameters(self._broker_url, name="queue depth")
         parameters.blocked_connection_timeout = 5
-        try:
-            connection = pika.BlockingConnection(parameters)
-            try:
-                [look] = look_at_queues(connection, [queue_name])
-            finally:
-                if connection.is_open:
-                    connection.close()
-        except CONNECTION_ERRORS:
+        looks: dict[str, Seen | Missing | Refused] = {}
+        with suppress(*CONNECTION_ERRORS), pika.BlockingConnection(parameters) as connection:
+            looks = {look.queue: look for look in look_at_queues(connection, queue_names)}
+        return lambda queue_name: _depth(looks.get(queue_name))
+
+
+def _depth(look: Seen | Missing | Refused | None) -> int:
+    match look:
+        case Seen():
+            return look.messages
+        case Refused():
+            raise DepthRefused(f"{look.queue}: {look.said}")
+        case Missing() | None:
             return UNKNOWN_DEPTH
-        match look:
-            case Seen():
-                return look.messages
-            case Refused():
-                raise DepthRefused(f"{queue_name}: {look.said}")
-            case Missing():
-                return UNKNOWN_DEPTH

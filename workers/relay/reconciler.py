@@ -78,6 +78,7 @@ _CREDIT_PATIENCE_SECONDS = 5 * 86_400
 _ASK_ENDED_EVERY_SECONDS = 6 * 3_600
 _ASK_ENDED_FOR_DAYS = 90
 
+SWEPT_QUEUES = (ESCROW_HOLD, ESCROW_RELEASE, PAYMENT_MATCH, PAYOUT_PASSWORD, PAYOUT_BANK)
 QueueDepth = Callable[[str], int]
 
 
@@ -87,21 +88,18 @@ def sweep(steps: Steps, *, grace_seconds: float, queue_depth: QueueDepth) -> dic
     with steps.begin("sweep") as step:
         if not store.try_sweep_lock(step.connection):
             return {}
-
-        def quiet(queue: str) -> bool:
-            return _is_empty(queue, queue_depth)
-
-        if quiet(ESCROW_HOLD):
+        quiet = {queue: _is_empty(queue, queue_depth) for queue in SWEPT_QUEUES}
+        if quiet[ESCROW_HOLD]:
             found["unheld_payments"] = _sweep_payments(step, grace_seconds)
-        if quiet(ESCROW_RELEASE):
+        if quiet[ESCROW_RELEASE]:
             found["overdue_holds"] = _sweep_holds(step, grace_seconds)
             _let_into_room(step)
             found["unsettled_claims"] = _sweep_claims(step, grace_seconds)
-        if quiet(PAYMENT_MATCH):
+        if quiet[PAYMENT_MATCH]:
             found["matchable_credits"] = _sweep_credits(step, grace_seconds)
-        if quiet(PAYOUT_PASSWORD):
+        if quiet[PAYOUT_PASSWORD]:
             found["resting_attempts"] = _sweep_attempts(step, grace_seconds)
-        if quiet(PAYOUT_BANK):
+        if quiet[PAYOUT_BANK]:
             found["resting_transfers"] = _sweep_transfers(step, grace_seconds)
             found["cooled_off_withdrawals"] = _sweep_cooled_off(step, grace_seconds)
             found["resting_refunds"] = _sweep_refunds(step, grace_seconds) + _sweep_returns(
