@@ -8,8 +8,8 @@ from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import SQLAlchemyError
 
 from infra.postgres.client_deadlines import most_overdue_seconds
-from infra.postgres.migrate import schema_problem
 from infra.postgres.probe import must_take_writes
+from infra.postgres.revisions import schema_problem
 from infra.rabbitmq.availability import Availability
 from workers.failures import OUTAGES, classify_failure, describe_failure
 

@@ -27,8 +27,8 @@ from infra.observability.readiness import first_problem
 from infra.postgres.clock import DatabaseClock
 from infra.postgres.engine import create_database_engine
 from infra.postgres.fitness import find_risks
-from infra.postgres.migrate import schema_problem
 from infra.postgres.refusals import why_waiting_is_vain
+from infra.postgres.revisions import schema_problem
 from infra.postgres.rights_check import find_surplus_rights
 from infra.postgres.roles import role_name
 from infra.rabbitmq import supervisor

@@ -8,7 +8,7 @@ from sqlalchemy.exc import SQLAlchemyError
 
 from infra.observability.health import Check
 from infra.observability.readiness import Observer, first_problem
-from infra.postgres.migrate import schema_problem
+from infra.postgres.revisions import schema_problem
 from infra.rabbitmq.broker import HoldfastBroker
 from infra.rabbitmq.messages import Outgoing, PublishOutcome
 from infra.rabbitmq.publisher import Publisher

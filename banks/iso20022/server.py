@@ -42,7 +42,7 @@ from infra.observability.health import serve_health
 from infra.observability.metrics import BANK_ROUND_FAILS
 from infra.postgres.advisory_locks import AdvisoryLock
 from infra.postgres.engine import create_database_engine
-from infra.postgres.migrate import schema_problem
+from infra.postgres.revisions import schema_problem
 from infra.production import is_loopback
 from infra.rabbitmq.publisher import Publisher
 from infra.security.encryption import DecryptionFailed, Vault

@@ -32,7 +32,7 @@ from infra.books.invariants.check import Check
 from infra.books.marks import Mark
 from infra.books.recent import ENTRIES_BY_SUBTOTALS
 from infra.postgres.engine import lift_time_outs
-from infra.postgres.migrate import schema_problem
+from infra.postgres.revisions import schema_problem
 from infra.postgres.spread import Spread
 
 _MAX_EXAMPLES: Final = 5

@@ -6,13 +6,8 @@ import typer
 
 from infra.keys.own import ensure_own_keys
 from infra.keys.reencryption import OWN_KEYS, reencrypt
-from infra.postgres.migrate import (
-    MisplacedSchema,
-    current_revision,
-    head_revision,
-    migrate,
-    pending_contraction,
-)
+from infra.postgres.migrate import MisplacedSchema, migrate
+from infra.postgres.revisions import current_revision, head_revision, pending_contraction
 from infra.postgres.roles import NotGranted, grant_roles, grant_statements, is_narrowed, role_statements
 from infra.settings import Environment as Production
 from infra.settings import Settings

@@ -11,7 +11,7 @@ from sqlalchemy.exc import SQLAlchemyError
 from infra.keys.own import find_own_public_keys
 from infra.keys.reencryption import count_under_other_keys
 from infra.keys.vault import open_vault
-from infra.postgres.migrate import current_revision, pending_contraction, schema_problem
+from infra.postgres.revisions import current_revision, pending_contraction, schema_problem
 from infra.postgres.rights_check import find_missing_rights, may_everybody_create
 from infra.settings import Settings
 from ops.doctor.diagnosis import Diagnosis, engine_of, settings_of

@@ -2,7 +2,7 @@
 
 from sqlalchemy import Connection, text
 
-from infra.postgres.migrate import head_revision
+from infra.postgres.revisions import head_revision
 
 
 def ensure_day_length(connection: Connection, day_seconds: int) -> int:

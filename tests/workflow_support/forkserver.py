@@ -127,6 +127,9 @@ def serve() -> None:
     certificates.read_once()
     # The first client fills it for all children.
     httpx.Client().close()
+    # A command imports its subject when it is given, and SQLAlchemy its dialect with the first engine.
+    ops.cli.build_app()
+    importlib.import_module("sqlalchemy.dialects.postgresql.psycopg")
     # What is there by now stays; looking at it again would copy it into every child.
     gc.freeze()
     children: dict[int, str] = {}

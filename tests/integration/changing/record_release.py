@@ -26,7 +26,8 @@ from sqlalchemy import Engine
 from infra.books.postings import seal_postings
 from infra.messaging.commands import Command
 from infra.messaging.outbox import delete_published, lease_commands, lease_events, mark_published, postpone
-from infra.postgres.migrate import current_revision, migrate
+from infra.postgres.migrate import migrate
+from infra.postgres.revisions import current_revision
 from infra.rabbitmq.messages import Delivery
 from ops.store.deployment import ensure_day_length
 from schemas.inbound import INBOUND, InvalidData

@@ -7,11 +7,14 @@ from typing import Any
 import psycopg
 import pytest
 from alembic import command
+from alembic.script import ScriptDirectory
 from sqlalchemy import Engine, create_engine, event, text
 from sqlalchemy.exc import OperationalError
 
 from infra.postgres import migrate as migrations
-from infra.postgres.migrate import current_revision, migrate, schema_problem
+from infra.postgres import revisions
+from infra.postgres.migrate import migrate
+from infra.postgres.revisions import current_revision, schema_problem
 from tests.integration.changing.migration_lint import Migration, SentStatement, problems_of
 
 # The first release's own migrations build an empty database; no older code ever ran on what they change.
@@ -41,7 +44,7 @@ def carried_out(url: str) -> list[Migration]:
     event.listen(engine, "before_cursor_execute", note)
     made = []
     with engine.connect() as connection:
-        for script in migrations._pending(FIRST_RELEASE):
+        for script in revisions.scripts_after(FIRST_RELEASE):
             before = _files(connection)
             connection.rollback()
             sent.clear()
@@ -52,7 +55,7 @@ def carried_out(url: str) -> list[Migration]:
             made.append(
                 Migration(
                     script.revision,
-                    migrations._contracts(script),
+                    script.contracts,
                     statements,
                     frozenset(before),
                     frozenset(table for table in before if table in after and before[table] != after[table]),
@@ -74,6 +77,13 @@ def _files(connection: Any) -> dict[str, int]:
         """)
     )
     return {row.relname: row.file for row in rows}
+
+
+def test_the_names_of_the_files_give_the_order_in_which_alembic_runs_them() -> None:
+    """Processes go by the names alone."""
+    *later, first = ScriptDirectory.from_config(migrations._config()).walk_revisions()
+    named = [script.revision for script in revisions.scripts_after(first.revision)]
+    assert named == [script.revision for script in reversed(later)]
 
 
 def test_no_migration_keeps_the_workers_waiting_or_breaks_the_release_before(blank: str) -> None:
@@ -186,9 +196,9 @@ def next_release(tmp_path: Path) -> Path:
     """The migrations of an imagined next release: one that expands and one that contracts."""
     folder = tmp_path / "migrations"
     (folder / "versions").mkdir(parents=True)
-    for path in (*migrations._MIGRATIONS.glob("*.py"), *migrations._MIGRATIONS.glob("versions/*.py")):
-        (folder / path.relative_to(migrations._MIGRATIONS)).write_text(path.read_text())
-    head = migrations.head_revision()
+    for path in (*revisions.MIGRATIONS.glob("*.py"), *revisions.MIGRATIONS.glob("versions/*.py")):
+        (folder / path.relative_to(revisions.MIGRATIONS)).write_text(path.read_text())
+    head = revisions.head_revision()
     for revision, before, name, source in (
         ("9001", head, "9001_notes.py", _EXPANDING),
         ("9002", "9001", "9002_contract_notes.py", _CONTRACTING),
@@ -204,7 +214,7 @@ def test_older_code_starts_on_a_schema_that_only_expanded_and_refuses_one_that_c
     engine = _engine(blank)
 
     def as_new_code() -> pytest.MonkeyPatch:
-        monkeypatch.setattr(migrations, "_MIGRATIONS", next_release)
+        monkeypatch.setattr(revisions, "MIGRATIONS", next_release)
         return monkeypatch
 
     with engine.begin() as connection:
@@ -218,7 +228,7 @@ def test_older_code_starts_on_a_schema_that_only_expanded_and_refuses_one_that_c
         connection.rollback()
         migrate(blank)
         assert current_revision(connection) == "9001", "what contracts waits for the last old process"
-        assert migrations.pending_contraction(connection) == "9002"
+        assert revisions.pending_contraction(connection) == "9002"
         assert schema_problem(connection) is None
         monkeypatch.undo()
         assert schema_problem(connection) is None, "old code goes on, and may be started again"

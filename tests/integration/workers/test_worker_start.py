@@ -13,7 +13,7 @@ from sqlalchemy.exc import OperationalError
 from structlog.testing import capture_logs
 
 from infra.postgres.engine import create_database_engine
-from infra.postgres.migrate import head_revision
+from infra.postgres.revisions import head_revision
 from infra.rabbitmq.publisher import Publisher
 from infra.rabbitmq.topology import PAYMENT_INTAKE
 from infra.settings import Settings, load_settings

@@ -14,7 +14,7 @@ from psycopg import errors, sql
 from sqlalchemy import create_engine
 
 from infra.postgres.least_rights import SINCE
-from infra.postgres.migrate import head_revision
+from infra.postgres.revisions import head_revision
 from infra.postgres.roles import GRANTS, NotTheOwner, RolesMissing, grant_roles, role_name
 from infra.postgres.tables import metadata
 from workers.exporter.books import GAUGES, Gauge

@@ -5,7 +5,8 @@ from alembic.autogenerate import compare_metadata
 from alembic.migration import MigrationContext
 from sqlalchemy import MetaData, create_engine, text
 
-from infra.postgres.migrate import current_revision, head_revision, migrate
+from infra.postgres.migrate import migrate
+from infra.postgres.revisions import current_revision, head_revision
 from infra.postgres.tables import metadata
 
 _CONSTRAINTS = """

@@ -1,0 +1,115 @@
+"""
+The revisions of the schema, and whether this code can work on the one that a database is at.
+
+Migrations come in two kinds, told apart by their file names. Most *expand*: they add, and the release before
+keeps running on what they leave. A `NNNN_contract_….py` takes away what no running code uses any more, and is
+carried out apart, when every process of older releases has ended. See docs/changing.md.
+
+Every process asks at its start, so only the names are read: loading Alembic and the migrations is slow.
+"""
+
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+from sqlalchemy import Connection, text
+
+MIGRATIONS = Path(__file__).parent / "migrations"
+
+
+class Script(NamedTuple):
+    """One migration, as its file's name describes it."""
+
+    revision: str
+    contracts: bool
+
+
+def _scripts() -> tuple[Script, ...]:
+    """All migrations, oldest first."""
+    return _scripts_in(MIGRATIONS)
+
+
+@cache
+def _scripts_in(folder: Path) -> tuple[Script, ...]:
+    names = sorted(path.name.partition("_") for path in folder.glob("versions/[0-9]*.py"))
+    return tuple(Script(revision, subject.startswith("contract_")) for revision, _, subject in names)
+
+
+def misplaced_schema(connection: Connection) -> str | None:
+    """Say so where our tables lie in another schema than the one in which every session looks."""
+    found = connection.execute(
+        text(
+            """
+            SELECT min(schemaname) FROM pg_tables AS version
+            WHERE tablename = 'alembic_version' AND to_regclass('alembic_version') IS NULL
+                AND EXISTS (
+                    SELECT FROM pg_tables
+                    WHERE tablename = 'deployment' AND schemaname = version.schemaname
+                )
+            """
+        )
+    ).scalar_one()
+    if found is None:
+        return None
+    return (
+        f"the tables of Holdfast lie in the schema `{found}`, and every session looks in `public` alone: drop"
+        f" the empty schema `public` and rename `{found}` to it"
+    )
+
+
+def scripts_after(current: str) -> tuple[Script, ...]:
+    """Return the migrations that follow a revision; none where this code does not know it."""
+    scripts = _scripts()
+    position = next((i for i, script in enumerate(scripts) if script.revision == current), None)
+    return () if position is None else scripts[position + 1 :]
+
+
+def pending_contraction(connection: Connection) -> str | None:
+    """Return the first migration that waits for the last process of an older release to end, if any."""
+    return next(
+        (script.revision for script in scripts_after(current_revision(connection)) if script.contracts), None
+    )
+
+
+def head_revision() -> str:
+    """Return the newest revision that this code knows."""
+    return _scripts()[-1].revision
+
+
+def needed_revision() -> str:
+    """Return the oldest revision that this code can work on: all that expands must have been carried out."""
+    return next(script.revision for script in reversed(_scripts()) if not script.contracts)
+
+
+def current_revision(connection: Connection) -> str:
+    """Return the revision that the database is at; empty for a database without our schema."""
+    if connection.execute(text("SELECT to_regclass('alembic_version') IS NULL")).scalar_one():
+        return ""
+    return connection.execute(text("SELECT version_num FROM alembic_version")).scalar_one_or_none() or ""
+
+
+def schema_problem(connection: Connection) -> str | None:
+    """
+    Say why this code cannot work on the database's schema, and what to do; None if it can.
+
+    A schema that is newer than this code is fine, as long as it has only expanded: that is how a new release
+    is rolled out. What contracts names the oldest code that it leaves running.
+    """
+    current = current_revision(connection)
+    known = [script.revision for script in _scripts()]
+    if current in known:
+        if known.index(current) >= known.index(needed_revision()):
+            return None
+        return f"the database is at {current}, this code needs {needed_revision()}: run `holdfast migrate`"
+    if not current:
+        elsewhere = misplaced_schema(connection)
+        if elsewhere is not None:
+            return elsewhere
+        return f"the database has no schema, this code needs {needed_revision()}: run `holdfast migrate`"
+    oldest_code = connection.execute(text("SELECT oldest_code FROM deployment")).scalar_one_or_none()
+    if oldest_code is not None and oldest_code not in known:
+        return (
+            f"the database is at revision {current} and needs code that knows {oldest_code}; this code knows"
+            f" {known[-1]}: run the newer release"
+        )
+    return None
