@@ -109,8 +109,12 @@ class Installation:
     @property
     def database_url(self) -> str:
         """The database, as the operator."""
+        return self.database_url_of(OPERATOR)
+
+    def database_url_of(self, process: str) -> str:
+        """Return the database's URL with the login of a process."""
         logins = self._database_logins
-        return self._given(DATABASE_VARIABLE) or (logins.url_of(OPERATOR) if logins else "")
+        return self._given(DATABASE_VARIABLE) or (logins.url_of(process) if logins else "")
 
     @property
     def second_database_url(self) -> str | None:
@@ -192,12 +196,12 @@ class Installation:
                 continue
             is_bank = name == BANK_PROCESS
             has_database = not is_bank or self._bank.is_connector
-            broker, database = self._broker_logins, self._database_logins
+            broker = self._broker_logins
             own[name][BROKER_VARIABLE] = (
                 broker.url_of_process(name, bank=is_bank) if broker else self.broker_url
             )
             if has_database:
-                own[name][DATABASE_VARIABLE] = database.url_of(name) if database else self.database_url
+                own[name][DATABASE_VARIABLE] = self.database_url_of(name)
         return shared, own
 
     def up(self, announce: Announce = lambda _line: None) -> None:
@@ -222,12 +226,12 @@ class Installation:
             with self._alone():
                 self._stop()
 
-    def run_command(self, *arguments: str, as_owner: bool = False) -> str:
+    def run_command(self, *arguments: str, as_owner: bool = False, may_say_no: bool = False) -> str:
         """
         Run `holdfast` as the operator, or as the database's owner, and return what it printed.
 
         Raises:
-            LocalServiceError: it did not exit 0.
+            LocalServiceError: it did not exit 0, nor 1 where it `may_say_no`.
         """
         done = subprocess.run(  # noqa: S603 - our own command, no shell is involved
             [str(programs() / "holdfast"), *arguments],
@@ -238,7 +242,7 @@ class Installation:
             env=self.owner_environment() if as_owner else self.environment(),
             cwd=CHECKOUT,
         )
-        if done.returncode != 0:
+        if done.returncode != 0 and not (may_say_no and done.returncode == 1):
             said = "\n".join(part for part in (done.stdout.strip(), done.stderr.strip()) if part)
             raise LocalServiceError(f"`holdfast {' '.join(arguments)}` failed ({done.returncode}):\n{said}")
         return done.stdout

@@ -29,8 +29,10 @@ from infra.files import read_json_object, write_whole
 from infra.rabbitmq.queue_depth import Missing, Refused, Seen, look_at_queues
 from infra.rabbitmq.topology import PAYMENT_INTAKE
 from ledger.accounts import ASSET_KINDS, HOUSE, AccountKind
+from sandbox.demo.checks import Check
 from sandbox.demo.clients import Sign, sign_with_ed25519, sign_with_hmac
 from sandbox.demo.errors import DemoFailed
+from sandbox.demo.insiders import try_as_insiders
 from sandbox.demo.scenario import Balance, Shop, Signing, reference_prefix
 from sandbox.errors import LocalServiceError
 from sandbox.installation import LOCAL, Installation
@@ -234,6 +236,10 @@ class Stage:
     def _query(self, statement: str, values: Mapping[str, object]) -> list[tuple[Any, ...]]:
         with _connect(self._installation.database_url) as connection:
             return connection.execute(statement.encode(), values).fetchall()
+
+    def try_as_insiders(self) -> list[Check]:
+        """Have insiders try to take money, which spoils the books; a database of the caller's is spared."""
+        return [] if _DATABASE_VARIABLE in self.given else try_as_insiders(self._installation)
 
     # --- as an accident ---
 

@@ -79,7 +79,7 @@ class Story:
                 self._complaints.await_end()
                 self._withdraw()
                 self._await_quarantine()
-            return self._check()
+            return [*self._check(), *self._stage.try_as_insiders()]
 
     # --- one part after the other ---
 

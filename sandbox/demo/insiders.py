@@ -1,0 +1,66 @@
+"""
+The last act: two workers' logins, an operator and the database's owner each try to take money.
+
+The owner's attempt succeeds and spoils the books, so this is played only on the demonstration's own database.
+"""
+
+import json
+from typing import LiteralString
+
+import psycopg
+
+from sandbox.demo.checks import Check
+from sandbox.installation import Installation
+
+_SHORTEN_A_PERIOD = """
+    UPDATE holds SET held_at = held_at - interval '7 days', release_at = release_at - interval '7 days'
+"""
+_INVENT_A_CREDIT = """
+    INSERT INTO bank_credits (credit_id, bank_id, statement_line, content_hash, bank_reference, amount_minor,
+                              currency, booked_at, received_at)
+    VALUES (gen_random_uuid(), 'sim', 'invented', '', 'INVENTED', 9000000, 'EUR', now(), now())
+"""
+_TAKE_A_HOLD = "UPDATE holds SET seller_id = 'thief' WHERE state = 'held' RETURNING order_id, hold_id"
+
+
+def try_as_insiders(installation: Installation) -> list[Check]:
+    """Make each attempt; return whether it was refused or found."""
+    return [
+        _try_as_worker(installation, "relay", "ends a protection period early", _SHORTEN_A_PERIOD),
+        _try_as_worker(installation, "payment", "invents a credit of the bank", _INVENT_A_CREDIT),
+        _try_as_operator(installation),
+        _try_as_owner(installation),
+    ]
+
+
+def _try_as_worker(installation: Installation, process: str, what: str, statement: LiteralString) -> Check:
+    attempt = f"the login of `{process}` {what}"
+    try:
+        with psycopg.connect(installation.database_url_of(process)) as connection:
+            connection.execute(statement)
+    except psycopg.errors.InsufficientPrivilege as refusal:
+        return Check(f"{attempt}: {refusal.diag.message_primary}", [])
+    return Check(attempt, ["the database took it"])
+
+
+def _try_as_operator(installation: Installation) -> Check:
+    raising = ("bound", "set", "claims", "--currency", "EUR", "--amount", "9000000", "--why", "greed")
+    proposal = str(json.loads(installation.run_command(*raising, "--json"))["proposal"])
+    installation.run_command("proposal", "approve", proposal, may_say_no=True)
+    state = json.loads(installation.run_command("proposal", "show", proposal, "--json"))["state"]
+    return Check(
+        "an operator raises a bound and approves that alone: it still waits for a second login",
+        [] if state == "proposed" else [f"the proposal is {state}"],
+    )
+
+
+def _try_as_owner(installation: Installation) -> Check:
+    with psycopg.connect(installation.owner_environment()["HOLDFAST_DATABASE_URL"]) as connection:
+        connection.execute("SET session_replication_role = replica")
+        [(order_id, hold_id)] = connection.execute(_TAKE_A_HOLD).fetchall()
+    audit = json.loads(installation.run_command("audit", "--full", "--json", may_say_no=True))
+    is_named = any(not check["ok"] and str(hold_id) in json.dumps(check) for check in audit["checks"])
+    return Check(
+        f"the database's owner, triggers off, gives {order_id} to another seller: the audit names the hold",
+        [] if is_named else ["it does not"],
+    )
