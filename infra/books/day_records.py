@@ -128,7 +128,7 @@ def find_due_days(
     ]
 
 
-_NEWEST: Final = """
+NEWEST_RECORDS: Final = """
     SELECT DISTINCT ON (kind, subject, currency) * FROM day_records
     ORDER BY kind, subject, currency, day DESC, number DESC
 """
@@ -162,14 +162,14 @@ _DUE: Final = f"""
       AND NOT EXISTS (
             SELECT FROM bank_credits WHERE payment_id IS NULL AND taken_back_at IS NULL AND {_UNJUDGED})
     UNION
-    SELECT currency, day FROM ({_NEWEST}) AS newest WHERE :again AND verdict <> '{Verdict.OK}'
+    SELECT currency, day FROM ({NEWEST_RECORDS}) AS newest WHERE :again AND verdict <> '{Verdict.OK}'
     ORDER BY day, currency
 """
 
 
 def find_newest_records(connection: Connection) -> list[DayRecord]:
     """Return the last record of the last day of each account, and of clients' money in each currency."""
-    return [_as_record(row) for row in connection.execute(text(_NEWEST)).mappings()]
+    return [_as_record(row) for row in connection.execute(text(NEWEST_RECORDS)).mappings()]
 
 
 def find_day_records(

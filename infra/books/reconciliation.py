@@ -13,6 +13,7 @@ from sqlalchemy import Connection, text
 
 from infra.books.bank_statements import HAS_ALL_LINES
 from infra.books.invariants.check import attempt_suffix, derived_id
+from infra.books.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from infra.postgres.references import comparable_sql
 
 # Longer than any of our transactions may take: what was booked before is committed.
@@ -311,9 +312,8 @@ _NEW: Final = f"""
     wanted AS MATERIALIZED (
         SELECT cause_id AS id FROM posted
         UNION SELECT unnest(CAST(:lines AS uuid[]))
-        UNION SELECT credit_id FROM bank_credits
-              WHERE payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL OR surplus_minor > 0
-        UNION SELECT debit_id FROM bank_debits WHERE credit_id IS NULL AND booked_as IS NULL
+        UNION SELECT credit_id FROM bank_credits WHERE {IS_OPEN_CREDIT}
+        UNION SELECT debit_id FROM bank_debits WHERE {IS_OPEN_DEBIT}
         UNION SELECT credit_id FROM told_later JOIN bank_credits
               ON credit_id BETWEEN CAST(beginning || '-0000-0000-000000000000' AS uuid)
                                AND CAST(beginning || '-ffff-ffff-ffffffffffff' AS uuid)

@@ -6,20 +6,21 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from infra.books.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from infra.postgres.references import comparable_sql
 
-_OPEN_LINES: Final = """
+_OPEN_LINES: Final = f"""
     SELECT * FROM (
         SELECT 'credit' AS kind, c.bank_id, c.statement_line, c.bank_reference, c.text,
                CASE WHEN c.payment_id IS NULL THEN c.amount_minor - c.taken_minor ELSE c.surplus_minor END
                    AS amount_minor,
                c.currency, c.booked_at, c.received_at, owner.shop_id
-        FROM bank_credits AS c JOIN credit_owners AS owner ON owner.credit_id = c.credit_id
-        WHERE c.payment_id IS NULL AND c.taken_back_at IS NULL AND c.booked_as IS NULL OR c.surplus_minor > 0
+        FROM (SELECT * FROM bank_credits WHERE {IS_OPEN_CREDIT}) AS c
+        JOIN credit_owners AS owner ON owner.credit_id = c.credit_id
         UNION ALL
         SELECT 'debit', bank_id, statement_line, bank_reference, text, amount_minor,
                currency, booked_at, received_at, NULL
-        FROM bank_debits WHERE credit_id IS NULL AND booked_as IS NULL
+        FROM bank_debits WHERE {IS_OPEN_DEBIT}
     ) AS lines
     WHERE kind = coalesce(CAST(:kind AS text), kind) AND bank_id = coalesce(CAST(:bank AS text), bank_id)
 """
@@ -123,14 +124,11 @@ def count_suspense(connection: Connection, *, kind: str | None = None, bank_id: 
 def count_unremedied(connection: Connection) -> tuple[int, int]:
     """Return how many failed refunds have something to go back still, and how many lines lie in suspense."""
     row = connection.execute(
-        text("""
+        text(f"""
             SELECT (SELECT count(*) FROM refunds
                     WHERE state = 'failed' AND coalesce(open_minor, 1) > 0) AS refunds,
-                   (SELECT count(*) FROM bank_credits
-                    WHERE payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL
-                          OR surplus_minor > 0)
-                   + (SELECT count(*) FROM bank_debits
-                      WHERE credit_id IS NULL AND booked_as IS NULL) AS lines
+                   (SELECT count(*) FROM bank_credits WHERE {IS_OPEN_CREDIT})
+                   + (SELECT count(*) FROM bank_debits WHERE {IS_OPEN_DEBIT}) AS lines
         """)
     ).one()
     return int(row.refunds), int(row.lines)

@@ -10,7 +10,9 @@ from dataclasses import dataclass
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from sqlalchemy import Connection, text
 
+from infra.books.day_records import NEWEST_RECORDS
 from infra.books.release import IS_BACKED
+from infra.books.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from infra.postgres.references import comparable_sql
 
 # Counting further would read more than a gauge is worth; what is above shows as this much.
@@ -156,16 +158,13 @@ GAUGES = (
         "holdfast_suspense_credits",
         "Credits of a bank that explain no payment and were not taken back.",
         (),
-        """
-        SELECT count(*) FROM bank_credits
-        WHERE payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL OR surplus_minor > 0
-        """,
+        f"SELECT count(*) FROM bank_credits WHERE {IS_OPEN_CREDIT}",
     ),
     Gauge(
         "holdfast_open_debits",
         "Debits of a bank that fit no credit, so that nothing is held back or claimed for them.",
         (),
-        "SELECT count(*) FROM bank_debits WHERE credit_id IS NULL AND booked_as IS NULL",
+        f"SELECT count(*) FROM bank_debits WHERE {IS_OPEN_DEBIT}",
     ),
     Gauge(
         "holdfast_own_transfers_in_transit",
@@ -207,13 +206,10 @@ GAUGES = (
         "holdfast_open_days",
         "Accounts, and currencies of clients' money, whose last recorded day is not in order, by verdict.",
         ("verdict",),
-        """
+        f"""
         SELECT verdicts.verdict, count(newest.verdict)
         FROM (VALUES ('unexplained'), ('shortfall'), ('no_account')) AS verdicts(verdict)
-        LEFT JOIN (
-            SELECT DISTINCT ON (kind, subject, currency) verdict, subject FROM day_records
-            ORDER BY kind, subject, currency, day DESC, number DESC
-        ) AS newest ON newest.verdict = verdicts.verdict AND NOT EXISTS (
+        LEFT JOIN ({NEWEST_RECORDS}) AS newest ON newest.verdict = verdicts.verdict AND NOT EXISTS (
             SELECT FROM bank_accounts AS a
             WHERE a.bank_id || '/' || a.account_key = newest.subject AND a.ended_at IS NOT NULL)
         GROUP BY verdicts.verdict

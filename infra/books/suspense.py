@@ -1,0 +1,9 @@
+"""Which lines of a bank lie in suspense, as SQL about a row of `bank_credits` or `bank_debits`."""
+
+from typing import Final
+
+# It explains no payment, or it is more than the order that it confirmed.
+IS_OPEN_CREDIT: Final = (
+    "(payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL OR surplus_minor > 0)"
+)
+IS_OPEN_DEBIT: Final = "(credit_id IS NULL AND booked_as IS NULL)"
