@@ -270,7 +270,7 @@ def forget_payers(connection: Connection, *, days: int) -> int:
     forgotten = connection.execute(
         text("""
             UPDATE connector.lines SET payer = NULL
-            WHERE payer IS NOT NULL AND told_at < clock_timestamp() - make_interval(days => :days)
+            WHERE payer IS NOT NULL AND told_at < statement_timestamp() - make_interval(days => :days)
         """),
         {"days": days},
     )

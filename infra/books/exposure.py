@@ -119,7 +119,7 @@ def count_released_without_credit(connection: Connection, *, older_than_seconds:
                 SELECT count(*) FROM (
                     SELECT 1 FROM holds AS h JOIN payments AS p ON p.payment_id = h.payment_id
                     WHERE h.is_unbacked AND p.funded_at IS NULL AND p.charged_back_at IS NULL
-                      AND h.released_at < clock_timestamp() - make_interval(secs => :age)
+                      AND h.released_at < statement_timestamp() - make_interval(secs => :age)
                     LIMIT :limit
                 ) AS old
             """),

@@ -29,7 +29,7 @@ _OWN_MONEY: Final = """
     received AS (
         SELECT coalesce(sum(p.amount_minor), 0) AS minor FROM payments AS p
         WHERE (p.shop_id, p.currency) = (:shop, :currency) AND p.state = 'received'
-          AND p.funded_at IS NULL AND p.received_at > clock_timestamp() - interval '1 hour'
+          AND p.funded_at IS NULL AND p.received_at > statement_timestamp() - interval '1 hour'
           AND NOT EXISTS (SELECT FROM holds AS h WHERE h.payment_id = p.payment_id)
     ),
     going_back AS (

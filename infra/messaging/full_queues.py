@@ -97,7 +97,7 @@ def bring_back(connection: Connection, *, limit: int) -> int:
             SELECT shop_id, since, after_id, until FROM set_aside_events AS s
             WHERE NOT EXISTS (SELECT FROM full_queues AS f WHERE f.shop_id = s.shop_id)
               AND NOT EXISTS (SELECT FROM outbox AS o WHERE o.shop_id = s.shop_id AND o.published_at IS NULL
-                                AND o.next_attempt_at <= clock_timestamp())
+                                AND o.next_attempt_at <= statement_timestamp())
             ORDER BY shop_id LIMIT 1 FOR UPDATE SKIP LOCKED
         """)
     ).one_or_none()

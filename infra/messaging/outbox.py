@@ -149,14 +149,14 @@ def bring_near(connection: Connection, *, longest_seconds: float, limit: int) ->
             far_commands AS (
                 SELECT outbox_id FROM outbox
                 WHERE published_at IS NULL AND shop_id IS NULL
-                  AND next_attempt_at > clock_timestamp() + make_interval(secs => :longest)
+                  AND next_attempt_at > statement_timestamp() + make_interval(secs => :longest)
                 ORDER BY next_attempt_at LIMIT :limit FOR UPDATE SKIP LOCKED
             ),
             far_events AS (
                 SELECT outbox_id FROM waiting CROSS JOIN LATERAL (
                     SELECT outbox_id FROM outbox
                     WHERE published_at IS NULL AND outbox.shop_id = waiting.shop_id
-                      AND next_attempt_at > clock_timestamp() + make_interval(secs => :longest)
+                      AND next_attempt_at > statement_timestamp() + make_interval(secs => :longest)
                     ORDER BY next_attempt_at LIMIT :limit FOR UPDATE SKIP LOCKED
                 ) AS rows
             ),
@@ -199,7 +199,7 @@ def lease_commands(
             WITH due AS (
                 SELECT outbox_id, next_attempt_at, next_attempt_at AS turn, {_BYTES} AS bytes
                 FROM outbox
-                WHERE published_at IS NULL AND shop_id IS NULL AND next_attempt_at <= clock_timestamp()
+                WHERE published_at IS NULL AND shop_id IS NULL AND next_attempt_at <= statement_timestamp()
                 ORDER BY next_attempt_at, outbox_id LIMIT :limit
                 FOR UPDATE SKIP LOCKED
             )
@@ -219,7 +219,7 @@ def lease_events(
     probed = connection.execute(
         text("""
             UPDATE full_queues SET probe_at = clock_timestamp() + make_interval(secs => :lease)
-            WHERE shop_id IN (SELECT shop_id FROM full_queues WHERE probe_at <= clock_timestamp()
+            WHERE shop_id IN (SELECT shop_id FROM full_queues WHERE probe_at <= statement_timestamp()
                               ORDER BY shop_id FOR UPDATE SKIP LOCKED)
             RETURNING shop_id
         """),
@@ -243,7 +243,7 @@ def lease_events(
                     SELECT outbox_id, next_attempt_at, {_BYTES} AS bytes
                     FROM outbox
                     WHERE published_at IS NULL AND outbox.shop_id = s.shop_id
-                      AND (s.probed OR next_attempt_at <= clock_timestamp())
+                      AND (s.probed OR next_attempt_at <= statement_timestamp())
                     ORDER BY next_attempt_at, outbox_id
                     LIMIT CASE WHEN s.probed THEN 1 ELSE CAST(:limit_per_shop AS integer) END
                     FOR UPDATE SKIP LOCKED
@@ -327,7 +327,7 @@ def delete_published(connection: Connection, *, retention_seconds: int, limit: i
         text("""
             DELETE FROM outbox WHERE outbox_id IN (
                 SELECT outbox_id FROM outbox
-                WHERE published_at < clock_timestamp() - make_interval(secs => :retention) LIMIT :limit
+                WHERE published_at < statement_timestamp() - make_interval(secs => :retention) LIMIT :limit
             )
         """),
         {"retention": retention_seconds, "limit": limit},
@@ -340,7 +340,7 @@ def delete_old_answers(connection: Connection, *, older_than_days: int, limit: i
         text(f"""
             DELETE FROM events WHERE event_id IN (
                 SELECT event_id FROM events
-                WHERE {IS_ANSWER} AND occurred_at < clock_timestamp() - make_interval(days => :days)
+                WHERE {IS_ANSWER} AND occurred_at < statement_timestamp() - make_interval(days => :days)
                 LIMIT :limit
             )
         """),

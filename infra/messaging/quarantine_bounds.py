@@ -131,7 +131,7 @@ def delete_discarded(connection: Connection, *, older_than_days: int, limit: int
             DELETE FROM recorded_messages WHERE record_id IN (
                 SELECT record_id FROM recorded_messages
                 WHERE kind = 'quarantine' AND state = 'discarded'
-                  AND closed_at < clock_timestamp() - make_interval(days => :days) LIMIT :limit)
+                  AND closed_at < statement_timestamp() - make_interval(days => :days) LIMIT :limit)
         """),
         {"days": older_than_days, "limit": limit},
     ).rowcount

@@ -126,7 +126,7 @@ def forget_traces(connection: Connection, *, older_than_days: int, limit: int) -
         text("""
             DELETE FROM trace_contexts WHERE ctid IN (
                 SELECT ctid FROM trace_contexts
-                WHERE recorded_at < clock_timestamp() - make_interval(days => :days) LIMIT :limit
+                WHERE recorded_at < statement_timestamp() - make_interval(days => :days) LIMIT :limit
             )
         """),
         {"days": older_than_days, "limit": limit},

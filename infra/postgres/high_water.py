@@ -209,7 +209,7 @@ def _find_actions(connection: Connection) -> tuple[ToldAction, ...]:
             SELECT acted_at, operator, action, left(subject, :characters) FROM (
                 SELECT * FROM operator_actions ORDER BY action_id DESC LIMIT :most
             ) AS newest
-            WHERE acted_at > clock_timestamp() - CAST(:reach AS interval) ORDER BY action_id
+            WHERE acted_at > statement_timestamp() - CAST(:reach AS interval) ORDER BY action_id
         """),
         {"characters": _SUBJECT_CHARACTERS, "most": _ACTIONS_AT_MOST, "reach": _ACTIONS_REACH},
     )

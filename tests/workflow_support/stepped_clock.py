@@ -1,8 +1,8 @@
 """
 The database's clock, in the test's hand: it stands still until it is stepped, or runs on and can be stepped.
 
-Every time that the workflow knows is read by SQL from `clock_timestamp()`. In a test's database another
-function has that name and PostgreSQL's own is called otherwise, so handlers, sweep and audit all live in the
+The workflow reads every time by SQL, from `clock_timestamp()` or `statement_timestamp()`. In a test's
+database other functions have these names, so handlers, sweep and audit all live in the
 test's time, and the code has no seam for it that could be left open in production: sessions set their search
 path themselves. Tables' defaults keep PostgreSQL's clock; no row of the workflow depends on one.
 """
@@ -21,6 +21,9 @@ _SET_UP = """
     INSERT INTO stepped.hands SELECT pg_catalog.unstepped_clock_timestamp(), interval '0';
     CREATE FUNCTION pg_catalog.clock_timestamp() RETURNS timestamptz LANGUAGE sql STABLE
         AS 'SELECT coalesce(stands_at, pg_catalog.unstepped_clock_timestamp()) + ahead FROM stepped.hands';
+    ALTER FUNCTION pg_catalog.statement_timestamp() RENAME TO unstepped_statement_timestamp;
+    CREATE FUNCTION pg_catalog.statement_timestamp() RETURNS timestamptz LANGUAGE sql STABLE
+        AS 'SELECT pg_catalog.clock_timestamp()';
     RESET allow_system_table_mods;
 """
 

@@ -80,7 +80,7 @@ GAUGES = (
         SELECT coalesce(extract(epoch FROM clock_timestamp() - (
             SELECT h.release_at FROM holds AS h
             JOIN payments AS p ON p.payment_id = h.payment_id JOIN shops AS s ON s.shop_id = h.shop_id
-            WHERE h.state = 'held' AND h.release_at < clock_timestamp() AND {IS_BACKED}
+            WHERE h.state = 'held' AND h.release_at < statement_timestamp() AND {IS_BACKED}
             ORDER BY h.release_at LIMIT 1)), 0)
         """,
     ),
@@ -92,7 +92,7 @@ GAUGES = (
         SELECT count(*) FROM (
             SELECT FROM holds AS h
             JOIN payments AS p ON p.payment_id = h.payment_id JOIN shops AS s ON s.shop_id = h.shop_id
-            WHERE h.state = 'held' AND h.release_at < clock_timestamp() AND NOT {IS_BACKED}
+            WHERE h.state = 'held' AND h.release_at < statement_timestamp() AND NOT {IS_BACKED}
             LIMIT :most) AS counted
         """,
     ),
@@ -188,7 +188,7 @@ GAUGES = (
                   AND (other.source, other.target, other.amount_minor, other.currency, other.place)
                     = (one.source, one.target, one.amount_minor, one.currency, one.place))
           -- Three business days are five with a weekend between.
-          AND booked_at < clock_timestamp() - make_interval(
+          AND booked_at < statement_timestamp() - make_interval(
                 days => CASE extract(isodow FROM clock_timestamp())
                         WHEN 4 THEN 3 WHEN 5 THEN 3 WHEN 6 THEN 4 ELSE 5 END)
         """.format(own=comparable_sql("account"), other=comparable_sql("counter_account")),
@@ -199,7 +199,7 @@ GAUGES = (
         (),
         """
         SELECT count(*) FROM bank_statements
-        WHERE closed_at IS NULL AND received_at < clock_timestamp() - interval '1 hour'
+        WHERE closed_at IS NULL AND received_at < statement_timestamp() - interval '1 hour'
         """,
     ),
     Gauge(

@@ -41,7 +41,7 @@ def find_matchable_credits(connection: Connection, *, grace_seconds: float, limi
                   AND CASE WHEN c.shop_id IS NOT NULL THEN p.shop_id = c.shop_id
                       ELSE s.identified_since IS NULL
                            OR p.received_at < greatest(s.identified_since, s.grace_until) END
-                  AND c.received_at < clock_timestamp() - make_interval(secs => :grace)
+                  AND c.received_at < statement_timestamp() - make_interval(secs => :grace)
                 GROUP BY c.reference, c.amount_minor, c.currency, c.shop_id, c.credit_id
                 HAVING count(*) <= (
                     SELECT count(*) FROM open_ AS same
@@ -79,7 +79,7 @@ def find_credits_of_open_debits(connection: Connection, *, grace_seconds: float,
                       AND (d.amount_minor = c.amount_minor - c.taken_minor
                            OR (d.takes_back IS NOT NULL AND d.amount_minor < c.amount_minor - c.taken_minor
                                AND {IS_CONTRACTED}))
-                      AND d.received_at < clock_timestamp() - make_interval(secs => :grace)
+                      AND d.received_at < statement_timestamp() - make_interval(secs => :grace)
                 ) AS pairs
                 WHERE payment_id IS NULL OR fitting = 1
                 ORDER BY credit_id LIMIT :limit
@@ -104,7 +104,7 @@ def find_unjudged_lines(connection: Connection, *, grace_seconds: float, limit: 
                       AND judged_at IS NULL
                 ) AS lying
                 WHERE kind IN ('transfer', 'transfer_return')
-                  AND received_at < clock_timestamp() - make_interval(secs => :grace)
+                  AND received_at < statement_timestamp() - make_interval(secs => :grace)
                 ORDER BY received_at LIMIT :limit
             """),
             {"grace": grace_seconds, "limit": limit},

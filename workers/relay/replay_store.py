@@ -71,7 +71,7 @@ def have_money_soon(connection: Connection, wishes: Sequence[Wish], *, within: t
                     LEFT JOIN available_balances AS b USING (shop_id, seller_id, currency)
                     WHERE g.amount <= coalesce(b.available_minor, 0) + (
                         SELECT sum(h.amount_minor - h.refunded_minor) FROM holds AS h {_RELEASABLE}
-                          AND h.release_at <= clock_timestamp() + :within
+                          AND h.release_at <= statement_timestamp() + :within
                           AND (h.shop_id, h.seller_id, h.currency) = (g.shop_id, g.seller_id, g.currency))
                 ) OR EXISTS (
                     SELECT FROM payments AS p

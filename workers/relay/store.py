@@ -1,4 +1,9 @@
-"""The relay's SQL: what is overdue. Each query is bounded and reads an index made for it."""
+"""
+The relay's SQL: what is overdue. Each query is bounded and reads an index made for it.
+
+Times are compared with `statement_timestamp()`. `clock_timestamp()` is volatile, so it bounds no index scan:
+every open hold would be read to find that none is due.
+"""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -53,11 +58,11 @@ def find_overdue_holds(connection: Connection, *, grace_seconds: float, limit: i
                 JOIN payments AS p ON p.payment_id = h.payment_id
                 JOIN shops AS s ON s.shop_id = h.shop_id
                 WHERE h.state = 'held'
-                  AND h.release_at < clock_timestamp() - make_interval(secs => :grace)
+                  AND h.release_at < statement_timestamp() - make_interval(secs => :grace)
                   AND (h.rearmed_at IS NULL
-                       OR h.rearmed_at < clock_timestamp() - make_interval(secs => :grace)
+                       OR h.rearmed_at < statement_timestamp() - make_interval(secs => :grace)
                        -- Noted by a clock that was ahead and has been set back.
-                       OR h.rearmed_at > clock_timestamp() + interval '2 minutes')
+                       OR h.rearmed_at > statement_timestamp() + interval '2 minutes')
                   AND {IS_BACKED} AND NOT (h.awaits_room IS TRUE AND p.funded_at IS NULL)
                 ORDER BY h.release_at LIMIT :limit
             """),
@@ -87,7 +92,7 @@ def find_unheld_payments(connection: Connection, *, grace_seconds: float, limit:
             WHERE p.state = 'received'
               AND p.received_at >= coalesce(
                     (SELECT settled_until FROM sweep_marks WHERE what = 'payments'), '-infinity')
-              AND p.received_at < clock_timestamp() - make_interval(secs => :grace)
+              AND p.received_at < statement_timestamp() - make_interval(secs => :grace)
               AND NOT EXISTS (SELECT 1 FROM holds AS h WHERE h.payment_id = p.payment_id)
             ORDER BY p.received_at LIMIT :limit
         """),
@@ -118,7 +123,8 @@ def find_resting_attempts(connection: Connection, *, grace_seconds: float, limit
             text("""
                 SELECT attempt_id FROM password_attempts
                 WHERE state IN ('waiting', 'counted')
-                  AND coalesce(counted_at, requested_at) < clock_timestamp() - make_interval(secs => :grace)
+                  AND coalesce(counted_at, requested_at)
+                      < statement_timestamp() - make_interval(secs => :grace)
                 ORDER BY requested_at LIMIT :limit
             """),
             {"grace": grace_seconds, "limit": limit},
@@ -163,7 +169,7 @@ def find_resting_transfers(
             text(f"""
                 SELECT t.payout_id, t.state FROM transfers AS t
                 WHERE t.state IN ('ready', 'sending', 'unknown', 'submitted')
-                  AND t.touched_at < clock_timestamp() - make_interval(
+                  AND t.touched_at < statement_timestamp() - make_interval(
                         secs => CASE t.state WHEN 'submitted' THEN :submitted WHEN 'unknown' THEN :submitted
                                 ELSE :grace END)
                   AND NOT (t.state = 'ready' AND EXISTS (
@@ -197,8 +203,8 @@ def take_ended_to_ask(
                 UPDATE ended_instructions AS e SET asked_at = clock_timestamp()
                 FROM (
                     SELECT end_to_end_id FROM ended_instructions
-                    WHERE asked_at < clock_timestamp() - make_interval(secs => :every)
-                      AND ended_at > clock_timestamp() - make_interval(days => :days)
+                    WHERE asked_at < statement_timestamp() - make_interval(secs => :every)
+                      AND ended_at > statement_timestamp() - make_interval(days => :days)
                     ORDER BY asked_at, end_to_end_id LIMIT :limit FOR UPDATE SKIP LOCKED
                 ) AS due
                 WHERE e.end_to_end_id = due.end_to_end_id
@@ -226,7 +232,7 @@ def find_resting_refunds(
                   AND NOT r.by_credits
                   AND (r.state <> 'waiting'
                        OR (p.funded_at IS NOT NULL AND NOT {AWAITS_DEBIT} AND coalesce(r.open_minor, 1) > 0))
-                  AND r.touched_at < clock_timestamp() - make_interval(
+                  AND r.touched_at < statement_timestamp() - make_interval(
                         secs => CASE WHEN r.state IN ('unknown', 'submitted') THEN :submitted ELSE :grace END)
                   AND NOT (r.state IN ('waiting', 'ready') AND EXISTS (
                         SELECT FROM stopped_payouts AS stopped WHERE stopped.shop_id IN ('*', r.shop_id)))
@@ -246,7 +252,7 @@ def find_resting_returns(
             text("""
                 SELECT return_id FROM credit_returns
                 WHERE state IN ('ready', 'sending', 'unknown', 'submitted')
-                  AND touched_at < clock_timestamp() - make_interval(
+                  AND touched_at < statement_timestamp() - make_interval(
                         secs => CASE WHEN state IN ('unknown', 'submitted') THEN :submitted ELSE :grace END)
                   AND NOT (state = 'ready' AND EXISTS (SELECT FROM stopped_payouts WHERE shop_id = '*'))
                 ORDER BY touched_at LIMIT :limit
@@ -287,12 +293,12 @@ def find_unsettled_claims(connection: Connection, *, grace_seconds: float, limit
                 JOIN holds AS h ON h.payment_id = p.payment_id
                 WHERE CASE
                     WHEN p.funded_at IS NULL
-                        THEN p.charged_back_at < clock_timestamp() - make_interval(secs => :grace)
+                        THEN p.charged_back_at < statement_timestamp() - make_interval(secs => :grace)
                              AND h.state = 'released' AND {MAKES_A_CLAIM}
                     WHEN p.missing_minor <> p.shared_minor
-                        THEN d.received_at < clock_timestamp() - make_interval(secs => :grace)
+                        THEN d.received_at < statement_timestamp() - make_interval(secs => :grace)
                     ELSE p.missing_minor = 0
-                         AND p.funded_at < clock_timestamp() - make_interval(secs => :grace)
+                         AND p.funded_at < statement_timestamp() - make_interval(secs => :grace)
                          AND EXISTS (SELECT FROM claims AS c WHERE c.hold_id = h.hold_id
                                      AND c.cause = 'chargeback' AND c.returned_at IS NULL) END
                 LIMIT :limit
@@ -309,7 +315,7 @@ def count_stale_disputes(connection: Connection, *, older_than_seconds: float) -
             text("""
                 SELECT count(*) FROM disputes
                 WHERE state = 'open'
-                  AND opened_at < clock_timestamp() - make_interval(secs => :age)
+                  AND opened_at < statement_timestamp() - make_interval(secs => :age)
             """),
             {"age": older_than_seconds},
         ).scalar_one()

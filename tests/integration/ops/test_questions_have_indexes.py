@@ -10,6 +10,7 @@ from sqlalchemy import Connection, Engine, event, text
 from ops.cli import main
 from tests.workflow_support.desk import ENCRYPTION_KEY, Desk
 from workers.exporter.books import read_gauges
+from workers.relay.reconciler import sweep
 
 _BIG = ("bank_credits", "disputes", "events", "holds", "inbox", "payments", "postings", "refunds")
 
@@ -68,3 +69,15 @@ def test_the_exporter_reads_no_big_table_as_a_whole(desk: Desk) -> None:
         read_gauges(connection)
         connection.execute(text("SET enable_seqscan = on"))
     assert _read_as_a_whole(plans) == []
+
+
+def test_holds_that_are_not_due_are_not_read_by_the_sweep_or_the_exporter(desk: Desk) -> None:
+    """An index that is read from end to end grows with the books, too: the time has to bound it."""
+    with _explained() as plans:
+        sweep(desk.steps, grace_seconds=60, queue_depth=lambda _queue: 0)
+        with desk.engine.connect() as connection:
+            read_gauges(connection)
+    desk.engine.dispose()
+    due = [plan for plan in plans if "h.release_at < " in plan]
+    assert len(due) == 3
+    assert [plan for plan in due if "Index Cond: (release_at < " not in plan] == []

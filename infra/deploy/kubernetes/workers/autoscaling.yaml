@@ -125,7 +125,7 @@ spec:
         query: >-
           SELECT coalesce(extract(epoch FROM clock_timestamp() - min(h.release_at)), 0)::float8
           FROM holds AS h JOIN payments AS p USING (payment_id) JOIN shops AS s ON s.shop_id = h.shop_id
-          WHERE h.state = 'held' AND h.release_at < clock_timestamp() AND p.charged_back_at IS NULL
+          WHERE h.state = 'held' AND h.release_at < statement_timestamp() AND p.charged_back_at IS NULL
           AND (s.funding = 'announced' OR p.funded_at IS NOT NULL)
       authenticationRef: {name: holdfast-database}
 ---
@@ -226,5 +226,5 @@ spec:
         targetQueryValue: "30"
         query: >-
           SELECT coalesce(extract(epoch FROM clock_timestamp() - min(next_attempt_at)), 0)::float8
-          FROM outbox WHERE published_at IS NULL AND next_attempt_at < clock_timestamp()
+          FROM outbox WHERE published_at IS NULL AND next_attempt_at < statement_timestamp()
       authenticationRef: {name: holdfast-database}
