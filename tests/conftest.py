@@ -9,6 +9,7 @@ they never skip.
 import os
 import secrets
 import shutil
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -29,6 +30,7 @@ from tests.workflow_support import canaries, certificates
 from tests.workflow_support.scheduling import FilesLongestFirst, longest_first
 
 certificates.read_once()
+pytest.register_assert_rewrite("tests.workflow_support.example_clients")
 
 CHECKOUT = Path(__file__).parent.parent
 LOCAL = CHECKOUT / ".local"
@@ -36,6 +38,8 @@ TEST_RUNS = LOCAL / "test"
 
 # Several processes start their servers at once, on a machine that may have other work.
 _PATIENCE_SECONDS = 280
+# Characters: the assertion, and some lines before it.
+_TOLD_AT_ONCE = 3_000
 
 # A slow machine is no reason for a property to fail.
 settings.register_profile("holdfast", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -44,6 +48,12 @@ settings.load_profile("holdfast")
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     longest_first(items)
+
+
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    """Tell a failure of a parallel run at once: its end is minutes away."""
+    if report.failed and hasattr(report, "node"):
+        sys.stderr.write(f"\nfailed: {report.nodeid}\n{report.longreprtext[-_TOLD_AT_ONCE:]}\n")
 
 
 @pytest.hookimpl(optionalhook=True)

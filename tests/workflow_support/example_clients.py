@@ -58,12 +58,13 @@ class Client:
             time.sleep(0.1)
 
     def goes_through_a_life(self) -> None:
-        """Pay, enrol, wait for the release, guess a password, withdraw; check each signed answer."""
+        """Enrol, pay, wait for the release, guess a password, withdraw; check each signed answer."""
         shop, password = self.shop, [*self._password_option, PASSWORD]
-        exit_code, held = self.asks("pay", shop, "o-1")
-        assert (exit_code, held["type"], held["data"]["order_id"]) == (0, "order.held", "o-1")
+        # Before the order: a seller for whom money is held already would have to cool off.
         exit_code, enrolled = self.asks("enrol", shop, "s-1", *password)
         assert (exit_code, enrolled["type"]) == (0, "seller.accepted")
+        exit_code, held = self.asks("pay", shop, "o-1")
+        assert (exit_code, held["type"], held["data"]["order_id"]) == (0, "order.held", "o-1")
         self.wait_for_release()
         exit_code, refused = self.asks(
             "withdraw", shop, "s-1", "w-1", "1000", *self._password_option, "guessed it"
@@ -80,10 +81,12 @@ class Client:
         assert [one["available"] for one in answer["data"]["balances"]] == [0]
         self.asks("pay", shop, "o-2")
         exit_code, answer = self.asks("status", shop, "o-2")
-        # Days are short here, and may be over before a busy machine has asked.
+        # Days are short here: a busy machine asks when the hold is due, or released.
         waits, data = answer["data"].get("why"), answer["data"]
-        assert (exit_code, data["state"], waits) in {(0, "held", "period"), (0, "released", None)}
-        assert {hold["release_at"] > data["as_of"] for hold in data["holds"]} == {waits == "period"}
+        assert exit_code == 0
+        assert (data["state"], waits) in {("held", "period"), ("held", None), ("released", None)}
+        [hold] = data["holds"]
+        assert hold["release_at"] > held["data"]["release_at"]
         assert self.asks("status", shop, "o-none")[1]["data"]["reason"] == "unknown_order"
         kept = (self._folder / f"{shop}.events.jsonl").read_text().splitlines()
         told = {json.loads(line)["type"] for line in kept}

@@ -33,10 +33,18 @@ def holdfast(
     return run
 
 
+@pytest.fixture(scope="module")
+def migrated() -> set[str]:
+    """The databases that `holdfast migrate` has seen: granting all rights takes longer than most tests."""
+    return set()
+
+
 @pytest.fixture
-def set_up(holdfast: Holdfast) -> Holdfast:
+def set_up(holdfast: Holdfast, database_url: str, migrated: set[str]) -> Holdfast:
     """Return the command on a database that has its schema."""
-    assert holdfast("migrate").exit_code == 0
+    if database_url not in migrated:
+        assert holdfast("migrate").exit_code == 0
+        migrated.add(database_url)
     return holdfast
 
 
