@@ -1,8 +1,6 @@
 """A private PostgreSQL that is backed up as production should be: a base backup and every WAL segment."""
 
-import os
 import shutil
-import subprocess
 import time
 from datetime import datetime
 from pathlib import Path
@@ -10,7 +8,7 @@ from pathlib import Path
 import psycopg
 
 from sandbox.errors import LocalServiceError
-from sandbox.postgres import PrivatePostgres, find_postgres_programs
+from sandbox.postgres import PrivatePostgres
 
 _POLL_SECONDS = 0.05
 _ARCHIVE_SECONDS = 60.0
@@ -42,28 +40,15 @@ class ArchivedPostgres(PrivatePostgres):
         Raises:
             LocalServiceError: `pg_basebackup` failed.
         """
-        programs = find_postgres_programs()
-        if programs is None:
-            raise LocalServiceError("PostgreSQL's programs are gone")
         self._belongs_to_server(self._base)
-        done = subprocess.run(  # noqa: S603 - the command is ours, no shell is involved
-            [
-                *self._as_server_user(),
-                programs / "pg_basebackup",
-                f"--dbname={self.url('postgres')}",
-                "--checkpoint=fast",
-                # The archive has what the backup needs beside it.
-                "--wal-method=none",
-                f"--pgdata={self._base}",
-            ],
-            check=False,
-            capture_output=True,
-            text=True,
-            env={"PATH": os.defpath, "LC_ALL": "C", "TZ": "UTC"},
-            cwd="/",
+        self.run_program(
+            "pg_basebackup",
+            f"--dbname={self.url('postgres')}",
+            "--checkpoint=fast",
+            # The archive has what the backup needs beside it.
+            "--wal-method=none",
+            f"--pgdata={self._base}",
         )
-        if done.returncode != 0:
-            raise LocalServiceError(f"pg_basebackup failed: {done.stderr.strip()[-2000:]}")
 
     def archive_all(self) -> None:
         """Return when everything committed so far lies in the archive."""

@@ -35,12 +35,6 @@ _POLL_SECONDS = 0.02
 _WAYS_THROUGH = ("dac_read_search", "dac_override")
 
 
-def find_postgres_programs() -> Path | None:
-    """Return the folder of the newest usable PostgreSQL's programs."""
-    found = find_database()
-    return None if found is None else found.folder
-
-
 class PrivatePostgres:
     """One PostgreSQL server whose whole state lies in `folder`."""
 
@@ -81,7 +75,7 @@ class PrivatePostgres:
         self.folder.mkdir(parents=True, exist_ok=True)
         port = choose_ports(self._ports, ["server"])["server"]
         prefix = self._as_server_user()
-        self._set_up_data_folder(programs, prefix)
+        self._set_up_data_folder()
         settings = {
             "listen_addresses": LOOPBACK,
             "port": str(port),
@@ -166,11 +160,31 @@ class PrivatePostgres:
         """Drop a database; whoever is still connected to it is thrown out."""
         self._execute(sql.SQL("DROP DATABASE IF EXISTS {} WITH (FORCE)").format(sql.Identifier(name)))
 
+    def run_program(self, name: str, *arguments: str, given: bytes = b"") -> bytes:
+        """
+        Run a program of this server's, as its user and with its libraries; return what it printed.
+
+        Raises:
+            LocalServiceError: it did not exit 0.
+        """
+        programs = self._programs()
+        done = subprocess.run(  # noqa: S603 - the command is ours, no shell is involved
+            [*self._as_server_user(), programs.folder / name, *arguments],
+            input=given,
+            check=False,
+            capture_output=True,
+            env=_server_environment(programs),
+            cwd="/",
+        )
+        if done.returncode != 0:
+            raise LocalServiceError(f"{name} failed: {done.stderr.decode(errors='replace').strip()[-2000:]}")
+        return done.stdout
+
     def _execute(self, statement: sql.Composed) -> None:
         with psycopg.connect(self.url("postgres"), autocommit=True) as connection:
             connection.execute(statement)
 
-    def _set_up_data_folder(self, programs: Programs, prefix: list[str]) -> None:
+    def _set_up_data_folder(self) -> None:
         if self.is_set_up:
             return
         # What an interrupted set-up left behind would make initdb refuse.
@@ -183,30 +197,22 @@ class PrivatePostgres:
         for path in (self._data, password):
             self._give_to_server(path)
         try:
-            done = subprocess.run(  # noqa: S603 - the command is ours, no shell is involved
-                [
-                    *prefix,
-                    str(programs.folder / "initdb"),
-                    f"--pgdata={self._data}",
-                    f"--username={SUPERUSER}",
-                    f"--pwfile={password}",
-                    "--auth=scram-sha-256",
-                    "--encoding=UTF8",
-                    # Text compares by its bytes: the same order everywhere, and the cheapest.
-                    "--locale=C",
-                    "--no-instructions",
-                ],
-                check=False,
-                capture_output=True,
-                text=True,
-                env=_server_environment(programs),
-                cwd="/",
+            self.run_program(
+                "initdb",
+                f"--pgdata={self._data}",
+                f"--username={SUPERUSER}",
+                f"--pwfile={password}",
+                "--auth=scram-sha-256",
+                "--encoding=UTF8",
+                # Text compares by its bytes: the same order everywhere, and the cheapest.
+                "--locale=C",
+                "--no-instructions",
             )
+        except LocalServiceError as error:
+            shutil.rmtree(self._data, ignore_errors=True)
+            raise LocalServiceError(f"PostgreSQL could not be set up: {error}") from None
         finally:
             password.unlink(missing_ok=True)
-        if done.returncode != 0:
-            shutil.rmtree(self._data, ignore_errors=True)
-            raise LocalServiceError(f"PostgreSQL could not be set up: {done.stderr.strip()[-2000:]}")
 
     def _programs(self) -> Programs:
         """Return the newest PostgreSQL, or that of the data's major version: a server reads no other's."""

@@ -32,7 +32,8 @@ mapfile -t names < <(apt-get "${own[@]}" install --simulate --no-install-recomme
 
 # Whole or not at all: a folder that was begun is begun anew.
 rm -rf "$root.new"
-mkdir -p "$root.new"
+# What was unpacked before stays: `make test` asks only for what `make demo` has not brought.
+if [ -d "$root" ]; then cp -a "$root" "$root.new"; else mkdir -p "$root.new"; fi
 for package in "$lists"/archives/*.deb; do
     dpkg -x "$package" "$root.new"
 done
@@ -47,4 +48,4 @@ done
 rm -rf "$root"
 mv "$root.new" "$root"
 rm -rf "$lists/archives"
-printf '%s\n' "${names[@]}" >"$cache/unpacked-packages"
+printf '%s\n' "${names[@]}" >>"$cache/unpacked-packages"

@@ -65,7 +65,8 @@ class SmallDisk:
                 CREATE FUNCTION disk_is_full() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
                     RAISE EXCEPTION 'could not extend file: No space left on device' USING ERRCODE = '53100';
                 END $$;
-                CREATE TRIGGER disk_is_full BEFORE INSERT ON outbox EXECUTE FUNCTION disk_is_full()
+                CREATE TRIGGER disk_is_full BEFORE INSERT ON outbox EXECUTE FUNCTION disk_is_full();
+                CREATE TRIGGER disk_is_full BEFORE INSERT ON operator_actions EXECUTE FUNCTION disk_is_full()
             """)
             yield
             owner.execute("DROP FUNCTION disk_is_full CASCADE")

@@ -1,6 +1,5 @@
 """A ledger that was loaded from a dump into another server, whose transaction ids begin anew."""
 
-import os
 import secrets
 import subprocess
 from pathlib import Path
@@ -16,7 +15,8 @@ from infra.books.chain import chain_postings, chain_records, read_coverage
 from infra.books.postings import read_seller_balances, seal_postings
 from infra.postgres.roles import GRANTS, grant_roles, role_name, role_statements
 from ops import cli
-from sandbox.postgres import PrivatePostgres, find_postgres_programs
+from sandbox.postgres import PrivatePostgres
+from sandbox.programs import find_database
 from tests.workflow_support.desk import DAY_SECONDS, ENCRYPTION_KEY, Desk, database_engine
 from workers.payout.recovery.store import belongs_to_another_server
 
@@ -25,14 +25,17 @@ AGE = 20_000
 
 
 def load_dump(source_url: str, target_url: str) -> None:
-    programs = find_postgres_programs()
+    programs = find_database()
     assert programs is not None
-    environment = {"PATH": os.environ["PATH"], "LC_ALL": "C"}
+    environment = programs.environment() | {"LC_ALL": "C"}
     dump = subprocess.run(
-        [programs / "pg_dump", "--no-owner", source_url], check=True, capture_output=True, env=environment
+        [programs.folder / "pg_dump", "--no-owner", source_url],
+        check=True,
+        capture_output=True,
+        env=environment,
     )
     subprocess.run(
-        [programs / "psql", "--quiet", "--set=ON_ERROR_STOP=1", target_url],
+        [programs.folder / "psql", "--quiet", "--set=ON_ERROR_STOP=1", target_url],
         input=dump.stdout,
         check=True,
         capture_output=True,

@@ -8,7 +8,6 @@ nothing more, a promotion. `url` names both servers and asks for the one that ta
 import os
 import shutil
 import signal
-import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -18,7 +17,7 @@ from typing import Any
 import psycopg
 
 from sandbox.ports import LOOPBACK, choose_ports, remembered_ports
-from sandbox.postgres import SUPERUSER, PrivatePostgres, find_postgres_programs
+from sandbox.postgres import SUPERUSER, PrivatePostgres
 from sandbox.processes import children_of, find_running
 
 _PATIENCE_SECONDS = 240.0
@@ -71,8 +70,6 @@ class Member(PrivatePostgres):
 
     def set_up_as_standby_of(self, primary: "Member") -> None:
         """Throw all data away and take a base backup of a primary, to follow it from the next start."""
-        programs = find_postgres_programs()
-        assert programs is not None, "PostgreSQL is installed"
         self.folder.mkdir(parents=True, exist_ok=True)
         choose_ports(self._ports, ["server"])
         # Roles and their passwords are the primary's.
@@ -80,19 +77,14 @@ class Member(PrivatePostgres):
         shutil.rmtree(self._data, ignore_errors=True)
         self._data.mkdir(mode=0o700)
         self._give_to_server(self._data)
-        subprocess.run(
-            [
-                *self._as_server_user(),
-                programs / "pg_basebackup",
-                f"--dbname={primary.url('postgres')}",
-                "--checkpoint=fast",
-                "--wal-method=stream",
-                "--write-recovery-conf",
-                f"--pgdata={self._data}",
-            ],
-            check=True,
-            env={"PATH": os.defpath, "LC_ALL": "C", "TZ": "UTC"},
-            cwd="/",
+        self.run_program(
+            "pg_basebackup",
+            f"--dbname={primary.url('postgres')}",
+            "--checkpoint=fast",
+            "--wal-method=stream",
+            "--write-recovery-conf",
+            "--no-sync",
+            f"--pgdata={self._data}",
         )
 
     def follow_on_next_start(self, primary: "Member") -> None:

@@ -115,12 +115,13 @@ def test_without_root_packages_are_unpacked_and_erlang_finds_itself_there(tmp_pa
         (tools / name).write_text(text)
         (tools / name).chmod(0o755)
     environment = os.environ | {"PATH": f"{tools}:{os.environ['PATH']}", "ERL": str(tmp_path / "erl")}
-    for _ in range(2):
+    for times in (1, 2):
         subprocess.run(
             [CHECKOUT / "sandbox" / "unpack.sh", root, "rabbitmq-server"], env=environment, check=True
         )
         unpacked = (root / "unpacked").read_text().split()
         assert {"erlang-base.deb", "libsctp1.deb", "rabbitmq-server.deb"} <= set(unpacked)
+        assert unpacked.count("libsctp1.deb") == times, "what was unpacked before stays"
         assert not {"libllvm14.deb", "perl-modules-5.36.deb", "adduser.deb", "logrotate.deb"} & set(unpacked)
         assert f'    ROOTDIR="{root}/usr/lib/erlang"\n' in (root / "usr/lib/erlang/bin/erl").read_text()
 
