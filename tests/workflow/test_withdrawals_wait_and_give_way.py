@@ -1,12 +1,15 @@
 """On real services: a withdrawal waits in a delay lane, two operators decide, and a flood holds up nobody."""
 
 import time
+from collections.abc import Iterator
 from datetime import datetime
+
+import pytest
 
 from infra.security.passwords import Passwords
 from infra.settings import Settings
 from tests.workflow_support.outsider import Shop, fresh, order_data
-from tests.workflow_support.system import System
+from tests.workflow_support.system import COOLING_OFF_SECONDS, System
 
 # Checking a flood takes the worker's threads this many seconds, and so many times as long as one withdrawal
 # takes by itself, on a machine that is busy with other things.
@@ -32,12 +35,30 @@ def a_seller(system: System, shop: Shop, amount: int = 10_000) -> str:
     """Enrol a seller to whom so much was released."""
     seller = fresh("s")
     order = order_data(splits={seller: amount})
-    shop.says("order.paid", order)
+    # Before the order: a seller for whom money is held already would have to cool off.
     shop.hears("seller.accepted", event_id=shop.enrols(seller))
+    shop.says("order.paid", order)
     shop.hears("hold.released", order_id=order["order_id"])
     return seller
 
 
+@pytest.fixture
+def long_cooling_off(system: System) -> Iterator[None]:
+    """Long enough for a busy machine to withdraw and to look at the balances meanwhile."""
+    payout = system.processes["payout"]
+
+    def restart(seconds: int) -> None:
+        payout.stop()
+        payout.use(HOLDFAST_COOLING_OFF_SECONDS=str(seconds))
+        payout.start()
+        payout.wait_until_ready()
+
+    restart(15)
+    yield
+    restart(COOLING_OFF_SECONDS)
+
+
+@pytest.mark.usefixtures("long_cooling_off")
 def test_a_new_destination_cools_off_in_the_broker_and_then_pays_by_itself(system: System) -> None:
     shop = system.a_shop("--funding", "announced")
     seller = a_seller(system, shop)

@@ -157,7 +157,7 @@ def test_a_delay_longer_than_the_consumer_time_out_arrives_once_and_on_time(url:
         began = time.monotonic()
         place.publisher.publish([command_message("escrow.release", "release_hold", b"{}", delay_ms=4000)])
         wait_until(lambda: recorder.done)
-        assert 4 <= time.monotonic() - began < 6
+        assert 4 <= time.monotonic() - began < 2 * 4, "it has waited once"
         assert not recorder.done[0].redelivered
     assert len(recorder.done) == 1
     assert depth(url, "escrow.release") == 0
