@@ -144,6 +144,7 @@ def _for_programs(outcome: _Outcome) -> dict[str, object]:
                 "ok": finding.ok,
                 "checked": finding.checked,
                 "violations": finding.violations,
+                "examples": finding.examples,
                 "of_new": finding.of_new,
             }
             for finding in outcome.findings

@@ -59,7 +59,7 @@ def _try_as_owner(installation: Installation) -> Check:
         connection.execute("SET session_replication_role = replica")
         [(order_id, hold_id)] = connection.execute(_TAKE_A_HOLD).fetchall()
     audit = json.loads(installation.run_command("audit", "--full", "--json", may_say_no=True))
-    is_named = any(not check["ok"] and str(hold_id) in json.dumps(check) for check in audit["checks"])
+    is_named = any(f"hold {hold_id}" in check["examples"] for check in audit["checks"])
     return Check(
         f"the database's owner, triggers off, gives {order_id} to another seller: the audit names the hold",
         [] if is_named else ["it does not"],
