@@ -8,6 +8,7 @@ from typing import Any
 
 import httpx
 
+from banks.iso20022.calendars import is_target_holiday
 from sandbox.ports import choose_ports
 
 
@@ -22,6 +23,8 @@ class MockBank:
         port = choose_ports(folder / "mock-bank.json", ["http"])["http"]
         today = datetime.now(UTC).date()
         monday = today + timedelta(days=7 - today.weekday())
+        while is_target_holiday(monday):
+            monday += timedelta(weeks=1)
         options = ["--port", str(port), "--clock", f"{monday}T09:00", "--drop-settle-ms", "0", "--quiet"]
         with (folder / "mock-bank.log").open("w") as log:
             self._process = subprocess.Popen(  # noqa: S603 - our own command, no shell is involved

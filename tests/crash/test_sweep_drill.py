@@ -27,7 +27,7 @@ from tests.workflow_support.outsider import fresh, order_data
 HOLDS = int(os.environ.get("HOLDFAST_DRILL_HOLDS", "320"))
 HOLDS_AN_ORDER = 64
 # Time enough to have all of them held before the first is due.
-DAY_SECONDS = 1 if HOLDS < 1_000 else 10
+DAY_SECONDS = 3 if HOLDS < 1_000 else 10
 SWEEP = {name: str(Settings.model_fields[name].default) for name in ("sweep_seconds", "sweep_grace_seconds")}
 WITHIN_SECONDS = 60
 

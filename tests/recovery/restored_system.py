@@ -22,26 +22,41 @@ def enrol(shop: Shop, *sellers: str) -> None:
         shop.hears("seller.accepted", seller_id=seller)
 
 
-def an_order(system: System, shop: Shop, splits: dict[str, int], *, released: bool = True) -> dict[str, Any]:
-    order = order_data(splits=splits)
+def a_held_order(shop: Shop, splits: dict[str, int]) -> dict[str, Any]:
+    """Return an order whose buyer has not paid yet: it stays held, however slow the machine is."""
+    order = order_data(splits=splits, protection_days=7)
     shop.says("order.paid", order)
-    system.buyers_pay(order)
-    shop.hears("order.funded", order_id=order["order_id"])
-    if released:
-        shop.hears_all(
-            lambda event: event.type == "hold.released" and event.data["order_id"] == order["order_id"],
-            len(splits),
-        )
+    shop.hears("order.held", order_id=order["order_id"])
     return order
 
 
-def a_refund(shop: Shop, order: dict[str, Any], seller: str) -> str:
+def fund(system: System, shop: Shop, order: dict[str, Any]) -> None:
+    system.buyers_pay(order)
+    shop.hears("order.funded", order_id=order["order_id"])
+
+
+def an_order(system: System, shop: Shop, splits: dict[str, int]) -> dict[str, Any]:
+    """Return an order that was paid and released."""
+    order = order_data(splits=splits)
+    shop.says("order.paid", order)
+    fund(system, shop, order)
+    shop.hears_all(
+        lambda event: event.type == "hold.released" and event.data["order_id"] == order["order_id"],
+        len(splits),
+    )
+    return order
+
+
+def a_refund(system: System, shop: Shop, order: dict[str, Any], seller: str) -> str:
+    """Refund a part of a held order, and let its buyer pay."""
     data = {
         "refund_id": fresh("r"),
         "order_id": order["order_id"],
         "refunds": [{"seller_id": seller, "amount": REFUND}],
     }
     shop.says("refund.requested", data)
+    shop.hears("refund.accepted", refund_id=data["refund_id"])
+    fund(system, shop, order)
     shop.hears("refund.settled", refund_id=data["refund_id"])
     return str(data["refund_id"])
 

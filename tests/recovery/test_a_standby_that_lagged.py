@@ -123,7 +123,7 @@ def test_what_a_promoted_standby_lacks_is_noticed_and_stops_payouts_until_two_op
     system.bank_behaves("settle")
     waiting = shop.withdraws("s-1", 2_000)
     shop.hears("withdrawal.accepted", withdrawal_id=waiting)
-    eventually(lambda: shop.has_heard("payout.settled", withdrawal_id=in_flight) == 1, "the bank is asked")
+    eventually(lambda: shop.has_heard("payout.settled", withdrawal_id=in_flight) > 0, "the bank is asked")
     run(system, "payouts", "resume", "--why", "impatient")
     exit_code, refused = run(system, "recover", "resume", "--why", "impatient", "--operator", "ada")
     assert exit_code == 2

@@ -14,10 +14,12 @@ from tests.recovery.losable_broker import LosableBroker
 from tests.recovery.restored_system import (
     ADA,
     BEN,
+    a_held_order,
     a_refund,
     an_order,
     database_time,
     enrol,
+    fund,
     ids_at_bank,
     report,
     settled,
@@ -65,8 +67,8 @@ def go_on(system: System, shop: Shop) -> Afterwards:
     from_old_money = shop.withdraws(ADA, 2_500)
     never_said_again = shop.withdraws(ADA, 6_000)
     from_new_money = shop.withdraws(BEN, 15_500)
-    refunded_order = an_order(system, shop, {ADA: 5_000}, released=False)
-    refund = a_refund(shop, refunded_order, ADA)
+    refunded_order = a_held_order(shop, {ADA: 5_000})
+    refund = a_refund(system, shop, refunded_order, ADA)
     settled(shop, from_old_money, from_new_money, never_said_again)
     return Afterwards(late_order, refunded_order, refund, from_old_money, from_new_money, never_said_again)
 
@@ -125,7 +127,7 @@ def say_again(
     shop.hears("order.funded", order_id=forgotten.refunded_order["order_id"])
     remembering.publish_again(*others)
     shop.hears("refund.accepted", refund_id=forgotten.refund)
-    for order in (waiting, forgotten.late_order):
+    for order in (waiting, forgotten.late_order, forgotten.refunded_order):
         shop.hears("hold.released", order_id=order["order_id"], patience=60)
     withdrawals = [
         message
@@ -175,7 +177,8 @@ def test_back_at_an_earlier_moment_nothing_is_paid_twice_and_the_audit_passes(
 
     an_order(system, shop, {ADA: 10_000, BEN: 10_000})
     settled(shop, shop.withdraws(ADA, 1_000))
-    waiting = an_order(system, shop, {BEN: 9_000}, released=False)
+    waiting = a_held_order(shop, {BEN: 9_000})
+    fund(system, shop, waiting)
     moment = database_time(postgres)
     said_before = len(remembering.published)
     narrate(f"{moment:%H:%M:%S.%f}: this moment will be restored")

@@ -10,10 +10,12 @@ from sandbox.archived_postgres import ArchivedPostgres
 from tests.recovery.restored_system import (
     ADA,
     BEN,
+    a_held_order,
     a_refund,
     an_order,
     database_time,
     enrol,
+    fund,
     ids_at_bank,
     is_mended,
     report,
@@ -88,9 +90,11 @@ def test_after_a_restore_everything_is_held_again_under_its_ids_and_nothing_is_p
     an_order(system, shop, {LATE: 6_000})
     from_new_money = shop.withdraws(LATE, 5_000)
     settled(shop, from_new_money)
-    refunded = an_order(system, shop, {ADA: 5_000}, released=False)
-    refund = a_refund(shop, refunded, ADA)
-    dispute = a_dispute(shop, an_order(system, shop, {BEN: 9_000}, released=False))
+    refunded = a_held_order(shop, {ADA: 5_000})
+    refund = a_refund(system, shop, refunded, ADA)
+    disputed = a_held_order(shop, {BEN: 9_000})
+    dispute = a_dispute(shop, disputed)
+    fund(system, shop, disputed)
     system.bank_behaves("late", delay_seconds=15)
     in_flight = shop.withdraws(BEN, 1_000)
     shop.hears("withdrawal.accepted", withdrawal_id=in_flight)

@@ -208,11 +208,11 @@ def test_what_is_no_authentic_event_is_quarantined_whole_with_the_reason(
 ) -> None:
     reason, spoil = QUARANTINED[name]
     message = spoil(shop)
-    heard = len(shop.received)
+    heard = {event.id for event in shop.received}
     shop.publish(message)
     assert recorded(system, message.body) == ("quarantine", reason)
     shop.listen()
-    assert len(shop.received) == heard, "there is nobody proven to reply to"
+    assert {event.id for event in shop.received} == heard, "there is nobody proven to reply to"
 
 
 def test_a_key_without_the_scope_signs_nothing_of_that_kind(system: System) -> None:

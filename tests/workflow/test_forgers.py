@@ -106,7 +106,7 @@ def test_a_replay_on_another_queue_has_no_second_effect(system: System, shop: Sh
     finally:
         outsider.close()
     assert reason_for(system, message.body) == "routing_key_mismatch"
-    assert shop.has_heard("order.held", order_id=order["order_id"]) == 1
+    assert shop.has_heard_different("order.held", order_id=order["order_id"]) == 1
 
 
 def test_one_event_taken_out_of_a_signed_batch_is_not_signed(system: System, shop: Shop) -> None:

@@ -61,10 +61,12 @@ def test_the_whole_path_works_with_the_least_rights(confined: tuple[System, Gate
     for each in (order, disputed):
         shop.says("order.paid", each)
         shop.hears("order.held", order_id=each["order_id"])
-        system.buyers_pay(each)
-        shop.hears("order.funded", order_id=each["order_id"])
     refund = {"refund_id": "r-1", "order_id": disputed["order_id"]}
     shop.says("refund.requested", refund | {"refunds": [{"seller_id": "s-1", "amount": 200}]})
+    shop.hears("refund.accepted", refund_id="r-1")
+    # Only now: what the bank has not confirmed stays held, however slow the machine is.
+    system.buyers_pay(order, disputed)
+    shop.hears_all(lambda event: event.type == "order.funded", 2)
     shop.hears("refund.settled", refund_id="r-1")
     shop.enrols("s-1")
     shop.hears("seller.accepted", seller_id="s-1")
@@ -113,6 +115,6 @@ def test_a_copy_in_a_queue_that_takes_other_events_is_quarantined_without_a_try(
             assert time.monotonic() < deadline, recorded
             time.sleep(0.05)
     assert set(recorded) == {("quarantine", "wrong_queue", queue) for queue in copies}
-    assert shop.has_heard("order.held", order_id=order["order_id"]) == 1
+    assert shop.has_heard_different("order.held", order_id=order["order_id"]) == 1
     assert not any("message_failed" in process.log for process in system.processes.values())
     shop.close()

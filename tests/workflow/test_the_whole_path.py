@@ -5,7 +5,7 @@ from datetime import datetime
 import pytest
 
 from tests.workflow_support.outsider import BATCH, SINGLE, Message, Received, Shop, order_data, signed
-from tests.workflow_support.system import System
+from tests.workflow_support.system import DAY_SECONDS, System
 
 
 def held_and_released(shop: Shop, order: dict[str, object]) -> tuple[Received, Received]:
@@ -20,13 +20,14 @@ def test_an_order_is_held_released_in_time_and_paid_out(system: System, scheme: 
     shop.enrols("s-1")
     shop.hears("seller.accepted", seller_id="s-1")
     order = order_data(splits={"s-1": 10_000})
+    # First, so that all of the period is left for the withdrawal that comes too early.
+    system.buyers_pay(order)
     event_id = shop.says("order.paid", order)
     held = shop.hears("order.held", order_id=order["order_id"])
     assert held.data["event_id"] == event_id
     assert held.data["protection_days"] == 7
     [part] = held.data["holds"]
     assert (part["seller_id"], part["amount"], part["currency"]) == ("s-1", 10_000, "CNY")
-    system.buyers_pay(order)
     shop.hears("order.funded", order_id=order["order_id"], amount=10_000, currency="CNY")
 
     too_early = shop.withdraws("s-1", 9_750)
@@ -76,12 +77,14 @@ def test_a_bad_event_in_a_batch_harms_no_other(system: System) -> None:
 def test_each_order_keeps_its_own_protection_period(system: System) -> None:
     shop = system.a_shop("--funding", "announced", days=3)
     longer, shorter = order_data(protection_days=5), order_data()
-    shop.says("order.paid", longer)
-    shop.says("order.paid", shorter)
+    shop.publish(shop.message(*(shop.event("order.paid", one) for one in (longer, shorter)), batch=True))
     held_longer, released_longer = held_and_released(shop, longer)
     held_shorter, released_shorter = held_and_released(shop, shorter)
     assert (held_longer.data["protection_days"], held_shorter.data["protection_days"]) == (5, 3)
-    assert released_shorter.data["released_at"] < released_longer.data["released_at"]
+    first, second = (datetime.fromisoformat(held.data["release_at"]) for held in (held_shorter, held_longer))
+    assert (second - first).total_seconds() == 2 * DAY_SECONDS
+    assert datetime.fromisoformat(released_shorter.data["released_at"]) >= first
+    assert datetime.fromisoformat(released_longer.data["released_at"]) >= second
 
 
 def test_what_the_bank_never_confirmed_is_not_released_until_it_does(system: System) -> None:

@@ -297,6 +297,11 @@ class Shop:
             pass
         return sum(event.type == type_ and _has(event.data, data) for event in self.received)
 
+    def has_heard_different(self, type_: str, **data: Any) -> int:
+        """Return how many such events have come so far; the relay repeats one whose confirm was slow."""
+        self.has_heard(type_)
+        return len({event.id for event in self.received if event.type == type_ and _has(event.data, data)})
+
     def listen(self) -> bool:
         """Take one message from the shop's queue; False if there is none."""
         message = self._amqp.channel.basic_get(f"events.{self.id}", no_ack=True)

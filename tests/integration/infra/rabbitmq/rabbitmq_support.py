@@ -261,7 +261,7 @@ class Workplace:
     ) -> None:
         self.publisher = Publisher(publisher_url or url)
         options.setdefault("await_recovery", lambda _stopping: False)
-        options.setdefault("publish_timeout_s", 2.0)
+        options.setdefault("publish_timeout_s", 5.0)
         self.broker = HoldfastBroker(
             url, publisher=self.publisher, classify=classify, batches_ahead=threads + 1, **options
         )

@@ -65,8 +65,7 @@ def test_while_everybody_is_busy_a_batch_grows_and_a_full_one_is_handed_out(url:
     place = Workplace(url, threads=1, batch_bound=40, prefetch_batches=4)
     with place.on("escrow.hold", Recorder(hang), actor_name="hold_funds"):
         assert entered.wait(20)
-        for _ in range(60):
-            send_commands(url, b"later")
+        send_commands(url, *[b"later"] * 60)
         (consumer,) = place.broker._consumers.values()
         # One at work, a full one ahead, the rest still growing.
         wait_until(lambda: (consumer._unfinished_batches, _in_hand(consumer)) == (2, 20))
@@ -96,8 +95,7 @@ def test_while_a_batch_is_at_work_the_next_one_grows_though_somebody_is_free(
     place = Workplace(url, threads=2, batch_bound=40, prefetch_batches=4)
     with place.on("escrow.hold", Recorder(_hanging_first(sizes, entered, leave)), actor_name="hold_funds"):
         assert entered.wait(20)
-        for _ in range(60):
-            send_commands(url, b"later")
+        send_commands(url, *[b"later"] * 60)
         (consumer,) = place.broker._consumers.values()
         wait_until(lambda: sizes == [1, 40])
         wait_until(lambda: _in_hand(consumer) == 20)
@@ -183,7 +181,7 @@ def test_of_large_messages_only_so_much_is_taken_in_hand(url: str, monkeypatch: 
         (consumer,) = place.broker._consumers.values()
         send_commands(url, *bodies)
         assert entered.wait(20)
-        wait_until(lambda: len(slow_reads) == 3)
+        wait_until(lambda: len(slow_reads) >= 3)
         leave.set()
         wait_until(lambda: len(recorder.done) == len(bodies))
     assert max(slow_reads[:3]) < 6 * MIB

@@ -83,7 +83,7 @@ def test_a_missing_dead_letter_queue_stops_its_own_queue_only_and_the_message_ge
         for number in range(6):
             body = str(number).encode()
             send(url, "holdfast.inbound", "order.paid", body)
-            wait_until(lambda body=body: body in lively.bodies, patience=5)
+            wait_until(lambda body=body: body in lively.bodies)
         assert stuck.bodies == []
         declaring.apply(url, DAY_SECONDS)
         assert read(url, "payment.match.XQ").body == b"bad"
@@ -115,7 +115,7 @@ def test_more_queues_than_threads_may_wait_and_the_others_go_on(url: str) -> Non
             send(url, "holdfast.deliver", queue, b"bad", type=f"do.{queue}")
         wait_until(lambda: all(queue in (place.broker.unready_because or "") for queue in lost))
         send(url, "holdfast.inbound", "order.paid", b"order")
-        wait_until(lambda: lively.bodies == [b"order"], patience=5)
+        wait_until(lambda: lively.bodies == [b"order"])
         declaring.apply(url, DAY_SECONDS)
         assert [read(url, f"{queue}.XQ").body for queue in lost] == [b"bad"] * 3
         wait_until(lambda: place.broker.ready)
@@ -161,7 +161,7 @@ def test_a_full_dead_letter_queue_stops_its_own_queue_only(url: str, bounded: Ca
 
         wait_until(waits_full)
         send(url, "holdfast.inbound", "order.paid", b"order")
-        wait_until(lambda: lively.bodies == [b"order"], patience=5)
+        wait_until(lambda: lively.bodies == [b"order"])
         arrived = []
         # What a relay does: it takes dead letters out, and there is room again.
         while len(arrived) < len(sent):
@@ -184,7 +184,7 @@ def test_a_missing_retry_exchange_stops_its_own_queue_only(url: str) -> None:
         wait_until(lambda: waits("payment.match", "holdfast.delay.rung.0", "missing"))
         assert "holdfast.delay.rung.0" in missing(url)
         send(url, "holdfast.inbound", "order.paid", b"order")
-        wait_until(lambda: lively.bodies == [b"order"], patience=5)
+        wait_until(lambda: lively.bodies == [b"order"])
         declaring.apply(url, DAY_SECONDS)
         wait_until(lambda: place.broker.ready)
         wait_until(lambda: any(one.attempt == 1 for batch in stuck.batches for one in batch))
@@ -207,7 +207,7 @@ def test_a_quarantine_that_takes_nothing_stops_the_queue_of_the_message_only(url
         send(url, "holdfast.inbound", "order.paid", b"forged")
         wait_until(lambda: waits("payment.intake", "quarantine", "unroutable"))
         command(url, "payment.match", b"good")
-        wait_until(lambda: lively.bodies == [b"good"], patience=5)
+        wait_until(lambda: lively.bodies == [b"good"])
         declaring.apply(url, DAY_SECONDS)
         assert read(url, "quarantine").body == b"forged"
         wait_until(lambda: place.broker.ready)

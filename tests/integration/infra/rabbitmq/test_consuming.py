@@ -2,6 +2,8 @@
 
 from collections.abc import Sequence
 
+import pytest
+
 from infra.rabbitmq.messages import Delivery
 from tests.integration.infra.rabbitmq.rabbitmq_support import (
     NUMBERS,
@@ -29,12 +31,13 @@ def test_what_is_waiting_comes_in_batches_up_to_the_bound_each_message_once(url:
     assert depth(url, "escrow.hold") == 0, "all acknowledged"
 
 
-def test_a_lone_message_does_not_wait_for_company(url: str) -> None:
+def test_a_lone_message_does_not_wait_for_company(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("infra.rabbitmq.consumer.GROW_SECONDS", 600.0)
     recorder = Recorder()
     with Workplace(url).on("escrow.hold", recorder, actor_name="hold_funds") as place:
         wait_until(lambda: place.broker.ready)
         send_commands(url, b"1")
-        wait_until(lambda: recorder.done, patience=1)
+        wait_until(lambda: recorder.done)
 
 
 def test_one_bad_message_fails_alone_and_its_neighbours_are_done(url: str) -> None:

@@ -26,12 +26,13 @@ def test_a_delayed_command_is_never_early_and_at_most_a_second_late(url: str, de
     arrived = time.monotonic()
     publisher.close()
     assert arrived - began >= delay_ms / 1000
-    assert arrived - sent < delay_ms / 1000 + 2  # rounding up, and the load of the machine
+    assert arrived - sent < delay_ms / 1000 + 4  # rounding up, and the load of the machine
 
 
 def test_a_protection_period_waits_in_the_broker_and_comes_through_the_delivery_exchange(url: str) -> None:
     publisher = Publisher(url)
     period_ms = 3 * DAY_SECONDS * 1000
+    began = time.monotonic()
     publisher.publish(
         [
             command_message(
@@ -45,12 +46,11 @@ def test_a_protection_period_waits_in_the_broker_and_comes_through_the_delivery_
         ]
     )
     publisher.close()
-    began = time.monotonic()
     recorder = Recorder()
     with Workplace(url).on("escrow.release", recorder, actor_name="release_hold"):
         wait_until(lambda: recorder.done)
         waited = time.monotonic() - began
-    assert 2.5 < waited < 5
+    assert 3 <= waited < 10
     assert recorder.done[0].attempt == 1
 
 

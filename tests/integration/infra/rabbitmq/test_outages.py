@@ -192,7 +192,7 @@ def test_a_consumer_comes_back_by_itself_after_its_connection_broke(url: str) ->
                 cable.cut()
             # What was done but not yet acknowledged comes again, before this one.
             send_commands(url, b"last")
-            wait_until(lambda: b"last" in recorder.bodies)
+            wait_until(lambda: b"last" in recorder.bodies and depth(url, "escrow.hold") == 0)
     assert depth(url, "escrow.hold") == 0
 
 
@@ -314,6 +314,7 @@ def test_innocent_messages_are_not_prefetched_beside_one_that_kills_its_workers(
     send_commands(url, *BODIES)
     for _ in range(session_module.SUSPECT_DELIVERY_COUNT):
         _die_while_holding(url, 40)
+        wait_until(lambda: depth(url, "escrow.hold") == 40)
     entered, leave = threading.Event(), threading.Event()
 
     def hang(_deliveries: Sequence[Delivery]) -> None:
@@ -323,7 +324,8 @@ def test_innocent_messages_are_not_prefetched_beside_one_that_kills_its_workers(
     recorder = Recorder(hang)
     with Workplace(url, threads=1).on("escrow.hold", recorder, actor_name="hold_funds"):
         assert entered.wait(20)
-        assert depth(url, "escrow.hold") == 39, "one at a time"
+        # One at a time.
+        wait_until(lambda: depth(url, "escrow.hold") == 39)
         leave.set()
         wait_until(lambda: len(recorder.done) == 40)
         send_commands(url, *(b"new" for _ in range(20)))

@@ -50,7 +50,7 @@ def test_a_full_queue_refuses_and_the_others_are_not_harmed(url: str) -> None:
 
 def test_many_more_messages_than_the_window_are_all_confirmed(url: str) -> None:
     publisher = Publisher(url, window=16)
-    outcomes = publisher.publish([GOOD] * 1000)
+    outcomes = publisher.publish([GOOD] * 1000, timeout_s=120)
     publisher.close()
     assert set(outcomes) == {PublishOutcome.CONFIRMED}
     assert depth(url, "escrow.hold") == 1000

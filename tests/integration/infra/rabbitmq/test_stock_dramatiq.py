@@ -90,7 +90,8 @@ def test_stock_stumbles_over_one_envelope_for_ever(
         send(fresh_url, "", "stock", json.dumps(ENVELOPE | poison).encode())
         send(fresh_url, "", "stock", json.dumps(ENVELOPE | {"args": ["good"]}).encode())
         wait_until(lambda: caplog.text.count("Consumer encountered an unexpected error") >= 5)
-    assert _left(fresh_url) >= 1, "it is still there, and stops the next consumer"
+    # It is still there, and stops the next consumer.
+    wait_until(lambda: _left(fresh_url) >= 1)
 
 
 def test_stock_lets_the_sender_decide_that_a_failure_is_none(fresh_url: str) -> None:
