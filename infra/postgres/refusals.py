@@ -32,6 +32,9 @@ def why_waiting_is_vain(error: BaseException, database_url: str) -> str | None:
         return str(cause)
     if cause is None or getattr(cause, "sqlstate", None) is not None:
         return None
+    # A fault on our side holds for every host, also where another one was not reached, as on IPv6.
+    if _WRONG_VALUE.search(str(cause)):
+        return f"libpq can't work with HOLDFAST_DATABASE_URL ({_reason(str(cause))}): mend it"
     _, *by_host = _EACH_HOST.split(str(cause))
     reasons = {_why(said, conninfo_of(database_url)) for said in by_host or [str(cause)]}
     return reasons.pop() if len(reasons) == 1 else None
@@ -46,8 +49,6 @@ def _why(said: str, fields: Mapping[str, str]) -> str | None:
             " HOLDFAST_DATABASE_URL (or unset PGOPTIONS) and set it on the role, ALTER ROLE … SET;"
             " what Holdfast needs it sets itself"
         )
-    if _WRONG_VALUE.search(said):
-        return f"libpq can't work with HOLDFAST_DATABASE_URL ({_reason(said)}): mend it"
     return None
 
 

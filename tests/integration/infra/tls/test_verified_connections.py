@@ -193,7 +193,8 @@ def test_a_database_of_another_authority_is_refused(database: str, another_ca: T
 
 
 def test_an_authority_file_that_is_not_there_is_not_waited_for(database: str) -> None:
-    url = f"{database}?sslmode=verify-full&sslrootcert=/nowhere.pem"
+    """Also where another host of the URL is away."""
+    url = f"{database.replace('@', '@127.0.0.1:9,')}?sslmode=verify-full&sslrootcert=/nowhere.pem"
     with pytest.raises(OperationalError) as refused:
         connect(url)
     sentence = why_waiting_is_vain(refused.value, url)
