@@ -6,10 +6,12 @@ from typing import Any
 
 import psycopg
 import pytest
+from amqp.exceptions import AccessRefused
 
 from infra.rabbitmq import access, declaring
 from infra.rabbitmq.access import worker_user
 from sandbox.rabbitmq import PrivateRabbitMQ
+from tests.integration.infra.rabbitmq.rabbitmq_support import broker_version
 from tests.workflow_support.broker_gate import Gate
 from tests.workflow_support.outsider import Shop, order_data
 from tests.workflow_support.system import DAY_SECONDS, WORKERS, System
@@ -90,17 +92,22 @@ def test_the_whole_path_works_with_the_least_rights(confined: tuple[System, Gate
 def test_a_copy_in_a_queue_that_takes_other_events_is_quarantined_without_a_try(
     confined: tuple[System, Gate], header: str
 ) -> None:
-    """RabbitMQ copies a message to any keys of these headers, also where its sender may not write to."""
+    """RabbitMQ copies a message to any keys of these headers, before 4.3 also to forbidden ones."""
     system, gate = confined
     known = system.a_shop()
     user = access.shop_user(known.id, {"orders"})
     gate.admit(user)
     keys = system.holdfast_json("keys", "public")["keys"]
     shop = Shop(gate.url(user), known.id, known.key, keys, prefix=known.prefix)
-    known.close()
     order = order_data()
     message = shop.message(shop.event("order.paid", order))
     message.headers[header] = ["bank.credited", "withdrawal.requested", "dispute.opened", "seller.enrolled"]
+    if broker_version(system.broker_url) >= (4, 3):
+        with pytest.raises(AccessRefused, match=r"bank\.credited"):
+            shop.publish(message)
+        # A user who may write to every key gets through.
+        shop, known = known, shop
+    known.close()
     shop.publish(message)
     shop.hears("order.held", order_id=order["order_id"])
     copies = {"payment.bank", "payout.withdrawal", "escrow.dispute", "payout.seller"}

@@ -74,7 +74,7 @@ def test_a_missing_dead_letter_queue_stops_its_own_queue_only_and_the_message_ge
     )
     with capture_logs() as logs, place:
         command(url, "payment.match", b"bad")
-        wait_until(lambda: place.broker.unready_because)
+        wait_until(lambda: "waits for" in (place.broker.unready_because or ""))
         assert place.broker.unready_because == "payment.match waits for payment.match.XQ (unroutable)"
         assert waits("payment.match", "payment.match.XQ", "unroutable")
         assert missing(url) == {"payment.match.XQ"}
@@ -236,6 +236,6 @@ def test_stopping_while_a_queue_waits_hands_its_messages_back(url: str) -> None:
         channel.queue_delete("payment.match.XQ")
     with Workplace(url).on("payment.match", failing_with(Poison), actor_name="do") as place:
         command(url, "payment.match", b"bad")
-        wait_until(lambda: place.broker.unready_because)
+        wait_until(lambda: "waits for" in (place.broker.unready_because or ""))
     wait_until(lambda: depth(url, "payment.match") == 1)
     assert not waits("payment.match", "payment.match.XQ", "unroutable")

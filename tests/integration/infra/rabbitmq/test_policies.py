@@ -179,7 +179,8 @@ def test_what_is_named_really_drops_what_its_shop_put_back_a_few_times(
         def is_gone() -> bool:
             method, _, _ = channel.basic_get("events.acme")
             if method is not None:
-                channel.basic_nack(method.delivery_tag, requeue=True)
+                # RabbitMQ 4.3 counts no `basic.nack`.
+                channel.basic_reject(method.delivery_tag, requeue=True)
             return method is None and depth(broker_with_shop, "events.acme") == 0
 
         wait_until(is_gone)
