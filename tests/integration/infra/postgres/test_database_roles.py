@@ -54,18 +54,13 @@ def granted_url(database_url: str) -> str:
 
 @pytest.fixture(scope="module")
 def as_role(granted_url: str) -> Iterator[Callable[[str, str], None]]:
-    """Return a function that runs one statement as a login that has a group role, and nothing more."""
+    """Return a function that runs one statement with the rights of a group role, and nothing more."""
     with ExitStack() as leaving:
 
         @functools.cache
         def session_of(process: str) -> psycopg.Connection:
-            # Never committed: its login goes with it.
             session = leaving.enter_context(closing(psycopg.connect(granted_url)))
-            login = sql.Identifier(f"hf_test_{process}_{secrets.token_hex(4)}")
-            session.execute(
-                sql.SQL("CREATE ROLE {} IN ROLE {}").format(login, sql.Identifier(role_name(process)))
-            )
-            session.execute(sql.SQL("SET LOCAL ROLE {}").format(login))
+            session.execute(sql.SQL("SET LOCAL ROLE {}").format(sql.Identifier(role_name(process))))
             return session
 
         def run(process: str, statement: str) -> None:
