@@ -23,7 +23,7 @@ def main() -> int:
     parser.add_argument("--copies", type=int, default=2, help="processes of each worker (2)")
     parser.add_argument("--fault", action="append", default=[], help="only this fault (repeatable; all)")
     parser.add_argument("--seed", type=int, help="draws load and faults of an earlier run again")
-    parser.add_argument("--keep", action="store_true", help="keep logs and data")
+    parser.add_argument("--keep", action="store_true", help="keep logs and data also of a run that ends well")
     given = parser.parse_args()
     options = Options(
         seed=secrets.randbelow(1_000_000) if given.seed is None else given.seed,
@@ -38,10 +38,12 @@ def main() -> int:
     # Also as a background job, which ignores Ctrl-C by default: whatever was started is stopped again.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.default_int_handler)
+    keep = True
     try:
         report = run(options, folder, lambda line: print(line, flush=True))  # noqa: T201 - what it is for
+        keep = given.keep or not report.ok
     finally:
-        if given.keep:
+        if keep:
             sys.stdout.write(f"kept: {folder}\n")
         else:
             shutil.rmtree(folder, ignore_errors=True)
