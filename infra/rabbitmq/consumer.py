@@ -29,7 +29,7 @@ from infra.rabbitmq.availability import Availability
 from infra.rabbitmq.batch import Batch, BatchMessage
 from infra.rabbitmq.messages import Delivery
 from infra.rabbitmq.queue_wait import QueueWait
-from infra.rabbitmq.session import LOST_SESSION, Buffered, Session
+from infra.rabbitmq.session import LOST_SESSION, SUSPECT_DELIVERY_COUNT, Buffered, Session, delivery_count
 
 log = structlog.get_logger(__name__)
 
@@ -354,16 +354,25 @@ class QueueConsumer(Consumer):
         self._taken_at = now
 
     def _cut(self, waiting: _Waiting) -> list[Buffered]:
-        """Take the next batch from what waits, one message at least."""
+        """
+        Take the next batch from what waits, one message at least.
+
+        A redelivered message may be what broke its worker, so each redelivery halves the batch that it may
+        be in, and a suspect goes alone. Taking every one alone would turn one restart into thousands of
+        transactions, behind which new messages pile up until the next restart.
+        """
         buffered = waiting.buffered
-        taken = [buffered.popleft()]
-        size = len(taken[0].delivery.body)
-        # What was delivered before may be what broke its worker; it is handled on its own.
-        if not taken[0].delivery.redelivered:
-            while buffered and len(taken) < self._batch_bound and not buffered[0].delivery.redelivered:
-                if size + len(buffered[0].delivery.body) > self._batch_bytes:
-                    break
-                taken.append(buffered.popleft())
-                size += len(taken[-1].delivery.body)
+        taken: list[Buffered] = []
+        size, most, most_bytes = 0, self._batch_bound, self._batch_bytes
+        while buffered:
+            delivery = buffered[0].delivery
+            if delivery.redelivered:
+                count = delivery_count(delivery.headers)
+                most = 1 if count >= SUSPECT_DELIVERY_COUNT else min(most, self._batch_bound >> count)
+                most_bytes = min(most_bytes, self._batch_bytes >> count)
+            if taken and (len(taken) >= most or size + len(delivery.body) > most_bytes):
+                break
+            taken.append(buffered.popleft())
+            size += len(delivery.body)
         waiting.size -= size
         return taken

@@ -7,7 +7,7 @@ A channel's delivery tags mean nothing on the next one, so whatever belongs to a
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -25,7 +25,8 @@ log = structlog.get_logger(__name__)
 
 # A message that came back this often may be what killed its workers. Until one below it is seen, a consumer
 # takes one at a time, so that a crash counts against that one and not against hundreds beside it.
-SUSPECT_DELIVERY_COUNT = 3
+# Every lost connection counts, too: a few of them in a row must not make a whole backlog go one by one.
+SUSPECT_DELIVERY_COUNT = 8
 # So long a finished batch waits for an earlier one, so that one frame can acknowledge both.
 ACK_PATIENCE_SECONDS = 0.1
 # How often a consumer with enough in hand still reads a little. Far below the 15 seconds for which RabbitMQ
@@ -40,6 +41,12 @@ class ConsumerCancelled(Exception):
 
 
 LOST_SESSION: tuple[type[BaseException], ...] = (ConsumerCancelled, *CONNECTION_ERRORS)
+
+
+def delivery_count(headers: Mapping[str, object]) -> int:
+    """Return how often a redelivered message has gone back to its queue, as the broker counts."""
+    count = headers.get("x-delivery-count")
+    return max(0, count) if isinstance(count, int) else 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -336,8 +343,8 @@ class Session:
         """Take what the reader left to pika."""
         headers = properties.headers or {}
         if self._careful:
-            count = headers.get("x-delivery-count", 0)
-            self._widen = not (isinstance(count, int) and count >= SUSPECT_DELIVERY_COUNT)
+            # On a first delivery the header is the sender's word.
+            self._widen = not method.redelivered or delivery_count(headers) < SUSPECT_DELIVERY_COUNT
         self._add(
             method.delivery_tag,
             delivery_from_wire(

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 import pytest
 
 from infra.rabbitmq.messages import Delivery
+from infra.rabbitmq.session import SUSPECT_DELIVERY_COUNT
 from tests.integration.infra.rabbitmq.rabbitmq_support import (
     NUMBERS,
     Poison,
@@ -108,13 +109,28 @@ def test_the_commands_of_one_queue_each_get_their_own_batches(url: str) -> None:
     assert {delivery.type for delivery in checks.done} == {"check_transfer"}
 
 
-def test_a_redelivered_message_is_handled_on_its_own(url: str) -> None:
-    send_commands(url, *NUMBERS[:10])
-    with amqp(url) as channel:
-        for _ in range(5):
-            channel.basic_get("escrow.hold")
-    recorder = Recorder()
-    with Workplace(url).on("escrow.hold", recorder, actor_name="hold_funds"):
-        wait_until(lambda: len(recorder.done) == 10)
-    redelivered = [batch for batch in recorder.batches if any(one.redelivered for one in batch)]
-    assert [len(batch) for batch in redelivered] == [1] * 5
+@pytest.mark.parametrize(("times", "largest"), [(1, 8), (2, 4), (SUSPECT_DELIVERY_COUNT, 1)])
+def test_each_redelivery_halves_the_batch_and_a_suspect_goes_alone(
+    url: str, times: int, largest: int
+) -> None:
+    """One by one, what a killed worker had in hand would keep new orders waiting for minutes."""
+    send_commands(url, *[b"again"] * 32)
+    for _ in range(times):
+        with amqp(url) as channel:
+            for _ in range(32):
+                channel.basic_get("escrow.hold")
+        wait_until(lambda: depth(url, "escrow.hold") == 32)
+    place = Workplace(url, threads=1, batch_bound=16)
+
+    def a_batch_is_in_hand() -> bool:
+        (consumer,) = place.broker._consumers.values()
+        return any(len(waiting.buffered) >= largest for waiting in list(consumer._buffers.values()))
+
+    def wait_at_first(_deliveries: Sequence[Delivery]) -> None:
+        if largest > 1 and not recorder.done:
+            wait_until(a_batch_is_in_hand)
+
+    recorder = Recorder(wait_at_first)
+    with place.on("escrow.hold", recorder, actor_name="hold_funds"):
+        wait_until(lambda: len(recorder.done) == 32)
+    assert max(map(len, recorder.batches)) == largest

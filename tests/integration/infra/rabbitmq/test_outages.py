@@ -352,7 +352,8 @@ def test_what_kills_every_worker_ends_as_a_dead_letter_and_the_others_are_done(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With stock settings it goes round for ever (RabbitMQ 3) or takes its neighbours along (RabbitMQ 4)."""
-    arguments = {**topology.work_queue_arguments("escrow.hold"), "x-delivery-limit": 8}
+    limit = session_module.SUSPECT_DELIVERY_COUNT + 5
+    arguments = {**topology.work_queue_arguments("escrow.hold"), "x-delivery-limit": limit}
     with amqp(url) as channel:
         channel.queue_delete("escrow.hold")
         channel.queue_declare("escrow.hold", durable=True, arguments=arguments)
