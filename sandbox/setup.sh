@@ -223,6 +223,11 @@ esac
 has_apt() { command -v apt-get && command -v dpkg; } >/dev/null
 can_install() { [ "$(id -u)" = 0 ] && has_apt; }
 
+# The product does without; the tests' certificates and Erlang's `erl_call` do not.
+if [[ $purpose =~ ^(dev|guides|bench)$ ]] && command -v getent >/dev/null && ! getent hosts localhost >/dev/null; then
+    fail "the name localhost does not resolve, and the tests need it: add the line '127.0.0.1 localhost' to /etc/hosts"
+fi
+
 mkdir -p "$local_folder"
 need_room "$local_folder" 100
 # A second run waits for the first and then finds everything done.

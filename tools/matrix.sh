@@ -62,13 +62,15 @@ run_system() {
     # The last word on a step counts, so one that is never come to is told, too.
     for step in $steps; do printf 'matrix: %s did not end\n' "$step"; done
     make_root "$system" "$root"
+    # An installer writes it, debootstrap does not.
+    if [ ! -e "$root/etc/hosts" ]; then printf '127.0.0.1 localhost\n' >"$root/etc/hosts"; fi
     mount -t proc proc "$root/proc"
     mount -t sysfs sysfs "$root/sys"
     mount --rbind /dev "$root/dev"
     if [ "$system" != "${system%%:*}" ]; then user=dev; fi
     home=$root/root
     if [ "$user" != root ]; then home=$root/home/$user; fi
-    rm -rf "$home/holdfast"
+    rm -rf "$home/holdfast" "$home/.cache/holdfast"
     git clone --quiet --no-hardlinks "$PWD" "$home/holdfast"
     if [ "$user" != root ]; then chroot "$root" chown -R "$user" "/home/$user/holdfast"; fi
     for step in $steps; do
