@@ -1,7 +1,6 @@
 """What waits in queues and who consumes them, asked over plain AMQP."""
 
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
@@ -77,16 +76,24 @@ class QueueDepth:
         Raises:
             DepthRefused: this user has no right on the queue.
         """
-        return self.of_all([queue_name])(queue_name)
+        return _depth(self._look([queue_name]).get(queue_name))
 
-    def of_all(self, queue_names: Iterable[str]) -> Callable[[str], int]:
+    def of_all(self, queue_names: Collection[str]) -> Callable[[str], int]:
         """Ask for several queues on one connection; return what answers for each of them as a call does."""
+        looks = self._look(queue_names)
+        # A queue that costs the connection must not hide the others.
+        for queue_name in set(queue_names) - set(looks):
+            looks |= self._look([queue_name])
+        return lambda queue_name: _depth(looks.get(queue_name))
+
+    def _look(self, queue_names: Iterable[str]) -> dict[str, Seen | Missing | Refused]:
         parameters = connection_parameters(self._broker_url, name="queue depth")
         parameters.blocked_connection_timeout = 5
-        looks: dict[str, Seen | Missing | Refused] = {}
-        with suppress(*CONNECTION_ERRORS), pika.BlockingConnection(parameters) as connection:
-            looks = {look.queue: look for look in look_at_queues(connection, queue_names)}
-        return lambda queue_name: _depth(looks.get(queue_name))
+        try:
+            with pika.BlockingConnection(parameters) as connection:
+                return {look.queue: look for look in look_at_queues(connection, queue_names)}
+        except CONNECTION_ERRORS:
+            return {}
 
 
 def _depth(look: Seen | Missing | Refused | None) -> int:

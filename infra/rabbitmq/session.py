@@ -46,7 +46,7 @@ LOST_SESSION: tuple[type[BaseException], ...] = (ConsumerCancelled, *CONNECTION_
 def delivery_count(headers: Mapping[str, object]) -> int:
     """Return how often a redelivered message has gone back to its queue, as the broker counts."""
     count = headers.get("x-delivery-count")
-    return max(0, count) if isinstance(count, int) else 0
+    return max(1, count) if isinstance(count, int) else 1
 
 
 @dataclass(frozen=True, slots=True)

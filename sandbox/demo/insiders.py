@@ -10,6 +10,7 @@ from typing import LiteralString
 import psycopg
 
 from sandbox.demo.checks import Check
+from sandbox.errors import LocalServiceError
 from sandbox.installation import Installation
 
 _SHORTEN_A_PERIOD = """
@@ -46,12 +47,12 @@ def _try_as_worker(installation: Installation, process: str, what: str, statemen
 def _try_as_operator(installation: Installation) -> Check:
     raising = ("bound", "set", "claims", "--currency", "EUR", "--amount", "9000000", "--why", "greed")
     proposal = str(json.loads(installation.run_command(*raising, "--json"))["proposal"])
-    installation.run_command("proposal", "approve", proposal, may_say_no=True)
-    state = json.loads(installation.run_command("proposal", "show", proposal, "--json"))["state"]
-    return Check(
-        "an operator raises a bound and approves that alone: it still waits for a second login",
-        [] if state == "proposed" else [f"the proposal is {state}"],
-    )
+    attempt, reason = "an operator raises a bound and approves that alone", "it takes another operator"
+    try:
+        installation.run_command("proposal", "approve", proposal)
+    except LocalServiceError as refusal:
+        return Check(f"{attempt}: {reason}", [] if reason in str(refusal) else [str(refusal)])
+    return Check(attempt, ["it was carried out"])
 
 
 def _try_as_owner(installation: Installation) -> Check:

@@ -220,6 +220,4 @@ def test_back_at_an_earlier_moment_nothing_is_paid_twice_and_the_audit_passes(
     everybody_has_their_money(system, shop)
     assert system.broken_promises() == []
     assert report(system) == (True, {})
-    narrate(
-        "payouts go on: the bank was asked under the ids that it knows, and paid nothing twice; audit passed"
-    )
+    narrate("payouts go on: the bank was asked under the ids that it knows, and paid nothing twice")

@@ -6,6 +6,7 @@ import secrets
 import subprocess
 import time
 from collections.abc import Sequence
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -85,7 +86,9 @@ class Client:
         waits, data = answer["data"].get("why"), answer["data"]
         assert exit_code == 0
         assert (data["state"], waits) in {("held", "period"), ("held", None), ("released", None)}
-        assert {hold["release_at"] > data["as_of"] for hold in data["holds"]} == {True} or waits is None
+        left = datetime.fromisoformat(data["holds"][0]["release_at"]) - datetime.fromisoformat(data["as_of"])
+        # It may come due while the answer is read.
+        assert left.total_seconds() > 0 if waits == "period" else left.total_seconds() < 1
         assert self.asks("status", shop, "o-none")[1]["data"]["reason"] == "unknown_order"
         kept = (self._folder / f"{shop}.events.jsonl").read_text().splitlines()
         told = {json.loads(line)["type"] for line in kept}
