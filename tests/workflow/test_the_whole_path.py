@@ -20,11 +20,12 @@ def test_an_order_is_held_released_in_time_and_paid_out(system: System, scheme: 
     shop.enrols("s-1")
     shop.hears("seller.accepted", seller_id="s-1")
     order = order_data(splits={"s-1": 10_000})
+    paid = shop.event("order.paid", order)
     # First, so that all of the period is left for the withdrawal that comes too early.
     system.buyers_pay(order)
-    event_id = shop.says("order.paid", order)
+    shop.publish(shop.message(paid))
     held = shop.hears("order.held", order_id=order["order_id"])
-    assert held.data["event_id"] == event_id
+    assert held.data["event_id"] == paid["id"]
     assert held.data["protection_days"] == 7
     [part] = held.data["holds"]
     assert (part["seller_id"], part["amount"], part["currency"]) == ("s-1", 10_000, "CNY")
