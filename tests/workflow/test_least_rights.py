@@ -92,7 +92,7 @@ def test_the_whole_path_works_with_the_least_rights(confined: tuple[System, Gate
 def test_a_copy_in_a_queue_that_takes_other_events_is_quarantined_without_a_try(
     confined: tuple[System, Gate], header: str
 ) -> None:
-    """RabbitMQ copies a message to any keys of these headers, before 4.3 also to forbidden ones."""
+    """RabbitMQ copies a message to any keys of these headers, 3.10 also to forbidden ones."""
     system, gate = confined
     known = system.a_shop()
     user = access.shop_user(known.id, {"orders"})
@@ -102,7 +102,7 @@ def test_a_copy_in_a_queue_that_takes_other_events_is_quarantined_without_a_try(
     order = order_data()
     message = shop.message(shop.event("order.paid", order))
     message.headers[header] = ["bank.credited", "withdrawal.requested", "dispute.opened", "seller.enrolled"]
-    if broker_version(system.broker_url) >= (4, 3):
+    if broker_version(system.broker_url) >= (4,):
         with pytest.raises(AccessRefused, match=r"bank\.credited"):
             shop.publish(message)
         # A user who may write to every key gets through.
