@@ -27,7 +27,8 @@ from schemas.questions import (
     StatementRequested,
 )
 from workers.exporter.books import read_gauges
-from workers.query.answers import Asked, answer
+from workers.query.answers import answer
+from workers.query.lookups import Asked
 from workers.query.snapshots import Snapshots
 
 # Of so many orders one is still held.
@@ -61,7 +62,7 @@ def _measure(there: Installation, orders: int) -> dict[str, float]:
 
         def ask(question: Question) -> None:
             with snapshots.open() as snapshot:
-                answer(snapshot, Asked(SHOP, "e", question))
+                answer(snapshot, [Asked(SHOP, "e", question)])
 
         def read() -> None:
             with engine.connect() as connection:

@@ -176,7 +176,7 @@ class SellerBalance:
 
 
 # Of lines as in the view `balance_lines`, grouped by seller and currency.
-BALANCES: Final = """
+_BALANCES: Final = """
     seller_id, currency,
     coalesce(sum(net_minor) FILTER (WHERE account = 'held'), 0) AS held,
     coalesce(sum(net_minor) FILTER (WHERE account = 'available'), 0) AS available,
@@ -201,47 +201,31 @@ LINES_AT: Final = """(
 
 
 def read_seller_balances(
-    connection: Connection, shop_id: str, seller_id: str | None = None
+    connection: Connection, shop_id: str, seller_ids: set[str] | None = None, *, at: datetime | None = None
 ) -> list[SellerBalance]:
     """
-    Return the balances of one seller, or of all sellers of a shop, from sealed subtotals plus the tail.
+    Return the balances of some or all sellers of a shop, by seller and currency: subtotals plus the tail.
 
     `paid_out` is what payouts took from the bank less what came back; what buyers got back is no payout.
-    One statement, so one snapshot.
+    With `at` by what was booked before, of those who had moved something by then. One statement, so one
+    snapshot.
     """
-    return _read_balances(connection, "balance_lines", shop_id, seller_id)
-
-
-def read_seller_balances_at(
-    connection: Connection, shop_id: str, seller_id: str | None, *, at: datetime
-) -> list[SellerBalance]:
-    """Return the same by what was booked before `at`, of those who had or moved something by then."""
-    return _read_balances(connection, LINES_AT, shop_id, seller_id, "HAVING sum(moved_minor) > 0", at=at)
-
-
-def _read_balances(
-    connection: Connection,
-    lines: str,
-    shop_id: str,
-    seller_id: str | None,
-    having: str = "",
-    **values: object,
-) -> list[SellerBalance]:
+    # Only what is asked for: a condition that may be nothing spoils the plan.
+    chosen = "seller_id <> ''" if seller_ids is None else "seller_id = ANY(CAST(:sellers AS text[]))"
     rows = connection.execute(
         text(f"""
-            SELECT {BALANCES}
-            FROM {lines}
-            WHERE shop_id = :shop AND seller_id <> ''
-              AND (CAST(:seller AS text) IS NULL OR seller_id = :seller)
-            GROUP BY seller_id, currency {having} ORDER BY seller_id, currency
+            SELECT {_BALANCES} FROM {"balance_lines" if at is None else LINES_AT}
+            WHERE shop_id = :shop AND {chosen}
+            GROUP BY seller_id, currency {"" if at is None else "HAVING sum(moved_minor) > 0"}
+            ORDER BY seller_id, currency
         """),
-        {"shop": shop_id, "seller": seller_id, **values},
+        {"shop": shop_id, "sellers": sorted(seller_ids or ()), "at": at},
     )
-    return [balance_of(row) for row in rows]
+    return [_balance_of(row) for row in rows]
 
 
-def balance_of(row: Any) -> SellerBalance:  # noqa: ANN401 - a result row
-    """Read a row of `BALANCES`."""
+def _balance_of(row: Any) -> SellerBalance:  # noqa: ANN401 - a result row
+    """Read a row of `_BALANCES`."""
     return SellerBalance(
         row.seller_id,
         row.currency,

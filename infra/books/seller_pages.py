@@ -14,7 +14,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from infra.books.postings import BALANCES, LINES_AT, SellerBalance, balance_of
+from infra.books.postings import SellerBalance, read_seller_balances
 from ledger.movements import OWN_ACCOUNTS, MovementKind, find_movements
 from ledger.postings import PostingKind
 
@@ -91,23 +91,9 @@ def read_balances(
     connection: Connection, shop_id: str, keys: Sequence[Key], *, at: datetime | None
 ) -> list[SellerBalance]:
     """Return the balances of these, in their order; with `at` as they were, by what was booked before."""
-    found = {
-        (row.seller_id, row.currency): balance_of(row)
-        for row in connection.execute(
-            text(f"""
-                SELECT {BALANCES}
-                FROM {"balance_lines" if at is None else LINES_AT}
-                WHERE shop_id = :shop AND seller_id = ANY(CAST(:sellers AS text[]))
-                GROUP BY seller_id, currency
-            """),
-            {
-                "shop": shop_id,
-                "sellers": sorted({seller for seller, _ in keys}),
-                **({"at": at} if at is not None else {}),
-            },
-        )
-    }
-    return [found[key] for key in keys]
+    balances = read_seller_balances(connection, shop_id, {seller for seller, _ in keys}, at=at)
+    found = {(one.seller_id, one.currency): one for one in balances}
+    return [found.get(key) or SellerBalance(*key, 0, 0, 0, 0, 0) for key in keys]
 
 
 @dataclass(frozen=True, slots=True)

@@ -105,6 +105,7 @@ class HoldfastBroker(Broker):
         self._day_seconds = day_seconds
         self._external: dict[str, str] = {}
         self._giving_way: set[str] = set()
+        self._gather_seconds: dict[str, float] = {}
         self._commands: dict[str, dict[str, str]] = {}
         self._consumers: dict[str, QueueConsumer] = {}
         self._borrowed: set[str] = set()
@@ -177,6 +178,10 @@ class HoldfastBroker(Broker):
 
         return Actor(run, broker=self, actor_name=actor_name, queue_name=queue_name, priority=0, options={})
 
+    def gather(self, queue_name: str, seconds: float) -> None:
+        """Begin a queue's batches so far apart, unless one is full; a message after a lull does not wait."""
+        self._gather_seconds[queue_name] = seconds
+
     def borrow(self, queue_names: Collection[str]) -> None:
         """Read queues that are another process's in the end: where RabbitMQ does not let us, it has them."""
         self._borrowed.update(queue_names)
@@ -224,6 +229,7 @@ class HoldfastBroker(Broker):
             prefetch=self._prefetch,
             batches_ahead=self.batches_ahead - (queue_name in self._giving_way),
             idle_seconds=timeout / 1000,
+            gather_seconds=self._gather_seconds.get(queue_name, 0.0),
             on_refused=partial(self.leave, [queue_name]) if queue_name in self._borrowed else None,
         )
         self._consumers[queue_name] = consumer

@@ -86,6 +86,7 @@ class QueueConsumer(Consumer):
         prefetch: how many unacknowledged messages the channel may hold.
         batches_ahead: how many batches may be handed out and unfinished at once.
         idle_seconds: how long one call waits for messages.
+        gather_seconds: a batch that could still grow begins no sooner after the one before.
         on_refused: called where RabbitMQ does not let this user read the queue; else that is tried again.
     """
 
@@ -103,6 +104,7 @@ class QueueConsumer(Consumer):
         prefetch: int,
         batches_ahead: int,
         idle_seconds: float,
+        gather_seconds: float = 0.0,
         on_refused: Callable[[], None] | None = None,
     ) -> None:
         self._queue_name = queue_name
@@ -115,9 +117,10 @@ class QueueConsumer(Consumer):
         self._batch_bytes = batch_bytes
         self._batches_ahead = batches_ahead
         self._idle_seconds = idle_seconds
+        self._gather_seconds = gather_seconds
         self._lock = threading.Lock()
         self._unfinished_batches = 0
-        self._taken_at = 0.0
+        self._taken_at = -math.inf
         self._session: Session | None = None
         self._wait = QueueWait(queue_name)
         self._buffers: OrderedDict[str, _Waiting] = OrderedDict()
@@ -294,11 +297,13 @@ class QueueConsumer(Consumer):
         )
 
     def _growing_seconds(self, now: float) -> float:
-        """How much longer the next batch may grow at most, while another is at work."""
+        """How much longer the next batch may grow at most."""
+        if not self._unfinished_batches:
+            return self._taken_at + self._gather_seconds - now
         if self._unfinished_batches >= self._batches_ahead - 1:
             # Nobody is free, at least until one of those at work ends.
             return math.inf
-        return self._taken_at + GROW_SECONDS - now
+        return self._taken_at + max(GROW_SECONDS, self._gather_seconds) - now
 
     def _pause_seconds(self, deadline: float) -> float:
         """How long to wait for what comes; a batch that ends wakes us before that."""
@@ -336,7 +341,7 @@ class QueueConsumer(Consumer):
             if self._unfinished_batches >= self._batches_ahead:
                 return None
             now = time.monotonic()
-            if self._unfinished_batches and self._growing_seconds(now) > 0 and self._gains_by_waiting():
+            if self._growing_seconds(now) > 0 and self._gains_by_waiting():
                 return None
             self._begin_batch(now)
         actor_name, waiting = self._buffers.popitem(last=False)

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
-from infra.books.postings import SellerBalance, read_seller_balances, read_seller_balances_at
+from infra.books.postings import SellerBalance, read_seller_balances
 from ops.environment import Environment, Need
 from ops.failures import CommandFailed, unknown
 from ops.options import AsOfOption, JsonOption, SellerOption, ShopOption
@@ -20,11 +20,7 @@ def show_balances(
     with Environment(Need.DATABASE).reading() as connection:
         if not is_shop(connection, shop):
             raise unknown("shop", shop)
-        rows = (
-            read_seller_balances(connection, shop, seller)
-            if as_of is None
-            else read_seller_balances_at(connection, shop, seller, at=as_of)
-        )
+        rows = read_seller_balances(connection, shop, {seller} if seller else None, at=as_of)
         if seller is not None and not rows and not is_seller(connection, shop, seller):
             raise CommandFailed(f"shop {shop} has no seller {seller}")
     if not json:

@@ -9,6 +9,9 @@ from workers.process import WorkerProcess, declare_event_actor
 from workers.query import handlers
 from workers.query.snapshots import Snapshots
 
+# However small, a batch costs three transactions on the primary and a confirm, which orders need too.
+_GATHER_SECONDS = 0.2
+
 
 def declare_actors(process: WorkerProcess, *, snapshots: Snapshots) -> None:
     begin_at_zero(QUESTIONS, handlers.RESULTS)
@@ -23,3 +26,4 @@ def declare_actors(process: WorkerProcess, *, snapshots: Snapshots) -> None:
         handlers.answer_questions(tools, events)
 
     declare_event_actor(process, queue=QUERY_QUESTION, name="question_asked", handle=question_asked)
+    process.broker.gather(QUERY_QUESTION, _GATHER_SECONDS)

@@ -8,7 +8,6 @@ from typing import Final, TypedDict
 from uuid import UUID
 
 from infra.books.seller_pages import (
-    Key,
     Period,
     SellerMovement,
     find_keys,
@@ -17,7 +16,6 @@ from infra.books.seller_pages import (
     read_movements,
     read_periods,
 )
-from infra.books.waiting import find_order_statuses, find_withdrawal_statuses
 from infra.messaging.outbox import StoredEvent
 from schemas.answers import (
     Answer,
@@ -36,7 +34,6 @@ from schemas.questions import (
     BalanceRequested,
     EventsRequested,
     OrderStatusRequested,
-    Question,
     StatementRequested,
     WithdrawalStatusRequested,
 )
@@ -50,21 +47,13 @@ from workers.query.decisions import (
     read_cursor,
     write_cursor,
 )
+from workers.query.lookups import Asked, Lookups, look_up
 from workers.query.snapshots import Snapshot
 from workers.refusals import Refused
 
 _UNKNOWN_SELLER: Final = Refused(Reason.UNKNOWN_SELLER, "nobody has enrolled them, and no order named them")
 _BEFORE_ALL: Final = (datetime(1, 1, 1, tzinfo=UTC), UUID(int=0))
 _FIRST_KEY: Final = ("", "")
-
-
-@dataclass(frozen=True, slots=True)
-class Asked:
-    """One question of one shop, with the event that carried it."""
-
-    shop_id: str
-    event_id: str
-    question: Question
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,38 +71,33 @@ class _Head(TypedDict):
     position: Position
 
 
-def answer(snapshot: Snapshot, asked: Asked) -> Answered:
-    """Answer a question, or say why not."""
-    found = _answer(snapshot, asked)
-    if isinstance(found, Answered):
-        return found
-    return Answered(reject(snapshot, asked.question.request_id, asked.event_id, found))
+def answer(snapshot: Snapshot, questions: Sequence[Asked]) -> list[Answered]:
+    """Answer each question, or say why not; in their order."""
+    lookups = look_up(snapshot.connection, questions)
+    return [
+        reject(snapshot, asked, found) if isinstance(found, Refused) else found
+        for asked in questions
+        for found in [_answer(snapshot, asked, lookups)]
+    ]
 
 
-def reject(snapshot: Snapshot, request_id: str, event_id: str, refused: Refused) -> QuestionRejected:
+def reject(snapshot: Snapshot, asked: Asked, refused: Refused) -> Answered:
     """Say why there is no answer."""
-    as_of = snapshot.as_of
-    return QuestionRejected(
-        request_id=request_id,
-        event_id=event_id,
-        as_of=as_of,
-        position=snapshot.position(as_of),
-        reason=refused.reason,
-        detail=refused.detail,
-    )
+    head = _head(snapshot, asked, snapshot.as_of)
+    return Answered(QuestionRejected(**head, reason=refused.reason, detail=refused.detail))
 
 
-def _answer(snapshot: Snapshot, asked: Asked) -> Answered | Refused:
+def _answer(snapshot: Snapshot, asked: Asked, lookups: Lookups) -> Answered | Refused:
     question = asked.question
     match question:
         case BalanceRequested():
-            return _report_balances(snapshot, asked, question)
+            return _report_balances(snapshot, asked, question, lookups)
         case StatementRequested():
             return _report_statement(snapshot, asked, question)
         case OrderStatusRequested():
-            return _report_order(snapshot, asked, question)
+            return _report_order(snapshot, asked, question, lookups)
         case WithdrawalStatusRequested():
-            return _report_withdrawal(snapshot, asked, question)
+            return _report_withdrawal(snapshot, asked, question, lookups)
         case EventsRequested():
             return _repeat_events(snapshot, asked, question)
         case _:
@@ -129,7 +113,9 @@ def _head(snapshot: Snapshot, asked: Asked, as_of: datetime) -> _Head:
     )
 
 
-def _report_balances(snapshot: Snapshot, asked: Asked, question: BalanceRequested) -> Answered | Refused:
+def _report_balances(
+    snapshot: Snapshot, asked: Asked, question: BalanceRequested, lookups: Lookups
+) -> Answered | Refused:
     as_of, after = question.as_of, _FIRST_KEY
     if question.cursor is not None:
         cursor = read_cursor(question.cursor, parts=2, now=snapshot.now)
@@ -139,16 +125,21 @@ def _report_balances(snapshot: Snapshot, asked: Asked, question: BalanceRequeste
     if as_of is not None and (refused := judge_moment("as_of", as_of, snapshot.now)) is not None:
         return refused
     seller = question.seller_id
-    if seller is not None and not is_known(snapshot.connection, asked.shop_id, seller):
+    today = lookups.balances.get((asked.shop_id, seller or ""))
+    if seller is not None and not today and not is_known(snapshot.connection, asked.shop_id, seller):
         return _UNKNOWN_SELLER
-    keys = find_keys(
-        snapshot.connection,
-        asked.shop_id,
-        seller_id=seller,
-        currency=question.currency,
-        after=after,
-        limit=MAX_ITEMS + 1,
-    )
+    if today and as_of is None:
+        found = [balance for balance in today if question.currency in {None, balance.currency}]
+    else:
+        keys = find_keys(
+            snapshot.connection,
+            asked.shop_id,
+            seller_id=seller,
+            currency=question.currency,
+            after=after,
+            limit=MAX_ITEMS + 1,
+        )
+        found = read_balances(snapshot.connection, asked.shop_id, keys, at=as_of)
     balances = [
         ReportedBalance(
             seller_id=balance.seller_id,
@@ -159,7 +150,7 @@ def _report_balances(snapshot: Snapshot, asked: Asked, question: BalanceRequeste
             paid_out=balance.paid_out,
             owed=balance.owed,
         )
-        for balance in read_balances(snapshot.connection, asked.shop_id, keys, at=as_of)
+        for balance in found
     ]
     if question.currency is not None and seller is not None and not balances:
         # Known, and never had any of it.
@@ -167,11 +158,12 @@ def _report_balances(snapshot: Snapshot, asked: Asked, question: BalanceRequeste
         balances = [ReportedBalance(seller_id=seller, currency=question.currency, **nothing)]
     fitting = count_fitting([(balance,) for balance in balances])
     told_as_of = min(as_of or snapshot.as_of, snapshot.as_of)
+    last = balances[fitting - 1] if fitting < len(balances) else None
     return Answered(
         BalanceReported(
             **_head(snapshot, asked, told_as_of),
             balances=tuple(balances[:fitting]),
-            next=write_cursor(told_as_of, keys[fitting - 1]) if fitting < len(balances) else None,
+            next=write_cursor(told_as_of, (last.seller_id, last.currency)) if last else None,
         )
     )
 
@@ -274,9 +266,10 @@ def _choose_period(
     return by_currency.get(currency or ""), others[0] if others else None
 
 
-def _report_order(snapshot: Snapshot, asked: Asked, question: OrderStatusRequested) -> Answered | Refused:
-    key: Key = (asked.shop_id, question.order_id)
-    status = find_order_statuses(snapshot.connection, [key]).get(key)
+def _report_order(
+    snapshot: Snapshot, asked: Asked, question: OrderStatusRequested, lookups: Lookups
+) -> Answered | Refused:
+    status = lookups.orders.get((asked.shop_id, question.order_id))
     if status is None:
         return Refused(Reason.UNKNOWN_ORDER, "the shop has no such order")
     return Answered(
@@ -305,10 +298,9 @@ def _report_order(snapshot: Snapshot, asked: Asked, question: OrderStatusRequest
 
 
 def _report_withdrawal(
-    snapshot: Snapshot, asked: Asked, question: WithdrawalStatusRequested
+    snapshot: Snapshot, asked: Asked, question: WithdrawalStatusRequested, lookups: Lookups
 ) -> Answered | Refused:
-    key: Key = (asked.shop_id, question.withdrawal_id)
-    status = find_withdrawal_statuses(snapshot.connection, [key]).get(key)
+    status = lookups.withdrawals.get((asked.shop_id, question.withdrawal_id))
     if status is None:
         return Refused(Reason.UNKNOWN_WITHDRAWAL, "the shop has no such withdrawal")
     return Answered(

@@ -25,8 +25,9 @@ from schemas.reasons import Reason
 from schemas.told import OutgoingData
 from workers.intake import Rejection, take_in
 from workers.query import store
-from workers.query.answers import Answered, Asked, answer, reject
+from workers.query.answers import Answered, answer, reject
 from workers.query.decisions import TOO_MANY, allow, cost_of_repeating
+from workers.query.lookups import Asked
 from workers.query.snapshots import Snapshot, Snapshots
 from workers.rounds import in_rounds
 
@@ -95,11 +96,7 @@ def _tell(tools: QueryTools, events: Sequence[InboundEvent], allowed: set[_Key])
     """Read the answers in one snapshot, then keep and publish them in one step."""
     with tools.snapshots.open() as snapshot:
         refuse = _refusing(snapshot)
-        answers = {
-            event.key: _read(snapshot, event, event.data, is_allowed=event.key in allowed)
-            for event in events
-            if isinstance(event.data, Question)
-        }
+        answers = _read(snapshot, events, allowed)
     with tools.steps.begin("answer_questions") as step:
         fresh = take_in(step, events, answer_ids=partial(map, _answer_id), rejection=refuse)
         for event in fresh:
@@ -123,10 +120,15 @@ def _refusing(snapshot: Snapshot) -> Rejection:
     return refuse
 
 
-def _read(snapshot: Snapshot, event: InboundEvent, question: Question, *, is_allowed: bool) -> Answered:
-    if not is_allowed:
-        return Answered(reject(snapshot, question.request_id, event.envelope.id, TOO_MANY))
-    return answer(snapshot, Asked(event.sender_id, event.envelope.id, question))
+def _read(snapshot: Snapshot, events: Sequence[InboundEvent], allowed: set[_Key]) -> dict[_Key, Answered]:
+    asked = {
+        event.key: Asked(event.sender_id, event.envelope.id, event.data)
+        for event in events
+        if isinstance(event.data, Question)
+    }
+    keys = [key for key in asked if key in allowed]
+    answers = dict(zip(keys, answer(snapshot, [asked[key] for key in keys]), strict=True))
+    return {key: answers.get(key) or reject(snapshot, one, TOO_MANY) for key, one in asked.items()}
 
 
 def _answer_id(event: InboundEvent) -> UUID:

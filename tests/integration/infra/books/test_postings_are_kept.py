@@ -304,7 +304,7 @@ def test_one_sellers_balances_are_read_alone(engine: Engine) -> None:
     shop = fresh("shop")
     post(engine, *released(shop, 1, seller="a"), *released(shop, 2, seller="b"))
     with engine.connect() as connection:
-        [row] = read_seller_balances(connection, shop, "b")
+        [row] = read_seller_balances(connection, shop, {"b"})
     assert (row.seller_id, row.available) == ("b", 2)
 
 

@@ -162,6 +162,21 @@ def test_a_queue_that_gives_way_has_nothing_in_line_before_another_queue(url: st
     assert begun[:3] == ["release", "release", "hold"]
 
 
+def test_a_queue_that_gathers_keeps_neither_the_first_message_waiting_nor_a_full_batch(url: str) -> None:
+    sizes: list[int] = []
+    place = Workplace(url, threads=2, batch_bound=3, prefetch_batches=2)
+    place.broker.gather("escrow.hold", 3_600)
+    with place.on("escrow.hold", lambda batch: sizes.append(len(batch)), actor_name="hold_funds"):
+        (consumer,) = place.broker._consumers.values()
+        send_commands(url, b"1")
+        wait_until(lambda: sizes == [1] and consumer.stuck_seconds == 0)
+        send_commands(url, b"2")
+        wait_until(lambda: consumer._buffered_bytes == 1)
+        send_commands(url, b"3", b"4")
+        wait_until(lambda: sum(sizes) == 4)
+    assert sizes == [1, 3]
+
+
 def test_of_large_messages_only_so_much_is_taken_in_hand(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Everybody is busy, much is to come: the broker keeps what is beyond the bound; all is done later."""
     monkeypatch.setattr("infra.rabbitmq.consumer.BUFFERED_BYTES", 4 * MIB)

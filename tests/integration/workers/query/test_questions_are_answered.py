@@ -3,6 +3,7 @@
 import json
 from datetime import UTC, datetime, timedelta
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from sqlalchemy import Connection, Engine, event
@@ -119,6 +120,28 @@ def test_a_seller_is_told_what_there_is_and_how_it_came_about(desk: Desk) -> Non
         assert ask(type_, **question)["reason"] == reason
     assert ask("balance.requested", as_of=_in_days(desk, 1))["detail"] == "as_of: is in the future"
     assert ask("balance.requested", cursor="W10")["reason"] == "invalid_data"
+
+
+def test_questions_that_come_together_share_their_statements_and_not_their_answers(desk: Desk) -> None:
+    """Two shops have a seller and an order of one name."""
+    amounts, tools = {desk.a_shop(): 100, desk.a_shop(): 200}, _tools(desk)
+    for shop, amount in amounts.items():
+        desk.shop_says(order_paid(shop, order_data(splits={"s-1": amount}) | {"order_id": "o-1"}))
+    about = {"balance.requested": {"seller_id": "s-1"}, "order.status_requested": {"order_id": "o-1"}}
+    statements: list[int] = []
+    for times in (1, 10):
+        questions = [
+            an_event(f"/shops/{shop}", type_, {"request_id": fresh("q")} | data, event_id=fresh("e"))
+            for shop in amounts
+            for type_, data in [*about.items()] * times
+        ]
+        ran = Mock()
+        event.listen(tools.engine, "before_cursor_execute", ran)
+        answer_questions(tools, questions)
+        statements.append(ran.call_count)
+        for told in desk.told[-len(questions) :]:
+            assert (told.data.get("amount") or told.data["balances"][0]["held"]) == amounts[told.shop]
+    assert statements[0] == statements[1] > 0
 
 
 def _in_days(desk: Desk, days: int) -> str:

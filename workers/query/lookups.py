@@ -1,0 +1,58 @@
+"""What most questions are about, read once for all of a batch: orders, withdrawals, sellers' balances."""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from sqlalchemy import Connection
+
+from infra.books.postings import SellerBalance, read_seller_balances
+from infra.books.waiting import OrderStatus, WithdrawalStatus, find_order_statuses, find_withdrawal_statuses
+from schemas.questions import BalanceRequested, OrderStatusRequested, Question, WithdrawalStatusRequested
+
+# A shop, and its own id of an order, a withdrawal or a seller.
+_Key = tuple[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class Asked:
+    """One question of one shop, with the event that carried it."""
+
+    shop_id: str
+    event_id: str
+    question: Question
+
+
+@dataclass(frozen=True, slots=True)
+class Lookups:
+    """What is unknown is left out; `balances` are today's, in the order of their currencies."""
+
+    orders: Mapping[_Key, OrderStatus]
+    withdrawals: Mapping[_Key, WithdrawalStatus]
+    balances: Mapping[_Key, Sequence[SellerBalance]]
+
+
+def look_up(connection: Connection, questions: Sequence[Asked]) -> Lookups:
+    """Read what these questions name: three statements at most, and one for each shop that asks balances."""
+    orders: list[_Key] = []
+    withdrawals: list[_Key] = []
+    sellers: dict[str, set[str]] = defaultdict(set)
+    for asked in questions:
+        match asked.question:
+            case OrderStatusRequested(order_id=order_id):
+                orders.append((asked.shop_id, order_id))
+            case WithdrawalStatusRequested(withdrawal_id=withdrawal_id):
+                withdrawals.append((asked.shop_id, withdrawal_id))
+            case BalanceRequested(seller_id=str(seller_id)):
+                sellers[asked.shop_id].add(seller_id)
+            case _:
+                pass
+    balances: dict[_Key, list[SellerBalance]] = {}
+    for shop_id, seller_ids in sellers.items():
+        for balance in read_seller_balances(connection, shop_id, seller_ids):
+            balances.setdefault((shop_id, balance.seller_id), []).append(balance)
+    return Lookups(
+        find_order_statuses(connection, orders) if orders else {},
+        find_withdrawal_statuses(connection, withdrawals) if withdrawals else {},
+        balances,
+    )
