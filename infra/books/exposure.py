@@ -54,7 +54,7 @@ _QUEUE: Final = f"""
         UNION
         SELECT hold_id FROM holds
         WHERE state = 'held' AND shop_id = ANY(CAST(:shops AS text[]))
-          AND release_at BETWEEN clock_timestamp() - interval '10 minutes' AND clock_timestamp()
+          AND release_at BETWEEN statement_timestamp() - interval '10 minutes' AND statement_timestamp()
         UNION
         SELECT unnest(CAST(:asked AS uuid[]))
     ) AS due
