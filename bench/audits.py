@@ -22,6 +22,8 @@ from rich.table import Table
 from servers import CHECKOUT, Servers
 
 _AT_ONCE = 20_000
+# Orders on their way, so that the workers have work while others wait for their time.
+_AHEAD = 100_000
 _NEW_ORDERS = 1_000
 _AUDIT = """
 import sys
@@ -31,10 +33,8 @@ marks.OVERLAP = timedelta()
 from ops.cli import main
 sys.exit(main(sys.argv[1:]))
 """
-_ARE_CHAINED = """
-    SELECT coalesce(max(total_postings), 0) FROM chain_heads
-    WHERE NOT EXISTS (SELECT FROM chain_progress WHERE chained_below > records_below)
-"""
+_ARE_SIGNED = "SELECT coalesce(max(total_postings), 0) FROM chain_heads"
+_ARE_CHAINED = f"{_ARE_SIGNED} WHERE (SELECT chained_below <= records_below FROM chain_progress)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,12 +68,12 @@ def _grow(there: Installation, workers: Workers, orders: int) -> None:
             row = database.execute(query).fetchone()
             return int(row[0]) if row else 0
 
-        released = "SELECT count(*) FROM holds WHERE state = 'released'"
-        while (there_are := count(released)) < orders:
-            made = make_orders(min(_AT_ONCE, orders - there_are), sellers=10_000)
+        for sent in range(count("SELECT count(*) FROM holds"), orders, _AT_ONCE):
+            made = make_orders(min(_AT_ONCE, orders - sent), sellers=10_000)
             publish_all(there.broker_url, batch_events(made, there.keys, 100))
-            wait_until_done(lambda: count(released), there_are + len(made), workers)
-        wait_until_done(lambda: count(_ARE_CHAINED), count("SELECT count(*) FROM postings"), workers)
+            wait_until_done(lambda: count(_ARE_SIGNED) // 3, sent - _AHEAD, workers)
+        wait_until_done(lambda: count(_ARE_SIGNED), 3 * orders, workers)
+        wait_until_done(lambda: count(_ARE_CHAINED), 3 * orders, workers)
         database.execute("VACUUM ANALYZE")
 
 

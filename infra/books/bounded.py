@@ -2,8 +2,8 @@
 Which checks an audit may judge on what is new since a mark, and how.
 
 Bounded is what proves a row by rows that belong to it: what was proven of them stands while nobody touches
-them. What looks for two of a kind, or for what operators set, reads everything each time; so does what is not
-named here. A check that finds something among the copies is run again over everything: that is its verdict.
+them. What is not named here is judged whole each time: what operators set, and what few orders have, by an
+index of its own. A check that finds something among the copies is run again over everything.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -15,10 +15,12 @@ from infra.books import recent
 from infra.books.invariants.check import Check
 from infra.books.marks import Mark, compare_sums
 
+# New statements and outbox rows, against the real tables of what they list.
+_LISTS: Final = frozenset({"closed_statements_have_lines", "outbox_rows_are_whole"})
 # An order, a payout or a claim that something has happened to, whole.
 _TOUCHED: Final = frozenset(
     {
-        *("postings_are_sound", "one_posting_per_effect", "credits_add_up"),
+        *("postings_are_sound", "one_posting_per_effect", "credits_add_up", "cash_lies_on_accounts"),
         *("orders_add_up", "holds_add_up", "parts_add_up", "refunds_add_up", "claims_add_up"),
         *("credits_give_what_they_brought", "funded_payments_have_their_credit"),
         *("credits_confirm_their_shops_orders", "holds_are_as_posted", "holds_are_splits"),
@@ -41,6 +43,8 @@ BALANCES: Final = frozenset(
         *("no_balance_is_negative", "held_equals_open_holds", "suspense_is_explained"),
     }
 )
+# Those again, beside whatever has the key of one of them.
+_KEYS: Final = frozenset({"one_effect_per_business_key"})
 # What came in, with the event that it came by.
 _RESOLVED: Final = frozenset({"lines_come_from_banks"})
 _OPENED: Final = frozenset(
@@ -60,7 +64,7 @@ _CHAINED: Final = frozenset(
 )
 SEALED: Final = "sealed_subtotals_equal_postings"
 _SUMS: Final = frozenset({SEALED, "cash_subtotals_equal_postings"})
-BOUNDED: Final = _TOUCHED | BALANCES | _RESOLVED | _OPENED | _CHAINED | _SUMS
+BOUNDED: Final = _LISTS | _TOUCHED | BALANCES | _KEYS | _RESOLVED | _OPENED | _CHAINED | _SUMS
 
 
 def judge_new(
@@ -91,10 +95,14 @@ def judge_new(
 
     say_next("what is new")
     recent.read_copies(connection)
+    recent.copy_lists(connection, since)
+    judge(_LISTS)
     recent.copy_touched(connection, since)
     judge(_TOUCHED)
     if SEALED in judged:
         judge(BALANCES)
+    recent.copy_duplicates(connection)
+    judge(_KEYS)
     recent.copy_arrived(connection, since)
     judge(_RESOLVED)
     recent.leave_opened_disputes(connection, since)

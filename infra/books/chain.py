@@ -226,17 +226,29 @@ class Coverage:
     judged: bool
 
 
-def read_coverage(connection: Connection) -> Coverage:
-    """Count, in one snapshot, what is in the ledger, in the chain, and below its last signed head."""
+def read_coverage(connection: Connection, *, is_whole: bool = False) -> Coverage:
+    """
+    Count, in one snapshot, what is in the ledger, in the chain, and below its last signed head.
+
+    Of a chain that an audit found whole, the postings are not counted again.
+    """
     row = connection.execute(
         text("""
-            SELECT (SELECT count(*) FROM postings) AS postings,
-                   coalesce((SELECT max(total_postings) FROM chain_links), 0) AS chained,
-                   coalesce((SELECT max(total_postings) FROM chain_heads), 0) AS signed,
-                   coalesce((SELECT max(link_id) FROM chain_links), 0) AS links,
-                   (SELECT chained_below <= pg_snapshot_xmin(pg_current_snapshot())
-                    FROM chain_progress) AS judged
-        """)
+            SELECT CASE WHEN judged AND :is_whole
+                        THEN chained + (SELECT count(*) FROM postings WHERE xact >= chained_below)
+                        ELSE (SELECT count(*) FROM postings) END AS postings,
+                   chained, signed, links, judged
+            FROM (
+                SELECT coalesce((SELECT total_postings FROM chain_links ORDER BY link_id DESC LIMIT 1), 0)
+                           AS chained,
+                       coalesce((SELECT total_postings FROM chain_heads ORDER BY link_id DESC LIMIT 1), 0)
+                           AS signed,
+                       coalesce((SELECT max(link_id) FROM chain_links), 0) AS links
+            ) AS chain
+            LEFT JOIN (SELECT *, chained_below <= pg_snapshot_xmin(pg_current_snapshot()) AS judged
+                       FROM chain_progress) AS progress ON true
+        """),
+        {"is_whole": is_whole},
     ).one()
     return Coverage(row.postings, row.chained, row.signed, row.links, row.judged)
 

@@ -14,6 +14,7 @@ from typing import Final
 from sqlalchemy import Connection, text
 
 from infra.books.invariants.check import attempt_suffix, derived_id
+from infra.books.invariants.effects import BUSINESS_KEYS
 from infra.postgres.tables import metadata
 
 # Longer than anything may rest before it is broken: what was too young to judge then is judged now.
@@ -59,6 +60,7 @@ _NEW_RECORD: Final = f"xact >= {_XACT.format(bound='records_below')}"
 _TOUCHED: Final = "IN (SELECT id FROM touched)"
 _OF_ORDERS: Final = "payment_id IN (SELECT payment_id FROM touched_orders)"
 _WAITS_FOR_THE_BANK: Final = "state IN ('ready', 'sending', 'unknown', 'submitted')"
+_OUTBOX: Final = "SELECT * FROM public.outbox WHERE published_at IS NULL OR published_at >= {since}"
 _LIES: Final = "payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL"
 
 # What moved money since, and the orders that it was about; of those that are open, something may be due.
@@ -204,15 +206,36 @@ _POSTINGS: Final = (
 )
 
 
+def copy_lists(connection: Connection, since: Since) -> None:
+    """Copy the statements that were closed since, and the outbox rows that were not published before."""
+    closed = "SELECT * FROM public.bank_statements WHERE greatest(received_at, closed_at) >= :moment"
+    _copy(connection, since, "bank_statements", "", closed)
+    _copy(connection, since, "outbox", "", _OUTBOX.format(since=":moment"))
+
+
 def copy_touched(connection: Connection, since: Since) -> None:
     """Copy every order, payout and claim that something has happened to, whole, with all its postings."""
     for name, keys, rows in _FIRST:
         _copy(connection, since, name, keys, rows)
     for name, keys, chosen in _OF_MONEY:
-        columns = ", ".join(one.name for one in metadata.tables[name].columns if one.name != _SEALED)
-        _copy(connection, since, name, keys, f"SELECT {columns} FROM public.{name} WHERE {chosen}")
+        _copy(connection, since, name, keys, f"SELECT {_columns_of(name)} FROM public.{name} WHERE {chosen}")
     for name, keys, rows in _POSTINGS:
         _copy(connection, since, name, keys, rows)
+
+
+def copy_duplicates(connection: Connection) -> None:
+    """Add to the copies each other row that has the business key of one of theirs; there should be none."""
+    copied = {name for name, _, _ in _OF_MONEY}
+    for _, name, key, among in BUSINESS_KEYS:
+        if name in copied:
+            id_ = metadata.tables[name].primary_key.columns[0].name
+            connection.execute(
+                text(f"""
+                    INSERT INTO pg_temp.{name} SELECT {_columns_of(name)} FROM public.{name} AS other
+                    WHERE {among} AND ({key}) IN (SELECT {key} FROM pg_temp.{name} WHERE {among})
+                      AND NOT EXISTS (SELECT FROM pg_temp.{name} WHERE {id_} = other.{id_})
+                """)
+            )
 
 
 def copy_arrived(connection: Connection, since: Since) -> None:
@@ -276,7 +299,17 @@ def copy_chain(connection: Connection, since: Since) -> int:
             SELECT * FROM public.{name} WHERE {id_} {members} AND ({chosen}) IS NOT TRUE
             """,
         )  # fmt: skip
+    # The oldest published row tells how far back the outbox is whole.
+    _copy(
+        connection, since, "outbox", "",
+        _OUTBOX.format(since="(SELECT min(occurred_at) FROM pg_temp.events)")
+        + " UNION ALL (SELECT * FROM public.outbox ORDER BY published_at LIMIT 1)",
+    )  # fmt: skip
     return first
+
+
+def _columns_of(table: str) -> str:
+    return ", ".join(one.name for one in metadata.tables[table].columns if one.name != _SEALED)
 
 
 def _copy(connection: Connection, since: Since, name: str, keys: str, rows: str) -> None:

@@ -33,12 +33,17 @@ from schemas.envelope import (
     parse_message,
 )
 from schemas.inbound import INBOUND, InvalidData, hash_of_raw, validate_data
+from schemas.one_pass import UsualOrder, read_orders_paid
 
 _ROWS_AT_ONCE: Final = 16
-_ROWS_A_PORTION: Final = 2_000
+# Seconds of work, whether a row of messages has one event or thousands.
+_EVENTS_A_PORTION: Final = 20_000
 # Keys are cached for a second, and a message's time is the sender's.
 _OVERLAP: Final = timedelta(minutes=1)
 _A_CENTURY_SECONDS: Final = 100 * 365 * 86_400
+
+# An event, and the hash of its content.
+_Hashed = tuple[Envelope, bytes]
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,13 +92,12 @@ def prove_inbox(
     broken: list[str] = []
     while newest is None or messages < newest:
         rows = connection.execute(
-            text("""
+            text(f"""
                 SELECT proof_id, received_at, messages FROM signed_messages
-                WHERE (CAST(:below AS uuid) IS NULL OR proof_id < :below)
-                  AND (CAST(:first AS uuid) IS NULL OR proof_id >= :first)
+                WHERE proof_id >= :first {"" if below is None else "AND proof_id < :below"}
                 ORDER BY proof_id DESC LIMIT :limit
             """),
-            {"below": below, "first": first, "limit": _ROWS_AT_ONCE},
+            {"below": below, "first": first or UUID(int=0), "limit": _ROWS_AT_ONCE},
         ).all()
         if not rows:
             return Proof(messages, by_secret, 0, tuple(broken))
@@ -118,7 +122,8 @@ def prove_inbox(
 # What a proof rests on, by portions: the messages, their events and all keys, each to the last byte.
 _PORTIONS: Final = """
     WITH numbered AS MATERIALIZED (
-        SELECT proof_id, (row_number() OVER (ORDER BY proof_id) - 1) / CAST(:rows AS bigint) AS portion,
+        SELECT proof_id, (sum(greatest(events, 1)) OVER (ORDER BY proof_id) - 1) / CAST(:events AS bigint)
+                   AS portion,
                CAST(json_build_array(proof_id, received_at, encode(sha256(messages), 'hex')) AS text) AS said
         FROM signed_messages
     ),
@@ -146,7 +151,7 @@ Proven = Mapping[str, tuple[int, int]]
 
 
 def prove_inbox_in_portions(
-    connection: Connection, known: Proven, keep: Callable[[Proven], None], *, rows: int = _ROWS_A_PORTION
+    connection: Connection, known: Proven, keep: Callable[[Proven], None], *, events: int = _EVENTS_A_PORTION
 ) -> Proof:
     """
     Prove all messages of the caller's snapshot, but for portions that are, to the last byte, what was proven.
@@ -155,9 +160,9 @@ def prove_inbox_in_portions(
         connection: Of the snapshot.
         known: What a proof that broke off had kept.
         keep: Is told after each portion what is proven by now.
-        rows: How many rows of messages are one portion, counted from the oldest.
+        events: About how many events are one portion, counted from the oldest.
     """
-    portions = connection.execute(text(_PORTIONS), {"rows": rows}).all()
+    portions = connection.execute(text(_PORTIONS), {"events": events}).all()
     proven: dict[str, tuple[int, int]] = {}
     broken: list[str] = []
     messages = by_secret = resumed = 0
@@ -206,13 +211,13 @@ def find_faults(
     keys: Mapping[str, KnownKey],
 ) -> Iterator[str]:
     """Say what is wrong with messages and their events; a body that was dropped was proven before."""
-    events: list[Envelope] = []
+    events: list[_Hashed] = []
     for one in kept:
         if one.was_dropped:
             continue
         try:
             in_it = _read(one.message.body)
-            fault = _judge_signature(one, in_it, keys.get(one.message.key_id), row.received_at)
+            fault = _judge_signature(one, in_it[0][0], keys.get(one.message.key_id), row.received_at)
         except MalformedMessage as error:
             fault = error.detail
         if fault is not None:
@@ -230,8 +235,8 @@ def find_faults(
                     SELECT * FROM unnest(CAST(:sources AS text[]), CAST(:ids AS text[])))
             """),
             {
-                "sources": [inbox_source(event.source, event.type) for event in events],
-                "ids": [event.id for event in events],
+                "sources": [inbox_source(event.source, event.type) for event, _ in events],
+                "ids": [event.id for event, _ in events],
             },
         )
     }
@@ -239,17 +244,17 @@ def find_faults(
 
 
 def _find_changed(
-    events: Sequence[Envelope],
+    events: Sequence[_Hashed],
     known: Mapping[tuple[str, str], tuple[str, bytes, UUID | None]],
     proof_id: UUID,
 ) -> Iterator[str]:
     """Name the events of one row of messages that the inbox has otherwise, or not at all."""
     proven: set[tuple[str, str]] = set()
     doubted: dict[tuple[str, str], Envelope] = {}
-    for event in events:
+    for event, signed_hash in events:
         key = inbox_source(event.source, event.type), event.id
         type_, content_hash, taken_by = known.get(key, ("", b"", proof_id))
-        if (type_, content_hash) == (event.type, _content_hash(event)):
+        if (type_, content_hash) == (event.type, signed_hash):
             proven.add(key)
         # One that is another message's was repeated here, with whatever content.
         elif taken_by == proof_id:
@@ -260,9 +265,12 @@ def _find_changed(
             yield f"event {event.source} {event.id} is not as it was signed"
 
 
-def _read(body: bytes) -> list[Envelope]:
-    is_batch = body.lstrip()[:1] == b"["
-    return list(parse_message(body, BATCH_CONTENT_TYPE if is_batch else SINGLE_CONTENT_TYPE))
+def _read(body: bytes) -> list[_Hashed]:
+    content_type = BATCH_CONTENT_TYPE if body.lstrip()[:1] == b"[" else SINGLE_CONTENT_TYPE
+    usual = read_orders_paid(body, content_type)
+    if usual is not None:
+        return list(zip(usual.envelopes, map(UsualOrder.content_hash, usual.orders), strict=True))
+    return [(event, _content_hash(event)) for event in parse_message(body, content_type)]
 
 
 def _content_hash(event: Envelope) -> bytes:
@@ -271,9 +279,9 @@ def _content_hash(event: Envelope) -> bytes:
 
 
 def _judge_signature(
-    kept: KeptMessage, events: Sequence[Envelope], key: KnownKey | None, received_at: datetime
+    kept: KeptMessage, first: Envelope, key: KnownKey | None, received_at: datetime
 ) -> str | None:
-    first, signed = events[0], kept.message
+    signed = kept.message
     if key is None:
         return "its key was never registered"
     if key.sender != first.sender:

@@ -322,6 +322,8 @@ inbox = Table(
     _moment("received_at", default_now=True),
     # The signed messages that it came in; null of events that a release before took in.
     Column("proof_id", Uuid, nullable=True),
+    # What came since the last audit.
+    Index(None, "received_at", postgresql_using="brin", postgresql_with={"autosummarize": "on"}),
 )
 
 # What allowed the events of the inbox: see infra/messaging/signed_messages.py.
@@ -368,6 +370,8 @@ events = Table(
     Index(None, "shop_id", "occurred_at"),  # `holdfast events replay --shop --since`
     # Answers to questions, which are deleted after a week.
     Index("events_answers_idx", "occurred_at", postgresql_where=text(IS_ANSWER)),
+    # Withdrawals that were said to wait: every audit compares them.
+    Index("events_pending_idx", "shop_id", postgresql_where=text("type = 'withdrawal.pending'")),
     # Messages about an order or a withdrawal that were refused: `holdfast trace`.
     Index(
         "events_refusals_idx",
@@ -650,6 +654,8 @@ payments = Table(
         text(f"({comparable_sql('bank_reference')})"),
         postgresql_where=text("state = 'received' AND reference_key IS NULL"),
     ),
+    # Orders that were confirmed by less: every audit adds them up.
+    Index("payments_short_idx", "shop_id", postgresql_where=text("short_minor <> 0")),
     # Payments received but not held: the sweep reads the recent end of the table.
     Index("payments_received_at_idx", "received_at", postgresql_using="brin"),
 )
@@ -1455,6 +1461,15 @@ postings = Table(
         "booked_at",
         postgresql_where=text(
             "debit IN ('available', 'receivable') OR credit IN ('available', 'receivable')"
+        ),
+    ),
+    # Kinds that few postings have, and that every audit or day's proof adds up.
+    Index(
+        "postings_rare_idx",
+        "kind",
+        postgresql_where=text(
+            "kind IN ('credit_came_again', 'credit_sent_back', 'difference_returned', 'own_money_in',"
+            " 'own_money_out', 'return_cost_borne', 'shortage_borne', 'shortage_returned')"
         ),
     ),
     # What was booked since a time, so that balances of that time need not be summed from the beginning.

@@ -115,14 +115,15 @@ def _read(connection: Connection, environment: Environment, mark: Mark | None) -
     findings.append(_as_finding(_INBOX_WAS_SIGNED, proof.messages, proof.broken))
     findings.append(_as_finding(_HEADS_WERE_SIGNED, heads.heads, heads.broken))
     signed, no_mark = None, ""
-    if all(finding.ok for finding in findings):
+    is_whole = all(finding.ok for finding in findings)
+    if is_whole:
         try:
             signed = sign_mark(connection, environment, heads, mark)
         except NoMark as error:
             no_mark = str(error)
     return _Outcome(
         findings,
-        read_coverage(connection),
+        read_coverage(connection, is_whole=is_whole),
         find_weak_points(connection),
         find_newest_records(connection),
         proof,

@@ -4,34 +4,28 @@ from typing import Final
 
 from infra.books.invariants.check import Check
 
-_ONE_EFFECT_PER_BUSINESS_KEY = """
-    SELECT 'order ' || shop_id || '/' || order_id AS example, count(*) > 1 AS broken
-    FROM payments GROUP BY shop_id, order_id
-    UNION ALL
-    SELECT 'bank reference ' || shop_id || '/' || bank_reference, count(*) > 1
-    FROM payments WHERE state = 'received' GROUP BY shop_id, bank_reference
-    UNION ALL
-    SELECT 'compared reference ' || shop_id || '/' || reference_key, count(*) > 1
-    FROM payments WHERE state = 'received' AND reference_key IS NOT NULL GROUP BY shop_id, reference_key
-    UNION ALL
-    SELECT 'withdrawal ' || shop_id || '/' || withdrawal_id, count(*) > 1
-    FROM withdrawals GROUP BY shop_id, withdrawal_id
-    UNION ALL
-    SELECT 'statement line ' || bank_id || '/' || statement_line, count(*) > 1
-    FROM bank_credits GROUP BY bank_id, statement_line
-    UNION ALL
-    SELECT 'debit of statement line ' || bank_id || '/' || statement_line, count(*) > 1
-    FROM bank_debits GROUP BY bank_id, statement_line
-    UNION ALL
-    SELECT 'dispute ' || shop_id || '/' || dispute_id, count(*) > 1
-    FROM disputes GROUP BY shop_id, dispute_id
-    UNION ALL
-    SELECT origin || ' refund ' || shop_id || '/' || refund_id, count(*) > 1
-    FROM refunds GROUP BY shop_id, origin, refund_id
-    UNION ALL
-    SELECT 'hold ' || payment_id || '/' || seller_id, count(*) > 1
-    FROM holds GROUP BY payment_id, seller_id
-"""
+# What a row is called, its table, its key, and the rows among which that is unique.
+BUSINESS_KEYS: Final = (
+    ("order", "payments", "shop_id, order_id", "true"),
+    ("bank reference", "payments", "shop_id, bank_reference", "state = 'received'"),
+    (
+        "compared reference",
+        "payments",
+        "shop_id, reference_key",
+        "state = 'received' AND reference_key IS NOT NULL",
+    ),
+    ("withdrawal", "withdrawals", "shop_id, withdrawal_id", "true"),
+    ("statement line", "bank_credits", "bank_id, statement_line", "true"),
+    ("debit of statement line", "bank_debits", "bank_id, statement_line", "true"),
+    ("dispute", "disputes", "shop_id, dispute_id", "true"),
+    ("refund", "refunds", "origin, shop_id, refund_id", "true"),
+    ("hold", "holds", "payment_id, seller_id", "true"),
+)
+_ONE_EFFECT_PER_BUSINESS_KEY = " UNION ALL ".join(
+    f"SELECT '{name} ' || concat_ws('/', {key}) AS example, count(*) > 1 AS broken"
+    f" FROM {table} WHERE {among} GROUP BY {key}"
+    for name, table, key, among in BUSINESS_KEYS
+)
 
 _EFFECTS_COME_FROM_EVENTS = """
     SELECT 'order ' || p.shop_id || '/' || p.order_id AS example,

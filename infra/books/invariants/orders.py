@@ -243,7 +243,8 @@ _CREDITS_GO_BACK_ONCE = f"""
         ) AS booked ON booked.cause_id = r.return_id
         WHERE r.refund_key IS NULL GROUP BY r.credit_id
     ) AS returns ON returns.credit_id = c.credit_id
-    WHERE returns.credit_id IS NOT NULL OR c.booked_as = 'sent_back'
+    WHERE c.credit_id IN (SELECT credit_id FROM credit_returns WHERE refund_key IS NULL
+                          UNION SELECT credit_id FROM bank_credits WHERE booked_as = 'sent_back')
 """
 
 # Each debit is of one credit, which gives no more than it brought, and nothing of it goes back twice. What a

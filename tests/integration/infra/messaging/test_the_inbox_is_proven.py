@@ -72,10 +72,10 @@ def test_a_forgery_is_found(engine: Engine, shop: str, forgery: str, fault: str)
     """Also by a proof that goes on from one that had proven everything before it broke off."""
     with engine.connect() as connection:
         proven: dict[str, tuple[int, int]] = {}
-        prove_inbox_in_portions(connection, {}, proven.update, rows=1)
+        prove_inbox_in_portions(connection, {}, proven.update, events=1)
         connection.execute(text(forgery))
         assert fault in _faults(connection)
-        resumed = prove_inbox_in_portions(connection, proven, proven.update, rows=1)
+        resumed = prove_inbox_in_portions(connection, proven, proven.update, events=1)
         assert fault in " | ".join(resumed.broken)
         connection.rollback()
 
@@ -90,10 +90,10 @@ def test_a_proof_that_broke_off_goes_on_where_it_was(engine: Engine, shop: str) 
 
     with engine.connect() as connection:
         with pytest.raises(InterruptedError):
-            prove_inbox_in_portions(connection, {}, keep, rows=1)
+            prove_inbox_in_portions(connection, {}, keep, events=1)
         whole = prove_inbox(connection, newest=None)
         [(messages, _)] = proven.values()
-        resumed = prove_inbox_in_portions(connection, dict(proven), proven.update, rows=1)
+        resumed = prove_inbox_in_portions(connection, dict(proven), proven.update, events=1)
     assert resumed == replace(whole, resumed=messages)
 
 
