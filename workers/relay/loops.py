@@ -71,10 +71,10 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
         return False
 
     def chain() -> bool:
-        if extend_chain(process):
-            return True
+        has_more = extend_chain(process)
+        # Also with a backlog, which may last for hours.
         sign_and_export_head(process)
-        return False
+        return has_more
 
     def sweep_once() -> bool:
         # Before the transaction: a broker that hangs must not keep one open.
