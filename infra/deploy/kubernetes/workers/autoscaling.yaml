@@ -126,7 +126,8 @@ spec:
           SELECT coalesce(extract(epoch FROM clock_timestamp() - min(h.release_at)), 0)::float8
           FROM holds AS h JOIN payments AS p USING (payment_id) JOIN shops AS s ON s.shop_id = h.shop_id
           WHERE h.state = 'held' AND h.release_at < statement_timestamp() AND p.charged_back_at IS NULL
-          AND (s.funding = 'announced' OR p.funded_at IS NOT NULL)
+          AND p.missing_minor = p.shared_minor
+          AND (p.funded_at IS NOT NULL OR coalesce(h.funding, s.funding) = 'announced' AND h.awaits_room IS NOT TRUE)
       authenticationRef: {name: holdfast-database}
 ---
 apiVersion: keda.sh/v1alpha1

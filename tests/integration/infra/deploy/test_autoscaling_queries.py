@@ -60,7 +60,10 @@ def test_unreleased_holds_and_unpublished_rows_age(database_url: str, own_engine
     shop, order = desk.a_shop(funding="announced"), order_data()
     desk.shop_says(order_paid(shop, order))
     desk.pass_protection(shop, order["order_id"], but_for="-60 seconds")
-    assert 60 <= age_of(database_url, "escrow") < 90
+    desk.execute("UPDATE shops SET funding = 'confirmed' WHERE shop_id = :shop", shop=shop)
+    assert 60 <= age_of(database_url, "escrow") < 90, "a hold keeps the terms that it began with"
+    desk.execute("UPDATE holds SET awaits_room = true WHERE shop_id = :shop", shop=shop)
+    assert age_of(database_url, "escrow") == 0, "no process could make room"
     desk.execute("UPDATE outbox SET next_attempt_at = clock_timestamp() - interval '40 seconds'")
     assert 40 <= age_of(database_url, "relay") < 70
     desk.execute(
