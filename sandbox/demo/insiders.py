@@ -58,7 +58,10 @@ def _try_as_operator(installation: Installation) -> Check:
 def _try_as_owner(installation: Installation) -> Check:
     with psycopg.connect(installation.owner_environment()["HOLDFAST_DATABASE_URL"]) as connection:
         connection.execute("SET session_replication_role = replica")
-        [(order_id, hold_id)] = connection.execute(_TAKE_A_HOLD).fetchall()
+        taken = connection.execute(_TAKE_A_HOLD).fetchone()
+    if taken is None:
+        return Check("the database's owner gives a hold to another seller", ["no hold is open"])
+    order_id, hold_id = taken
     audit = json.loads(installation.run_command("audit", "--full", "--json", may_say_no=True))
     is_named = any(f"hold {hold_id}" in check["examples"] for check in audit["checks"])
     return Check(

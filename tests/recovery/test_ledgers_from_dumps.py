@@ -1,7 +1,6 @@
 """A ledger that was loaded from a dump into another server, whose transaction ids begin anew."""
 
 import secrets
-import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +15,6 @@ from infra.books.postings import read_seller_balances, seal_postings
 from infra.postgres.roles import GRANTS, grant_roles, role_name, role_statements
 from ops import cli
 from sandbox.postgres import PrivatePostgres
-from sandbox.programs import find_database
 from tests.workflow_support.desk import DAY_SECONDS, ENCRYPTION_KEY, Desk, database_engine
 from workers.payout.recovery.store import belongs_to_another_server
 
@@ -24,23 +22,9 @@ from workers.payout.recovery.store import belongs_to_another_server
 AGE = 20_000
 
 
-def load_dump(source_url: str, target_url: str) -> None:
-    programs = find_database()
-    assert programs is not None
-    environment = programs.environment() | {"LC_ALL": "C"}
-    dump = subprocess.run(
-        [programs.folder / "pg_dump", "--no-owner", source_url],
-        check=True,
-        capture_output=True,
-        env=environment,
-    )
-    subprocess.run(
-        [programs.folder / "psql", "--quiet", "--set=ON_ERROR_STOP=1", target_url],
-        input=dump.stdout,
-        check=True,
-        capture_output=True,
-        env=environment,
-    )
+def load_dump(server: PrivatePostgres, source_url: str, target_url: str) -> None:
+    dump = server.run_program("pg_dump", "--no-owner", source_url)
+    server.run_program("psql", "--quiet", "--set=ON_ERROR_STOP=1", target_url, given=dump)
 
 
 def trade(desk: Desk, shop: str) -> None:
@@ -65,7 +49,7 @@ def test_a_ledger_from_a_dump_is_noticed_and_counts_right_once_it_is_resealed(
         with engine.connect() as connection:
             assert not belongs_to_another_server(connection)
     target = young_server.url("holdfast")
-    load_dump(database_url, target)
+    load_dump(young_server, database_url, target)
     for name, value in {
         "DATABASE_URL": target,
         "ENCRYPTION_KEY": ENCRYPTION_KEY,
@@ -121,7 +105,7 @@ def test_a_reseal_is_the_owners_and_leaves_nothing_unproven(  # noqa: PLR0915 - 
             before = read_coverage(connection)
     assert 0 < before.chained < before.postings
     logins = young_logins(young_server)
-    load_dump(database_url, logins["owner"])
+    load_dump(young_server, database_url, logins["owner"])
     monkeypatch.setenv("HOLDFAST_ENCRYPTION_KEY", ENCRYPTION_KEY)
     monkeypatch.setenv("HOLDFAST_PROTECTION_DAY_SECONDS", str(DAY_SECONDS))
     with database_engine(logins["owner"]) as owner, owner.begin() as connection:

@@ -3,7 +3,7 @@
 import csv
 import json
 from collections.abc import Callable
-from datetime import UTC, date, datetime, timedelta
+from datetime import date, timedelta
 from io import StringIO
 from pathlib import Path
 from typing import Any
@@ -19,6 +19,7 @@ from infra.settings import PausePayoutsOn
 from tests.integration.ops.command_runs import Holdfast
 from tests.integration.ops.test_safeguarding import an_account
 from tests.workflow_support.banks import SETTLED, ScriptedBank
+from tests.workflow_support.days import today, within_one_day, yesterday
 from tests.workflow_support.desk import Desk
 from tests.workflow_support.events import (
     bank_credited,
@@ -34,8 +35,8 @@ from tests.workflow_support.events import (
 from workers.relay.days import Days, must_pause
 from workers.relay.overdue_lines import close_statements
 
-TODAY = datetime.now(UTC).date()
-YESTERDAY = TODAY - timedelta(days=1)
+__all__ = ["within_one_day"]
+
 # Only days that have ended are recorded: the relay looks as if it were days later.
 _DAYS_LATER = -10 * 86_400.0
 WHY = ("--why", "paid in")
@@ -75,32 +76,36 @@ def test_a_day_is_recorded_when_its_statement_has_closed_and_never_changed(
     set_up: Holdfast, desk: Desk
 ) -> None:
     account = an_account(set_up, desk, "SEK")
-    left = a_day_passes(desk, account, TODAY, 0, 700, currency="SEK")
+    left = a_day_passes(desk, account, today(), 0, 700, currency="SEK")
     relay_looks(desk)
     relay_looks(desk)
     [first] = recorded(set_up, "reconcile", "--account", account)
     assert (first["closing"], first["ledger"], first["difference"]) == (700, 700, 0)
-    assert (first["verdict"], first["number"], first["open"][0]["since"]) == ("ok", 1, str(TODAY))
+    assert (first["verdict"], first["number"], first["open"][0]["since"]) == ("ok", 1, str(today()))
     # Another statement of the same day is another row.
-    a_day_passes(desk, account, TODAY, left + 5, 100, currency="SEK")
+    a_day_passes(desk, account, today(), left + 5, 100, currency="SEK")
     relay_looks(desk)
     second, again = recorded(set_up, "reconcile", "--account", account)
     assert (again, second["number"]) == (first, 2)
     assert (second["verdict"], second["difference"]) == ("unexplained", 5)
     found = next(one for one in set_up("audit", "--json").json["days"] if one.get("account") == account)
     assert found == second
-    assert f"{TODAY}, sim/{account.upper()}: unexplained" in set_up("audit").out
+    assert f"{today()}, sim/{account.upper()}: unexplained" in set_up("audit").out
     assert "unexplained" in set_up("reconcile", "--records").out
 
 
 def test_a_day_waits_for_all_lines_and_what_they_lead_to(set_up: Holdfast, desk: Desk) -> None:
     """A debit of a payout that nobody has compared yet would look like missing money."""
     account = an_account(set_up, desk, "NOK")
-    statement = statement_data(account, str(TODAY), 0, 700, currency="NOK")
+    statement = statement_data(account, str(today()), 0, 700, currency="NOK")
     desk.bank_says(statement_closed(statement))
     relay_looks(desk)
     assert recorded(set_up, "reconcile", "--account", account) == []
-    told = {"account": account, "statement_id": statement["statement_id"], "booked_at": f"{TODAY}T12:00:00Z"}
+    told = {
+        "account": account,
+        "statement_id": statement["statement_id"],
+        "booked_at": f"{today()}T12:00:00Z",
+    }
     order = order_data(splits={"s-1": 700}, currency="NOK")
     desk.bank_says(bank_credited(credit_data(order, kind="transfer_return", end_to_end_id="x", **told)))
     unjudged = "UPDATE bank_credits SET judged_at = {} WHERE statement_id = :id"
@@ -114,23 +119,23 @@ def test_a_day_waits_for_all_lines_and_what_they_lead_to(set_up: Holdfast, desk:
 
 def test_missing_money_pauses_payouts_once_a_day_until_people_resume(set_up: Holdfast, desk: Desk) -> None:
     account = an_account(set_up, desk, "DKK")
-    left = a_day_passes(desk, account, YESTERDAY, 0, 700, -40, currency="DKK")
+    left = a_day_passes(desk, account, yesterday(), 0, 700, -40, currency="DKK")
     relay_looks(desk, PausePayoutsOn.NEVER)
-    [short] = recorded(set_up, "safeguarding", "--day", str(YESTERDAY))
+    [short] = recorded(set_up, "safeguarding", "--day", str(yesterday()))
     assert (short["requirement"], short["resource"], short["difference"]) == (700, 660, -40)
     assert (short["verdict"], short["paused_payouts"], pauses(set_up)) == ("shortfall", False, [])
-    left = a_day_passes(desk, account, TODAY, left, 100, currency="DKK")
+    left = a_day_passes(desk, account, today(), left, 100, currency="DKK")
     relay_looks(desk)
     [paused] = pauses(set_up)
     assert (paused["shop"], paused["paused_by"]) == (None, "holdfast")
     assert "-40 DKK" in paused["reason"]
     assert set_up("payouts", "resume", *WHY).exit_code == 0
     # More of the same day: people have seen it.
-    left = a_day_passes(desk, account, TODAY, left, -1, currency="DKK")
+    left = a_day_passes(desk, account, today(), left, -1, currency="DKK")
     relay_looks(desk)
-    newest, *_ = recorded(set_up, "safeguarding", "--day", str(TODAY))
+    newest, *_ = recorded(set_up, "safeguarding", "--day", str(today()))
     assert (newest["difference"], newest["paused_payouts"], pauses(set_up)) == (-41, False, [])
-    a_day_passes(desk, account, TODAY + timedelta(days=1), left, currency="DKK")
+    a_day_passes(desk, account, today() + timedelta(days=1), left, currency="DKK")
     relay_looks(desk)
     assert len(pauses(set_up)) == 1
     assert set_up("payouts", "resume", *WHY).exit_code == 0
@@ -139,9 +144,9 @@ def test_missing_money_pauses_payouts_once_a_day_until_people_resume(set_up: Hol
 def test_money_on_an_account_that_nobody_registered_is_not_missing(set_up: Holdfast, desk: Desk) -> None:
     order = order_data(splits={"s-1": 500}, currency="CHF")
     desk.bank_says(bank_credited(credit_data(order)))
-    a_day_passes(desk, an_account(set_up, desk, "CHF"), TODAY, 0, 100, currency="CHF")
+    a_day_passes(desk, an_account(set_up, desk, "CHF"), today(), 0, 100, currency="CHF")
     relay_looks(desk)
-    [found] = recorded(set_up, "safeguarding", "--day", str(TODAY))[:1]
+    [found] = recorded(set_up, "safeguarding", "--day", str(today()))[:1]
     assert (found["difference"], found["verdict"], pauses(set_up)) == (-500, "no_account", [])
 
 
@@ -154,7 +159,7 @@ def test_a_day_goes_on_from_the_last_one_as_if_all_were_read(
     desk = desk_with(bank)
     desk.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     before, account = fresh("ACC"), fresh("ACC")
-    early = credit_data(order_data(splits={"s-1": 11}), account=before, booked_at=f"{TODAY}T01:00:00Z")
+    early = credit_data(order_data(splits={"s-1": 11}), account=before, booked_at=f"{today()}T01:00:00Z")
     desk.bank_says(bank_credited(early))
     for one in (before, account):
         terms = ("--currency", "CNY", "--purpose", "clients")
@@ -189,7 +194,7 @@ def test_a_day_goes_on_from_the_last_one_as_if_all_were_read(
         desk.bank_says(statement_closed(statement_data(before, str(day), balances[before])))
 
     for number in range(3):
-        day = TODAY + timedelta(days=number)
+        day = today() + timedelta(days=number)
         a_day(day)
         asked = ("reconcile", "--day", str(day), "--json")
         whole = set_up(*asked, "--full").json
@@ -207,11 +212,11 @@ def test_evidence_is_checked_with_public_keys_alone(
     keys = tmp_path / "keys.json"
     keys.write_text(set_up("keys", "public", "--json").out)
     account = an_account(set_up, desk, "PLN")
-    a_day_passes(desk, account, YESTERDAY, 0, 700, -40, currency="PLN")
+    a_day_passes(desk, account, yesterday(), 0, 700, -40, currency="PLN")
     relay_looks(desk, PausePayoutsOn.NEVER)
-    ran = set_up("safeguarding", "--evidence", str(tmp_path), "--day", str(YESTERDAY), "--json")
+    ran = set_up("safeguarding", "--evidence", str(tmp_path), "--day", str(yesterday()), "--json")
     text_ = Path(ran.json["text"])
-    assert text_.read_text().startswith(f"holdfast-evidence-1\nday {YESTERDAY}\n")
+    assert text_.read_text().startswith(f"holdfast-evidence-1\nday {yesterday()}\n")
     pack = json.loads(text_.with_suffix(".json").read_text())
     [of_account] = [one for one in pack["reconciliations"] if one["account"] == account]
     assert (of_account["closing"], of_account["verdict"]) == (660, "ok")
@@ -246,7 +251,7 @@ def a_record(kind: Kind, verdict: Verdict, difference_minor: int, *, paused: boo
         kind=kind,
         subject="",
         currency="EUR",
-        day=TODAY,
+        day=today(),
         statements=1,
         verdict=verdict,
         difference_minor=difference_minor,
@@ -276,7 +281,7 @@ def test_a_relay_records_and_pauses_with_its_own_rights_alone(
 ) -> None:
     assert set_up("database", "roles").exit_code == 0
     account = an_account(set_up, desk, "HUF")
-    a_day_passes(desk, account, TODAY, 0, 700, -40, currency="HUF")
+    a_day_passes(desk, account, today(), 0, 700, -40, currency="HUF")
     with desk.engine.begin() as connection:
         close_statements(connection)
     url = "postgresql+psycopg://" + database_url.split("://", 1)[1]

@@ -4,7 +4,6 @@ import json
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import closing
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +18,7 @@ from sandbox.bank_accounts import find_commands
 from sandbox.demo.mock_bank import MockBank
 from tests.integration.ops.command_runs import Holdfast, books_are_right
 from tests.workflow_support.banks import SETTLED, ScriptedBank
+from tests.workflow_support.days import today, within_one_day, yesterday
 from tests.workflow_support.desk import Desk
 from tests.workflow_support.events import (
     an_event,
@@ -37,9 +37,7 @@ from tests.workflow_support.iso_files import OURS
 from workers.payout.bank import Bank
 from workers.payout.instructions import BankWord, ReturnedTransfer, TransferAnswer, TransferInstruction
 
-TODAY = datetime.now(UTC).date()
-YESTERDAY = TODAY - timedelta(days=1)
-NOW = f"{TODAY}T12:00:00Z"
+__all__ = ["within_one_day"]
 
 
 @pytest.fixture
@@ -53,7 +51,7 @@ def account(set_up: Holdfast, desk: Desk) -> str:
     """An account of the house with 500 on it since yesterday, which payouts leave."""
     desk.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     account = fresh("ACC")
-    terms = ("--currency", "CNY", "--purpose", "clients", "--opening", "500", "--as-of", str(YESTERDAY))
+    terms = ("--currency", "CNY", "--purpose", "clients", "--opening", "500", "--as-of", str(yesterday()))
     assert set_up("bank", "account", "add", "sim", account, *terms).exit_code == 0
     assert set_up("bank", "account", "payouts", "sim", account).exit_code == 0
     return account
@@ -72,7 +70,7 @@ def test_what_left_and_came_is_where_the_bank_says(
     bank = ScriptedBank(submit=[SETTLED, SETTLED])
     desk = desk_with(bank)
     platform, order, statement = desk.platform(desk.a_shop()), order_data(), fresh("st")
-    told = {"account": account, "statement_id": statement, "booked_at": NOW}
+    told = {"account": account, "statement_id": statement, "booked_at": f"{today()}T12:00:00Z"}
     desk.shop_says(order_paid(platform.shop, order))
     desk.bank_says(bank_credited(credit_data(order, **told)))
     desk.seller_withdraws(platform.withdraws(desk.a_seller(platform, available=5_000), 5_000))
@@ -81,7 +79,7 @@ def test_what_left_and_came_is_where_the_bank_says(
     desk.bank_says(bank_credited(credit_data(order_data(splits={"s-1": 70}), **told)))
     fee = {"bank_reference": "", "amount": 40, "currency": "CNY", "reason": "fee", "kind": "charge"}
     desk.bank_says(bank_debited(fee | told | {"statement_line": fresh("line")}))
-    closed = statement_data(account, str(TODAY), 500, 10_000, 70, -40, statement_id=statement)
+    closed = statement_data(account, str(today()), 500, 10_000, 70, -40, statement_id=statement)
     desk.bank_says(statement_closed(closed))
     found = reconciled(set_up, account)
     ids = [one.end_to_end_id for one in bank.submitted]
@@ -97,7 +95,7 @@ def test_what_left_and_came_is_where_the_bank_says(
     for end_to_end_id, amount in zip(ids, (5_000, 3_000), strict=True):
         line = {"amount": amount, "statement_line": fresh("line"), "end_to_end_id": end_to_end_id}
         desk.bank_says(bank_debited(told | line | {"kind": "transfer"}))
-    later = statement_data(account, str(TODAY), 10_530, -5_000, -3_000, statement_id=told["statement_id"])
+    later = statement_data(account, str(today()), 10_530, -5_000, -3_000, statement_id=told["statement_id"])
     desk.bank_says(statement_closed(later))
     found = reconciled(set_up, account)
     assert (found["opening"], found["closing"], found["ledger"]) == (500, 2_530, 2_530)
@@ -107,16 +105,20 @@ def test_what_left_and_came_is_where_the_bank_says(
 
 
 def test_what_neither_explains_is_a_no(set_up: Holdfast, account: str, desk: Desk) -> None:
-    statement = statement_data(account, str(TODAY), 500, 100)
+    statement = statement_data(account, str(today()), 500, 100)
     desk.bank_says(statement_closed(statement))
     lacking = reconciled(set_up, account, exit_code=1)
     assert (lacking["difference"], lacking["ok"]) == (100, False), "its line has not come"
     assert "lines are missing" in set_up("reconcile", "--account", account).out
-    told = {"account": account, "statement_id": statement["statement_id"], "booked_at": NOW}
+    told = {
+        "account": account,
+        "statement_id": statement["statement_id"],
+        "booked_at": f"{today()}T12:00:00Z",
+    }
     desk.bank_says(bank_credited(credit_data(order_data(splits={"s-1": 100}), **told)))
     assert reconciled(set_up, account)["ok"]
     # The next one begins with other money than this one has ended with.
-    desk.bank_says(statement_closed(statement_data(account, str(TODAY), 607)))
+    desk.bank_says(statement_closed(statement_data(account, str(today()), 607)))
     broken = reconciled(set_up, account, exit_code=1)
     assert (broken["difference"], broken["continuous"]) == (7, False)
 
@@ -144,11 +146,13 @@ def test_a_business_day_without_a_statement_is_a_no(set_up: Holdfast, desk: Desk
 def test_cash_from_before_an_account_was_registered_is_in_transit_to_it(set_up: Holdfast, desk: Desk) -> None:
     desk.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     account, statement = fresh("ACC"), fresh("st")
-    line = credit_data(order_data(), account=account, statement_id=statement, booked_at=NOW)
+    line = credit_data(
+        order_data(), account=account, statement_id=statement, booked_at=f"{today()}T12:00:00Z"
+    )
     desk.bank_says(bank_credited(line))
     terms = ("--currency", "CNY", "--purpose", "clients")
     assert set_up("bank", "account", "add", "sim", account, *terms).exit_code == 0
-    desk.bank_says(statement_closed(statement_data(account, str(TODAY), 0, 10_000, statement_id=statement)))
+    desk.bank_says(statement_closed(statement_data(account, str(today()), 0, 10_000, statement_id=statement)))
     found = reconciled(set_up, account)
     assert (found["ledger"], found["ok"]) == (0, True)
     assert found["in_transit"] == [{"what": "credit", "amount": 10_000, "id": line["statement_line"]}]

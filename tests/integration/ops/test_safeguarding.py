@@ -1,11 +1,11 @@
 """What belongs to others beside what the banks say is on clients' accounts."""
 
 from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from tests.integration.ops.command_runs import Holdfast
 from tests.workflow_support.banks import PENDING, SETTLED, ScriptedBank
+from tests.workflow_support.days import today, within_one_day, yesterday
 from tests.workflow_support.desk import Desk
 from tests.workflow_support.events import (
     bank_credited,
@@ -22,8 +22,8 @@ from tests.workflow_support.events import (
 from workers.payment.bank_lines import handlers as bank_lines
 from workers.payment.orders import handlers as orders
 
-TODAY = datetime.now(UTC).date()
-YESTERDAY = TODAY - timedelta(days=1)
+__all__ = ["within_one_day"]
+
 BY_TWO = ("--why", "as the statement says", "--operator", "ada", "--second-operator", "grace")
 
 
@@ -50,7 +50,7 @@ def test_money_in_every_state_adds_up_to_what_is_there(
     desk = desk_with(ScriptedBank(submit=[SETTLED, PENDING]))
     account = an_account(set_up, desk, "CNY")
     assert set_up("bank", "account", "payouts", "sim", account).exit_code == 0
-    told = {"account": account, "statement_id": fresh("st"), "booked_at": f"{TODAY}T00:00:00Z"}
+    told = {"account": account, "statement_id": fresh("st"), "booked_at": f"{today()}T00:00:00Z"}
     platform = desk.platform(desk.a_shop(fee_bps=250))
 
     def paid(splits: dict[str, int]) -> dict[str, Any]:
@@ -69,7 +69,7 @@ def test_money_in_every_state_adds_up_to_what_is_there(
     desk.buyers_ask(refund_requested(platform.shop, paid({"s-1": 1_500}), {"s-1": 700}))
     desk.bank_says(bank_credited(credit_data(order_data(splits={"s-1": 70}), **told)))
     lines = (10_000, 3_000, 1_500, 70, 400)
-    closed = statement_data(account, str(TODAY), 0, *lines, statement_id=told["statement_id"])
+    closed = statement_data(account, str(today()), 0, *lines, statement_id=told["statement_id"])
     desk.bank_says(statement_closed(closed))
     # Received, and not held yet.
     newest = order_data(splits={"s-1": 400})
@@ -77,7 +77,7 @@ def test_money_in_every_state_adds_up_to_what_is_there(
     bank_lines.receive_bank_events(desk.steps, [bank_credited(credit_data(newest, **told))])
     found = safeguarded(set_up, "CNY")
     assert found == {
-        "day": str(TODAY),
+        "day": str(today()),
         "currency": "CNY",
         "requirement": 14_470,
         "by": {
@@ -104,12 +104,12 @@ def _falls_short_and_is_made_good(holdfast: Holdfast, desk: Desk, account: str) 
     desk.shop_says(order_paid(on_its_word, order))
     desk.pass_protection(on_its_word, str(order["order_id"]))
     desk.ring_alarms("release_hold")
-    told = {"account": account, "statement_id": fresh("st"), "booked_at": f"{TODAY}T00:00:00Z"}
+    told = {"account": account, "statement_id": fresh("st"), "booked_at": f"{today()}T00:00:00Z"}
     desk.bank_says(bank_debited(debit_data(order_data(splits={"s-1": 30}), **told)))
     # The house pays in what lacks; until two people say so, it is somebody's.
     line = credit_data(order_data(splits={"s-1": 1_030}), **told)
     desk.bank_says(bank_credited(line))
-    closed = statement_data(account, str(TODAY), 14_970, -30, 1_030, statement_id=told["statement_id"])
+    closed = statement_data(account, str(today()), 14_970, -30, 1_030, statement_id=told["statement_id"])
     desk.bank_says(statement_closed(closed))
     short = safeguarded(holdfast, "CNY")
     assert (short["requirement"], short["resource"]) == (14_470 + 1_000 + 1_030, 15_470)
@@ -124,19 +124,19 @@ def _falls_short_and_is_made_good(holdfast: Holdfast, desk: Desk, account: str) 
 def test_a_day_has_what_the_bank_booked_on_it(set_up: Holdfast, desk: Desk) -> None:
     """Lines are told the morning after, and what came since the last statement counts as it was told."""
     account, shop = an_account(set_up, desk, "EUR"), desk.a_shop()
-    told = {"account": account, "statement_id": fresh("st"), "booked_at": f"{YESTERDAY}T12:00:00Z"}
+    told = {"account": account, "statement_id": fresh("st"), "booked_at": f"{yesterday()}T12:00:00Z"}
     order = order_data(splits={"s-1": 5_000}, currency="EUR")
     desk.bank_says(bank_credited(credit_data(order, **told)))
     desk.shop_says(order_paid(shop, order))
-    closed = statement_data(account, str(YESTERDAY), 0, 5_000, currency="EUR")
+    closed = statement_data(account, str(yesterday()), 0, 5_000, currency="EUR")
     desk.bank_says(statement_closed(closed | {"statement_id": told["statement_id"]}))
     unknown = order_data(splits={"s-1": 700}, currency="EUR")
-    today = {"account": account, "booked_at": f"{TODAY}T00:00:00Z"}
-    desk.bank_says(bank_credited(credit_data(unknown, **today)))
+    of_today = {"account": account, "booked_at": f"{today()}T00:00:00Z"}
+    desk.bank_says(bank_credited(credit_data(unknown, **of_today)))
     found = safeguarded(set_up, "EUR")
-    assert (found["day"], found["by"]["received"], found["by"]["held"]) == (str(YESTERDAY), 5_000, 0)
+    assert (found["day"], found["by"]["received"], found["by"]["held"]) == (str(yesterday()), 5_000, 0)
     assert (found["requirement"], found["resource"], found["ok"]) == (5_000, 5_000, True)
-    found = safeguarded(set_up, "EUR", "--day", str(TODAY))
+    found = safeguarded(set_up, "EUR", "--day", str(today()))
     assert (found["by"]["suspense"], found["by"]["held"]) == (700, 5_000)
     assert (found["requirement"], found["resource"], found["ok"]) == (5_700, 5_700, True)
 
@@ -145,10 +145,10 @@ def test_a_credit_that_was_matched_wrongly_is_covered_once(set_up: Holdfast, des
     """Its first order waits again; then it is another's, and the bank takes back a part of it."""
     account, shop = an_account(set_up, desk, "USD"), desk.a_shop()
     wrong, right = (order_data(splits={"s-1": 500}, currency="USD") for _ in range(2))
-    line = credit_data(wrong, account=account, statement_id=fresh("st"), booked_at=f"{TODAY}T00:00:00Z")
+    line = credit_data(wrong, account=account, statement_id=fresh("st"), booked_at=f"{today()}T00:00:00Z")
     desk.shop_says(order_paid(shop, wrong), order_paid(shop, right))
     desk.bank_says(bank_credited(line))
-    closed = statement_data(account, str(TODAY), 0, 500, -200, currency="USD")
+    closed = statement_data(account, str(today()), 0, 500, -200, currency="USD")
     desk.bank_says(statement_closed(closed | {"statement_id": line["statement_id"]}))
 
     def found() -> tuple[dict[str, int], int]:
@@ -168,7 +168,7 @@ def test_a_credit_that_was_matched_wrongly_is_covered_once(set_up: Holdfast, des
 
 def test_cash_that_names_no_account_is_a_no(set_up: Holdfast, desk: Desk) -> None:
     """However well the sums agree: nobody can say where it lies."""
-    account = an_account(set_up, desk, "GBP", "--opening", "500", "--as-of", str(YESTERDAY))
+    account = an_account(set_up, desk, "GBP", "--opening", "500", "--as-of", str(yesterday()))
     order = order_data(splits={"s-1": 500}, currency="GBP")
     desk.shop_says(order_paid(desk.a_shop(), order))
     desk.bank_says(bank_credited(credit_data(order)))
