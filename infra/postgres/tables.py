@@ -657,7 +657,7 @@ payments = Table(
     # Orders that were confirmed by less: every audit adds them up.
     Index("payments_short_idx", "shop_id", postgresql_where=text("short_minor <> 0")),
     # Payments received but not held: the sweep reads the recent end of the table.
-    Index("payments_received_at_idx", "received_at", postgresql_using="brin"),
+    Index("payments_arrival_idx", "received_at"),
 )
 
 bank_credits = Table(

@@ -164,7 +164,7 @@ def _sweep_payments(step: Step, grace_seconds: float) -> int:
 def _sweep_holds(step: Step, grace_seconds: float) -> int:
     ids = store.find_overdue_holds(step.connection, grace_seconds=grace_seconds, limit=_LIMIT)
     if ids:
-        store.mark_rearmed(step.connection, ids, now=step.now)
+        ids = store.mark_rearmed(step.connection, ids, now=step.now)
         step.command_for_each(ESCROW_RELEASE, ids, lambda chunk: ReleaseHold(hold_ids=chunk))
     return len(ids)
 

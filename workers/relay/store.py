@@ -16,9 +16,12 @@ from infra.books.freezes import AWAITS_UNFREEZING, is_frozen_sql
 from infra.books.receivables import MAKES_A_CLAIM
 from infra.books.release import AWAITS_DEBIT, IS_BACKED
 from infra.postgres.advisory_locks import AdvisoryLock
+from infra.postgres.arrays import uuid_array
 
 # Far longer than any of our transactions may take.
 _COMMIT_MARGIN_SECONDS = 300
+# Seconds of reading: a statement that ran out of time would do so in every round from then on.
+_PAYMENTS_A_ROUND = 500_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,10 +74,18 @@ def find_overdue_holds(connection: Connection, *, grace_seconds: float, limit: i
     ]
 
 
-def mark_rearmed(connection: Connection, hold_ids: list[UUID], *, now: datetime) -> None:
-    connection.execute(
-        text("UPDATE holds SET rearmed_at = :now WHERE hold_id = ANY(CAST(:ids AS uuid[]))"),
-        {"ids": hold_ids, "now": now},
+def mark_rearmed(connection: Connection, hold_ids: list[UUID], *, now: datetime) -> list[UUID]:
+    """Note that these get an alarm again, and return them; but for those that are locked or released."""
+    return list(
+        connection.scalars(
+            text("""
+                UPDATE holds SET rearmed_at = :now WHERE hold_id = ANY(ARRAY(
+                    SELECT hold_id FROM holds
+                    WHERE hold_id = ANY(CAST(:ids AS uuid[])) AND released_at IS NULL FOR UPDATE SKIP LOCKED))
+                RETURNING hold_id
+            """),
+            {"ids": uuid_array(hold_ids), "now": now},
+        )
     )
 
 
@@ -82,37 +93,56 @@ def find_unheld_payments(connection: Connection, *, grace_seconds: float, limit:
     """
     Return received payments without holds that are older than the grace, oldest first.
 
-    Reads only what came after the mark up to which all payments are known to be held, and moves the
-    mark. It stays a few minutes behind: a payment's time is taken when its transaction begins, and it
-    may become visible that much later.
+    A payment's time is taken when its transaction begins, and it may become visible minutes later. So each is
+    looked at twice, behind a mark each: when its grace is over, and for good when those minutes are. In
+    between it is looked at again only while there are few.
     """
-    rows = connection.execute(
+    late = _find_unheld(connection, "payments", grace_seconds + _COMMIT_MARGIN_SECONDS, limit, read_again=0)
+    recent = _find_unheld(connection, "recent_payments", grace_seconds, limit, read_again=limit)
+    return list(dict.fromkeys(late + recent))[:limit]
+
+
+def _find_unheld(
+    connection: Connection, mark: str, age_seconds: float, limit: int, *, read_again: int
+) -> list[UUID]:
+    """Look at payments from a mark to an age; where they are `read_again` or more, move it past the held."""
+    since, until = connection.execute(
         text("""
-            SELECT p.payment_id, p.received_at FROM payments AS p
-            WHERE p.state = 'received'
-              AND p.received_at >= coalesce(
-                    (SELECT settled_until FROM sweep_marks WHERE what = 'payments'), '-infinity')
-              AND p.received_at < statement_timestamp() - make_interval(secs => :grace)
-              AND NOT EXISTS (SELECT 1 FROM holds AS h WHERE h.payment_id = p.payment_id)
-            ORDER BY p.received_at LIMIT :limit
+            SELECT coalesce(max(settled_until), 'epoch'), statement_timestamp() - make_interval(secs => :age)
+            FROM sweep_marks WHERE what IN ('payments', :mark)
         """),
-        {"grace": grace_seconds, "limit": limit},
-    ).all()
-    connection.execute(
+        {"mark": mark, "age": age_seconds},
+    ).one()
+    # Behind an outage it takes several rounds. A batch has one time, and is looked at as a whole.
+    edge = connection.scalar(
         text("""
-            INSERT INTO sweep_marks AS old (what, settled_until)
-            VALUES ('payments', least(
-                CAST(:oldest AS timestamptz), clock_timestamp() - make_interval(secs => :grace + :margin)))
-            ON CONFLICT (what) DO UPDATE
-            SET settled_until = greatest(old.settled_until, excluded.settled_until)
+            SELECT received_at FROM payments WHERE received_at > :since AND received_at < :until
+            ORDER BY received_at OFFSET :most LIMIT 1
         """),
-        {
-            "oldest": rows[0].received_at if rows else None,
-            "grace": grace_seconds,
-            "margin": _COMMIT_MARGIN_SECONDS,
-        },
+        {"since": since, "until": until, "most": _PAYMENTS_A_ROUND},
     )
-    return [row.payment_id for row in rows]
+    until = edge or until
+    found = connection.execute(
+        text("""
+            SELECT count(*) AS payments, min(received_at) FILTER (WHERE is_held IS NULL) AS oldest,
+                   array_agg(payment_id ORDER BY received_at) FILTER (WHERE is_held IS NULL) AS ids
+            FROM payments AS p
+            -- By key, row by row, whatever the statistics of a growing table say.
+            LEFT JOIN LATERAL (SELECT true AS is_held FROM holds WHERE payment_id = p.payment_id LIMIT 1) AS h
+                ON true
+            WHERE state = 'received' AND received_at >= :since AND received_at < :until
+        """),
+        {"since": since, "until": until},
+    ).one()
+    if edge or found.payments >= read_again:
+        connection.execute(
+            text("""
+                INSERT INTO sweep_marks (what, settled_until) VALUES (:mark, :moment)
+                ON CONFLICT (what) DO UPDATE SET settled_until = excluded.settled_until
+            """),
+            {"mark": mark, "moment": found.oldest or until},
+        )
+    return list(found.ids or ())[:limit]
 
 
 def find_resting_attempts(connection: Connection, *, grace_seconds: float, limit: int) -> list[UUID]:

@@ -13,6 +13,7 @@ from infra.rabbitmq.topology import ESCROW_HOLD, ESCROW_RELEASE, PAYOUT_BANK, PA
 from tests.workflow_support.desk import Desk
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
 from workers.payment.orders import handlers as payment
+from workers.relay import store
 from workers.relay.reconciler import sweep
 
 
@@ -81,6 +82,49 @@ def test_what_was_put_back_a_moment_ago_is_left_alone(desk: Desk) -> None:
     )
     assert found(desk, grace_seconds=15) == {"overdue_holds": 1}
     assert found(desk, grace_seconds=15) == {}
+    desk.run()
+
+
+def test_a_hold_that_a_worker_is_at_is_neither_waited_for_nor_called(desk: Desk) -> None:
+    a_due_hold_without_alarm(desk, desk.a_shop())
+    with desk.engine.connect() as worker:
+        worker.exec_driver_sql("SELECT FROM holds FOR UPDATE")
+        assert found(desk) == {}
+    assert found(desk) == {"overdue_holds": 1}
+    desk.run()
+
+
+def test_many_payments_are_looked_at_twice_and_one_that_commits_late_is_found(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Read in every round for five minutes, they would cost more than booking them did."""
+    shop = desk.a_shop()
+    desk.shop_says(order_paid(shop, order_data()), order_paid(shop, order_data()))
+    with desk.engine.connect() as relay:
+        assert store.find_unheld_payments(relay, grace_seconds=0, limit=2) == []
+        an_order_nobody_holds(desk, shop)
+        desk.execute(
+            "UPDATE payments SET received_at = received_at - interval '1 minute'"
+            " WHERE payment_id NOT IN (SELECT payment_id FROM holds)"
+        )
+        assert store.find_unheld_payments(relay, grace_seconds=0, limit=2) == [], "not read again yet"
+        monkeypatch.setattr(store, "_COMMIT_MARGIN_SECONDS", 59)
+        for _until_it_is_held in range(2):
+            assert len(store.find_unheld_payments(relay, grace_seconds=0, limit=2)) == 1
+    desk.run()
+
+
+def test_behind_an_outage_payments_are_looked_at_in_portions(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(store, "_PAYMENTS_A_ROUND", 1)
+    shop = desk.a_shop()
+    desk.shop_says(*(order_paid(shop, order_data()) for _ in range(3)))
+    an_order_nobody_holds(desk, shop)
+    rounds = range(desk.value("SELECT count(*) FROM payments"))
+    with desk.engine.connect() as relay:
+        first, *_, last = [store.find_unheld_payments(relay, grace_seconds=0, limit=100) for _ in rounds]
+    assert (len(first), len(last)) == (0, 1)
     desk.run()
 
 

@@ -1,8 +1,9 @@
 """
-Indexes by which a short audit finds what is new and what is rare, built while workers write.
+Indexes by which sweep and short audit find what is new and what is rare, built while workers write.
 
-The usual order adds a row to none of them. A statement that fails half-way leaves an index that is not valid;
-it is dropped and built again.
+Payments get a B-tree in the place of their block range index, which knew nothing of all that came since the
+last vacuum; it serves the statements of older code as well. A statement that fails half-way leaves an index
+that is not valid; it is dropped and built again.
 """
 
 from alembic import op
@@ -11,6 +12,7 @@ revision = "0056"
 down_revision = "0055"
 
 _INDEXES = {
+    "payments_arrival_idx": "payments (received_at)",
     "inbox_received_at_idx": "inbox USING brin (received_at) WITH (autosummarize = on)",
     "postings_rare_idx": (
         "postings (kind) WHERE kind IN ('credit_came_again', 'credit_sent_back', 'difference_returned',"
@@ -26,3 +28,4 @@ def upgrade() -> None:
         for name, definition in _INDEXES.items():
             op.execute(f"DROP INDEX CONCURRENTLY IF EXISTS {name}")
             op.execute(f"CREATE INDEX CONCURRENTLY {name} ON {definition}")
+        op.execute("DROP INDEX CONCURRENTLY IF EXISTS payments_received_at_idx")
