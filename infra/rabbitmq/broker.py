@@ -40,6 +40,9 @@ log = structlog.get_logger(__name__)
 SILENT_CONSUMER_SECONDS = 120.0
 # A batch's statements and calls of the bank have time-outs of seconds; hundreds of them may come together.
 STUCK_BATCH_SECONDS = 900.0
+# Of a queue that gives way. A command names hundreds of holds, and a storm has to stay in the queue: there
+# further processes find it, and sweep and autoscaler see it.
+SHORT_PREFETCH = 64
 
 
 class NotACommand(TypeError):
@@ -216,7 +219,7 @@ class HoldfastBroker(Broker):
 
     def consume(self, queue_name: str, prefetch: int = 1, timeout: int = 1000) -> QueueConsumer:
         """A consumer of one queue; the prefetch is ours to decide, not the worker's."""
-        del prefetch
+        prefetch = min(self._prefetch, SHORT_PREFETCH) if queue_name in self._giving_way else self._prefetch
         consumer = QueueConsumer(
             self._broker_url,
             queue_name,
@@ -226,7 +229,7 @@ class HoldfastBroker(Broker):
             on_nack=self.fail,
             batch_bound=self._batch_bound,
             batch_bytes=self._batch_bytes(queue_name),
-            prefetch=self._prefetch,
+            prefetch=prefetch,
             batches_ahead=self.batches_ahead - (queue_name in self._giving_way),
             idle_seconds=timeout / 1000,
             gather_seconds=self._gather_seconds.get(queue_name, 0.0),

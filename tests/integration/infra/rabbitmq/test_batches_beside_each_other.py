@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
+from infra.rabbitmq.broker import SHORT_PREFETCH
 from infra.rabbitmq.consumer import QueueConsumer
 from infra.rabbitmq.messages import Delivery
 from infra.rabbitmq.session import Session
@@ -160,6 +161,18 @@ def test_a_queue_that_gives_way_has_nothing_in_line_before_another_queue(url: st
             may_end.release()
         wait_until(lambda: len(begun) == 7)
     assert begun[:3] == ["release", "release", "hold"]
+
+
+def test_a_storm_stays_in_its_queue_for_other_processes(url: str) -> None:
+    entered, leave = threading.Event(), threading.Event()
+    send_commands(url, *[b"due"] * (SHORT_PREFETCH + 10))
+    place = Workplace(url, threads=1, batch_bound=2048)
+    with place.on("escrow.hold", _hanging_first([], entered, leave), actor_name="hold_funds", gives_way=True):
+        assert entered.wait(20)
+        # The first message comes by itself, before the channel is widened.
+        wait_until(lambda: depth(url, "escrow.hold") in {9, 10})
+        leave.set()
+        wait_until(lambda: depth(url, "escrow.hold") == 0)
 
 
 def test_a_queue_that_gathers_keeps_neither_the_first_message_waiting_nor_a_full_batch(url: str) -> None:
