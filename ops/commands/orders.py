@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from infra.books.waiting import OrderStatus, find_order_statuses
+from infra.postgres.engine import lift_time_outs
 from ledger.states import HoldState
 from ledger.waiting import OrderState, Why
 from ops.environment import Environment, Need
@@ -46,9 +47,13 @@ def list_orders(
     with Environment(Need.DATABASE).reading() as connection:
         if not is_shop(connection, shop):
             raise unknown("shop", shop)
+        # Where no index leads to what is asked, one statement may read all of the shop's orders.
+        lift_time_outs(connection)
         last = after or ""
         while len(found) <= limit:
-            ids = find_order_ids(connection, shop, seller_id=seller, after=last, limit=_PAGE)
+            ids = find_order_ids(
+                connection, shop, seller_id=seller, state=state, why=why, after=last, limit=_PAGE
+            )
             statuses = find_order_statuses(connection, [(shop, order_id) for order_id in ids])
             found += [
                 (order_id, status)

@@ -3,10 +3,30 @@
 import json
 
 import pytest
+from sqlalchemy import Engine, text
 
+from infra.books.waiting import find_order_statuses
 from ops.cli import main
+from ops.store.orders import find_order_ids
+from tests.integration.ops.rich_history import history
 from tests.workflow_support.desk import ENCRYPTION_KEY, Desk
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
+
+__all__ = ["history"]
+
+
+def test_no_filter_loses_an_order_that_fits_it(history: Engine) -> None:
+    with history.connect() as connection:
+        orders = [
+            (shop, order)
+            for shop, order in connection.execute(text("SELECT shop_id, order_id FROM payments"))
+        ]
+        statuses = find_order_statuses(connection, orders)
+        assert len({(one.state, one.why) for one in statuses.values()}) >= 5
+        for (shop, order), one in statuses.items():
+            assert order in find_order_ids(
+                connection, shop, seller_id=None, state=one.state, why=one.why, after="", limit=len(orders)
+            )
 
 
 def test_orders_and_sellers_are_listed_by_what_is_asked_and_page_by_page(
