@@ -112,12 +112,12 @@ FULL = Length(
 RATIOS = (
     Ratio(SINGLES, _EMPTY, 1.5),
     Ratio(SINGLES, _OBVIOUS, 15),
-    Ratio(BATCHES, _OBVIOUS, 30),
+    Ratio(BATCHES, _OBVIOUS, 55),
     Ratio(_LIFE, _OBVIOUS_LIFE, 15),
     Ratio(_LIFE, _CELERY, 1),
     Ratio(_LIFE, _DBOS, 1),
     Ratio(_HOT, SINGLES, 0.9),
-    Ratio(_GROWN, _YOUNG, 0.9),
+    Ratio(_GROWN, _YOUNG, 0.95),
     Ratio(_PARTITIONED, _GROWN, None),
 )
 

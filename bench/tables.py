@@ -19,6 +19,8 @@ Round = Mapping[str, Drained]
 
 # Above this, somebody else's work shows in the numbers.
 _FOREIGN_SHARE = 0.05
+# New orders' p99 in a storm stays within both.
+_STORM_TIMES, _STORM_MS = 5, 500
 # Headings of columns that hold words; all others hold numbers.
 _WORDS = ("", "Holdfast", "against", "what for")
 _WHO = ("workers", "broker", "database")
@@ -130,12 +132,14 @@ def print_questions(console: Console, asked: Asked) -> None:
 
 
 def print_storm(console: Console, storm: Storm) -> None:
+    most_ms = min(_STORM_TIMES * storm.order_p99_before_ms, _STORM_MS)
     console.print(
         f"Storm: {storm.holds:,} holds due within {storm.spread_seconds:g} s, all released, "
         f"{storm.early} early; lag p50 {storm.lag_p50:,.1f} s, p99 {storm.lag_p99:,.1f} s, "
         f"worst {storm.lag_max:,.1f} s. "
         f"New orders at {storm.order_rate:g}/s: p99 {storm.order_p99_before_ms:,.0f} ms before, "
-        f"{storm.order_p99_during_ms:,.0f} ms during.",
+        f"{storm.order_p99_during_ms:,.0f} ms during; at most {most_ms:,.0f}: "
+        + ("reached." if storm.order_p99_during_ms <= most_ms else "[red]above[/red]."),
         highlight=False,
     )
     stages = {
