@@ -85,6 +85,7 @@ _FIRST: Final = (
               WHERE d.state = 'open' OR greatest(d.opened_at, d.resolved_at) >= :moment
         UNION SELECT payment_id FROM public.bank_credits
               WHERE credit_id {_TOUCHED} AND payment_id IS NOT NULL
+        UNION SELECT payment_id FROM public.bank_credits WHERE {_NEW_RECORD} AND payment_id IS NOT NULL
         UNION SELECT payment_id FROM public.bank_debits
               WHERE debit_id {_TOUCHED} AND payment_id IS NOT NULL
         UNION SELECT h.payment_id FROM public.claims AS c JOIN public.holds AS h USING (hold_id)
@@ -116,6 +117,7 @@ _OF_MONEY: Final = (
         f"""credit_id IN (
             SELECT id FROM touched
             UNION SELECT credit_id FROM public.bank_credits WHERE {_OF_ORDERS}
+            UNION SELECT credit_id FROM public.bank_credits WHERE {_NEW_RECORD}
             UNION SELECT credit_id FROM public.bank_credits WHERE {_LIES}
             UNION SELECT credit_id FROM public.bank_credits WHERE surplus_minor > 0
             UNION SELECT credit_id FROM public.bank_debits WHERE {_OF_ORDERS})""",

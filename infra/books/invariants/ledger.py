@@ -83,6 +83,12 @@ _CASH_LIES_ON_ACCOUNTS = """
         SELECT debit_id, statement_line, cash_account FROM bank_debits
     ) AS line ON line.line_id = p.cause_id
     WHERE p.account IS NOT NULL
+    UNION ALL
+    -- For the postings that a short audit does not read.
+    SELECT 'cash on ' || s.account, a.bank_id IS NULL
+    FROM cash_subtotals AS s
+    LEFT JOIN bank_accounts AS a
+        ON a.bank_id || '/' || a.account_key = s.account AND a.currency = s.currency
 """
 
 
