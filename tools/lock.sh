@@ -13,7 +13,8 @@ pin() {
     printf 'setuptools\n' | "$tools/bin/uv" pip compile --quiet --upgrade --generate-hashes \
         --python-version 3.11 --no-header --no-annotate "$@" pyproject.toml -
 }
-pin --extra tracing --extra bank --output-file requirements-production.lock
-pin --extra local --output-file requirements.lock
-pin --extra dev --output-file requirements-dev.lock
 pin --extra bench --output-file requirements-bench.lock
+# They are installed over each other, so the others keep to the versions of the largest.
+pin --constraints requirements-bench.lock --extra dev --output-file requirements-dev.lock
+pin --constraints requirements-bench.lock --extra local --output-file requirements.lock
+pin --constraints requirements-bench.lock --extra tracing --extra bank --output-file requirements-production.lock

@@ -63,3 +63,12 @@ def test_what_the_image_installs_is_audited_as_well(monkeypatch: pytest.MonkeyPa
 )
 def test_the_worst_verdict_counts(codes: list[int], exit_code: int) -> None:
     assert worst(codes) == exit_code
+
+
+def test_all_locks_agree_on_each_version() -> None:
+    """They share one environment: `make test` could not follow `make bench` else."""
+    locks = "".join(lock.read_text() for lock in Path(__file__).parents[3].glob("requirements*.lock"))
+    pins = {line.split()[0] for line in locks.splitlines() if "==" in line}
+    names = [pin.partition("==")[0] for pin in pins]
+    assert names
+    assert [name for name in names if names.count(name) > 1] == []
