@@ -60,7 +60,10 @@ _NEW_RECORD: Final = f"xact >= {_XACT.format(bound='records_below')}"
 _TOUCHED: Final = "IN (SELECT id FROM touched)"
 _OF_ORDERS: Final = "payment_id IN (SELECT payment_id FROM touched_orders)"
 _WAITS_FOR_THE_BANK: Final = "state IN ('ready', 'sending', 'unknown', 'submitted')"
-_OUTBOX: Final = "SELECT * FROM public.outbox WHERE published_at IS NULL OR published_at >= {since}"
+_OUTBOX: Final = """
+    SELECT * FROM public.outbox
+    WHERE created_at >= {since} AND (published_at IS NULL OR published_at >= {since})
+"""
 _LIES: Final = "payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL"
 
 # What moved money since, and the orders that it was about; of those that are open, something may be due.
@@ -196,9 +199,13 @@ _POSTINGS: Final = (
         SELECT p.* FROM (
             SELECT DISTINCT left(CAST(id AS text), 13) AS beginning FROM pg_temp.causes
         ) AS c
-        JOIN public.postings AS p
-            ON p.posting_id BETWEEN CAST(c.beginning || '-0000-0000-000000000000' AS uuid)
-                                AND CAST(c.beginning || '-ffff-ffff-ffffffffffff' AS uuid)
+        -- Range by range: a join is planned to read all postings.
+        CROSS JOIN LATERAL (
+            SELECT * FROM public.postings
+            WHERE posting_id BETWEEN CAST(c.beginning || '-0000-0000-000000000000' AS uuid)
+                                 AND CAST(c.beginning || '-ffff-ffff-ffffffffffff' AS uuid)
+            OFFSET 0
+        ) AS p
         WHERE p.cause_id IN (SELECT id FROM pg_temp.causes) AND NOT {_NEW_POSTING}
         UNION ALL
         SELECT * FROM public.postings WHERE {_NEW_POSTING}
@@ -209,7 +216,7 @@ _POSTINGS: Final = (
 
 
 def copy_lists(connection: Connection, since: Since) -> None:
-    """Copy the statements that were closed since, and the outbox rows that were not published before."""
+    """Copy the statements that were closed since, and the outbox rows that were written since."""
     closed = "SELECT * FROM public.bank_statements WHERE greatest(received_at, closed_at) >= :moment"
     _copy(connection, since, "bank_statements", "", closed)
     _copy(connection, since, "outbox", "", _OUTBOX.format(since=":moment"))
