@@ -20,6 +20,7 @@ from ops.doctor.operators import look_at_operators
 from ops.doctor.replay import look_at_replay
 from ops.doctor.running import Look, run_looks
 from ops.doctor.server import look_at_server
+from ops.doctor.sweep import look_at_sweep
 from ops.environment import Need
 from ops.failures import database_place, diagnose_database_error
 from ops.store.deployment import find_day_length, is_contracted
@@ -111,6 +112,10 @@ def _operators(connection: Connection, _settings: Settings) -> Iterator[Diagnosi
 def _forgetting(connection: Connection, _settings: Settings) -> Iterator[Diagnosis]:
     yield from look_for_forgetting(connection)
     yield from look_at_replay(connection)
+
+
+def _sweep(connection: Connection, settings: Settings) -> Iterator[Diagnosis]:
+    yield from look_at_sweep(connection, sweep_seconds=settings.sweep_seconds)
 
 
 def _server(connection: Connection, settings: Settings) -> Iterator[Diagnosis]:
@@ -302,6 +307,7 @@ _CHECKS: tuple[tuple[str, _Check], ...] = (
     ("rights", _one(_rights)),
     ("whose money", _one(_whose_money)),
     ("forgetting", _forgetting),
+    ("sweep", _sweep),
     ("payouts", _one(_payouts)),
     ("reviews", _one(_reviews)),
     ("encryption", _encryption),

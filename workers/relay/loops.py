@@ -70,12 +70,6 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
             seal_postings(connection)
         return False
 
-    def chain() -> bool:
-        has_more = extend_chain(process)
-        # Also with a backlog, which may last for hours.
-        sign_and_export_head(process)
-        return has_more
-
     def sweep_once() -> bool:
         # Before the transaction: a broker that hangs must not keep one open.
         depths = depth.of_all(SWEPT_QUEUES)
@@ -99,7 +93,7 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
         ("events", lambda: publish_events(process) > 0, _IDLE_SECONDS),
         ("high_water", high_water.compare_and_mark, settings.mark_seconds),
         ("seal", seal, _SEAL_SECONDS),
-        ("chain", chain, min(_CHAIN_SECONDS, settings.chain_head_seconds)),
+        ("chain", partial(chain, process), min(_CHAIN_SECONDS, settings.chain_head_seconds)),
         ("sweep", sweep_once, settings.sweep_seconds),
         ("returns", returns, settings.bank_poll_seconds),
         ("report", report, _REPORT_SECONDS),
@@ -117,6 +111,15 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
         )
         for name, act, pause in plan
     ]
+
+
+def chain(process: WorkerProcess) -> bool:
+    """Extend the chain and sign its head, in time also with a backlog; return whether there is more."""
+    sign_at = time.monotonic() + process.settings.chain_head_seconds
+    while (has_more := extend_chain(process)) and time.monotonic() < sign_at:
+        pass
+    sign_and_export_head(process)
+    return has_more
 
 
 def publish_commands(process: WorkerProcess) -> int:

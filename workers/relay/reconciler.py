@@ -22,6 +22,7 @@ from infra.observability.metrics import (
     WITHDRAWALS_IN_REVIEW,
     begin_at_zero,
 )
+from infra.postgres.sweep_marks import note_refused
 from infra.rabbitmq.queue_depth import DepthRefused
 from infra.rabbitmq.topology import (
     ESCROW_HOLD,
@@ -48,6 +49,7 @@ from workers.commands import (
     SubmitTransfer,
 )
 from workers.relay import overdue_lines, store
+from workers.relay.unheld_payments import find_unheld_payments
 
 log = structlog.get_logger(__name__)
 
@@ -88,7 +90,7 @@ def sweep(steps: Steps, *, grace_seconds: float, queue_depth: QueueDepth) -> dic
     with steps.begin("sweep") as step:
         if not store.try_sweep_lock(step.connection):
             return {}
-        quiet = {queue: _is_empty(queue, queue_depth) for queue in SWEPT_QUEUES}
+        quiet = {queue: _is_empty(step, queue, queue_depth) for queue in SWEPT_QUEUES}
         if quiet[ESCROW_HOLD]:
             found["unheld_payments"] = _sweep_payments(step, grace_seconds)
         if quiet[ESCROW_RELEASE]:
@@ -116,12 +118,13 @@ def sweep(steps: Steps, *, grace_seconds: float, queue_depth: QueueDepth) -> dic
     return found
 
 
-def _is_empty(queue: str, queue_depth: QueueDepth) -> bool:
+def _is_empty(step: Step, queue: str, queue_depth: QueueDepth) -> bool:
     """Whether nothing waits in a queue; one that may not be looked at counts as busy, and is an alert."""
     try:
         depth = queue_depth(queue)
     except DepthRefused as error:
         QUEUE_LOOK_REFUSED.labels(queue).set(1)
+        note_refused(step.connection, queue, now=step.now)
         log.critical("queue_depth_refused", queue=queue, problem=str(error))
         return False
     QUEUE_LOOK_REFUSED.labels(queue).set(0)
@@ -156,7 +159,7 @@ def ask_for_returns(steps: Steps) -> None:
 
 
 def _sweep_payments(step: Step, grace_seconds: float) -> int:
-    ids = store.find_unheld_payments(step.connection, grace_seconds=grace_seconds, limit=_LIMIT)
+    ids = find_unheld_payments(step.connection, grace_seconds=grace_seconds, limit=_LIMIT)
     step.command_for_each(ESCROW_HOLD, ids, lambda chunk: HoldFunds(payment_ids=chunk))
     return len(ids)
 

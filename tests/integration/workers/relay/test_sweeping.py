@@ -10,11 +10,13 @@ from pika.adapters.blocking_connection import BlockingChannel
 from infra.observability.metrics import QUEUE_LOOK_REFUSED, SWEPT
 from infra.rabbitmq.queue_depth import UNKNOWN_DEPTH, DepthRefused, QueueDepth
 from infra.rabbitmq.topology import ESCROW_HOLD, ESCROW_RELEASE, PAYOUT_BANK, PAYOUT_PASSWORD
+from ops.doctor.sweep import look_at_sweep
 from tests.workflow_support.desk import Desk
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
 from workers.payment.orders import handlers as payment
-from workers.relay import store
+from workers.relay import unheld_payments
 from workers.relay.reconciler import sweep
+from workers.relay.unheld_payments import find_unheld_payments
 
 
 def found(desk: Desk, *, grace_seconds: float = 0.0, full: tuple[str, ...] = ()) -> dict[str, int]:
@@ -101,30 +103,36 @@ def test_many_payments_are_looked_at_twice_and_one_that_commits_late_is_found(
     shop = desk.a_shop()
     desk.shop_says(order_paid(shop, order_data()), order_paid(shop, order_data()))
     with desk.engine.connect() as relay:
-        assert store.find_unheld_payments(relay, grace_seconds=0, limit=2) == []
+        assert find_unheld_payments(relay, grace_seconds=0, limit=2) == []
         an_order_nobody_holds(desk, shop)
         desk.execute(
             "UPDATE payments SET received_at = received_at - interval '1 minute'"
             " WHERE payment_id NOT IN (SELECT payment_id FROM holds)"
         )
-        assert store.find_unheld_payments(relay, grace_seconds=0, limit=2) == [], "not read again yet"
-        monkeypatch.setattr(store, "_COMMIT_MARGIN_SECONDS", 59)
+        assert find_unheld_payments(relay, grace_seconds=0, limit=2) == [], "not read again yet"
+        monkeypatch.setattr(unheld_payments, "_COMMIT_MARGIN_SECONDS", 59)
         for _until_it_is_held in range(2):
-            assert len(store.find_unheld_payments(relay, grace_seconds=0, limit=2)) == 1
+            assert len(find_unheld_payments(relay, grace_seconds=0, limit=2)) == 1
     desk.run()
 
 
 def test_behind_an_outage_payments_are_looked_at_in_portions(
     desk: Desk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(store, "_PAYMENTS_A_ROUND", 1)
+    monkeypatch.setattr(unheld_payments, "_PAYMENTS_A_ROUND", 1)
     shop = desk.a_shop()
-    desk.shop_says(*(order_paid(shop, order_data()) for _ in range(3)))
+    an_order_nobody_holds(desk, shop)
+    desk.commands = []
+    for _ in range(3):
+        desk.shop_says(order_paid(shop, order_data()), order_paid(shop, order_data()))
     an_order_nobody_holds(desk, shop)
     rounds = range(desk.value("SELECT count(*) FROM payments"))
     with desk.engine.connect() as relay:
-        first, *_, last = [store.find_unheld_payments(relay, grace_seconds=0, limit=100) for _ in rounds]
-    assert (len(first), len(last)) == (0, 1)
+        portions = [find_unheld_payments(relay, grace_seconds=0, limit=100) for _ in rounds]
+    assert max(map(len, portions)) == 1
+    assert len(set().union(*portions)) == 2, "the first, which stays unheld, does not hide the last"
+    monkeypatch.undo()
+    assert found(desk) == {"unheld_payments": 2}
     desk.run()
 
 
@@ -136,6 +144,9 @@ def test_a_queue_that_may_not_be_looked_at_is_an_alert_and_rests_until_it_may(de
 
     assert not any(sweep(desk.steps, grace_seconds=0.0, queue_depth=refused).values())
     assert QUEUE_LOOK_REFUSED.labels(ESCROW_HOLD)._value.get() == 1
+    with desk.engine.connect() as connection:
+        [shown] = look_at_sweep(connection, sweep_seconds=5)
+    assert (shown.ok, ESCROW_HOLD in shown.detail) == (False, True)
     assert found(desk)["unheld_payments"] == 1
     assert QUEUE_LOOK_REFUSED.labels(ESCROW_HOLD)._value.get() == 0
 
