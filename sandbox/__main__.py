@@ -11,7 +11,7 @@ from sqlalchemy import create_engine, text
 from sqlalchemy.exc import SQLAlchemyError
 
 from infra.postgres.forgotten import Loss, find_losses
-from sandbox.errors import LocalServiceError
+from sandbox.errors import DISK_IS_FULL, LocalServiceError
 from sandbox.installation import LOCAL, Installation, installations
 from sandbox.process_states import metrics_ports, process_states
 from sandbox.services import stop_abandoned_runs
@@ -112,7 +112,7 @@ def main() -> int:
     except OSError as error:
         if error.errno != errno.ENOSPC:
             raise
-        sys.stderr.write(f"the disk is full ({error.filename}): make room, then run the same again\n")
+        sys.stderr.write(f"{DISK_IS_FULL}\n")
         return 1
     except KeyboardInterrupt:
         return 130

@@ -15,6 +15,7 @@ import os
 import platform
 import re
 import shutil
+import stat
 import sys
 import sysconfig
 from collections.abc import Iterator, Sequence
@@ -26,6 +27,7 @@ from typing import Final
 OLDEST_POSTGRES: Final = (15,)
 OLDEST_RABBITMQ: Final = (3, 10)
 CACHE_VARIABLE: Final = "HOLDFAST_CACHE_FOLDER"
+_SHARED_FOLDER = Path("/var/tmp")  # noqa: S108 - see `_own_folder`
 
 # RabbitMQ's start scripts do not quote their path.
 _PLAIN_PATH = re.compile(r"[A-Za-z0-9/._-]+")
@@ -81,7 +83,16 @@ def cache_folder() -> Path:
     usual = Path(home) / "holdfast"
     if _PLAIN_PATH.fullmatch(str(usual)) and _can_be_made(usual):
         return usual
-    return Path("/var/tmp") / f"holdfast-{os.getuid()}"  # noqa: S108 - a folder of this user's own, see setup.sh
+    return _own_folder(_SHARED_FOLDER / f"holdfast-{os.getuid()}")
+
+
+def _own_folder(folder: Path) -> Path:
+    """Make it, or end where another user could have put programs into it."""
+    folder.mkdir(mode=0o755, exist_ok=True)
+    found = folder.lstat()
+    if found.st_uid != os.getuid() or found.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
+        raise SystemExit(f"others can write to {folder}: name a folder of your own in {CACHE_VARIABLE}")
+    return folder
 
 
 def unpack_root() -> Path:

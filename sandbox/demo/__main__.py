@@ -1,6 +1,7 @@
 """`python -m sandbox.demo`: what `make demo` runs after the set-up; `--bank-files` is `make demo-bank`."""
 
 import argparse
+import errno
 import os
 import signal
 import sys
@@ -16,7 +17,7 @@ from sandbox.demo.recourse import build_recourse_shop
 from sandbox.demo.scenario import build_scenario
 from sandbox.demo.stage import Stage
 from sandbox.demo.story import Story
-from sandbox.errors import LocalServiceError
+from sandbox.errors import DISK_IS_FULL, LocalServiceError
 
 _INTERRUPTED = 130
 _WHAT_NEXT = """
@@ -41,6 +42,11 @@ def main() -> int:
         return _demonstrate(display, bank_files=bank_files)
     except DemoFailed as error:
         display.failure(f"demo: {error}")
+        return 1
+    except OSError as error:
+        if error.errno != errno.ENOSPC:
+            raise
+        display.failure(f"demo: {DISK_IS_FULL}")
         return 1
     except KeyboardInterrupt:
         display.failure("demo: interrupted; everything that it started is stopped and removed")

@@ -45,11 +45,23 @@ def test_a_server_that_is_too_old_is_missing_and_named(
     assert programs.find_database() is programs.find_broker() is None
 
 
+def test_no_program_is_taken_from_a_folder_that_another_user_has_made(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.delenv(programs.CACHE_VARIABLE, raising=False)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "two words"))
+    monkeypatch.setattr(programs, "_SHARED_FOLDER", tmp_path)
+    monkeypatch.setattr(os, "getuid", lambda: os.geteuid() + 1)
+    with pytest.raises(SystemExit, match="others can write"):
+        programs.cache_folder()
+
+
 def test_unpacked_packages_lie_where_the_user_can_write_and_rabbitmq_can_start(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.delenv(programs.CACHE_VARIABLE, raising=False)
-    elsewhere = Path("/var/tmp") / f"holdfast-{os.getuid()}"  # noqa: S108 - named, and not written to
+    monkeypatch.setattr(programs, "_SHARED_FOLDER", tmp_path)
+    elsewhere = tmp_path / f"holdfast-{os.getuid()}"
     (tmp_path / "file").touch()
     for cache, folder in (
         (tmp_path, tmp_path / "holdfast"),
@@ -159,4 +171,4 @@ def test_a_disk_that_fills_up_later_is_named_too(
     monkeypatch.setattr("sys.argv", ["sandbox", "up"])
     assert sandbox_command.main() == 1
     said = capsys.readouterr().err
-    assert said == "the disk is full (/somewhere/.local/env): make room, then run the same again\n"
+    assert said == "the disk of .local/ is full: make 300 MiB free, then run the same again\n"
