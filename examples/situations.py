@@ -18,6 +18,7 @@ Nobody else may read the shop's queue meanwhile. What each event means is in doc
 import base64
 import json
 import os
+import subprocess
 import sys
 import time
 import urllib.request
@@ -28,6 +29,7 @@ from pathlib import Path
 import pika
 import shop as client
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from pika.exceptions import ChannelClosedByBroker
 
 PASSWORD = "correct horse battery"  # noqa: S105 - of an imaginary seller
 AMOUNT = 10_000
@@ -46,8 +48,13 @@ class Sandbox:
         self.key = Ed25519PrivateKey.from_private_bytes(base64.b64decode(private))
         self.channel = pika.BlockingConnection(pika.URLParameters(client.broker_url())).channel()
         self.channel.confirm_delivery()
+        try:
+            self.channel.queue_declare(f"events.{shop}", passive=True)
+        except ChannelClosedByBroker as error:
+            raise SystemExit(f"the broker refuses: {error.reply_text}; is there a shop {shop}?") from None
         self.events = client.events_of(self.channel, shop, self.jwks, PATIENCE_SECONDS)
-        self.heard: list[dict] = []
+        # Events come in no promised order: these came before anybody waited for them.
+        self.heard: dict[str, dict] = {}
 
     def say(self, type_: str, data: dict, event_id: str | None = None) -> None:
         """Publish a signed event."""
@@ -56,32 +63,28 @@ class Sandbox:
 
     def hear(self, *types: str) -> dict:
         """Wait until events of these types have come; print all that come. Return the last one."""
-        missing = list(types)
-        deadline = time.monotonic() + PATIENCE_SECONDS
-        for event in self.events:
+        while missing := [type_ for type_ in types if type_ not in self.heard]:
+            event = next(self.events, None)
+            if event is None:
+                raise SystemExit(f"did not come: {', '.join(missing)}")
             sys.stdout.write(f"  {event['type']:22} {json.dumps(event['data'])}\n")
             sys.stdout.flush()
-            if event["type"] in missing:
-                missing.remove(event["type"])
-            if not missing:
-                return event["data"]
-            if time.monotonic() > deadline:
-                break
-        raise SystemExit(f"did not come: {', '.join(missing)}")
+            self.heard[event["type"]] = event["data"]
+        return [self.heard.pop(type_) for type_ in types][-1]
 
     def bank(self, path: str, body: object, method: str = "POST") -> None:
         """Have something happen at the simulated bank."""
         url = f"{os.environ['HOLDFAST_BANK_URL'].rstrip('/')}/{path}"
         headers = {"content-type": "application/json"}
         request = urllib.request.Request(url, json.dumps(body).encode(), headers, method=method)  # noqa: S310
-        with urllib.request.urlopen(request, timeout=30):  # noqa: S310 - the sandbox's own bank
-            pass
+        # It is on this machine, whatever proxy the environment names.
+        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=30).close()
 
-    def order(self) -> dict:
+    def order(self, seller: str = "") -> dict:
         """A buyer pays one seller 100.00 EUR, says the shop."""
         order_id = f"o-{uuid.uuid4().hex[:8]}"
         order = client.order_paid(self.shop, order_id)
-        seller = f"s-{order_id}"
+        seller = seller or f"s-{order_id}"
         order |= {"amount": AMOUNT, "splits": [{"seller_id": seller, "amount": AMOUNT}]}
         self.say("order.paid", order)
         return order
@@ -109,9 +112,9 @@ class Sandbox:
         data = client.withdrawal_requested(self.shop, event_id, self.sealing, wanted, password)
         self.say("withdrawal.requested", data, event_id)
 
-    def released(self) -> dict:
+    def released(self, seller: str = "") -> dict:
         """Bring an order all the way to its release."""
-        order = self.order()
+        order = self.order(seller)
         self.credit(order)
         self.hear("order.held", "order.funded", "hold.released")
         return order
@@ -138,7 +141,7 @@ def credit_short(sandbox: Sandbox) -> None:
     order = sandbox.order()
     sandbox.hear("order.held")
     sandbox.credit(order, AMOUNT - 1)
-    time.sleep(3)
+    sandbox.hear("order.payment_differs")
     sandbox.status(order)
 
 
@@ -178,18 +181,21 @@ def refund(sandbox: Sandbox) -> None:
 
 def withdrawal(sandbox: Sandbox) -> None:
     """A seller mistypes the password, then is paid."""
-    seller = sandbox.released()["splits"][0]["seller_id"]
+    seller = f"s-{uuid.uuid4().hex[:8]}"
     sandbox.enrol(seller)
+    sandbox.released(seller)
     sandbox.withdraw(seller, "a wrong password")
     sandbox.hear("withdrawal.rejected")
     sandbox.withdraw(seller)
-    _until_accepted(sandbox)
-    sandbox.hear("payout.settled")
+    sandbox.hear("withdrawal.accepted", "payout.submitted", "payout.settled")
 
 
-def _until_accepted(sandbox: Sandbox) -> None:
-    """Where the first account of a seller with money cools off, `withdrawal.pending` comes before."""
-    sandbox.hear("withdrawal.accepted")
+def withdrawal_pending(sandbox: Sandbox) -> None:
+    """A seller who has money names a first account and withdraws at once: the account cools off."""
+    seller = sandbox.released()["splits"][0]["seller_id"]
+    sandbox.enrol(seller)
+    sandbox.withdraw(seller)
+    sandbox.hear("withdrawal.pending", "withdrawal.accepted", "payout.submitted", "payout.settled")
 
 
 def withdrawal_returned(sandbox: Sandbox) -> None:
@@ -199,8 +205,7 @@ def withdrawal_returned(sandbox: Sandbox) -> None:
     sandbox.bank("behaviour", {"behaviour": "return_after_settling", "delay_seconds": 0}, "PUT")
     try:
         sandbox.withdraw(seller)
-        _until_accepted(sandbox)
-        sandbox.hear("payout.settled", "payout.returned")
+        sandbox.hear("withdrawal.accepted", "payout.submitted", "payout.settled", "payout.returned")
     finally:
         sandbox.bank("behaviour", {"behaviour": "settle"}, "PUT")
 
@@ -215,6 +220,22 @@ def chargeback(sandbox: Sandbox) -> None:
     sandbox.hear("order.funded", "seller.debit_reversed")
 
 
+def claim(sandbox: Sandbox) -> None:
+    """An operator claims money back that a seller was given."""
+    order = sandbox.released()
+    whose = [
+        "--shop",
+        sandbox.shop,
+        "--seller",
+        order["splits"][0]["seller_id"],
+        "--order",
+        order["order_id"],
+    ]
+    command = ["holdfast", "claim", "add", *whose, "--amount", "3000", "--currency", "EUR", "--why", "a fake"]
+    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)  # noqa: S603 - as `. .local/env` has it
+    sandbox.hear("seller.debited")
+
+
 SITUATIONS: dict[str, Callable[[Sandbox], None]] = {
     situation.__name__: situation
     for situation in (
@@ -225,8 +246,10 @@ SITUATIONS: dict[str, Callable[[Sandbox], None]] = {
         dispute,
         refund,
         withdrawal,
+        withdrawal_pending,
         withdrawal_returned,
         chargeback,
+        claim,
     )
 }
 
@@ -242,6 +265,7 @@ def main() -> int:
     sandbox = Sandbox(sys.argv[1])
     for name in sys.argv[2:] or SITUATIONS:
         sys.stdout.write(f"{name}: {' '.join((SITUATIONS[name].__doc__ or '').split())}\n")
+        sandbox.heard.clear()
         SITUATIONS[name](sandbox)
     return 0
 

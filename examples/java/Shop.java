@@ -54,6 +54,8 @@ import javax.crypto.Cipher;
 import javax.crypto.KeyAgreement;
 import javax.crypto.spec.GCMParameterSpec;
 import javax.crypto.spec.SecretKeySpec;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLSocket;
 
 final class Shop {
     private static final int ANSWER_SECONDS = 30;
@@ -332,6 +334,15 @@ final class Shop {
                 "no broker: set SHOP_BROKER_URL, or `. .local/env` beside what `make up` has started");
         }
         factory.setUri(url);
+        if (factory.isSSL()) {
+            // By itself the client would trust any certificate.
+            factory.useSslProtocol(SSLContext.getDefault());
+            factory.setSocketConfigurator(socket -> {
+                var parameters = ((SSLSocket) socket).getSSLParameters();
+                parameters.setEndpointIdentificationAlgorithm("HTTPS"); // it has to name the host
+                ((SSLSocket) socket).setSSLParameters(parameters);
+            });
+        }
         try (Connection connection = factory.newConnection(); Channel channel = connection.createChannel()) {
             // Before anything is published: who has no queue would hear no answer.
             channel.queueDeclarePassive("events." + shop);

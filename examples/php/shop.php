@@ -15,6 +15,8 @@
 declare(strict_types=1);
 
 use PhpAmqpLib\Channel\AMQPChannel;
+use PhpAmqpLib\Connection\AbstractConnection;
+use PhpAmqpLib\Connection\AMQPSSLConnection;
 use PhpAmqpLib\Connection\AMQPStreamConnection;
 use PhpAmqpLib\Exception\AMQPTimeoutException;
 use PhpAmqpLib\Message\AMQPMessage;
@@ -188,17 +190,21 @@ function answerTo(AMQPChannel $channel, string $shop, string $eventId, array $jw
     return $answer;
 }
 
-/** Connect as a URL says. */
-function connect(string $url): AMQPStreamConnection
+/** Connect as a URL says; with amqps the broker's certificate has to be one that this machine trusts. */
+function connect(string $url): AbstractConnection
 {
     $parts = parse_url($url);
-    return new AMQPStreamConnection(
+    $isSecure = $parts['scheme'] === 'amqps';
+    $where = [
         $parts['host'],
-        $parts['port'] ?? 5672,
-        urldecode($parts['user'] ?? 'guest'),
-        urldecode($parts['pass'] ?? 'guest'),
-        urldecode(substr($parts['path'] ?? '/%2F', 1)),
-    );
+        $parts['port'] ?? ($isSecure ? 5671 : 5672),
+        rawurldecode($parts['user'] ?? 'guest'),
+        rawurldecode($parts['pass'] ?? 'guest'),
+        rawurldecode(substr($parts['path'] ?? '/%2F', 1)),
+    ];
+    return $isSecure
+        ? new AMQPSSLConnection(...$where, ssl_options: ['verify_peer' => true, 'verify_peer_name' => true])
+        : new AMQPStreamConnection(...$where);
 }
 
 const USAGE = 'keygen FILE, pay SHOP ORDER, enrol SHOP SELLER PASSWORD, withdraw SHOP SELLER ID AMOUNT PASSWORD, '

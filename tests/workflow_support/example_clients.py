@@ -24,6 +24,7 @@ class Client:
     ) -> None:
         self._system, self._folder, self._program = system, folder, program
         self._password_option = password_option
+        self.broker_url = system.broker_url
         (folder / "holdfast-keys.json").write_text(system.holdfast("keys", "public", "--json"))
         self.shop = f"ex{secrets.token_hex(4)}"
         public = self.run("keygen", f"{self.shop}.key")[1].strip()
@@ -39,7 +40,7 @@ class Client:
         ran = subprocess.run(
             [*self._program, *arguments],
             cwd=self._folder,
-            env={"PATH": os.environ["PATH"], "HOLDFAST_BROKER_URL": self._system.broker_url},
+            env={"PATH": os.environ["PATH"], "HOLDFAST_BROKER_URL": self.broker_url},
             capture_output=True,
             text=True,
             timeout=2 * PATIENCE_SECONDS,

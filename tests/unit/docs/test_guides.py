@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+from ledger.waiting import Why
 from schemas.outgoing import OUTGOING
 
 CHECKOUT = Path(__file__).parents[3]
@@ -38,6 +39,19 @@ def test_code_of_the_guides_stands_in_the_example_word_for_word(language: str) -
     blocks = _blocks(language)
     assert blocks
     assert [(page, code) for page, code in blocks if code not in example] == []
+
+
+@pytest.mark.parametrize("language", EXAMPLES)
+def test_whoever_copies_a_page_has_the_whole_program(language: str) -> None:
+    rest = EXAMPLES[language].read_text(encoding="utf-8")
+    for _, code in _blocks(language):
+        rest = rest.replace(code, "", 1)
+    assert re.sub(r'^r"""(?s:.*?)"""|^(#|//).*', "", rest, flags=re.MULTILINE).strip() == ""
+
+
+def test_each_reason_to_wait_is_explained() -> None:
+    page = (CHECKOUT / "docs" / "holds.md").read_text(encoding="utf-8")
+    assert [why for why in Why if f"| `{why}` |" not in page] == []
 
 
 def test_page_of_what_a_shop_keeps_says_of_each_event_when_it_comes() -> None:
