@@ -60,7 +60,11 @@ def _refusal_of_broker(error: BaseException) -> tuple[str, str] | None:
     reason = f" ({said})" if said else ""
     match error:
         case pika.exceptions.ChannelClosedByBroker() if error.reply_code == NOT_FOUND:
-            return "lacks our topology", "run `holdfast topology apply`"
+            return (
+                (f"has a queue that does not run ({error.reply_text})", "see that node's log")
+                if "is down or inaccessible" in error.reply_text
+                else ("lacks our topology", "run `holdfast topology apply`")
+            )
         case pika.exceptions.ChannelClosedByBroker():
             return f"refuses: {error.reply_text}", (
                 "name a user who may in HOLDFAST_BROKER_URL, or give this one its rights again"

@@ -2,6 +2,7 @@
 
 import argparse
 import errno
+import os
 import sys
 import time
 import urllib.error
@@ -12,6 +13,7 @@ from sqlalchemy.exc import SQLAlchemyError
 
 from infra.postgres.forgotten import Loss, find_losses
 from sandbox.errors import DISK_IS_FULL, LocalServiceError
+from sandbox.full_disk import has_room
 from sandbox.installation import LOCAL, Installation, installations
 from sandbox.process_states import metrics_ports, process_states
 from sandbox.services import stop_abandoned_runs
@@ -43,6 +45,8 @@ def _down(*, everything: bool) -> None:
 
 
 def _status(folders: Folders) -> None:
+    if folders.run.exists() and not has_room(folders.run):
+        _say(DISK_IS_FULL)
     ports = metrics_ports(folders)
     for name, (state, crashes) in process_states(folders).items():
         shown = f"{state}, {crashes} crashes in a row" if crashes else str(state)
@@ -109,6 +113,9 @@ def main() -> int:
     except LocalServiceError as error:
         sys.stderr.write(f"{error}\n")
         return 1
+    except BrokenPipeError:
+        # As before `| head`. Python would complain once more at its end, of what it could not flush.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
     except OSError as error:
         if error.errno != errno.ENOSPC:
             raise

@@ -12,6 +12,7 @@ import select
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Mapping
 from contextlib import suppress
@@ -20,6 +21,7 @@ from enum import StrEnum
 from pathlib import Path
 
 from infra.files import read_json_object, write_whole
+from sandbox.full_disk import guard_servers
 from sandbox.ports import choose_ports
 from sandbox.processes import kill_group, record_of, save_record, stop_recorded
 
@@ -331,7 +333,12 @@ def main() -> None:
     """Run as `python -m sandbox.supervise RUN_FOLDER LOG_FOLDER CHECKOUT`."""
     run, log, checkout = (Path(argument) for argument in sys.argv[1:4])
     folders = Folders(run, log)
-    Supervisor(folders, checkout, Plan.load(folders.plan)).run()
+    ended = threading.Event()
+    threading.Thread(target=guard_servers, args=(run.parent, ended, _say)).start()
+    try:
+        Supervisor(folders, checkout, Plan.load(folders.plan)).run()
+    finally:
+        ended.set()
 
 
 if __name__ == "__main__":

@@ -4,14 +4,17 @@ import os
 import pwd
 import re
 import secrets
+import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pika
 import psycopg
 import pytest
 from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker
 
+from sandbox.full_disk import guard_servers
 from sandbox.postgres import PrivatePostgres
 from sandbox.services import services_in, start_services
 
@@ -112,3 +115,26 @@ def test_server_keeps_its_port_over_a_restart(private_postgres: PrivatePostgres)
     private_postgres.start()
     private_postgres.wait_until_ready()
     assert private_postgres.url("postgres") == before
+
+
+def test_a_broker_does_not_run_on_a_full_disk_and_comes_back_with_room(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    services = services_in(tmp_path, database=False)
+    broker, disk, done = services.rabbitmq, Mock(free=0), threading.Event()
+    assert broker is not None
+    runs: dict[str, bool] = {}
+
+    def hear(event: str) -> None:
+        runs[event] = broker.is_running
+        disk.free = 1 << 30
+        if event != "disk_full":
+            done.set()
+
+    monkeypatch.setattr("shutil.disk_usage", lambda _folder: disk)
+    try:
+        start_services(services)
+        guard_servers(tmp_path, done, hear)
+    finally:
+        services.stop()
+    assert runs == {"disk_full": False, "servers_started_again": True}
