@@ -281,6 +281,11 @@ class HoldfastBroker(Broker):
     # --- state ----------------------------------------------------------------
 
     @property
+    def gives_way(self) -> bool:
+        """Whether one of its queues gives way to the others."""
+        return bool(self._giving_way)
+
+    @property
     def ready(self) -> bool:
         """Whether every queue is being consumed and nothing that work needs is away."""
         return self.unready_because is None

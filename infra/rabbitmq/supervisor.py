@@ -1,6 +1,7 @@
 """Running a worker process: until it is told to stop, or until a part of it has died."""
 
 import signal
+import sys
 import threading
 import time
 from types import FrameType
@@ -18,6 +19,8 @@ WORKER_IDLE_MS = 200
 WATCH_SECONDS = 0.5
 # Beyond the drain itself: closing connections to a broker that may not answer.
 CLOSE_SECONDS = 3.0
+# Python's own is 5 ms.
+_SWITCH_SECONDS = 0.001
 
 
 def run(broker: HoldfastBroker, *, threads: int, drain_seconds: float) -> int:
@@ -38,6 +41,10 @@ def run(broker: HoldfastBroker, *, threads: int, drain_seconds: float) -> int:
     previous = {number: signal.signal(number, stop) for number in (signal.SIGTERM, signal.SIGINT)}
     try:
         broker.batches_ahead = threads + 1
+        if broker.gives_way:
+            # A storm takes all the others. After each statement this one has to wait for the interpreter.
+            threads += 1
+            sys.setswitchinterval(_SWITCH_SECONDS)
         broker.await_recovery()
         worker = Worker(broker, worker_threads=threads, worker_timeout=WORKER_IDLE_MS)
         if not asked_to_stop.is_set():
