@@ -204,7 +204,7 @@ _PARTS: dict[str, Callable[[Bench], dict[str, object]]] = {
 }
 # They answer questions about the design and about files of banks, not about orders: run when asked for.
 _UNLESS_ASKED = ("partitions", "connector")
-# With `--full` its books take an hour to write.
+# With `--full` its books take a quarter of an hour to write.
 _UNLESS_ASKED_IN_FULL = (*_UNLESS_ASKED, "audit")
 
 

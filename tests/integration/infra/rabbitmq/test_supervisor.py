@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.infra.rabbitmq.rabbitmq_support import Cable, depth, send_commands, wait_until
+from infra.rabbitmq.consumer import SHORT_BATCH_BYTES
+from tests.integration.infra.rabbitmq.rabbitmq_support import Cable, depth, send, send_commands, wait_until
 
 PROGRAM = Path(__file__).parent / "worker_process.py"
 CHECKOUT = Path(__file__).parents[4]
@@ -53,6 +54,16 @@ def test_told_to_stop_it_finishes_what_it_has_in_hand_and_exits_0(
         _await_line(process, "done")
         assert process.wait(10) == 0
     assert depth(url, "escrow.hold") == 0
+
+
+def test_a_storm_that_takes_all_its_threads_leaves_one_for_new_orders(url: str) -> None:
+    with _process(url, "0", "storm") as process:
+        for _ in range(2):
+            # So large that each is a full batch.
+            send(url, "holdfast.deliver", "escrow.release", bytes(SHORT_BATCH_BYTES + 1), type="release_hold")
+            _await_line(process, "releasing")
+        _command(url)
+        _await_line(process, "done")
 
 
 def test_idle_it_stops_at_once(url: str) -> None:

@@ -40,6 +40,15 @@ def await_recovery(stopping: threading.Event) -> bool:
 publisher = Publisher(url)
 broker = HoldfastBroker(url, publisher=publisher, classify=classify, await_recovery=await_recovery)
 broker.declare_batch_actor(queue_name="escrow.hold", actor_name="hold_funds", handle=handle, external=False)
+if wrong == "storm":
+
+    def release(_deliveries: Sequence[Delivery]) -> None:
+        say("releasing")
+        threading.Event().wait()
+
+    broker.declare_batch_actor(
+        queue_name="escrow.release", actor_name="release_hold", handle=release, external=False, gives_way=True
+    )
 if wrong == "worker":
     import dramatiq.worker
 
