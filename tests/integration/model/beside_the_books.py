@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from typing import Any, TypeVar
 
 import hypothesis.strategies as st
+from hypothesis import assume
 from hypothesis.stateful import RuleBasedStateMachine, initialize
 from sqlalchemy import Engine, text
 
@@ -101,6 +102,9 @@ class BesideTheBooks(RuleBasedStateMachine):
             self._submitted(refund)
 
     def _submitted(self, at_bank: AtBank) -> None:
+        # A refund of an order with several credits is one instruction for each, which these books do not
+        # know: the history ends here, with its audit. test_combined_credits.py has the rule.
+        assume(at_bank.order is None or len(at_bank.order.credits) == 1)
         at_bank.state = "unknown"
         if self.bank.mood in {"settle", "reject", "accept"}:
             self.books.hear(at_bank, self.bank.words[at_bank.end_to_end_id])
