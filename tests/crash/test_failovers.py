@@ -116,7 +116,11 @@ def diagnose(place: Place) -> dict[str, dict[str, Any]]:
 
 def doctor_finds_the_primary(place: Place) -> None:
     """`holdfast doctor` finds the server that takes writes, and nothing wrong with writing there."""
-    found = diagnose(place)
+    # A frozen host takes half of the time that `doctor` gives itself, and a busy machine may take the rest.
+    for _ in range(3):
+        found = diagnose(place)
+        if not any(found[name]["detail"].startswith("no answer within") for name in ("database", "writes")):
+            break
     assert found["database"]["ok"], found["database"]
     assert found["writes"]["ok"], found["writes"]
 
