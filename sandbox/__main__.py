@@ -12,6 +12,7 @@ from sqlalchemy import create_engine, text
 from sqlalchemy.exc import SQLAlchemyError
 
 from infra.postgres.forgotten import Loss, find_losses
+from ops.output import READER_GONE
 from sandbox.errors import DISK_IS_FULL, LocalServiceError
 from sandbox.full_disk import has_room
 from sandbox.installation import LOCAL, Installation, installations
@@ -116,6 +117,7 @@ def main() -> int:
     except BrokenPipeError:
         # As before `| head`. Python would complain once more at its end, of what it could not flush.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        return READER_GONE
     except OSError as error:
         if error.errno != errno.ENOSPC:
             raise
