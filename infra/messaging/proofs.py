@@ -34,6 +34,7 @@ from schemas.envelope import (
 )
 from schemas.inbound import INBOUND, InvalidData, hash_of_raw, validate_data
 from schemas.one_pass import UsualOrder, read_orders_paid
+from schemas.reasons import QuarantineReason
 
 _ROWS_AT_ONCE: Final = 16
 # Seconds of work, whether a row of messages has one event or thousands.
@@ -274,6 +275,8 @@ def _read(body: bytes) -> list[_Hashed]:
 
 
 def _content_hash(event: Envelope) -> bytes:
+    if event.type not in INBOUND:
+        raise MalformedMessage(QuarantineReason.UNKNOWN_TYPE, f"type {event.type} is none that we know")
     data = validate_data(event.type, event.data)
     return hash_of_raw(event.type, event.data) if isinstance(data, InvalidData) else data.content_hash()
 

@@ -58,6 +58,13 @@ def test_a_repeat_keeps_nothing_and_what_was_not_read_is_counted(engine: Engine,
             """,
             "no signature of an active key fits",
         ),
+        (
+            """
+                UPDATE signed_messages
+                SET messages = convert_to(replace(convert_from(messages, 'UTF8'), '.paid', '.said'), 'UTF8')
+            """,
+            "type order.said is none that we know",
+        ),
         ("UPDATE inbox SET content_hash = '' WHERE type = 'order.paid'", "is not as it was signed"),
         ("UPDATE inbox SET type = 'bank.debited' WHERE type = 'bank.credited'", "is not as it was signed"),
         ("DELETE FROM sender_keys WHERE sender_kind = 'bank'", "its key was never registered"),
