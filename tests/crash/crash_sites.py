@@ -3,6 +3,7 @@
 import base64
 import json
 import os
+import signal
 from collections.abc import Callable, Collection, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -149,9 +150,13 @@ class Site:
         self._child = start_process(["everything"], environment, self._log, sabotage=sabotage, die_at=die_at)
         return self._child
 
-    def start_to_die(self, places: Collection[str]) -> Future[None]:
-        """Let the process die at each of these places, in whatever order it comes to them; then it lives."""
-        return self._starting_again.submit(self._die_at_each, self.start(die_at=places), set(places))
+    def start_to_die(self, left: set[str]) -> Future[None]:
+        """
+        Let the process die at each of these places, in whatever order it comes to them; then it lives.
+
+        Each place is taken out of `left` when it has died there. One that is killed is not started again.
+        """
+        return self._starting_again.submit(self._die_at_each, self.start(die_at=left), left)
 
     def _die_at_each(self, child: Child, left: set[str]) -> None:
         while left:
@@ -159,6 +164,8 @@ class Site:
                 code = child.ended.result(PATIENCE_SECONDS)
             except TimeoutError:
                 raise AssertionError(f"it never came to {sorted(left)}") from None
+            if code == -signal.SIGKILL:
+                return
             assert code == CRASH_EXIT_CODE, "it died at its place, and only there"
             left.remove(child.died_at())
             child = self.start(die_at=left)

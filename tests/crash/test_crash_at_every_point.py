@@ -9,7 +9,7 @@ step on the way. Several sites work side by side, because much of the time is wa
 import threading
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack
 from pathlib import Path
 from queue import Empty, SimpleQueue
@@ -18,11 +18,13 @@ from typing import Any
 import pytest
 
 from tests.crash.bank_at_edge import BankAtEdge
-from tests.crash.crash_scenarios import SCENARIOS, Tale, tales_of
+from tests.crash.crash_scenarios import SCENARIOS, Scenario, Tale, tales_of
 from tests.crash.crash_sites import Site, open_site
 from tests.crash.named_points import read_named_points
 
 SITES = 4
+# After so long a place that is left gets another telling.
+BY_ITSELF_SECONDS = 10
 POINTS = read_named_points()
 TALES = {tale.name: tale for scenario in SCENARIOS for tale in tales_of(scenario, POINTS.places_of_a_step)}
 
@@ -53,18 +55,35 @@ class Sites:
             site = free.get_nowait()
         except Empty:
             site = self._open_one(tale.scenario.day_seconds)
-        dying: list[Future[None]] = []
-        try:
-            tale.scenario.tell(site, lambda: dying.append(site.start_to_die(tale.points)))
-            [died] = dying
-            if not died.done():
-                # At a place to which it comes by itself, however little there is to do.
-                died.result()
-                site.come_to_rest()
-            died.result()
-        finally:
-            site.kill()
+        left = set(tale.points)
+        while left:
+            _tell_once(site, tale.scenario, left)
         free.put(site)
+
+
+def _tell_once(site: Site, scenario: Scenario, left: set[str]) -> None:
+    """
+    Tell a scenario and take the places of its deaths out of `left`; one at least, or it fails.
+
+    A death in one thread can end another between two places, and the work then goes a way that leads past
+    the second: a transfer that is settled when it is sent again is never asked for. Such a place is left.
+    """
+    before = len(left)
+    dying: list[Future[None]] = []
+    try:
+        scenario.tell(site, lambda: dying.append(site.start_to_die(left)))
+        [died] = dying
+        if not died.done():
+            # To some places it comes by itself, however little there is to do.
+            wait(dying, timeout=BY_ITSELF_SECONDS if len(left) < before else None)
+            site.come_to_rest()
+    finally:
+        site.kill()
+        # It may have been started again at this moment.
+        while wait(dying, timeout=0.1).not_done:
+            site.kill()
+    died.result()
+    assert len(left) < before, f"it never came to {sorted(left)}"
 
 
 @pytest.fixture(scope="module")
