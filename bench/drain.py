@@ -23,7 +23,7 @@ from infra.rabbitmq.publisher import Publisher
 _POLL_SECONDS = 0.02
 # Asking may cost the contestant something, so not as often as files are looked at.
 _ASK_SECONDS = 0.2
-_LONGEST_PAUSE_SECONDS = 0.5
+_LONGEST_PAUSE_SECONDS = 2.0
 _READY_SECONDS = 60.0
 _STALLED_SECONDS = 60.0
 _STOP_SECONDS = 40.0

@@ -45,7 +45,6 @@ def seller_names(count: int) -> list[str]:
 def make_orders(count: int, *, sellers: int) -> list[Order]:
     """Make orders of one seller each, the sellers drawn at random; the same ones for everybody."""
     draw = random.Random(20_261_123)  # noqa: S311 - repeatable on purpose
-    paid_at = datetime.now(UTC).isoformat()
     run = secrets.token_hex(4)
     orders = []
     for number in range(count):
@@ -56,7 +55,8 @@ def make_orders(count: int, *, sellers: int) -> list[Order]:
                 "buyer_id": f"b-{draw.randrange(100_000)}",
                 "amount": amount,
                 "currency": CURRENCY,
-                "paid_at": paid_at,
+                # Ids begin with it. Paid in one millisecond, orders would lie all over every index.
+                "paid_at": datetime.now(UTC).isoformat(),
                 "bank_reference": f"RF{run}{number}",
                 "splits": [{"seller_id": f"s-{draw.randrange(sellers)}", "amount": amount}],
             }

@@ -23,6 +23,8 @@ _FOLDER = CHECKOUT / ".local" / "bench"
 _COUNTER_SETTINGS = {"shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.track": "none"}
 # Says when the last order was committed, so that nobody has to count the orders every few milliseconds.
 _CLOCK_SETTINGS = {"track_commit_timestamp": "on"}
+# A server under steady load writes its log into files that it has; between measurements it would delete them.
+_LOG_SETTINGS = {"min_wal_size": "1GB"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +150,9 @@ def running_servers() -> Iterator[Servers]:
             shutil.rmtree(abandoned, ignore_errors=True)
     folder = _FOLDER / f"run-{os.getpid()}"
     rabbitmq = PrivateRabbitMQ(folder / "rabbitmq")
-    postgres = PrivatePostgres(folder / "postgres", settings={**_COUNTER_SETTINGS, **_CLOCK_SETTINGS})
+    postgres = PrivatePostgres(
+        folder / "postgres", settings=_COUNTER_SETTINGS | _CLOCK_SETTINGS | _LOG_SETTINGS
+    )
     services = Services(rabbitmq, postgres)
     try:
         start_services(services)
