@@ -220,15 +220,7 @@ def guard_statements(role_names: Mapping[str, str]) -> list[str]:
         _trigger(
             "holds", "holds_terms", f"BEFORE UPDATE OF {terms} ON holds EXECUTE FUNCTION refuse_terms()"
         ),
-        *(
-            _trigger(
-                table,
-                f"{table}_kinds",
-                f"BEFORE INSERT ON {table} FOR EACH ROW"
-                f" WHEN ({_is_foreign(column, kinds, role_names)}) EXECUTE FUNCTION refuse_kind({column})",
-            )
-            for table, (column, kinds) in KINDS.items()
-        ),
+        *(statement for table in KINDS for statement in _refuse_foreign_kinds(table, role_names)),
         *(
             _trigger(
                 table,
@@ -272,10 +264,6 @@ DO $guards$ BEGIN
     CREATE OR REPLACE FUNCTION refuse_terms() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
         RAISE EXCEPTION 'the terms of a hold never change' USING ERRCODE = 'restrict_violation';
     END $$;
-    CREATE OR REPLACE FUNCTION refuse_kind() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
-        RAISE EXCEPTION '% may not write % to %', current_user, to_jsonb(NEW) ->> TG_ARGV[0], TG_TABLE_NAME
-            USING ERRCODE = 'insufficient_privilege';
-    END $$;
 END $guards$
 """
 
@@ -296,12 +284,34 @@ END $guards$
 """
 
 
-def _is_foreign(column: str, kinds: Mapping[str, tuple[str, ...]], role_names: Mapping[str, str]) -> str:
-    """
-    SQL for whether a row is of a kind that the user of this session may not write.
+def _refuse_foreign_kinds(table: str, role_names: Mapping[str, str]) -> tuple[str, str]:
+    """Return a function and its trigger, which ask once for each kind that a statement has written."""
+    column, kinds = KINDS[table]
+    function = f"""
+DO $guards$ BEGIN
+    CREATE OR REPLACE FUNCTION refuse_kinds_of_{table}() RETURNS trigger LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp AS $$ DECLARE
+        kind text;
+    BEGIN
+        FOR kind IN SELECT DISTINCT written.{column} FROM written LOOP
+            IF {_is_foreign(kinds, role_names)} THEN
+                RAISE EXCEPTION '% may not write % to %', current_user, kind, TG_TABLE_NAME
+                    USING ERRCODE = 'insufficient_privilege';
+            END IF;
+        END LOOP;
+        RETURN NULL;
+    END $$;
+END $guards$
+"""
+    when = f"AFTER INSERT ON {table} REFERENCING NEW TABLE AS written FOR EACH STATEMENT"
+    return function, _trigger(table, f"{table}_kinds", f"{when} EXECUTE FUNCTION refuse_kinds_of_{table}()")
 
-    Whoever has no worker's role, or an operator's beside it, writes what the grants let through. Of the usual
-    row one role is asked for.
+
+def _is_foreign(kinds: Mapping[str, tuple[str, ...]], role_names: Mapping[str, str]) -> str:
+    """
+    SQL for whether `kind` is one that the user of this session may not write.
+
+    Whoever has no worker's role, or an operator's beside it, writes what the grants let through.
     """
 
     def has_role(process: str) -> str:
@@ -316,7 +326,7 @@ def _is_foreign(column: str, kinds: Mapping[str, tuple[str, ...]], role_names: M
     for kind, processes in owners.items():
         by_owners.setdefault(" OR ".join(map(has_role, processes)), []).append(kind)
     whens = " ".join(
-        f"WHEN NEW.{column} IN ({', '.join(repr(str(kind)) for kind in sorted(of_owners))}) THEN {owned}"
+        f"WHEN kind IN ({', '.join(repr(str(kind)) for kind in sorted(of_owners))}) THEN {owned}"
         for owned, of_owners in sorted(by_owners.items())
     )
     return (

@@ -340,21 +340,22 @@ def grant_statements(*, narrowed: bool) -> list[str]:
 
     `narrowed` is whether no process of an older release is left.
     """
-    statements = [f"REVOKE UPDATE, DELETE, TRUNCATE ON {', '.join(_INSERT_ONLY)} FROM CURRENT_USER, PUBLIC"]
-    for process in GRANTS:
-        role = role_name(process)
-        # What was granted on the table's columns goes with it.
-        statements.append(f"REVOKE ALL ON ALL TABLES IN SCHEMA public FROM {role}")
-        statements.append(f"GRANT USAGE ON SCHEMA public TO {role}")
+    names = {process: role_name(process) for process in GRANTS}
+    statements = [
+        f"REVOKE UPDATE, DELETE, TRUNCATE ON {', '.join(_INSERT_ONLY)} FROM CURRENT_USER, PUBLIC",
+        # What was granted on a table's columns goes with it, so this visits each column: once for all roles.
+        f"REVOKE ALL ON ALL TABLES IN SCHEMA public FROM {', '.join(names.values())}",
+        f"GRANT USAGE ON SCHEMA public TO {', '.join(names.values())}",
+    ]
+    for process, role in names.items():
         by_rights: dict[str, list[str]] = {}
         for table, letters in rights_of(process, narrowed=narrowed).items():
             rights = ", ".join(_granted(letter, columns) for letter, columns in letters.items())
             if rights:
                 by_rights.setdefault(rights, []).append(table)
         statements += [
-            f"GRANT {rights} ON {', '.join(sorted(names))} TO {role}" for rights, names in by_rights.items()
+            f"GRANT {rights} ON {', '.join(sorted(some))} TO {role}" for rights, some in by_rights.items()
         ]
-    names = {process: role_name(process) for process in GRANTS}
     return [
         *statements,
         LOOK_AT_TEMPORARY_TABLES_LAST,
