@@ -8,7 +8,7 @@ counted against any, and nothing waits for people.
 import json
 import urllib.error
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +17,6 @@ import pytest
 from infra.postgres.migrate import migrate
 from infra.postgres.roles import grant_roles
 from sandbox.ports import choose_ports
-from sandbox.rabbitmq import PrivateRabbitMQ
 from tests.crash.bank_at_edge import BankAtEdge
 from tests.crash.crash_places import Place
 from tests.crash.crash_sites import open_site
@@ -30,17 +29,8 @@ ORDERS = 60
 # A statement's deadline is ten seconds more, on our side.
 SHORT_STATEMENTS = {"statement_timeout_ms": "2000", "lock_timeout_ms": "1000"}
 
-# Starting three servers is most of it.
+# Starting servers is most of it.
 pytestmark = pytest.mark.timeout(900)
-
-
-@pytest.fixture(scope="module")
-def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PrivateRabbitMQ]:
-    broker = PrivateRabbitMQ(tmp_path_factory.mktemp("broker"))
-    broker.start()
-    broker.wait_until_ready()
-    yield broker
-    broker.stop()
 
 
 @pytest.fixture(scope="module")
@@ -63,15 +53,14 @@ def pair(started_pair: PostgresPair) -> PostgresPair:
 
 
 @pytest.fixture
-def place(pair: PostgresPair, broker: PrivateRabbitMQ, tmp_path: Path) -> Iterator[Place]:
+def place(pair: PostgresPair, make_vhost: Callable[[], str], tmp_path: Path) -> Iterator[Place]:
     name = fresh("holdfast").replace("-", "_")
     pair.primary.create_database(name)
     migrate(pair.primary.url(name))
-    broker.add_vhost(name)
     # Nothing is paid out here, and the bank is away.
     bank = BankAtEdge(tmp_path, "", url="http://127.0.0.1:9")
     with open_site(
-        broker_url=broker.url(name),
+        broker_url=make_vhost(),
         database_url=pair.url(name),
         bank=bank,
         folder=tmp_path / "site",
