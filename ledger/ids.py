@@ -9,9 +9,11 @@ operators and the recorder make gets a time-ordered UUIDv7 once.
 
 import secrets
 import time
+from collections import deque
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 from hashlib import sha256
+from itertools import repeat
 from uuid import UUID, SafeUUID
 
 _TIME_PREFIX_BYTES = 6
@@ -25,7 +27,7 @@ _HASH_BITS = 8 * _RANDOM_BYTES
 _PREFIX_MASK = (1 << 8 * _TIME_PREFIX_BYTES) - 1
 _ID_BYTES = 16
 _FROM_BYTES = int.from_bytes
-_NEW, _SET, _UNKNOWN = object.__new__, object.__setattr__, SafeUUID.unknown
+_SET_NUMBER, _SET_SAFETY = (vars(UUID)[slot].__set__ for slot in ("int", "is_safe"))
 
 
 def new_id() -> UUID:
@@ -156,11 +158,8 @@ def attempt_suffix(attempt: int) -> str:
 
 def _stamped(numbers: Sequence[int], stamp: int) -> list[UUID]:
     """Make ids of random or hashed numbers: version and variant written into each."""
-    ids = []
-    for number in numbers:
-        # What UUID itself does is looking which of its six arguments was given.
-        id_ = _NEW(UUID)
-        _SET(id_, "int", number & _FREE_BITS | stamp)
-        _SET(id_, "is_safe", _UNKNOWN)
-        ids.append(id_)
+    # What UUID itself does is looking which of its six arguments was given. Here each loop runs in C.
+    ids: list[UUID] = list(map(object.__new__, repeat(UUID, len(numbers))))
+    deque(map(_SET_NUMBER, ids, [number & _FREE_BITS | stamp for number in numbers]), maxlen=0)
+    deque(map(_SET_SAFETY, ids, repeat(SafeUUID.unknown)), maxlen=0)
     return ids

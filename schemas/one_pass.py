@@ -198,7 +198,7 @@ def _values_of(events: Sequence[_Event], body: bytes) -> OrdersRead | None:
         if order.protection_days is not None:
             strings += 1
         at = None if time is None else instant_of(time)
-        envelopes.append(Envelope(event.id, event.source, OrderPaid.TYPE, at, None))
+        envelopes.append(Envelope(event.id, event.source, event.type, at, None))
         orders.append(
             UsualOrder(
                 order.order_id,

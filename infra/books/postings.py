@@ -56,15 +56,13 @@ def record_postings(
     """
     if not postings:
         return
-    by_number = _each_once(postings)
-    ordered = [by_number[number] for number in sorted(by_number)]
-    ids = [posting_id for posting_id, _ in ordered]
+    ids, ordered = _each_once(postings)
     left_out = {
         row.posting_id
         for row in insert_unless_known(
             connection,
             postings_table,
-            {"posting_id": ids, **_columns([posting for _, posting in ordered], booked_at)},
+            {"posting_id": ids, **_columns(ordered, booked_at)},
             key=("posting_id",),
             all_new=all_new,
             often_equal=(
@@ -80,9 +78,10 @@ def record_postings(
         )
     }
     if left_out:
-        _refuse_other_content(connection, {id_: posting for id_, posting in ordered if id_ in left_out})
-        ordered = [(id_, posting) for id_, posting in ordered if id_ not in left_out]
-    _move_available(connection, [posting for _, posting in ordered])
+        written = dict(zip(ids, ordered, strict=True))
+        _refuse_other_content(connection, {id_: written.pop(id_) for id_ in sorted(left_out)})
+        ordered = list(written.values())
+    _move_available(connection, ordered)
 
 
 def lock_available(connection: Connection, keys: Iterable[SellerCurrency]) -> dict[SellerCurrency, int]:
@@ -237,21 +236,22 @@ def _balance_of(row: Any) -> SellerBalance:  # noqa: ANN401 - a result row
     )
 
 
-def _each_once(postings: Sequence[Posting]) -> dict[int, tuple[UUID, Posting]]:
+def _each_once(postings: Sequence[Posting]) -> tuple[list[UUID], list[Posting]]:
     """
-    Return each posting once, with its id and by its number: the table takes an id once, and so must the
+    Return ids and their postings in id order, each once: the table takes an id once, and so must the
     balance beside it.
 
     Raises:
         ConflictingPosting: one id stands here twice with different content.
     """
     ids = posting_ids(postings)
-    by_number = {id_.int: (id_, posting) for id_, posting in zip(ids, postings, strict=True)}
-    if len(by_number) < len(postings):
+    positions = {id_.int: position for position, id_ in enumerate(ids)}
+    if len(positions) < len(postings):
         for id_, posting in zip(ids, postings, strict=True):
-            if by_number[id_.int][1] != posting:
+            if postings[positions[id_.int]] != posting:
                 raise ConflictingPosting(f"{posting.kind} of {posting.cause_id} stands twice, not the same")
-    return by_number
+    order = [positions[number] for number in sorted(positions)]
+    return [ids[position] for position in order], [postings[position] for position in order]
 
 
 def _columns(postings: Sequence[Posting], booked_at: datetime) -> dict[str, Sequence[object]]:

@@ -9,6 +9,7 @@ the source alone.
 from collections.abc import Sequence
 from datetime import datetime
 from enum import Enum
+from operator import attrgetter
 from typing import Final
 from uuid import UUID
 
@@ -20,6 +21,7 @@ from infra.postgres.bulk import columns_of, insert_unless_known
 from infra.postgres.tables import inbox
 from schemas.inbound import INBOUND
 
+_KEY: Final = attrgetter("source", "event_id")
 _SELLERS: Final = "#sellers"
 _OF_SELLERS: Final = frozenset(type_ for type_, model in INBOUND.items() if model.SCOPE == "sellers")
 
@@ -70,10 +72,9 @@ def register_arrivals(
     fails the transaction, see `Steps.carry_out`.
     """
     known_before = _find_known_before(connection, arrivals)
-    ordered = sorted(
-        (arrival for arrival in arrivals if (arrival.source, arrival.event_id) not in known_before),
-        key=lambda arrival: (arrival.source, arrival.event_id),
-    )
+    ordered = sorted(arrivals, key=_KEY)
+    if known_before:
+        ordered = [arrival for arrival in ordered if _KEY(arrival) not in known_before]
     left_out = {
         (row.source, row.event_id)
         for row in insert_unless_known(

@@ -48,6 +48,8 @@ log = structlog.get_logger(__name__)
 
 # As many senders as have their keys kept; only a fitting signature adds one.
 _MAX_FITTED = 10_000
+# A model's class is slow in telling them.
+_ORDER_PAID, _OF_ORDERS = OrderPaid.TYPE, OrderPaid.SCOPE
 # What another key of the sender might have made good.
 _OF_KEYS = frozenset({QuarantineReason.BAD_SIGNATURE, QuarantineReason.WRONG_SCOPE})
 
@@ -120,10 +122,10 @@ class _Intake(Struct, frozen=True):
 
 def _read(delivery: Delivery) -> _Read | _Refusal:
     """Read a message as far as that needs no key."""
-    if delivery.routing_key == OrderPaid.TYPE and delivery.queue_name == PAYMENT_INTAKE:
+    if delivery.routing_key == _ORDER_PAID and delivery.queue_name == PAYMENT_INTAKE:
         quick = read_orders_paid(delivery.body, delivery.content_type)
         if quick is not None:
-            return _Read(quick.sender, OrderPaid.SCOPE, quick.envelopes, quick.orders)
+            return _Read(quick.sender, _OF_ORDERS, quick.envelopes, quick.orders)
     try:
         envelopes = parse_message(delivery.body, delivery.content_type)
     except MalformedMessage as error:
@@ -297,6 +299,12 @@ class Ingress:
             verified.webhook_id, verified.timestamp, verified.header, verified.key.key_id, delivery.body
         )
         if read.orders is not None:
+            if len(envelopes) == 1:
+                # A loop over one costs as much as the event.
+                order = read.orders[0]
+                return [
+                    InboundEvent(sender_id, sender.active, envelopes[0], order, order.content_hash(), message)
+                ]
             return [
                 InboundEvent(sender_id, sender.active, envelope, order, order.content_hash(), message)
                 for envelope, order in zip(envelopes, read.orders, strict=True)

@@ -97,7 +97,7 @@ def _packed_ids(ids: Iterable[UUID]) -> list[bytes]:
 
 def _bytea_array(values: Sequence[bytes]) -> ByteaArray:
     length = len(values[0])
-    if all(len(value) == length for value in values):
+    if set(map(len, values)) == {length}:
         return ByteaArray(_array_of_one_length(_BYTEA_OID, length, values))
     return ByteaArray(_array(_BYTEA_OID, values))
 
@@ -173,8 +173,13 @@ def _time_array(values: Sequence[datetime | None]) -> str:
     if in_utc:
         # A JSON array of texts in double quotes is an array literal but for its brackets, and is written in a
         # tenth of what `isoformat` takes. Another zone's offset would lose its seconds in it.
-        return "{" + _TIMES.encode(values).decode()[1:-1] + "}"
+        return "{" + _JSON.encode(values).decode()[1:-1] + "}"
     return _array_literal(values, datetime.isoformat)
+
+
+def _number_array(values: Sequence[int | None]) -> str:
+    # As with times; and `null` is NULL in any case of letters.
+    return "{" + _JSON.encode(values).decode()[1:-1] + "}"
 
 
 def _array_literal(values: Sequence[Any], write: Callable[[Any], str]) -> str:
@@ -201,13 +206,16 @@ def _bytes(value: bytes) -> str:
     return f'"\\\\x{value.hex()}"'
 
 
-_TIMES = Encoder()
+_JSON = Encoder()
 _ZONE_OF = attrgetter("tzinfo")
 _UTC_ZONES = _utc_zones()
 # Written all at once; every other kind value by value.
-_PACKERS: dict[type, Callable[[Any], str | UuidArray]] = {UUID: uuid_array, datetime: _time_array}
+_PACKERS: dict[type, Callable[[Any], str | UuidArray]] = {
+    UUID: uuid_array,
+    datetime: _time_array,
+    int: _number_array,
+}
 _LITERALS: dict[type, Callable[[Any], str]] = {
-    int: str,
     float: repr,
     bool: lambda value: "t" if value else "f",
     bytes: _bytes,

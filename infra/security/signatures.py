@@ -7,7 +7,7 @@ The signed content is `{webhook-id}.{webhook-timestamp}.{raw body}`; see https:/
 import base64
 import binascii
 import hmac
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
@@ -61,6 +61,7 @@ class Scheme(StrEnum):
 
 # Only what can be a signature counts against the bound on how many are tried.
 _SIGNATURE_BYTES: Final = {Scheme.ED25519: 64, Scheme.HMAC_SHA256: 32}
+_HMAC: Final = Scheme.HMAC_SHA256
 _SCHEMES: Final = {scheme.value: scheme for scheme in Scheme}
 
 
@@ -156,11 +157,10 @@ def verify(
     webhook_id, timestamp, signature = _texts(headers)
     if not (timestamp.isdecimal() and len(timestamp) <= _MAX_TIMESTAMP_DIGITS):
         raise SignatureRefused(QuarantineReason.BAD_SIGNATURE, f"{TIMESTAMP_HEADER} is not Unix seconds")
-    signatures = _Signatures(signature)
     signed = f"{webhook_id}.{timestamp}.".encode() + body
     # An honest message ends at its first right key; the others are not tried.
     right_key = wrong_key = None
-    for key in signatures.fitting(keys, signed, first_key):
+    for key in _fitting(keys, signature, signed, first_key):
         if scope is None or scope in key.scopes or (scope == ANY_SCOPE and key.scopes):
             right_key = key
             break
@@ -169,7 +169,7 @@ def verify(
         raise SignatureRefused(
             QuarantineReason.BAD_SIGNATURE,
             "no signature of an active key fits"
-            if signatures.usable
+            if _Signatures(signature).usable
             else f"{SIGNATURE_HEADER} holds no v1 or v1a",
         )
     unix_s = int(timestamp)
@@ -273,8 +273,20 @@ def _is_plain(text: str) -> bool:
     return len(text) <= _MAX_HEADER_CHARACTERS and text.isascii() and text.isprintable()
 
 
+def _fitting(
+    keys: Sequence[VerifyingKey], header: str, signed: bytes, first_key: str | None
+) -> Iterable[VerifyingKey]:
+    """Return the keys that have signed; a header that is one HMAC of the first key is not taken apart."""
+    for key in keys:
+        if (first_key is None or key.key_id == first_key) and key.scheme is _HMAC:
+            if hmac.compare_digest(key.mark + _encode(_hmac(key.material, signed)), header):
+                return (key,)
+            break
+    return _Signatures(header).fitting(keys, signed, first_key)
+
+
 class _Signatures:
-    """What a header says; taken apart only where it is not the one signature that an HMAC key makes."""
+    """What a header says."""
 
     def __init__(self, header: str) -> None:
         self._header = header
@@ -298,13 +310,6 @@ class _Signatures:
         self, keys: Sequence[VerifyingKey], signed: bytes, first_key: str | None
     ) -> Iterator[VerifyingKey]:
         """Yield the keys that one of them is of, the first key first; stop when enough was checked."""
-        for key in keys:
-            if (first_key is None or key.key_id == first_key) and key.scheme is Scheme.HMAC_SHA256:
-                # Most messages say just this, which leaves nothing to another key.
-                if hmac.compare_digest(key.mark + _encode(_hmac(key.material, signed)), self._header):
-                    yield key
-                    return
-                break
         for key, raw in islice(self._attempts(keys, first_key), MAX_CHECKS):
             is_hmac = key.scheme is Scheme.HMAC_SHA256
             if self._is_hmac(key, signed) if is_hmac else _is_signed(key, raw, signed):

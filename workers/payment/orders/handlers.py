@@ -3,6 +3,7 @@
 import json
 from collections.abc import Mapping, Sequence
 from datetime import datetime
+from functools import cache
 from typing import assert_never
 from uuid import UUID
 
@@ -97,10 +98,7 @@ def _receive_round(step: Step, events: Sequence[InboundEvent]) -> None:
         fresh = [event for event in fresh if event.key not in faults]
         if not fresh:
             return
-    booked = [
-        _judge_order(payment_id, event, shops[event.sender_id], step.now)
-        for payment_id, event in zip(_payment_ids(fresh), fresh, strict=True)
-    ]
+    booked = _judge_orders(fresh, shops, step.now)
     refused_rows: list[store.NewPayment] = []
     known = store.insert_payments(step.connection, booked, all_new=step.all_new)
     if known:
@@ -170,56 +168,56 @@ def _refuse_references(
     change_answers(step.connection, answers)
 
 
-def _payment_ids(events: Sequence[InboundEvent]) -> list[UUID]:
-    """
-    Compute the ids of orders, from which their holds' ids follow.
+def _judge_orders(
+    events: Sequence[InboundEvent], shops: Mapping[str, store.ShopTerms], now: datetime
+) -> list[store.NewPayment]:
+    """Make the rows of new orders; a database that has forgotten one gives it the same id again."""
 
-    A database that has forgotten an order makes the same ones when it hears of it again.
-    """
+    @cache
+    def judge(shop_id: str, asked_days: int | None) -> tuple[str, Reason | None, int]:
+        shop = shops[shop_id]
+        decision = decide_payment(
+            shop_active=shop.active,
+            shop_protection_days=shop.protection_days,
+            asked_protection_days=asked_days,
+        )
+        match decision:
+            case Accepted(protection_days):
+                return "received", None, protection_days
+            case Refused(reason=reason):
+                return "rejected", reason, asked_days or shop.protection_days
+            case _:
+                assert_never(decision)
+
     orders = [_order(event) for event in events]
-    return dated_key_ids(
+    payment_ids = dated_key_ids(
         "payment",
         [(event.sender_id, order.order_id) for event, order in zip(events, orders, strict=True)],
         [order.paid_at for order in orders],
     )
-
-
-def _judge_order(
-    payment_id: UUID, event: InboundEvent, shop: store.ShopTerms, now: datetime
-) -> store.NewPayment:
-    order = _order(event)
-    decision = decide_payment(
-        shop_active=shop.active,
-        shop_protection_days=shop.protection_days,
-        asked_protection_days=order.protection_days,
-    )
-    reason: Reason | None = None
-    match decision:
-        case Accepted(protection_days):
-            pass
-        case Refused(reason=reason):
-            protection_days = order.protection_days or shop.protection_days
-        case _:
-            assert_never(decision)
     # In the order of its fields: by position is quicker, for every order.
-    return store.NewPayment(
-        payment_id,
-        event.sender_id,
-        order.order_id,
-        event.envelope.id,
-        event.content_hash,
-        "received" if reason is None else "rejected",
-        reason,
-        order.buyer_id,
-        order.amount,
-        order.currency,
-        order.bank_reference,
-        order.splits_json(),
-        protection_days,
-        order.paid_at,
-        now,
-        comparable(order.bank_reference),
-    )
+    return [
+        store.NewPayment(
+            payment_id,
+            event.sender_id,
+            order.order_id,
+            event.envelope.id,
+            event.content_hash,
+            state,
+            reason,
+            order.buyer_id,
+            order.amount,
+            order.currency,
+            order.bank_reference,
+            order.splits_json(),
+            protection_days,
+            order.paid_at,
+            now,
+            comparable(order.bank_reference),
+        )
+        for payment_id, event, order in zip(payment_ids, events, orders, strict=True)
+        for state, reason, protection_days in [judge(event.sender_id, order.protection_days)]
+    ]
 
 
 def _settle_left_out(

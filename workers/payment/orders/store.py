@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from operator import attrgetter
 from uuid import UUID
 
 from msgspec import Struct
@@ -95,7 +96,7 @@ def insert_payments(
 
     With `all_new` any other fails the transaction, see `Steps.carry_out`.
     """
-    ordered = sorted(rows, key=lambda row: (row.shop_id, row.order_id))
+    ordered = sorted(rows, key=attrgetter("shop_id", "order_id"))
     return {
         row.payment_id
         for row in insert_unless_known(
