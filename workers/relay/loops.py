@@ -116,8 +116,9 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
 def chain(process: WorkerProcess) -> bool:
     """Extend the chain and sign its head, in time also with a backlog; return whether there is more."""
     sign_at = time.monotonic() + process.settings.chain_head_seconds
-    while (has_more := extend_chain(process)) and time.monotonic() < sign_at:
-        pass
+    while has_more := extend_chain(process):
+        if time.monotonic() >= sign_at or process.broker.stopping.is_set():
+            break
     sign_and_export_head(process)
     return has_more
 
