@@ -25,7 +25,7 @@ _AN_EVENT = "INSERT INTO inbox (source, event_id, type, content_hash) VALUES ('/
 _A_POSTING = """
     INSERT INTO postings (kind, debit, credit, seller_id, amount_minor, posting_id, cause_id, shop_id,
                           currency, booked_at)
-    VALUES ('{}', '{}', '{}', 's', 1, gen_random_uuid(), gen_random_uuid(), 'x', 'EUR', now())
+    VALUES ('{}', '{}', '{}', '{}', 1, gen_random_uuid(), gen_random_uuid(), 'x', 'EUR', now())
 """
 _LETTER = {"SELECT": "r", "INSERT": "i", "UPDATE": "u", "DELETE": "d"}
 
@@ -186,6 +186,10 @@ def test_nobody_may_change_or_delete_what_was_posted(granted_url: str, table: st
         ("payment", "INSERT INTO bank_credits DEFAULT VALUES"),
         ("payment", "UPDATE bank_credits SET amount_minor = 1"),
         ("payment", "INSERT INTO bank_debits DEFAULT VALUES"),
+        # The guard looks at a statement's rows together, under a name that a session could give a table.
+        ("payment", _AN_EVENT.format("order.paid") + ", ('/s', 'f', 'bank.credited', '')"),
+        ("payment", f"WITH hidden AS ({_AN_EVENT.format('bank.credited')}) SELECT 1"),
+        ("payment", "CREATE TEMPORARY TABLE written (type text); " + _AN_EVENT.format("bank.credited")),
         *[
             (process, "INSERT INTO postings (posting_id, xact) VALUES (gen_random_uuid(), '1')")
             for process in ("payment", "bank_events", "escrow", "payout", "approvals")
@@ -203,10 +207,10 @@ def test_nobody_may_change_or_delete_what_was_posted(granted_url: str, table: st
         *[
             (process, _A_POSTING.format(kind, *accounts))
             for process, kind, accounts in (
-                ("payment", "released", ("held", "available")),
-                ("escrow", "payment_funded", ("bank_cash", "incoming")),
-                ("payout", "released", ("held", "available")),
-                ("payout", "payout_advanced", ("receivable", "available")),
+                ("payment", "released", ("held", "available", "s")),
+                ("escrow", "payment_funded", ("bank_cash", "incoming", "")),
+                ("payout", "released", ("held", "available", "s")),
+                ("payout", "payout_advanced", ("receivable", "available", "s")),
             )
         ],
         ("payment", "SELECT password_hash FROM sellers"),
@@ -262,8 +266,8 @@ def test_a_role_is_refused_what_is_not_its_own(
         ("payment", "SELECT private_encrypted FROM signing_keys"),
         ("operator", "SELECT public_jwk, encrypted_under FROM holdfast_keys JOIN sealing_keys USING (kid)"),
         ("payment", _AN_EVENT.format("order.paid")),
-        ("payout", _A_POSTING.format("payout_reserved", "available", "in_payout")),
-        ("approvals", _A_POSTING.format("payout_cancelled", "in_payout", "available")),
+        ("payout", _A_POSTING.format("payout_reserved", "available", "in_payout", "s")),
+        ("approvals", _A_POSTING.format("payout_cancelled", "in_payout", "available", "s")),
     ],
 )
 def test_a_role_may_do_what_its_process_does(
