@@ -94,7 +94,7 @@ def runs(
     migrated_template: str,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Iterator[Mapping[str, Future[None]]]:
-    """Begin all that were asked for; each test waits for its own."""
+    """Tell all that were asked for; each test says how its own has ended."""
     folder = tmp_path_factory.mktemp("crash")
     asked = [
         item.callspec.params["name"]
@@ -126,10 +126,13 @@ def runs(
         pool = ThreadPoolExecutor(SITES, "site")
         leaving.callback(pool.shutdown, cancel_futures=True)
         sites = Sites(open_one)
-        yield {name: pool.submit(sites.crash, TALES[name]) for name in asked}
+        told = {name: pool.submit(sites.crash, TALES[name]) for name in asked}
+        # Between two tests pytest takes a variable out of the environment, which these threads read.
+        wait(told.values())
+        yield told
 
 
 @pytest.mark.parametrize("name", TALES, ids=str)
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(1800)
 def test_a_crash_loses_nothing_and_repeats_nothing(runs: Mapping[str, Future[None]], name: str) -> None:
     runs[name].result()
