@@ -7,7 +7,6 @@ secret that is found anywhere fails the run.
 """
 
 import base64
-import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
@@ -47,7 +46,6 @@ def seen_in(text: str) -> Iterator[str]:
 
 def search_database(url: str) -> list[str]:
     """Search every column of every row; what a dump would hold. Returns what was found, and where."""
-    any_of_them = "|".join(re.escape(spelling) for secret in _planted for spelling in spellings(secret))
     with psycopg.connect(url) as connection:
         tables = [
             name
@@ -55,10 +53,10 @@ def search_database(url: str) -> list[str]:
                 "SELECT tablename FROM pg_tables WHERE schemaname = 'public' ORDER BY tablename"
             )
         ]
-        # One statement, as there are hundreds of databases; one row is enough to fail a run.
+        # One statement, as there are hundreds of databases. A pattern of all secrets would take it seconds.
         of_tables = [
-            sql.SQL("(SELECT {}, CAST(t AS text) FROM {} AS t WHERE CAST(t AS text) ~ {} LIMIT 1)").format(
-                sql.Literal(table), sql.Identifier("public", table), sql.Literal(any_of_them)
+            sql.SQL("SELECT {}, string_agg(CAST(t AS text), ' ') FROM {} AS t HAVING count(*) > 0").format(
+                sql.Literal(table), sql.Identifier("public", table)
             )
             for table in tables
         ]
@@ -66,8 +64,8 @@ def search_database(url: str) -> list[str]:
             return []
         return [
             f"table {table}: {secret}"
-            for table, row in connection.execute(sql.SQL(" UNION ALL ").join(of_tables))
-            for secret in seen_in(row)
+            for table, rows in connection.execute(sql.SQL(" UNION ALL ").join(of_tables))
+            for secret in seen_in(rows)
         ]
 
 

@@ -72,12 +72,11 @@ class Till:
 
 @pytest.fixture
 def till_with(
-    holdfast: Holdfast, desk_with: Callable[[ScriptedBank], Desk]
+    holdfast: Holdfast, set_up: Holdfast, desk_with: Callable[[ScriptedBank], Desk]
 ) -> Iterator[Callable[[ScriptedBank], Till]]:
     """Return a function that opens a shop with money of its own; afterwards every invariant holds."""
 
     def open_till(bank: ScriptedBank) -> Till:
-        assert holdfast("migrate").exit_code == 0
         desk = desk_with(bank)
         shop = desk.a_shop(fee_bps=1_000)
         desk.released_order(shop, splits={"s-1": 100_000})
