@@ -2,7 +2,7 @@
 The process dies at every named place of the code, is started again, and nothing is lost or done twice.
 
 The places are read from the code: a new step has its deaths at once, and a test fails until a scenario visits
-it. Each scenario is told once for each of the places that every step has, and the process dies there in every
+it. Each scenario is told for each of the places that every step has, and the process dies there in every
 step on the way. Several sites work side by side, because much of the time is waiting for protection periods.
 """
 
@@ -70,12 +70,15 @@ def _tell_once(site: Site, scenario: Scenario, left: set[str]) -> None:
     """
     before = len(left)
     dying: list[Future[None]] = []
+    unchecked: set[str] = set()
     try:
         scenario.tell(site, lambda: dying.append(site.start_to_die(left)))
         [died] = dying
         if not died.done():
             # To some places it comes by itself, however little there is to do.
             wait(dying, timeout=BY_ITSELF_SECONDS if len(left) < before else None)
+            # A death during the last look does not count: nobody would see what comes of it.
+            unchecked = set(left)
             site.come_to_rest()
     finally:
         site.kill()
@@ -83,6 +86,7 @@ def _tell_once(site: Site, scenario: Scenario, left: set[str]) -> None:
         while wait(dying, timeout=0.1).not_done:
             site.kill()
     died.result()
+    left |= unchecked
     assert len(left) < before, f"it never came to {sorted(left)}"
 
 
@@ -128,7 +132,7 @@ def runs(
         sites = Sites(open_one)
         told = {name: pool.submit(sites.crash, TALES[name]) for name in asked}
         # Between two tests pytest takes a variable out of the environment, which these threads read.
-        wait(told.values())
+        wait(told.values(), timeout=1500)
         yield told
 
 
