@@ -1,6 +1,7 @@
 """What the relay does by the clock goes on through outages, and says while its database is away."""
 
 import threading
+from unittest.mock import Mock
 
 import pytest
 from sqlalchemy.exc import OperationalError
@@ -47,3 +48,17 @@ def test_whatever_else_fails_closes_nothing() -> None:
 
 def test_a_process_that_stops_in_an_outage_leaves_nothing_closed() -> None:
     assert was_open_at_each_act([away()]) == [True, True]
+
+
+@pytest.mark.parametrize(("head_seconds", "is_stopping"), [(0, False), (3600, True)])
+def test_a_backlog_of_the_chain_delays_neither_a_head_nor_the_end(
+    monkeypatch: pytest.MonkeyPatch, head_seconds: int, *, is_stopping: bool
+) -> None:
+    process = Mock()
+    process.settings.chain_head_seconds = head_seconds
+    process.broker.stopping.is_set.return_value = is_stopping
+    extend, sign = Mock(side_effect=[True, True, False]), Mock()
+    monkeypatch.setattr(loops, "extend_chain", extend)
+    monkeypatch.setattr(loops, "sign_and_export_head", sign)
+    assert loops.chain(process), "there is more"
+    assert (extend.call_count, sign.call_count) == (1, 1)
