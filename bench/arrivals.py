@@ -86,7 +86,7 @@ class Arrivals:
         self._orders = make_orders(int(rate * seconds), sellers=10_000)
         self._messages = single_events(self._orders, there.keys)
         self._publisher = Publisher(there.broker_url, name="bench-arrivals")
-        self._published: dict[str, float] = {}
+        self.published: dict[str, float] = {}
         self._unconfirmed = 0
 
     def run(self) -> None:
@@ -98,25 +98,25 @@ class Arrivals:
     def latencies(self, answers: Answers, workers: Workers) -> Latencies:
         """Wait for every answer."""
         deadline = time.monotonic() + _LAST_ANSWER_SECONDS
-        while missing := sum(order not in answers.arrived for order in self._published):
+        while missing := sum(order not in answers.arrived for order in self.published):
             workers.check()
             if time.monotonic() > deadline:
-                raise MeasurementFailed(f"{missing} of {len(self._published)} orders were not answered")
+                raise MeasurementFailed(f"{missing} of {len(self.published)} orders were not answered")
             time.sleep(_TICK_SECONDS)
-        return Latencies(self._rate, [answers.arrived[order] - at for order, at in self._published.items()])
+        return Latencies(self._rate, [answers.arrived[order] - at for order, at in self.published.items()])
 
     def between(self, answers: Answers, start: float, end: float) -> list[float]:
         """Return the latencies of orders published between two moments of the monotonic clock."""
         return [
             answers.arrived[order] - at
-            for order, at in self._published.items()
+            for order, at in self.published.items()
             if start <= at < end and order in answers.arrived
         ]
 
     def _publish(self, orders: Sequence[Order], messages: Sequence[Outgoing]) -> None:
         now = time.monotonic()
         for order in orders:
-            self._published[str(order["order_id"])] = now
+            self.published[str(order["order_id"])] = now
         _publish(self._publisher, messages)
 
 

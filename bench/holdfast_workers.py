@@ -53,11 +53,11 @@ class Installation:
         return self.environment["HOLDFAST_DATABASE_URL"]
 
     @contextmanager
-    def running(self, workers: Sequence[str] = WORKERS) -> Iterator[Workers]:
-        """Start these workers, in this order; yield when all are ready."""
+    def running(self, workers: Sequence[str] = WORKERS, *, by: Sequence[str] = ("-m",)) -> Iterator[Workers]:
+        """Start these workers in this order, with `by` before each module; yield when all are ready."""
         ready = [self.servers.folder / f"ready-{uuid4()}" for _ in workers]
         with started(
-            [[sys.executable, "-m", f"workers.{name}.worker"] for name in workers],
+            [[sys.executable, *by, f"workers.{name}.worker"] for name in workers],
             environments=[{**self.environment, "HOLDFAST_READY_FILE": str(path)} for path in ready],
             log=self.servers.folder / "holdfast.log",
             folder=CHECKOUT,

@@ -42,6 +42,7 @@ from contestants import (
 from drain import Drained, MeasurementFailed
 from holdfast_workers import installed
 from keeping import measure_keeping, print_keeping
+from one_order import measure_one_order, print_one_order
 from plots import plot_growth, plot_storm
 from questions import measure_questions
 from rich.console import Console
@@ -116,6 +117,12 @@ class Bench:
             )
         print_latencies(self.console, found)
         return {f"{one.rate:g}": {"p50_ms": one.p50_ms, "p99_ms": one.p99_ms} for one in found}
+
+    def one_order(self) -> dict[str, object]:
+        with installed(self.servers) as there:
+            found = measure_one_order(there, orders=self.length.latency_orders)
+        print_one_order(self.console, found)
+        return asdict(found)
 
     def questions(self) -> dict[str, object]:
         with installed(self.servers, questions_per_minute="1000000") as there:
@@ -194,6 +201,7 @@ _PARTS: dict[str, Callable[[Bench], dict[str, object]]] = {
     "breakdown": Bench.breakdown,
     "scaling": Bench.scaling,
     "latency": Bench.latency,
+    "one-order": Bench.one_order,
     "questions": Bench.questions,
     "answers": Bench.answers,
     "storm": Bench.storm,
