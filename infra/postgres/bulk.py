@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
-from itertools import chain
 from typing import Any
 
 from msgspec import Struct
@@ -86,8 +85,9 @@ def insert_unless_known(
 def columns_of(kind: type[Struct], rows: Sequence[Struct]) -> dict[str, Sequence[Any]]:
     """Turn rows of one kind into its columns, one for each field."""
     names = kind.__struct_fields__
-    cells = list(chain.from_iterable(map(astuple, rows)))
-    return {name: cells[position :: len(names)] for position, name in enumerate(names)}
+    return dict(
+        zip(names, zip(*map(astuple, rows), strict=True) if rows else ((),) * len(names), strict=True)
+    )
 
 
 def _packed(table: Table, name: str, values: Sequence[Any]) -> object:
