@@ -171,14 +171,13 @@ def _time_array(values: Sequence[datetime | None]) -> str:
     except (AttributeError, TypeError):  # a None among them, or a zone that can't be looked up
         in_utc = False
     if in_utc:
-        # A JSON array of texts in double quotes is an array literal but for its brackets, and is written in a
-        # tenth of what `isoformat` takes. Another zone's offset would lose its seconds in it.
-        return "{" + _JSON.encode(values).decode()[1:-1] + "}"
+        # In a tenth of what `isoformat` takes. Another zone's offset would lose its seconds in it.
+        return _literal_by_json(values)
     return _array_literal(values, datetime.isoformat)
 
 
-def _number_array(values: Sequence[int | None]) -> str:
-    # As with times; and `null` is NULL in any case of letters.
+def _literal_by_json(values: Sequence[int | datetime | None]) -> str:
+    # A JSON array of these is an array literal but for its brackets; `null` is NULL in any case of letters.
     return "{" + _JSON.encode(values).decode()[1:-1] + "}"
 
 
@@ -213,7 +212,7 @@ _UTC_ZONES = _utc_zones()
 _PACKERS: dict[type, Callable[[Any], str | UuidArray]] = {
     UUID: uuid_array,
     datetime: _time_array,
-    int: _number_array,
+    int: _literal_by_json,
 }
 _LITERALS: dict[type, Callable[[Any], str]] = {
     float: repr,
