@@ -8,26 +8,22 @@ operators and the recorder make gets a time-ordered UUIDv7 once.
 """
 
 import secrets
+import struct
 import time
-from collections import deque
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 from hashlib import sha256
-from itertools import repeat
-from uuid import UUID, SafeUUID
+from uuid import UUID
 
-_TIME_PREFIX_BYTES = 6
-# RFC 9562, section 4: four bits of version and two of variant; the others are ours.
-_VERSION_SHIFT = 76
-_VARIANT = 0b10 << 62
-_FREE_BITS = ((1 << 128) - 1) & ~(0xF << _VERSION_SHIFT) & ~(0b11 << 62)
-_VERSION_7, _VERSION_8 = (version << _VERSION_SHIFT | _VARIANT for version in (7, 8))
-_RANDOM_BYTES = 10
-_HASH_BITS = 8 * _RANDOM_BYTES
+from msgspec import convert
+
+_ID_BYTES, _TIME_PREFIX_BYTES, _RANDOM_BYTES = 16, 6, 10
 _PREFIX_MASK = (1 << 8 * _TIME_PREFIX_BYTES) - 1
-_ID_BYTES = 16
-_FROM_BYTES = int.from_bytes
-_SET_NUMBER, _SET_SAFETY = (vars(UUID)[slot].__set__ for slot in ("int", "is_safe"))
+# RFC 9562, section 4: the version is the high four bits of octet 6, the variant the high two of octet 8.
+_VERSION_OCTETS, _VARIANT_OCTETS = slice(6, None, _ID_BYTES), slice(8, None, _ID_BYTES)
+# Tables for `bytes.translate` that set these bits.
+_VERSION_7, _VERSION_8 = (bytes(version << 4 | octet & 0x0F for octet in range(256)) for version in (7, 8))
+_VARIANT = bytes(0x80 | octet & 0x3F for octet in range(256))
 
 
 def new_id() -> UUID:
@@ -40,10 +36,7 @@ def new_ids(count: int) -> list[UUID]:
     prefix = (time.time_ns() // 1_000_000).to_bytes(_TIME_PREFIX_BYTES, "big")
     noise = secrets.token_bytes(_RANDOM_BYTES * count)
     return _stamped(
-        [
-            _FROM_BYTES(prefix + noise[start : start + _RANDOM_BYTES], "big")
-            for start in range(0, len(noise), _RANDOM_BYTES)
-        ],
+        [prefix + noise[start : start + _RANDOM_BYTES] for start in range(0, len(noise), _RANDOM_BYTES)],
         _VERSION_7,
     )
 
@@ -62,11 +55,9 @@ def derive_ids(kinds: Iterable[str], parents: Iterable[UUID]) -> list[UUID]:
     """Compute `derive_id` of as many as a batch needs."""
     return _stamped(
         [
-            _FROM_BYTES(
-                raw[:_TIME_PREFIX_BYTES] + sha256(kind.encode() + b"|" + raw).digest()[:_RANDOM_BYTES], "big"
-            )
+            raw[:_TIME_PREFIX_BYTES] + sha256(kind.encode() + b"|" + raw).digest()[:_RANDOM_BYTES]
             for kind, parent in zip(kinds, parents, strict=True)
-            for raw in (parent.int.to_bytes(_ID_BYTES, "big"),)
+            for raw in (parent.int.to_bytes(_ID_BYTES),)
         ],
         _VERSION_8,
     )
@@ -84,10 +75,7 @@ def key_id(kind: str, *parts: str) -> UUID:
 def key_ids(kind: str, keys: Iterable[tuple[str, ...]]) -> list[UUID]:
     """Compute `key_id` of as many business keys as a batch needs."""
     return _stamped(
-        [
-            _FROM_BYTES(sha256("\x1f".join((kind, *parts)).encode()).digest()[:_ID_BYTES], "big")
-            for parts in keys
-        ],
+        [sha256("\x1f".join((kind, *parts)).encode()).digest()[:_ID_BYTES] for parts in keys],
         _VERSION_8,
     )
 
@@ -101,8 +89,8 @@ def dated_key_ids(kind: str, keys: Iterable[tuple[str, ...]], moments: Iterable[
     """
     return _stamped(
         [
-            (int(moment.timestamp() * 1000) & _PREFIX_MASK) << _HASH_BITS
-            | _FROM_BYTES(sha256("\x1f".join((kind, *parts)).encode()).digest()[:_RANDOM_BYTES], "big")
+            (int(moment.timestamp() * 1000) & _PREFIX_MASK).to_bytes(_TIME_PREFIX_BYTES)
+            + sha256("\x1f".join((kind, *parts)).encode()).digest()[:_RANDOM_BYTES]
             for parts, moment in zip(keys, moments, strict=True)
         ],
         _VERSION_8,
@@ -156,10 +144,9 @@ def attempt_suffix(attempt: int) -> str:
     return f":{attempt}" if attempt else ""
 
 
-def _stamped(numbers: Sequence[int], stamp: int) -> list[UUID]:
-    """Make ids of random or hashed numbers: version and variant written into each."""
-    # What UUID itself does is looking which of its six arguments was given. Here each loop runs in C.
-    ids: list[UUID] = list(map(object.__new__, repeat(UUID, len(numbers))))
-    deque(map(_SET_NUMBER, ids, [number & _FREE_BITS | stamp for number in numbers]), maxlen=0)
-    deque(map(_SET_SAFETY, ids, repeat(SafeUUID.unknown)), maxlen=0)
-    return ids
+def _stamped(raw_ids: Sequence[bytes], version: bytes) -> list[UUID]:
+    """Make ids of 16 random or hashed bytes each, with version and variant set; every loop runs in C."""
+    octets = bytearray().join(raw_ids)
+    octets[_VERSION_OCTETS] = octets[_VERSION_OCTETS].translate(version)
+    octets[_VARIANT_OCTETS] = octets[_VARIANT_OCTETS].translate(_VARIANT)
+    return convert(struct.Struct(f"{_ID_BYTES}s" * len(raw_ids)).unpack(octets), list[UUID])
