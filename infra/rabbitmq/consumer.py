@@ -42,9 +42,9 @@ WAIT_SECONDS = 900.0
 FIRST_RECONNECT_SECONDS = 0.2
 MAX_RECONNECT_SECONDS = 10.0
 # A batch is one transaction, and a message may name hundreds of orders or holds, so its size counts too. This
-# much is some two thousand orders in full, or thirteen thousand that a command names: enough to share what a
+# much is some two thousand orders in full, or four thousand that a command names: enough to share what a
 # transaction costs, and few enough to keep it short.
-EVENT_BATCH_BYTES, COMMAND_BATCH_BYTES = 1536 << 10, 512 << 10
+EVENT_BATCH_BYTES, COMMAND_BATCH_BYTES = 1536 << 10, 160 << 10
 # Some two thousand holds that a command names: what a new order may have to wait for while a storm is on.
 SHORT_BATCH_BYTES = 80 << 10
 # A batch costs as much as some hundreds of orders before it has done anything, so one batch of what has come

@@ -23,7 +23,7 @@ import pika
 import pika.spec
 from pika.adapters.utils.io_services_utils import _AsyncSSLTransport
 
-from infra.rabbitmq.messages import OWN_HEADER_PREFIX, Delivery, delivery_of_texts
+from infra.rabbitmq.messages import OWN_HEADER_PREFIX, Delivery, route_of
 
 _RECEIVE_BYTES = 64 * 1024
 
@@ -143,7 +143,7 @@ class DeliveryReader:
                 return position, False
             take(
                 tag,
-                delivery_of_texts(
+                Delivery(
                     queue_name,
                     exchange,
                     routing_key,
@@ -235,8 +235,7 @@ def _learn(data: bytes, position: int, tag: int, content: int, body_frame: int) 
             cut.unpack_from,
             cut.size,
             cut.unpack_from(data, position)[::2],
-            exchange,
-            routing_key,
+            *route_of(exchange, routing_key),
             properties.content_type,
             properties.type,
             properties.names,

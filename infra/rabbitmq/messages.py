@@ -206,10 +206,9 @@ def delivery_from_wire(
         for name, value in (headers or {}).items()
     }
     own = {name: value for name, value in named.items() if name.startswith(OWN_HEADER_PREFIX)}
-    delivery = delivery_of_texts(
+    delivery = Delivery(
         queue_name,
-        exchange,
-        routing_key,
+        *route_of(exchange, routing_key),
         body,
         _text(content_type),
         _text(type_),
@@ -228,24 +227,11 @@ def delivery_from_wire(
     return _with(delivery, own) if exchange in _OWN_EXCHANGES else delivery
 
 
-def delivery_of_texts(  # noqa: PLR0917 - by position, which is quicker, for every message
-    queue_name: str,
-    exchange: str,
-    routing_key: str,
-    body: bytes,
-    content_type: str | None,
-    type_: str | None,
-    named: Mapping[str, object],
-    message_id: str | None,
-    redelivered: bool,  # noqa: FBT001 - see above
-) -> Delivery:
-    """Build a delivery of which all properties and headers' names are text, and no header has our prefix."""
+def route_of(exchange: str, routing_key: str) -> tuple[str, str]:
+    """Return exchange and routing key as a delivery names them: the lane that it waited in is left out."""
     if delay_lanes.is_way_back(exchange):
-        # Which of them it was, and how long it waited, says nothing of the message.
-        exchange, routing_key = DELIVER_EXCHANGE, delay_lanes.target_of(routing_key)
-    return Delivery(
-        queue_name, exchange, routing_key, body, content_type, type_, named, message_id, redelivered
-    )
+        return DELIVER_EXCHANGE, delay_lanes.target_of(routing_key)
+    return exchange, routing_key
 
 
 def _as_first_delivered(delivery: Delivery, own: dict[str, object]) -> Delivery:
