@@ -134,7 +134,8 @@ class KeyStore:
     def _read(self, missing: Sequence[tuple[str, str]]) -> dict[tuple[str, str], SenderRecord]:
         # Before the question: a revocation that the answer just missed counts against the time kept.
         asked_at = time.monotonic()
-        with self._engine.connect() as connection:
+        # Committed although it only reads: at a rollback psycopg forgets the session's prepared statements.
+        with self._engine.begin() as connection:
             records = find_senders(connection, self._vault, missing)
         with self._lock:
             for name in missing:
@@ -155,7 +156,7 @@ class KeyStore:
         return self._opener.get(lambda: Opener([key.private_jwk for key in self._own_keys(KeyUse.SEAL)]))
 
     def _own_keys(self, use: KeyUse) -> list[OwnKey]:
-        with self._engine.connect() as connection:
+        with self._engine.begin() as connection:
             keys = find_own_keys(connection, self._vault, use)
         if not keys:
             raise NoOwnKey(f"Holdfast has no key for '{use.value}': run `holdfast migrate`")

@@ -80,7 +80,7 @@ class DatabaseClock:
             SQLAlchemyError: it does not answer.
         """
         began = self.begin_look()
-        with self._engine.connect() as connection:
+        with self._engine.begin() as connection:
             now: datetime = connection.execute(text("SELECT clock_timestamp()")).scalar_one()
         self.end_look(now, began)
         return now

@@ -32,6 +32,8 @@ def create_database_engine(settings: Settings, *, application_name: str) -> Engi
         pool_size=settings.database_pool_size,
         max_overflow=2,
         pool_pre_ping=True,
+        # The session that was used last has our statements prepared and its memory in the caches.
+        pool_use_lifo=True,
         pool_timeout=10,
         isolation_level="READ COMMITTED",
         connect_args=connection_arguments(settings.database_url, application_name),
