@@ -10,6 +10,8 @@ import hashlib
 import re
 from collections.abc import Sequence
 from datetime import datetime
+from functools import lru_cache
+from sys import intern
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta, MsgspecError, Struct
@@ -197,14 +199,15 @@ def _values_of(events: Sequence[_Event], body: bytes) -> OrdersRead | None:
             strings += 2
         if order.protection_days is not None:
             strings += 1
+        source, sender = _shop_of(event.source)
         at = None if time is None else instant_of(time)
-        envelopes.append(Envelope(event.id, event.source, event.type, at, None))
+        envelopes.append(Envelope(event.id, source, event.type, at, None))
         orders.append(
             UsualOrder(
                 order.order_id,
                 order.buyer_id,
                 order.amount,
-                order.currency,
+                intern(order.currency),
                 instant_of(order.paid_at),
                 order.bank_reference,
                 splits,
@@ -213,4 +216,10 @@ def _values_of(events: Sequence[_Event], body: bytes) -> OrdersRead | None:
         )
     if body.count(b'"') != 2 * strings:
         return None
-    return OrdersRead(("shop", events[0].source[len(_SHOP_SOURCE) :]), envelopes, orders)
+    return OrdersRead(sender, envelopes, orders)
+
+
+@lru_cache(maxsize=4_096)
+def _shop_of(source: str) -> tuple[str, tuple[str, str]]:
+    """Return a valid source and its sender as objects that all events of the shop share."""
+    return source, ("shop", source[len(_SHOP_SOURCE) :])

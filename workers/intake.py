@@ -7,7 +7,7 @@ from uuid import UUID
 from sqlalchemy import Connection
 
 from infra.messaging.asked_again import copy_id
-from infra.messaging.inbox import Arrival, Seen, Sighting, change_answers, register_arrivals
+from infra.messaging.inbox import Arrival, Seen, change_answers, inbox_source, register_arrivals
 from infra.messaging.ingress import InboundEvent
 from infra.messaging.recorded_messages import record_refused_event
 from infra.messaging.signed_messages import has_sealed, write_signed_messages
@@ -60,54 +60,46 @@ def take_in(
     names that by the answer's id); other content under a known id and data that breaks the schema are
     refused. Repeats that are valid are added to `told_again`. No `(source, id)` may stand twice in one call.
     """
-    arrivals = _arrivals(events, answer_ids)
-    fresh: list[InboundEvent] = []
+    valid = [event for event in events if not isinstance(event.data, InvalidData)]
+    arrivals = _arrivals(valid, answer_ids(valid))
+    if len(valid) < len(events):
+        invalid = [event for event in events if isinstance(event.data, InvalidData)]
+        arrivals += _arrivals(invalid, map(invalid_id, invalid))
     proof_id = new_id() if events and events[0].message is not None else None
-    sightings = register_arrivals(
+    known = register_arrivals(
         step.connection, arrivals, now=step.now, proof_id=proof_id, all_new=step.all_new
     )
     if proof_id is not None:
-        _keep_messages(step, proof_id, events, sightings)
-    for event, seen in zip(events, sightings, strict=True):
-        if seen.sighting is Sighting.SAME_AGAIN:
+        _keep_messages(step, proof_id, [one for one in events if one.key not in known] if known else events)
+    if not known and len(valid) == len(events):
+        return valid
+    for event in events:
+        seen = known.get(event.key)
+        if seen is None:
+            _refuse_if_invalid(step, event, rejection)
+        elif (seen.type, seen.content_hash) != (event.envelope.type, event.content_hash):
+            detail = f"id {event.envelope.id} {came_before(_name_field(step, event, seen, find_known))}"
+            refuse(step, event, conflict_id(event), Reason.CONFLICTING_DUPLICATE, detail, rejection=rejection)
+        else:
             if seen.answer_id is not None:
                 answers = [*told_before(seen.answer_id), seen.answer_id]
                 # It may itself have asked what another event had asked.
                 step.emit_again([*answers, *(copy_id(id_, event.envelope.id) for id_ in answers)])
             if told_again is not None and not isinstance(event.data, InvalidData):
                 told_again.append(event)
-        elif seen.sighting is Sighting.OTHER_CONTENT:
-            refuse(
-                step,
-                event,
-                conflict_id(event),
-                Reason.CONFLICTING_DUPLICATE,
-                f"id {event.envelope.id} {came_before(_name_field(step, event, seen, find_known))}",
-                rejection=rejection,
-            )
-        elif isinstance(event.data, InvalidData):
-            _refuse_invalid(step, event, seen, rejection)
-        else:
-            fresh.append(event)
-    return fresh
+    return [event for event in valid if event.key not in known]
 
 
-def _keep_messages(
-    step: Step, proof_id: UUID, events: Sequence[InboundEvent], sightings: Sequence[Seen]
-) -> None:
-    """Keep what proves the events that are seen for the first time; a flood of repeats keeps nothing."""
-    first = [
-        event.message
-        for event, seen in zip(events, sightings, strict=True)
-        if seen.sighting is Sighting.FIRST and event.message is not None
-    ]
-    if first:
+def _keep_messages(step: Step, proof_id: UUID, events: Sequence[InboundEvent]) -> None:
+    """Keep what proves events that are seen for the first time; a flood of repeats keeps nothing."""
+    messages = [event.message for event in events if event.message is not None]
+    if messages:
         write_signed_messages(
             step.connection,
             proof_id,
             # One of a batch holds many events.
-            {id(message): message for message in first}.values(),
-            events=len(first),
+            {id(message): message for message in messages}.values(),
+            events=len(messages),
             is_sealed=has_sealed({event.envelope.type for event in events}),
             now=step.now,
         )
@@ -150,7 +142,7 @@ def came_before(field: str | None) -> str:
 def _name_field(step: Step, event: InboundEvent, seen: Seen, find_known: FindKnown) -> str:
     """Say by what an event differs from the first one of its id, of which only a hash is kept."""
     type_ = event.envelope.type
-    if seen.known_type != type_:
+    if seen.type != type_:
         return "type"
     if isinstance(event.data, InvalidData):
         return "data"
@@ -171,29 +163,21 @@ def invalid_id(event: InboundEvent) -> UUID:
     return key_id("invalid", event.envelope.source, event.envelope.id, event.content_hash.hex())
 
 
-def _refuse_invalid(step: Step, event: InboundEvent, seen: Seen, rejection: Rejection) -> None:
-    data = event.data
-    if isinstance(data, InvalidData) and seen.answer_id is not None:
+def _refuse_if_invalid(step: Step, event: InboundEvent, rejection: Rejection) -> None:
+    if isinstance(event.data, InvalidData):
         reason = Reason.INVALID_DATA if event.sender_active else Reason.SHOP_SUSPENDED
-        refuse(step, event, seen.answer_id, reason, data.detail, rejection=rejection)
+        refuse(step, event, invalid_id(event), reason, event.data.detail, rejection=rejection)
 
 
-def _arrivals(
-    events: Sequence[InboundEvent],
-    answer_ids: Callable[[Sequence[InboundEvent]], Iterable[UUID | None]],
-) -> list[Arrival]:
-    valid = [event for event in events if not isinstance(event.data, InvalidData)]
-    answers = list(answer_ids(valid))
-    if len(answers) != len(valid):
-        raise ValueError(f"{len(answers)} answers to {len(valid)} events")
-    in_turn = iter(answers)
+def _arrivals(events: Sequence[InboundEvent], answer_ids: Iterable[UUID | None]) -> list[Arrival]:
     return [
         Arrival(
-            *event.key,
+            inbox_source(envelope.source, envelope.type),
+            envelope.id,
             envelope.type,
             event.content_hash,
-            invalid_id(event) if isinstance(event.data, InvalidData) else next(in_turn),
+            answer_id,
         )
-        for event in events
+        for event, answer_id in zip(events, answer_ids, strict=True)
         for envelope in (event.envelope,)
     ]

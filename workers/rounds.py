@@ -13,13 +13,14 @@ def in_rounds(items: Sequence[Item], keys_of: Callable[[Item], Iterable[Hashable
 
     A batch without repeats, the usual case, is one round.
     """
-    keys_of_items = [tuple(keys_of(item)) for item in items]
-    all_keys = list(chain.from_iterable(keys_of_items))
-    if len(set(all_keys)) == len(all_keys):
+    # Keys with different hashes differ, and a hash takes less memory to keep than its key.
+    hashes = list(map(hash, chain.from_iterable(map(keys_of, items))))
+    if len(set(hashes)) == len(hashes):
         return [list(items)] if items else []
     rounds: list[list[Item]] = []
     next_round: dict[Hashable, int] = {}
-    for item, keys in zip(items, keys_of_items, strict=True):
+    for item in items:
+        keys = tuple(keys_of(item))
         number = max((next_round.get(key, 0) for key in keys), default=0)
         while len(rounds) <= number:
             rounds.append([])

@@ -6,22 +6,18 @@ orders. The scope stands in the source, as `/shops/acme#sellers`; what releases 
 the source alone.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from datetime import datetime
-from enum import Enum
-from operator import attrgetter
 from typing import Final
 from uuid import UUID
 
 from msgspec import Struct
-from msgspec.structs import replace
 from sqlalchemy import Connection, text
 
-from infra.postgres.bulk import columns_of, insert_unless_known
+from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
 from infra.postgres.tables import inbox
 from schemas.inbound import INBOUND
 
-_KEY: Final = attrgetter("source", "event_id")
 _SELLERS: Final = "#sellers"
 _OF_SELLERS: Final = frozenset(type_ for type_, model in INBOUND.items() if model.SCOPE == "sellers")
 
@@ -29,12 +25,6 @@ _OF_SELLERS: Final = frozenset(type_ for type_, model in INBOUND.items() if mode
 def inbox_source(source: str, type_: str) -> str:
     """Return under which source an event of this type is remembered."""
     return source + _SELLERS if type_ in _OF_SELLERS else source
-
-
-class Sighting(Enum):
-    FIRST = "first"
-    SAME_AGAIN = "same_again"
-    OTHER_CONTENT = "other_content"
 
 
 class Arrival(Struct, frozen=True, gc=False):
@@ -48,11 +38,11 @@ class Arrival(Struct, frozen=True, gc=False):
 
 
 class Seen(Struct, frozen=True, gc=False):
-    sighting: Sighting
-    # The answer to give: the arrival's own at first sight, the recorded one for a repeat.
+    """What the inbox recorded when an id came first."""
+
+    type: str
+    content_hash: bytes
     answer_id: UUID | None
-    # Of what came first under the id, where its content was another.
-    known_type: str | None = None
 
 
 def register_arrivals(
@@ -62,9 +52,9 @@ def register_arrivals(
     now: datetime,
     proof_id: UUID | None = None,
     all_new: bool = False,
-) -> list[Seen]:
+) -> dict[tuple[str, str], Seen]:
     """
-    Record arrivals in the caller's transaction and tell which of them are new; one result for each.
+    Record arrivals in the caller's transaction and return the records of those that are not new.
 
     No `(source, event_id)` may stand twice in one call. Rows are written in key order, so two
     transactions with the same events wait for each other instead of deadlocking; the second then finds
@@ -72,9 +62,9 @@ def register_arrivals(
     fails the transaction, see `Steps.carry_out`.
     """
     known_before = _find_known_before(connection, arrivals)
-    ordered = sorted(arrivals, key=_KEY)
+    ordered = sorted_by(arrivals, "source", "event_id")
     if known_before:
-        ordered = [arrival for arrival in ordered if _KEY(arrival) not in known_before]
+        ordered = [one for one in ordered if (one.source, one.event_id) not in known_before]
     left_out = {
         (row.source, row.event_id)
         for row in insert_unless_known(
@@ -90,15 +80,7 @@ def register_arrivals(
             often_equal=("source", "type", "received_at", "proof_id"),
         )
     }
-    if not (left_out or known_before):
-        return [Seen(Sighting.FIRST, arrival.answer_id) for arrival in arrivals]
-    known = known_before | _find_known(connection, [a for a in ordered if (a.source, a.event_id) in left_out])
-    return [
-        _compare(arrival, known)
-        if (arrival.source, arrival.event_id) in known
-        else Seen(Sighting.FIRST, arrival.answer_id)
-        for arrival in arrivals
-    ]
+    return known_before | _find_known(connection, left_out)
 
 
 def change_answers(connection: Connection, answers: dict[tuple[str, str], UUID | None]) -> None:
@@ -119,15 +101,11 @@ def change_answers(connection: Connection, answers: dict[tuple[str, str], UUID |
         )
 
 
-# type, content hash, answer
-_Known = tuple[str, bytes, UUID | None]
-
-
-def _find_known(connection: Connection, arrivals: Sequence[Arrival]) -> dict[tuple[str, str], _Known]:
-    if not arrivals:
+def _find_known(connection: Connection, keys: Collection[tuple[str, str]]) -> dict[tuple[str, str], Seen]:
+    if not keys:
         return {}
     return {
-        (row.source, row.event_id): (row.type, bytes(row.content_hash), row.answer_id)
+        (row.source, row.event_id): Seen(row.type, bytes(row.content_hash), row.answer_id)
         for row in connection.execute(
             text("""
                 SELECT source, event_id, type, content_hash, answer_id FROM inbox
@@ -135,28 +113,16 @@ def _find_known(connection: Connection, arrivals: Sequence[Arrival]) -> dict[tup
                     SELECT * FROM unnest(CAST(:sources AS text[]), CAST(:ids AS text[]))
                 )
             """),
-            {"sources": [a.source for a in arrivals], "ids": [a.event_id for a in arrivals]},
+            {"sources": [source for source, _ in keys], "ids": [event_id for _, event_id in keys]},
         )
     }
 
 
-def _find_known_before(connection: Connection, arrivals: Sequence[Arrival]) -> dict[tuple[str, str], _Known]:
+def _find_known_before(connection: Connection, arrivals: Sequence[Arrival]) -> dict[tuple[str, str], Seen]:
     """Find what releases before took in of sellers, under the keys of today."""
-    of_sellers = [arrival for arrival in arrivals if arrival.source.endswith(_SELLERS)]
-    if not of_sellers:
-        return {}
-    known = _find_known(
-        connection, [replace(one, source=one.source.removesuffix(_SELLERS)) for one in of_sellers]
-    )
+    keys = [(one.source.removesuffix(_SELLERS), one.event_id) for one in arrivals if one.type in _OF_SELLERS]
     return {
         (source + _SELLERS, event_id): found
-        for (source, event_id), found in known.items()
-        if found[0] in _OF_SELLERS
+        for (source, event_id), found in _find_known(connection, keys).items()
+        if found.type in _OF_SELLERS
     }
-
-
-def _compare(arrival: Arrival, known: dict[tuple[str, str], _Known]) -> Seen:
-    type_, content_hash, answer_id = known[arrival.source, arrival.event_id]
-    if (type_, content_hash) == (arrival.type, arrival.content_hash):
-        return Seen(Sighting.SAME_AGAIN, answer_id)
-    return Seen(Sighting.OTHER_CONTENT, None, type_)

@@ -8,19 +8,19 @@ while as a record and are then deleted; events stay.
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from itertools import accumulate
 from typing import Any
 from uuid import UUID
 
 from msgspec import Struct
 from sqlalchemy import Connection, text
 
-from infra.postgres.arrays import text_array, uuid_array, uuid_array_literal
-from infra.postgres.bulk import columns_of, insert_rows, insert_unless_known
+from infra.postgres.arrays import array_of, json_array, text_array, uuid_array
+from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
 from infra.postgres.tables import IS_ANSWER
 from infra.postgres.tables import events as events_table
-from infra.postgres.tables import outbox as outbox_table
 
 # One message to a shop: the contract's bound on events, and its 1 MiB with room for the envelopes.
 MAX_EVENTS_PER_MESSAGE = 256
@@ -71,7 +71,7 @@ def write_events(
 
     With `all_new` a known id fails the transaction, see `Steps.carry_out`.
     """
-    ordered = sorted(events, key=lambda event: event.event_id.int)
+    ordered = sorted_by(events, "event_id.int")
     left_out = insert_unless_known(
         connection,
         events_table,
@@ -128,13 +128,43 @@ def write_outbox(
 
     The relay leaves them alone for `grace_seconds`, in which the caller publishes them itself.
     """
-    written = insert_rows(
-        connection,
-        outbox_table,
-        [_row(row, now, now + timedelta(seconds=grace_seconds)) for row in rows],
-        returning=("outbox_id",),
+    if not rows:
+        return []
+    commands = [row if isinstance(row, CommandRow) else None for row in rows]
+    told = [row if isinstance(row, EventsRow) else None for row in rows]
+    written = connection.scalars(
+        _WRITE_OUTBOX,
+        {
+            "queues": text_array([one.queue if one else None for one in commands]),
+            "commands": text_array([one.command if one else None for one in commands]),
+            "arguments": json_array([one.arguments if one else None for one in commands]),
+            "delays": array_of([one.delay_ms if one else 0 for one in commands]),
+            "shops": text_array([one.shop_id if one else None for one in told]),
+            "types": text_array([one.type if one else None for one in told]),
+            "counts": array_of([len(one.events) if one else None for one in told]),
+            "lasts": array_of(list(accumulate(len(one.events) if one else 0 for one in told))),
+            "event_ids": uuid_array([event.event_id for one in told if one for event in one.events]),
+            "now": now,
+            "next_attempt_at": now + timedelta(seconds=grace_seconds),
+        },
     )
-    return [_with_id(row, found.outbox_id) for row, found in zip(rows, written, strict=True)]
+    return [replace(row, outbox_id=outbox_id) for row, outbox_id in zip(rows, written, strict=True)]
+
+
+# An array of arrays has to be rectangular, so the events' ids travel as one, of which each row takes a slice.
+_WRITE_OUTBOX = text("""
+    INSERT INTO outbox (queue, command, arguments, delay_ms, shop_id, type, event_ids, created_at,
+                        next_attempt_at)
+    SELECT queue, command, arguments, delay_ms, shop_id, type,
+           (CAST(:event_ids AS uuid[]))[last - events + 1 : last], :now, :next_attempt_at
+    FROM (
+        SELECT unnest(CAST(:queues AS text[])) AS queue, unnest(CAST(:commands AS text[])) AS command,
+               unnest(CAST(:arguments AS json[])) AS arguments, unnest(CAST(:delays AS bigint[])) AS delay_ms,
+               unnest(CAST(:shops AS text[])) AS shop_id, unnest(CAST(:types AS text[])) AS type,
+               unnest(CAST(:counts AS integer[])) AS events, unnest(CAST(:lasts AS integer[])) AS last
+    ) AS given
+    RETURNING outbox_id
+""")
 
 
 def bring_near(connection: Connection, *, longest_seconds: float, limit: int) -> int:
@@ -346,29 +376,6 @@ def delete_old_answers(connection: Connection, *, older_than_days: int, limit: i
         """),
         {"days": older_than_days, "limit": limit},
     ).rowcount
-
-
-def _row(row: OutboxRow, now: datetime, next_attempt_at: datetime) -> dict[str, Any]:
-    command = row if isinstance(row, CommandRow) else None
-    events = row if isinstance(row, EventsRow) else None
-    return {
-        "queue": command and command.queue,
-        "command": command and command.command,
-        "arguments": command and command.arguments,
-        "delay_ms": command.delay_ms if command else 0,
-        "shop_id": events and events.shop_id,
-        "type": events and events.type,
-        "event_ids": events and uuid_array_literal(event.event_id for event in events.events),
-        # The moment from which the delay was counted.
-        "created_at": now,
-        "next_attempt_at": next_attempt_at,
-    }
-
-
-def _with_id(row: OutboxRow, outbox_id: int) -> OutboxRow:
-    if isinstance(row, CommandRow):
-        return CommandRow(row.queue, row.command, row.arguments, row.delay_ms, outbox_id)
-    return EventsRow(row.shop_id, row.type, row.events, outbox_id)
 
 
 def _from_row(row: Any, events: dict[UUID, StoredEvent]) -> OutboxRow:  # noqa: ANN401 - a result row

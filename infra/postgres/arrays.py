@@ -77,22 +77,13 @@ _UUID_BYTES = 16
 
 def uuid_array(ids: Iterable[UUID | None]) -> UuidArray:
     """Pack ids for `CAST(:ids AS uuid[])`."""
-    values = list(ids)
+    values = ids if isinstance(ids, list | tuple) else list(ids)
     try:
-        packed = _packed_ids(values)  # type: ignore[arg-type]  # a None among them raises AttributeError
+        # What UUID's `bytes` does, without the call.
+        packed = [id_.int.to_bytes(_UUID_BYTES) for id_ in values]  # type: ignore[union-attr]  # None raises
     except AttributeError:
         return UuidArray(_array(_UUID_OID, [None if value is None else value.bytes for value in values]))
     return UuidArray(_array_of_one_length(_UUID_OID, _UUID_BYTES, packed))
-
-
-def uuid_array_literal(values: Iterable[UUID]) -> str:
-    """Write ids as text, for a column of arrays."""
-    return "{" + b"".join(_packed_ids(values)).hex(",", _UUID_BYTES) + "}"
-
-
-def _packed_ids(ids: Iterable[UUID]) -> list[bytes]:
-    # What UUID's `bytes` does, without the call.
-    return [id_.int.to_bytes(_UUID_BYTES, "big") for id_ in ids]
 
 
 def _bytea_array(values: Sequence[bytes]) -> ByteaArray:
@@ -144,6 +135,9 @@ def array_of(values: Sequence[object]) -> str | UuidArray | ByteaArray:
     Raises:
         TypeError: a type that has no literal here.
     """
+    # These two fail by themselves at a value of another type, so the column need not be read for its types.
+    if values and type(values[0]) in {UUID, str}:
+        return _PACKERS[type(values[0])](values)
     kinds = set(map(type, values))
     nullable = type(None) in kinds
     kinds.discard(type(None))
@@ -211,6 +205,7 @@ _UTC_ZONES = _utc_zones()
 # Written all at once; every other kind value by value.
 _PACKERS: dict[type, Callable[[Any], str | UuidArray]] = {
     UUID: uuid_array,
+    str: text_array,
     datetime: _time_array,
     int: _literal_by_json,
 }

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from datetime import datetime
+from sys import intern
 from uuid import UUID
 
 from msgspec.json import Decoder
@@ -9,7 +10,7 @@ from sqlalchemy import Connection, text
 
 from infra.books.release import AWAITS_DEBIT, FUNDING
 from infra.postgres.arrays import array_of, uuid_array
-from infra.postgres.bulk import columns_of, insert_unless_known
+from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
 from infra.postgres.tables import holds
 from ledger.ids import each_once
 from ledger.states import HoldState
@@ -18,16 +19,16 @@ from workers.escrow.holds.decisions import Funding, Hold, NewHold, Part, Payment
 # Finding a member by its value costs more than making the row that it stands in.
 _STATES = {state.value: state for state in HoldState}
 _FUNDINGS = {funding.value: funding for funding in Funding}
-_SPLITS = Decoder(list[tuple[Part, ...]])
+_SPLITS = Decoder(tuple[Part, ...])
 
 
 def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[Payment]:
     """Read received payments with their shop's terms; ids that are unknown or rejected are left out."""
     rows = connection.execute(
         text("""
-            SELECT p.payment_id, p.shop_id, order_id, event_id, currency, p.protection_days,
+            SELECT position - 1, p.shop_id, order_id, event_id, currency, p.protection_days,
                    CAST(splits AS text), funded_at IS NOT NULL, fee_bps, funding
-            FROM unnest(CAST(:ids AS uuid[])) AS given(id)
+            FROM unnest(CAST(:ids AS uuid[])) WITH ORDINALITY AS given(id, position)
             -- By key, row by row: asked for all at once, a table that grows faster than its statistics is
             -- planned to be read whole.
             CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = given.id LIMIT 1) AS p
@@ -36,33 +37,21 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
         """),
         {"ids": uuid_array(payment_ids)},
     ).all()
-    # One text of all splits: reading it at once costs a fraction of reading each by itself.
-    splits = _SPLITS.decode(f"[{','.join([row[6] for row in rows])}]")
+    # Interned, a text that thousands of rows share is in memory once and compared by identity.
     return [
         Payment(
-            payment_id,
-            shop_id,
+            payment_ids[index],
+            intern(shop_id),
             order_id,
             event_id,
-            currency,
-            protection_days,
-            parts,
+            intern(currency),
+            days,
+            _SPLITS.decode(splits),
             funded,
             fee_bps,
-            funding,
+            intern(funding),
         )
-        for parts, (
-            payment_id,
-            shop_id,
-            order_id,
-            event_id,
-            currency,
-            protection_days,
-            _,
-            funded,
-            fee_bps,
-            funding,
-        ) in zip(splits, rows, strict=True)
+        for index, shop_id, order_id, event_id, currency, days, splits, funded, fee_bps, funding in rows
     ]
 
 
@@ -72,7 +61,7 @@ def insert_holds(connection: Connection, rows: Sequence[NewHold], *, all_new: bo
 
     With `all_new` a repeat fails the transaction, see `Steps.carry_out`.
     """
-    ordered = sorted(rows, key=lambda row: row.hold_id.int)
+    ordered = sorted_by(rows, "hold_id.int")
     return {
         row.hold_id
         for row in insert_unless_known(

@@ -58,7 +58,7 @@ def _order_rejection(event: InboundEvent, reason: Reason, detail: str) -> OrderR
 
 
 def _answers_of_orders(events: Sequence[InboundEvent]) -> list[UUID]:
-    return order_answer_ids([(event.sender_id, _order(event).order_id) for event in events])
+    return order_answer_ids((event.sender_id, _order(event).order_id) for event in events)
 
 
 def _order(event: InboundEvent) -> OrderPaid | UsualOrder:
@@ -92,13 +92,12 @@ def _receive_round(step: Step, events: Sequence[InboundEvent]) -> None:
     if not fresh:
         return
     shops = store.find_shop_terms(step.connection, {event.sender_id for event in fresh})
-    faults = _find_faults(step, fresh, shops)
-    if faults:
-        _refuse_references(step, fresh, faults)
-        fresh = [event for event in fresh if event.key not in faults]
-        if not fresh:
-            return
     booked = _judge_orders(fresh, shops, step.now)
+    faults = _find_faults(step, booked, shops)
+    if faults:
+        _refuse_references(step, [(fresh[position], fault) for position, fault in faults.items()])
+        fresh = [event for position, event in enumerate(fresh) if position not in faults]
+        booked = [row for position, row in enumerate(booked) if position not in faults]
     refused_rows: list[store.NewPayment] = []
     known = store.insert_payments(step.connection, booked, all_new=step.all_new)
     if known:
@@ -112,60 +111,48 @@ def _receive_round(step: Step, events: Sequence[InboundEvent]) -> None:
 
 
 def _find_faults(
-    step: Step, events: Sequence[InboundEvent], shops: Mapping[str, store.ShopTerms]
-) -> dict[tuple[str, str], str]:
+    step: Step, orders: Sequence[store.NewPayment], shops: Mapping[str, store.ShopTerms]
+) -> dict[int, str]:
     """
-    Say what is wrong with the references of orders, by the events' keys.
+    Say what is wrong with the references of orders, by their positions.
 
     Prefixes of other shops are asked for only where an order does not begin with one of its shop's own. An
     order that is known was judged when it came.
     """
-    doubtful: list[tuple[InboundEvent, str]] = []
-    for event in events:
-        shop, reference = shops[event.sender_id], comparable(_order(event).bank_reference)
-        # Where nobody has prefixes there is next to nothing that can be wrong.
-        if (shop.prefixes or shop.others_have_prefixes or not reference) and not begins_with(
-            reference, shop.prefixes
-        ):
-            doubtful.append((event, reference))
+    # Where nobody has prefixes, only a blank reference is wrong.
+    prefixes_exist = any(shop.prefixes or shop.others_have_prefixes for shop in shops.values())
+    doubtful = {
+        position: order
+        for position, order in enumerate(orders)
+        if (prefixes_exist or not order.reference_key)
+        and not begins_with(order.reference_key, shops[order.shop_id].prefixes)
+    }
     if not doubtful:
         return {}
-    owners = store.find_prefix_owners(step.connection, {reference for _, reference in doubtful})
-    faults: dict[tuple[str, str], str] = {}
-    for event, reference in doubtful:
-        shop = shops[event.sender_id]
+    owners = store.find_prefix_owners(step.connection, {order.reference_key for order in doubtful.values()})
+    faults: dict[int, str] = {}
+    for position, order in doubtful.items():
+        shop = shops[order.shop_id]
         fault = find_fault(
-            reference,
+            order.reference_key,
             own_prefixes=shop.prefixes,
-            is_anothers=owners.get(reference, shop.shop_id) != shop.shop_id,
+            is_anothers=owners.get(order.reference_key, shop.shop_id) != shop.shop_id,
             in_grace=shop.grace_until is not None and step.now < shop.grace_until,
         )
         if fault is not None and shop.active:
-            faults[event.key] = fault
+            faults[position] = fault
     if not faults:
         return faults
-    known = store.find_contents(
-        step.connection,
-        ((event.sender_id, _order(event).order_id) for event, _ in doubtful if event.key in faults),
-    )
-    return {
-        event.key: faults[event.key]
-        for event, _ in doubtful
-        if event.key in faults and (event.sender_id, _order(event).order_id) not in known
-    }
+    keys = {position: (orders[position].shop_id, orders[position].order_id) for position in faults}
+    known = store.find_contents(step.connection, keys.values())
+    return {position: fault for position, fault in faults.items() if keys[position] not in known}
 
 
-def _refuse_references(
-    step: Step, events: Sequence[InboundEvent], faults: Mapping[tuple[str, str], str]
-) -> None:
+def _refuse_references(step: Step, faults: Sequence[tuple[InboundEvent, str]]) -> None:
     """Refuse orders as invalid data is refused: the order's id stays free for a corrected one."""
-    answers: dict[tuple[str, str], UUID | None] = {}
-    for event in events:
-        fault = faults.get(event.key)
-        if fault is not None:
-            answer_id = answers[event.key] = invalid_id(event)
-            refuse(step, event, answer_id, Reason.INVALID_DATA, fault, rejection=_order_rejection)
-    change_answers(step.connection, answers)
+    for event, fault in faults:
+        refuse(step, event, invalid_id(event), Reason.INVALID_DATA, fault, rejection=_order_rejection)
+    change_answers(step.connection, {event.key: invalid_id(event) for event, _ in faults})
 
 
 def _judge_orders(
@@ -192,7 +179,7 @@ def _judge_orders(
     orders = [_order(event) for event in events]
     payment_ids = dated_key_ids(
         "payment",
-        [(event.sender_id, order.order_id) for event, order in zip(events, orders, strict=True)],
+        ((event.sender_id, order.order_id) for event, order in zip(events, orders, strict=True)),
         [order.paid_at for order in orders],
     )
     # In the order of its fields: by position is quicker, for every order.

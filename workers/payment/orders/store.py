@@ -3,14 +3,13 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from operator import attrgetter
 from uuid import UUID
 
 from msgspec import Struct
 from sqlalchemy import Connection, text
 
 from infra.books.shops import SHOP_STATE
-from infra.postgres.bulk import columns_of, insert_unless_known
+from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
 from infra.postgres.references import prefixes_sql
 from infra.postgres.tables import payments
 
@@ -96,7 +95,7 @@ def insert_payments(
 
     With `all_new` any other fails the transaction, see `Steps.carry_out`.
     """
-    ordered = sorted(rows, key=attrgetter("shop_id", "order_id"))
+    ordered = sorted_by(rows, "shop_id", "order_id")
     return {
         row.payment_id
         for row in insert_unless_known(
