@@ -159,40 +159,23 @@ def read_orders_paid(body: bytes, content_type: str | None) -> OrdersRead | None
 
 def _values_of(events: Sequence[_Event], body: bytes) -> OrdersRead | None:
     """
-    Return what valid events say; None where one is not, or says more than is looked at here.
+    Return the values of valid events; None where one is invalid, or the body holds more than they do.
 
     Raises:
         ValueError: a time that does not exist.
         OverflowError: a time outside the years 1 to 9999 in UTC.
     """
-    # A name that stands twice adds a string to those that the events account for, and so does whatever
-    # else was not looked at; nothing takes one away. Escaped quotes only send a message the long way.
+    # msgspec keeps the last of a repeated field, which adds quotes to the body. So count the strings that the
+    # decoded fields account for, and take the slow reader if the body has any other number of quotes.
     strings = 0
     envelopes: list[Envelope] = []
     orders: list[UsualOrder] = []
     for event in events:
-        order, time = event.data, event.time
-        splits = order.splits
-        if len(splits) == 1:
-            sellers, total = splits[0].seller_id, splits[0].amount
-        else:
-            names = [split.seller_id for split in splits]
-            sellers, total = "\n".join(names), sum([split.amount for split in splits])
-            if len(set(names)) != len(names):
-                return None
-        texts = (
-            f"{event.source}\n{event.id}\n{order.order_id}\n{order.buyer_id}\n{order.bank_reference}\n"
-            f"{order.paid_at}\n{order.paid_at if time is None else time}\n{sellers}"
-        )
-        if (
-            total != order.amount
-            or order.currency not in CURRENCY_DIGITS
-            or texts.count("\n") != _TEXT_LINES + len(splits) - 1
-            or _TEXTS.fullmatch(texts) is None
-        ):
+        if not _is_valid(event):
             return None
-        strings += _STRINGS + _SPLIT_STRINGS * len(splits)
-        # One that is null has a name that nothing accounts for: it must make no room for another name.
+        order, time = event.data, event.time
+        strings += _STRINGS + _SPLIT_STRINGS * len(order.splits)
+        # The name of a null field is not counted, so that it can't make room for a repeated one.
         if time is not None:
             strings += 2
         if event.datacontenttype is not None:
@@ -210,13 +193,35 @@ def _values_of(events: Sequence[_Event], body: bytes) -> OrdersRead | None:
                 intern(order.currency),
                 instant_of(order.paid_at),
                 order.bank_reference,
-                splits,
+                order.splits,
                 order.protection_days,
             )
         )
     if body.count(b'"') != 2 * strings:
         return None
     return OrdersRead(sender, envelopes, orders)
+
+
+def _is_valid(event: _Event) -> bool:
+    """Check what the decoder's types don't: the form of each text, the currency, and the splits' sum."""
+    order, splits = event.data, event.data.splits
+    if len(splits) == 1:
+        sellers, total = splits[0].seller_id, splits[0].amount
+    else:
+        names = [split.seller_id for split in splits]
+        sellers, total = "\n".join(names), sum([split.amount for split in splits])
+        if len(set(names)) != len(names):
+            return False
+    texts = (
+        f"{event.source}\n{event.id}\n{order.order_id}\n{order.buyer_id}\n{order.bank_reference}\n"
+        f"{order.paid_at}\n{order.paid_at if event.time is None else event.time}\n{sellers}"
+    )
+    return (
+        total == order.amount
+        and order.currency in CURRENCY_DIGITS
+        and texts.count("\n") == _TEXT_LINES + len(splits) - 1
+        and _TEXTS.fullmatch(texts) is not None
+    )
 
 
 @lru_cache(maxsize=4_096)
