@@ -49,12 +49,11 @@ class MalformedMessage(ValueError):
 
 
 class Envelope(Struct, frozen=True, gc=False):
-    """One event's attributes; `data` is the raw JSON object, not judged yet."""
+    """One event's attributes; `data` is the raw JSON object, not judged yet. `time` is checked, not kept."""
 
     id: str
     source: str
     type: str
-    time: datetime | None
     data: Any
     traceparent: str | None = None
 
@@ -291,23 +290,23 @@ def _envelope(event: Any, where: str) -> Envelope:  # noqa: ANN401 - any JSON va
         refuse("data: is missing")
     if any(not _ATTRIBUTE_NAME.match(name) for name in event):
         refuse("attribute names are 1 to 64 lower-case letters and digits")
+    _check_time(event, where)
     traceparent = event.get("traceparent")
     return Envelope(
         id=event_id,
         source=source,
         type=type_,
-        time=_time(event, where),
         data=event["data"],
         # Trace Context: one that does not parse is ignored, the message counts all the same.
         traceparent=traceparent if isinstance(traceparent, str) and _TRACEPARENT.match(traceparent) else None,
     )
 
 
-def _time(event: dict[str, Any], where: str) -> datetime | None:
+def _check_time(event: dict[str, Any], where: str) -> None:
     if event.get("time") is None:
-        return None
+        return
     try:
-        return parse_rfc3339(event["time"])
+        parse_rfc3339(event["time"])
     except (ValueError, TypeError):
         raise MalformedMessage(
             QuarantineReason.BAD_ENVELOPE, where + "time: must be RFC 3339 with an offset"

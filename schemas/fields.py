@@ -6,6 +6,7 @@ boolean, and a string is never anything else.
 """
 
 import re
+from collections.abc import Iterable
 from datetime import UTC, date, datetime
 from functools import lru_cache
 from typing import Annotated, Final
@@ -69,21 +70,21 @@ def parse_rfc3339(text: str) -> datetime:
     if _RFC_3339.fullmatch(text) is None:
         raise ValueError("not an RFC 3339 time with an offset")
     try:
-        return instant_of(text)
+        return instants_of([text])[0]
     except OverflowError as error:
         raise ValueError("outside the years 1 to 9999 in UTC") from error
 
 
-def instant_of(text: str) -> datetime:
+def instants_of(texts: Iterable[str]) -> list[datetime]:
     """
-    Return the instant in UTC that a text of RFC 3339's form names.
+    Return the instants in UTC that texts of RFC 3339's form name.
 
     Raises:
         ValueError: there is no such date or time.
         OverflowError: it is outside the years 1 to 9999.
     """
-    instant = datetime.fromisoformat(text.upper())
-    return instant if instant.tzinfo is UTC else instant.astimezone(UTC)
+    instants = map(datetime.fromisoformat, map(str.upper, texts))
+    return [instant if instant.tzinfo is UTC else instant.astimezone(UTC) for instant in instants]
 
 
 def _instant(value: object) -> datetime:

@@ -1,16 +1,16 @@
 """
-The usual `order.paid` message, read in one pass from its bytes to its values.
+The fast reader of `order.paid`: msgspec decodes, and each check runs once over many events.
 
-The long way (`envelope.parse_message`, then `inbound.validate_data`) says of every message what is wrong
-with it. Here only what is certainly right comes through, in a fraction of the time; for all else, valid or
-not, the answer is None, and the long way judges. A test holds the two together on whatever it can think of.
+The slow reader (`envelope.parse_message`, then `inbound.validate_data`) explains what is wrong with a
+message. This one returns only messages that are certainly valid and leaves all others to it. A test holds the
+two together; see docs/adr/0024.
 """
 
 import hashlib
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
-from functools import lru_cache
+from itertools import repeat
 from sys import intern
 from typing import Annotated, Final, Literal
 
@@ -35,7 +35,7 @@ from schemas.fields import (
     MIN_PROTECTION_DAYS,
     OWNER_ID_PATTERN,
     RFC_3339_PATTERN,
-    instant_of,
+    instants_of,
     unanchored,
 )
 from schemas.order_paid import OrderPaid
@@ -46,7 +46,9 @@ _SPLIT_STRINGS: Final = 3
 # A valid event whose white space stays below this a gap is far smaller than the bound on one event.
 _LONG_GAP = re.compile(rb"[ \t\n\r]{16}")
 
-_SHOP_SOURCE: Final = "/shops/"
+# So many single messages are checked together: their decoded objects still fit the processor's cache.
+_AT_ONCE: Final = 128
+
 _HASHED_BEFORE: Final = OrderPaid.TYPE.encode() + b"\n"
 
 _Amount = Annotated[int, Meta(ge=1, le=MAX_AMOUNT_MINOR)]
@@ -61,7 +63,7 @@ class UsualSplit(Struct, frozen=True, forbid_unknown_fields=True, gc=False):
 
 
 class _Order(Struct, frozen=True, forbid_unknown_fields=True, gc=False):
-    """`data` as it lies in the message; its texts are checked together, by one pattern."""
+    """`data` as it lies in the message; its texts are not checked yet."""
 
     order_id: str
     buyer_id: str
@@ -108,37 +110,36 @@ _CANONICAL = Encoder()
 _SINGLE = Decoder(_Event)
 _BATCH = Decoder(Annotated[list[_Event], Meta(min_length=1, max_length=MAX_BATCH_EVENTS)])
 
+_UNREADABLE: Final = (MsgspecError, ValueError, RecursionError)
 
-# The texts of an event, one below the other. None of them may hold a line feed: there must be as many as
-# stand between them.
-_TEXT_LINES: Final = 7
-_TEXTS = re.compile(
-    "\n".join(
-        (
-            _SHOP_SOURCE + unanchored(OWNER_ID_PATTERN),
-            *[unanchored(EXTERNAL_ID_PATTERN)] * 3,
-            unanchored(BANK_REFERENCE_PATTERN),
-            *[RFC_3339_PATTERN] * 2,
-            f"{unanchored(EXTERNAL_ID_PATTERN)}(?:\n{unanchored(EXTERNAL_ID_PATTERN)})*",
-        )
-    )
-)
+
+class _Form:
+    """The pattern of one kind of text, checked on many texts by one match."""
+
+    def __init__(self, pattern: str) -> None:
+        self._lines = re.compile(f"{pattern}(?:\n{pattern})*")
+
+    def fits(self, texts: Sequence[str]) -> bool:
+        lines = "\n".join(texts)
+        # No pattern allows a line feed, so a text that holds one would pass as two.
+        return lines.count("\n") == len(texts) - 1 and self._lines.fullmatch(lines) is not None
+
+
+_SOURCES = _Form("/shops/" + unanchored(OWNER_ID_PATTERN))
+_IDS = _Form(unanchored(EXTERNAL_ID_PATTERN))
+_REFERENCES = _Form(unanchored(BANK_REFERENCE_PATTERN))
+_TIMES = _Form(RFC_3339_PATTERN)
 
 
 class OrdersRead(Struct, frozen=True, gc=False):
-    """
-    A message's events, all from one shop; `sender` is its kind and id.
+    """Events and their orders, in the same order; the envelopes' `data` is None."""
 
-    The envelopes' `data` is None: the orders stand beside them.
-    """
-
-    sender: tuple[str, str]
-    envelopes: Sequence[Envelope]
-    orders: Sequence[UsualOrder]
+    envelopes: list[Envelope]
+    orders: list[UsualOrder]
 
 
 def read_orders_paid(body: bytes, content_type: str | None) -> OrdersRead | None:
-    """Return the events of a message that is beyond doubt one of `order.paid`, one or a batch; else None."""
+    """Return the events of a certainly valid `order.paid` message, single or batch; else None."""
     events: Sequence[_Event]
     try:
         if content_type == SINGLE_CONTENT_TYPE and len(body) <= MAX_EVENT_BYTES:
@@ -147,84 +148,92 @@ def read_orders_paid(body: bytes, content_type: str | None) -> OrdersRead | None
             if len(body) > MAX_EVENT_BYTES and _LONG_GAP.search(body):
                 return None
             events = _BATCH.decode(body)
-            source = events[0].source
-            if any([event.source != source for event in events]):  # noqa: C419 - a generator is slower
-                return None
         else:
             return None
-        return _values_of(events, body)
-    except (MsgspecError, ValueError, OverflowError, RecursionError):
+    except _UNREADABLE:
         return None
+    return _values_of(events, [body]) if len({event.source for event in events}) == 1 else None
 
 
-def _values_of(events: Sequence[_Event], body: bytes) -> OrdersRead | None:
+def read_single_orders(bodies: Sequence[bytes]) -> tuple[list[int], OrdersRead]:
     """
-    Return the values of valid events; None where one is invalid, or the body holds more than they do.
+    Read many messages of one event each, as `read_orders_paid` would one by one.
 
-    Raises:
-        ValueError: a time that does not exist.
-        OverflowError: a time outside the years 1 to 9999 in UTC.
+    Returns:
+        Positions in `bodies`, ascending, and their events. Messages left to the slow reader are omitted.
     """
-    # msgspec keeps the last of a repeated field, which adds quotes to the body. So count the strings that the
-    # decoded fields account for, and take the slow reader if the body has any other number of quotes.
-    strings = 0
-    envelopes: list[Envelope] = []
-    orders: list[UsualOrder] = []
-    for event in events:
-        if not _is_valid(event):
-            return None
-        order, time = event.data, event.time
-        strings += _STRINGS + _SPLIT_STRINGS * len(order.splits)
-        # The name of a null field is not counted, so that it can't make room for a repeated one.
-        if time is not None:
-            strings += 2
-        if event.datacontenttype is not None:
-            strings += 2
-        if order.protection_days is not None:
-            strings += 1
-        source, sender = _shop_of(event.source)
-        at = None if time is None else instant_of(time)
-        envelopes.append(Envelope(event.id, source, event.type, at, None))
-        orders.append(
-            UsualOrder(
-                order.order_id,
-                order.buyer_id,
-                order.amount,
-                intern(order.currency),
-                instant_of(order.paid_at),
-                order.bank_reference,
-                order.splits,
-                order.protection_days,
-            )
-        )
-    if body.count(b'"') != 2 * strings:
+    positions: list[int] = []
+    read = OrdersRead([], [])
+    for start in range(0, len(bodies), _AT_ONCE):
+        for found, values in _read_together(bodies[start : start + _AT_ONCE], start):
+            positions += found
+            read.envelopes.extend(values.envelopes)
+            read.orders.extend(values.orders)
+    return positions, read
+
+
+def _read_together(bodies: Sequence[bytes], start: int) -> Iterator[tuple[Iterable[int], OrdersRead]]:
+    """Yield positions, counted from `start`, and values: all at once, or one by one where any is invalid."""
+    decoded: dict[int, _Event] = {}
+    for position, body in enumerate(bodies, start):
+        try:
+            if len(body) <= MAX_EVENT_BYTES:
+                decoded[position] = _SINGLE.decode(body)
+        except _UNREADABLE:
+            continue
+    if decoded and (values := _values_of([*decoded.values()], [bodies[one - start] for one in decoded])):
+        yield decoded, values
+        return
+    for position, event in decoded.items():
+        if values := _values_of([event], [bodies[position - start]]):
+            yield [position], values
+
+
+def _values_of(events: Sequence[_Event], bodies: Sequence[bytes]) -> OrdersRead | None:
+    """Return the values of the events decoded from `bodies`; None unless all of them are valid."""
+    orders = [event.data for event in events]
+    splits = [order.splits for order in orders]
+    event_ids = [event.id for event in events]
+    # Interned, a text that thousands of events share is in memory once.
+    sources = [intern(event.source) for event in events]
+    currencies = [intern(order.currency) for order in orders]
+    order_ids = [order.order_id for order in orders]
+    buyer_ids = [order.buyer_id for order in orders]
+    seller_ids = [split.seller_id for of_order in splits for split in of_order]
+    references = [order.bank_reference for order in orders]
+    amounts = [order.amount for order in orders]
+    days = [order.protection_days for order in orders]
+    times = [order.paid_at for order in orders] + [event.time for event in events if event.time is not None]
+    # msgspec keeps the last of a repeated field, which adds quotes to a body; nothing removes any. So count
+    # the strings that the decoded fields account for. A null field is not counted: it must not make room.
+    strings = (
+        _STRINGS * len(events)
+        + _SPLIT_STRINGS * len(seller_ids)
+        + 2 * (len(times) - len(events))
+        + 2 * len([event for event in events if event.datacontenttype is not None])
+        + (len(days) - days.count(None))
+    )
+    if not (
+        sum(map(bytes.count, bodies, repeat(b'"'))) == 2 * strings
+        and CURRENCY_DIGITS.keys() >= set(currencies)
+        and _SOURCES.fits(list(set(sources)))
+        and _IDS.fits(event_ids + order_ids + buyer_ids + seller_ids)
+        and _REFERENCES.fits(references)
+        and _TIMES.fits(times)
+        and amounts == [parts[0].amount if len(parts) == 1 else _total_of(parts) for parts in splits]
+    ):
         return None
-    return OrdersRead(sender, envelopes, orders)
-
-
-def _is_valid(event: _Event) -> bool:
-    """Check what the decoder's types don't: the form of each text, the currency, and the splits' sum."""
-    order, splits = event.data, event.data.splits
-    if len(splits) == 1:
-        sellers, total = splits[0].seller_id, splits[0].amount
-    else:
-        names = [split.seller_id for split in splits]
-        sellers, total = "\n".join(names), sum([split.amount for split in splits])
-        if len(set(names)) != len(names):
-            return False
-    texts = (
-        f"{event.source}\n{event.id}\n{order.order_id}\n{order.buyer_id}\n{order.bank_reference}\n"
-        f"{order.paid_at}\n{order.paid_at if event.time is None else event.time}\n{sellers}"
-    )
-    return (
-        total == order.amount
-        and order.currency in CURRENCY_DIGITS
-        and texts.count("\n") == _TEXT_LINES + len(splits) - 1
-        and _TEXTS.fullmatch(texts) is not None
+    try:
+        paid_at = instants_of(times)[: len(orders)]
+    except (ValueError, OverflowError):
+        return None
+    return OrdersRead(
+        list(map(Envelope, event_ids, sources, repeat(OrderPaid.TYPE), repeat(None))),
+        list(map(UsualOrder, order_ids, buyer_ids, amounts, currencies, paid_at, references, splits, days)),
     )
 
 
-@lru_cache(maxsize=4_096)
-def _shop_of(source: str) -> tuple[str, tuple[str, str]]:
-    """Return a valid source and its sender as objects that all events of the shop share."""
-    return source, ("shop", source[len(_SHOP_SOURCE) :])
+def _total_of(splits: Sequence[UsualSplit]) -> int | None:
+    """Return the sum of an order's splits; None where a seller has two."""
+    by_seller = {split.seller_id: split.amount for split in splits}
+    return sum(by_seller.values()) if len(by_seller) == len(splits) else None

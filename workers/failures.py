@@ -11,7 +11,7 @@ from sqlalchemy.exc import DBAPIError, InterfaceError, OperationalError, SQLAlch
 from sqlalchemy.exc import TimeoutError as PoolTimeout
 
 from infra.messaging.commands import MalformedCommand
-from infra.messaging.ingress import QuarantineUnavailable
+from infra.messaging.quarantine import QuarantineUnavailable
 from infra.observability.metrics import UNPLACED_DATABASE_ERRORS
 from infra.postgres import sqlstates
 from infra.postgres.client_deadlines import ServerSilent

@@ -8,54 +8,46 @@ a sender that it names, which are cached.
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from functools import cache
 
-import structlog
 from msgspec import Struct
 from prometheus_client import Histogram
 
-from infra.crash_points import reach
 from infra.keys.senders import KeyStore, SenderRecord
 from infra.messaging.inbox import inbox_source
+from infra.messaging.quarantine import Refusal, put_in_quarantine
 from infra.messaging.signed_messages import SignedMessage
-from infra.observability.metrics import INBOUND_WAIT_SECONDS, QUARANTINED, observe_alike
+from infra.observability.metrics import INBOUND_WAIT_SECONDS, observe_alike
 from infra.rabbitmq.messages import (
-    DETAIL_HEADER,
-    FIRST_ROUTING_KEY_HEADER,
-    QUEUE_HEADER,
-    REASON_HEADER,
-    SIGNED_BY_HEADER,
-    USER_HEADER,
     Delivery,
-    Outgoing,
-    PublishOutcome,
-    foreign_headers,
 )
 from infra.rabbitmq.publisher import Publisher
-from infra.rabbitmq.topology import PAYMENT_INTAKE, QUARANTINE_QUEUE, UNROUTED_EXCHANGE, WORK_QUEUES
-from infra.rabbitmq.way_out import WayOutClosed
-from infra.security.signatures import SignatureRefused, verify
-from schemas.envelope import Envelope, MalformedMessage, parse_message
+from infra.rabbitmq.topology import PAYMENT_INTAKE, WORK_QUEUES
+from infra.security.signatures import (
+    HMAC_MARK,
+    SIGNATURE_HEADER,
+    Scheme,
+    SignatureRefused,
+    VerifyingKey,
+    is_fresh,
+    verify,
+    verify_hmac,
+)
+from schemas.envelope import SINGLE_CONTENT_TYPE, Envelope, MalformedMessage, parse_message
 from schemas.event_data import EventData
 from schemas.inbound import INBOUND, InvalidData, hash_of_raw, validate_data
-from schemas.one_pass import UsualOrder, read_orders_paid
+from schemas.one_pass import UsualOrder, read_orders_paid, read_single_orders
 from schemas.order_paid import OrderPaid
 from schemas.reasons import QuarantineReason
-
-log = structlog.get_logger(__name__)
 
 # As many senders as have their keys kept; only a fitting signature adds one.
 _MAX_FITTED = 10_000
 # A model's class is slow in telling them.
 _ORDER_PAID, _OF_ORDERS = OrderPaid.TYPE, OrderPaid.SCOPE
+_NOBODY = SenderRecord(active=False, keys=())
 # What another key of the sender might have made good.
 _OF_KEYS = frozenset({QuarantineReason.BAD_SIGNATURE, QuarantineReason.WRONG_SCOPE})
-
-
-class QuarantineUnavailable(WayOutClosed):
-    """The broker did not take a message into quarantine, so it stays unacknowledged where it is."""
 
 
 class InboundEvent(Struct, frozen=True, gc=False):
@@ -85,15 +77,6 @@ class InboundEvent(Struct, frozen=True, gc=False):
         return inbox_source(envelope.source, envelope.type), envelope.id
 
 
-@dataclass(frozen=True, slots=True)
-class _Refusal:
-    """`signed_by` is whose signature fits, as `shops/acme`; empty where none does."""
-
-    reason: QuarantineReason
-    detail: str
-    signed_by: str = ""
-
-
 class _Read(Struct, frozen=True, gc=False):
     """
     A message of the right form, whoever sent it.
@@ -120,30 +103,30 @@ class _Intake(Struct, frozen=True):
     sent: list[tuple[str, int]]
 
 
-def _read(delivery: Delivery) -> _Read | _Refusal:
+def _read(delivery: Delivery) -> _Read | Refusal:
     """Read a message as far as that needs no key."""
     if delivery.routing_key == _ORDER_PAID and delivery.queue_name == PAYMENT_INTAKE:
         quick = read_orders_paid(delivery.body, delivery.content_type)
         if quick is not None:
-            return _Read(quick.sender, _OF_ORDERS, quick.envelopes, quick.orders)
+            return _Read(quick.envelopes[0].sender, _OF_ORDERS, quick.envelopes, quick.orders)
     try:
         envelopes = parse_message(delivery.body, delivery.content_type)
     except MalformedMessage as error:
-        return _Refusal(error.reason, error.detail)
+        return Refusal(error.reason, error.detail)
     first = envelopes[0]
     model = INBOUND.get(first.type)
     if model is None:
-        return _Refusal(QuarantineReason.UNKNOWN_TYPE, f"type {first.type} is none that we know")
+        return Refusal(QuarantineReason.UNKNOWN_TYPE, f"type {first.type} is none that we know")
     misled = _is_misled(delivery, first.type)
     if misled is not None:
         return misled
     sender = first.sender
     if sender[0] != ("bank" if model.SCOPE is None else "shop"):
-        return _Refusal(QuarantineReason.UNKNOWN_SENDER, f"{first.type} does not come from a {sender[0]}")
+        return Refusal(QuarantineReason.UNKNOWN_SENDER, f"{first.type} does not come from a {sender[0]}")
     return _Read(sender, model.SCOPE, envelopes, None)
 
 
-def _is_misled(delivery: Delivery, type_: str) -> _Refusal | None:
+def _is_misled(delivery: Delivery, type_: str) -> Refusal | None:
     """
     Tell what is wrong with the way on which an event came, if anything.
 
@@ -151,9 +134,9 @@ def _is_misled(delivery: Delivery, type_: str) -> _Refusal | None:
     key and type agree says nothing of the queue.
     """
     if delivery.routing_key != type_:
-        return _Refusal(QuarantineReason.ROUTING_KEY_MISMATCH, f"routing key is not the type {type_}")
+        return Refusal(QuarantineReason.ROUTING_KEY_MISMATCH, f"routing key is not the type {type_}")
     if type_ not in WORK_QUEUES[delivery.queue_name]:
-        return _Refusal(QuarantineReason.WRONG_QUEUE, f"{delivery.queue_name} takes no {type_}")
+        return Refusal(QuarantineReason.WRONG_QUEUE, f"{delivery.queue_name} takes no {type_}")
     return None
 
 
@@ -192,57 +175,124 @@ class Ingress:
             SQLAlchemyError: the database does not tell a sender's keys, or the time.
         """
         batch = _Intake(time.monotonic(), self._now(), [])
-        admitted: list[InboundEvent] = []
-        refused: list[tuple[Delivery, _Refusal]] = []
-        read = [(delivery, _read(delivery)) for delivery in deliveries]
-        # Asked for together: however many names are invented, it is one question.
-        senders = self._keys.senders({one.sender for _, one in read if isinstance(one, _Read)})
-        verdicts = [
-            one if isinstance(one, _Refusal) else self._judge(delivery, one, senders, batch)
-            for delivery, one in read
-        ]
-        verdicts = self._judge_again(read, verdicts, senders, batch)
+        usual = self._admit_usual_orders(deliveries, batch)
+        if len(usual) == len(deliveries):
+            admitted = list(usual.values())
+        else:
+            others = [delivery for position, delivery in enumerate(deliveries) if position not in usual]
+            of_others = iter(self._admit_each(others, batch))
+            admitted = [
+                event
+                for position in range(len(deliveries))
+                for event in ((usual[position],) if position in usual else next(of_others))
+            ]
         for (queue_name, timestamp), messages in Counter(batch.sent).items():
             # A sender's clock may be ahead of ours.
             waited = max(0.0, batch.now.timestamp() - timestamp)
             observe_alike(_wait_of(queue_name), waited, times=messages)
-        for (delivery, one), verdict in zip(read, verdicts, strict=True):
-            if isinstance(verdict, _Refusal):
-                refused.append((delivery, verdict))
+        return admitted
+
+    def _admit_usual_orders(self, deliveries: Sequence[Delivery], batch: _Intake) -> dict[int, InboundEvent]:
+        """
+        Admit single orders that are certainly valid and signed by one HMAC; return them by position.
+
+        It refuses nothing: `_admit_each` judges the rest, and would admit these alike at twice the cost.
+        """
+        candidates = [
+            position
+            for position, delivery in enumerate(deliveries)
+            if delivery.routing_key == _ORDER_PAID
+            and delivery.queue_name == PAYMENT_INTAKE
+            and delivery.content_type == SINGLE_CONTENT_TYPE
+            and delivery.attempt == 0
+            and isinstance(signature := delivery.headers.get(SIGNATURE_HEADER), str)
+            and signature.startswith(HMAC_MARK)
+        ]
+        found, read = read_single_orders([deliveries[position].body for position in candidates])
+        positions = [candidates[index] for index in found]
+        keys = self._find_hmac_keys(read.envelopes)
+        now_s, max_age_s, max_ahead_s = batch.now.timestamp(), self._max_age_seconds, self._max_ahead_seconds
+        admitted: dict[int, InboundEvent] = {}
+        for position, envelope, order in zip(positions, read.envelopes, read.orders, strict=True):
+            sender_id, is_active, key = keys[envelope.source]
+            headers, body = deliveries[position].headers, deliveries[position].body
+            if key is None or (timestamp := verify_hmac(key, envelope.id, headers, body)) is None:
                 continue
-            if isinstance(one, _Read) and one.orders is not None:
-                # What was read in one pass is valid.
-                admitted += verdict
+            if is_fresh(now_s - timestamp, max_age_s, max_ahead_s):
+                message = SignedMessage(
+                    envelope.id, timestamp, str(headers[SIGNATURE_HEADER]), key.key_id, body
+                )
+                event = InboundEvent(sender_id, is_active, envelope, order, order.content_hash(), message)
+                admitted[position] = event
+                batch.sent.append((PAYMENT_INTAKE, timestamp))
+        return admitted
+
+    def _find_hmac_keys(
+        self, envelopes: Sequence[Envelope]
+    ) -> dict[str, tuple[str, bool, VerifyingKey | None]]:
+        """Return by source the shop's id, whether it is active, and its most likely HMAC key for orders."""
+        names = {source: one.sender for source, one in {one.source: one for one in envelopes}.items()}
+        senders = self._keys.senders(names.values())
+        found: dict[str, tuple[str, bool, VerifyingKey | None]] = {}
+        for source, name in names.items():
+            sender, fitted = senders.get(name, _NOBODY), self._fitted.get((name, _OF_ORDERS))
+            keys = [
+                key for key in sender.keys if key.scheme is Scheme.HMAC_SHA256 and _OF_ORDERS in key.scopes
+            ]
+            found[source] = (
+                name[1],
+                sender.active,
+                max(keys, key=lambda key: key.key_id == fitted, default=None),
+            )
+        return found
+
+    def _admit_each(self, deliveries: Sequence[Delivery], batch: _Intake) -> list[list[InboundEvent]]:
+        """Return the authentic events of each delivery; put the rest into quarantine first."""
+        read = [(delivery, _read(delivery)) for delivery in deliveries]
+        # Asked for together: however many names are invented, it is one question.
+        senders = self._keys.senders({one.sender for _, one in read if isinstance(one, _Read)})
+        verdicts = [
+            one if isinstance(one, Refusal) else self._judge(delivery, one, senders, batch)
+            for delivery, one in read
+        ]
+        admitted: list[list[InboundEvent]] = []
+        refused: list[tuple[Delivery, Refusal]] = []
+        for delivery, verdict in zip(
+            deliveries, self._judge_again(read, verdicts, senders, batch), strict=True
+        ):
+            admitted.append([])
+            if isinstance(verdict, Refusal):
+                refused.append((delivery, verdict))
                 continue
             for event in verdict:
                 if isinstance(event.data, InvalidData) and not _can_be_answered(event):
                     detail = f"event {event.envelope.id}: {event.data.detail}"
                     signed_by = event.envelope.source.removeprefix("/")
-                    refused.append((delivery, _Refusal(QuarantineReason.UNREADABLE_ID, detail, signed_by)))
+                    refused.append((delivery, Refusal(QuarantineReason.UNREADABLE_ID, detail, signed_by)))
                 else:
-                    admitted.append(event)
-        self._quarantine(refused)
+                    admitted[-1].append(event)
+        put_in_quarantine(self._publisher, refused, timeout_seconds=self._publish_timeout_seconds)
         return admitted
 
     def _judge_again(
         self,
-        read: "Sequence[tuple[Delivery, _Read | _Refusal]]",
-        verdicts: "list[list[InboundEvent] | _Refusal]",
+        read: "Sequence[tuple[Delivery, _Read | Refusal]]",
+        verdicts: "list[list[InboundEvent] | Refusal]",
         senders: Mapping[tuple[str, str], SenderRecord],
         batch: _Intake,
-    ) -> "list[list[InboundEvent] | _Refusal]":
+    ) -> "list[list[InboundEvent] | Refusal]":
         """
         Judge what no kept key fits by the keys there were when it came.
 
         A key may have been registered since the kept ones were read, and quarantine is a last word. All of a
         batch is one question, and where the answer is what was known, no signature is tried twice.
         """
-        if not any(isinstance(verdict, _Refusal) for verdict in verdicts):
+        if not any(isinstance(verdict, Refusal) for verdict in verdicts):
             return verdicts
         doubted = {
             position: one
             for position, ((_, one), verdict) in enumerate(zip(read, verdicts, strict=True))
-            if isinstance(one, _Read) and isinstance(verdict, _Refusal) and verdict.reason in _OF_KEYS
+            if isinstance(one, _Read) and isinstance(verdict, Refusal) and verdict.reason in _OF_KEYS
         }
         if not doubted:
             return verdicts
@@ -261,12 +311,12 @@ class Ingress:
         read: _Read,
         senders: Mapping[tuple[str, str], SenderRecord],
         batch: _Intake,
-    ) -> list[InboundEvent] | _Refusal:
+    ) -> list[InboundEvent] | Refusal:
         """Return a message's authentic events, and note of which queue it is, and when it was sent."""
         kind, sender_id = read.sender
         sender = senders.get(read.sender)
         if sender is None:
-            return _Refusal(QuarantineReason.UNKNOWN_SENDER, f"{kind} {sender_id} is not registered")
+            return Refusal(QuarantineReason.UNKNOWN_SENDER, f"{kind} {sender_id} is not registered")
         fitted = self._fitted.get((read.sender, read.scope))
         try:
             verified = verify(
@@ -280,14 +330,14 @@ class Ingress:
                 first_key=fitted,
             )
         except SignatureRefused as error:
-            return _Refusal(error.reason, error.detail, f"{kind}s/{sender_id}" if error.signed else "")
+            return Refusal(error.reason, error.detail, f"{kind}s/{sender_id}" if error.signed else "")
         if verified.key.key_id != fitted:
             if len(self._fitted) >= _MAX_FITTED:
                 self._fitted.clear()
             self._fitted[read.sender, read.scope] = verified.key.key_id
         envelopes = read.envelopes
         if len(envelopes) == 1 and verified.webhook_id != envelopes[0].id and not _is_batch(delivery):
-            return _Refusal(
+            return Refusal(
                 QuarantineReason.WEBHOOK_ID_MISMATCH,
                 "webhook-id is not the event's id",
                 f"{kind}s/{sender_id}",
@@ -299,65 +349,11 @@ class Ingress:
             verified.webhook_id, verified.timestamp, verified.header, verified.key.key_id, delivery.body
         )
         if read.orders is not None:
-            if len(envelopes) == 1:
-                # A loop over one costs as much as the event.
-                order = read.orders[0]
-                return [
-                    InboundEvent(sender_id, sender.active, envelopes[0], order, order.content_hash(), message)
-                ]
             return [
                 InboundEvent(sender_id, sender.active, envelope, order, order.content_hash(), message)
                 for envelope, order in zip(envelopes, read.orders, strict=True)
             ]
         return [_event(sender_id, sender, envelope, message) for envelope in envelopes]
-
-    def _quarantine(self, refused: Sequence[tuple[Delivery, _Refusal]]) -> None:
-        if not refused:
-            return
-        reach("quarantine: before publish")
-        copies = [
-            quarantine_message(delivery, refusal.reason, refusal.detail, refusal.signed_by)
-            for delivery, refusal in refused
-        ]
-        outcomes = self._publisher.publish(copies, timeout_s=self._publish_timeout_seconds)
-        for copy, outcome in zip(copies, outcomes, strict=True):
-            if outcome is not PublishOutcome.CONFIRMED:
-                raise QuarantineUnavailable(copy, outcome)
-        reach("quarantine: confirmed")
-        for delivery, refusal in refused:
-            QUARANTINED.labels(refusal.reason.value).inc()
-            log.warning(
-                "message_quarantined",
-                queue=delivery.queue_name,
-                reason=refusal.reason.value,
-                bytes=len(delivery.body),
-            )
-
-
-def quarantine_message(delivery: Delivery, reason: str, detail: str, signed_by: str = "") -> Outgoing:
-    """
-    Copy a message for quarantine: body and headers as they came, why it is there, and who sent it.
-
-    `signed_by` is the sender of whom a signature fits, as `shops/acme`; empty where none does.
-    """
-    return Outgoing(
-        # Where RabbitMQ sends what matches no binding; it leads into quarantine and nowhere else.
-        exchange=UNROUTED_EXCHANGE,
-        routing_key=QUARANTINE_QUEUE,
-        body=delivery.body,
-        content_type=delivery.content_type or "",
-        type=delivery.type,
-        headers={
-            **foreign_headers(delivery.headers),
-            REASON_HEADER: str(reason),
-            DETAIL_HEADER: detail,
-            QUEUE_HEADER: delivery.queue_name,
-            FIRST_ROUTING_KEY_HEADER: delivery.routing_key,
-            **({SIGNED_BY_HEADER: signed_by} if signed_by else {}),
-            **({USER_HEADER: delivery.user_id} if delivery.user_id else {}),
-        },
-        message_id=delivery.message_id,
-    )
 
 
 @cache

@@ -7,7 +7,7 @@ The signed content is `{webhook-id}.{webhook-timestamp}.{raw body}`; see https:/
 import base64
 import binascii
 import hmac
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
@@ -28,6 +28,7 @@ from schemas.reasons import QuarantineReason
 ID_HEADER: Final = "webhook-id"
 TIMESTAMP_HEADER: Final = "webhook-timestamp"
 SIGNATURE_HEADER: Final = "webhook-signature"
+_HEADERS: Final = (ID_HEADER, TIMESTAMP_HEADER, SIGNATURE_HEADER)
 
 _SECRET_PREFIX = "whsec_"  # noqa: S105 - the standard's prefix, not a secret
 _MIN_SECRET_BYTES, _MAX_SECRET_BYTES = 24, 64  # Standard Webhooks, 'Symmetric keys'
@@ -61,7 +62,7 @@ class Scheme(StrEnum):
 
 # Only what can be a signature counts against the bound on how many are tried.
 _SIGNATURE_BYTES: Final = {Scheme.ED25519: 64, Scheme.HMAC_SHA256: 32}
-_HMAC: Final = Scheme.HMAC_SHA256
+HMAC_MARK: Final = f"{Scheme.HMAC_SHA256},"
 _SCHEMES: Final = {scheme.value: scheme for scheme in Scheme}
 
 
@@ -154,13 +155,14 @@ def verify(
     Raises:
         SignatureRefused: with the reason for quarantine.
     """
-    webhook_id, timestamp, signature = _texts(headers)
+    webhook_id, timestamp, signature = (_text(headers, name) for name in _HEADERS)
     if not (timestamp.isdecimal() and len(timestamp) <= _MAX_TIMESTAMP_DIGITS):
         raise SignatureRefused(QuarantineReason.BAD_SIGNATURE, f"{TIMESTAMP_HEADER} is not Unix seconds")
     signed = f"{webhook_id}.{timestamp}.".encode() + body
     # An honest message ends at its first right key; the others are not tried.
     right_key = wrong_key = None
-    for key in _fitting(keys, signature, signed, first_key):
+    signatures = _Signatures(signature)
+    for key in signatures.fitting(keys, signed, first_key):
         if scope is None or scope in key.scopes or (scope == ANY_SCOPE and key.scopes):
             right_key = key
             break
@@ -169,12 +171,12 @@ def verify(
         raise SignatureRefused(
             QuarantineReason.BAD_SIGNATURE,
             "no signature of an active key fits"
-            if _Signatures(signature).usable
+            if signatures.usable
             else f"{SIGNATURE_HEADER} holds no v1 or v1a",
         )
     unix_s = int(timestamp)
     age_s = now.timestamp() - unix_s
-    if age_s > max_age_s or age_s < -max_ahead_s:
+    if not is_fresh(age_s, max_age_s, max_ahead_s):
         raise SignatureRefused(
             QuarantineReason.STALE_TIMESTAMP,
             f"{TIMESTAMP_HEADER} is {round(abs(age_s))} s {'old' if age_s > 0 else 'ahead'}",
@@ -183,6 +185,33 @@ def verify(
     if right_key is None:
         raise SignatureRefused(QuarantineReason.WRONG_SCOPE, f"the key lacks the scope {scope}", signed=True)
     return VerifiedSignature(right_key, webhook_id, unix_s, signature)
+
+
+def verify_hmac(key: VerifyingKey, webhook_id: str, headers: Mapping[str, object], body: bytes) -> int | None:
+    """
+    Return a message's timestamp if it has this id and exactly one signature, by this HMAC key; else None.
+
+    The usual case of `verify`, which judges all others. The caller checks the key's scope and `is_fresh`.
+    """
+    timestamp, signature = headers.get(TIMESTAMP_HEADER), headers.get(SIGNATURE_HEADER)
+    if (
+        headers.get(ID_HEADER) == webhook_id
+        and isinstance(timestamp, str)
+        and isinstance(signature, str)
+        and timestamp.isascii()
+        and timestamp.isdecimal()
+        and len(timestamp) <= _MAX_TIMESTAMP_DIGITS
+        and signature.isascii()
+    ):
+        digest = _hmac(key.material, f"{webhook_id}.{timestamp}.".encode() + body)
+        if hmac.compare_digest(HMAC_MARK + _encode(digest), signature):
+            return int(timestamp)
+    return None
+
+
+def is_fresh(age_s: float, max_age_s: int, max_ahead_s: int) -> bool:
+    """Whether a signature of this age, negative where it lies ahead, may still be accepted."""
+    return -max_ahead_s <= age_s <= max_age_s
 
 
 class Signer:
@@ -239,20 +268,6 @@ def _headers(message_id: str, timestamp: int, scheme: Scheme, signature: bytes) 
     }
 
 
-def _texts(headers: Mapping[str, object]) -> tuple[str, str, str]:
-    """Read the three headers: printable ASCII, none of them empty. Where they are text, at once."""
-    id_, timestamp, signature = (
-        headers.get(ID_HEADER),
-        headers.get(TIMESTAMP_HEADER),
-        headers.get(SIGNATURE_HEADER),
-    )
-    if isinstance(id_, str) and isinstance(timestamp, str) and isinstance(signature, str):
-        together = id_ + timestamp + signature
-        if id_ and timestamp and signature and _is_plain(together):
-            return id_, timestamp, signature
-    return _text(headers, ID_HEADER), _text(headers, TIMESTAMP_HEADER), _text(headers, SIGNATURE_HEADER)
-
-
 def _text(headers: Mapping[str, object], name: str) -> str:
     """Read a header of a stranger: AMQP lets it be anything."""
     value = headers.get(name)
@@ -264,25 +279,9 @@ def _text(headers: Mapping[str, object], name: str) -> str:
             value = str(value)
     if not isinstance(value, str) or not value:
         raise SignatureRefused(QuarantineReason.BAD_SIGNATURE, f"{name} is missing or is no text")
-    if not _is_plain(value):
+    if not (len(value) <= _MAX_HEADER_CHARACTERS and value.isascii() and value.isprintable()):
         raise SignatureRefused(QuarantineReason.BAD_SIGNATURE, f"{name} is too long or not printable")
     return value
-
-
-def _is_plain(text: str) -> bool:
-    return len(text) <= _MAX_HEADER_CHARACTERS and text.isascii() and text.isprintable()
-
-
-def _fitting(
-    keys: Sequence[VerifyingKey], header: str, signed: bytes, first_key: str | None
-) -> Iterable[VerifyingKey]:
-    """Return the keys that have signed; a header that is one HMAC of the first key is not taken apart."""
-    for key in keys:
-        if (first_key is None or key.key_id == first_key) and key.scheme is _HMAC:
-            if hmac.compare_digest(key.mark + _encode(_hmac(key.material, signed)), header):
-                return (key,)
-            break
-    return _Signatures(header).fitting(keys, signed, first_key)
 
 
 class _Signatures:

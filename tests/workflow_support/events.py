@@ -4,7 +4,6 @@ import itertools
 import json
 import secrets
 import time
-from datetime import UTC, datetime
 from typing import Any
 from uuid import UUID
 
@@ -63,7 +62,7 @@ def an_event(
 ) -> InboundEvent:
     """Build an authentic event as the ingress hands it to a handler."""
     judged = validate_data(type_, data)
-    envelope = Envelope(event_id or fresh("e"), source, type_, datetime.now(UTC), data)
+    envelope = Envelope(event_id or fresh("e"), source, type_, data)
     _, sender_id = envelope.sender
     content = hash_of_raw(type_, data) if isinstance(judged, InvalidData) else judged.content_hash()
     return InboundEvent(sender_id, active, envelope, judged, content, _signed(envelope))

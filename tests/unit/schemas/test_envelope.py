@@ -35,7 +35,6 @@ def test_a_single_event_is_read_with_its_attributes() -> None:
     envelope = parse_one(an_event(traceparent=TRACEPARENT))
     assert (envelope.id, envelope.source, envelope.type) == ("e-1", "/shops/acme", "order.paid")
     assert envelope.sender == ("shop", "acme")
-    assert envelope.time == datetime(2026, 11, 23, 8, tzinfo=UTC)
     assert envelope.data == valid_data("order.paid")
     assert envelope.traceparent == TRACEPARENT
 

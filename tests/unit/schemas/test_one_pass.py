@@ -17,7 +17,7 @@ from schemas.envelope import (
     parse_message,
 )
 from schemas.inbound import InvalidData, validate_data
-from schemas.one_pass import UsualOrder, UsualSplit, read_orders_paid
+from schemas.one_pass import UsualOrder, UsualSplit, read_orders_paid, read_single_orders
 from schemas.order_paid import OrderPaid, Split
 from tests.unit.schemas.schema_examples import VALID_DATA
 
@@ -50,14 +50,26 @@ def the_long_way(body: bytes, content_type: str) -> list[tuple[Envelope, OrderPa
     return read
 
 
+def assert_read_alike_among_others(body: bytes, *, before: int = 1) -> None:
+    """Checks run over many messages at once, and no message changes what is said of its neighbours."""
+    others = [json.dumps(an_event(id=f"other-{number}")).encode() for number in range(before + 1)]
+    bodies = [*others[:before], body, others[before]]
+    alone = {place: read_orders_paid(one, SINGLE_CONTENT_TYPE) for place, one in enumerate(bodies)}
+    positions, together = read_single_orders(bodies)
+    assert positions == [place for place, read in alone.items() if read]
+    assert together.envelopes == [read.envelopes[0] for read in alone.values() if read]
+    assert together.orders == [read.orders[0] for read in alone.values() if read]
+
+
 def assert_same(body: bytes, content_type: str) -> bool:
     """Whatever the quick way lets through, the long way reads alike; return whether it let it through."""
     quick = read_orders_paid(body, content_type)
+    if content_type == SINGLE_CONTENT_TYPE:
+        assert_read_alike_among_others(body)
     if quick is None:
         return False
     slow = the_long_way(body, content_type)
     assert list(quick.envelopes) == [replace(envelope, data=None) for envelope, _ in slow]
-    assert {quick.sender} == {envelope.sender for envelope, _ in slow}
     assert [values_of(order) for order in quick.orders] == [values_of(order) for _, order in slow]
     assert [one.content_hash() for one in quick.orders] == [other.content_hash() for _, other in slow]
     assert [one.splits_json() for one in quick.orders] == [order.splits_json() for _, order in slow]
@@ -154,7 +166,17 @@ def test_usual_messages_take_the_quick_way() -> None:
 def test_what_is_doubtful_takes_the_long_way(old: bytes, new: bytes) -> None:
     body = json.dumps(an_event()).encode()
     assert old in body
-    assert read_orders_paid(body.replace(old, new), SINGLE_CONTENT_TYPE) is None
+    assert not assert_same(body.replace(old, new), SINGLE_CONTENT_TYPE)
+
+
+@pytest.mark.parametrize("before", [0, 127, 128, 300])
+def test_an_invalid_message_is_left_out_wherever_it_stands(before: int) -> None:
+    assert_read_alike_among_others(json.dumps(an_event(id="e\n1")).encode(), before=before)
+
+
+def test_a_batch_of_two_shops_takes_the_long_way() -> None:
+    body = json.dumps([an_event(), an_event(id="e-2", source="/shops/other")]).encode()
+    assert read_orders_paid(body, BATCH_CONTENT_TYPE) is None
 
 
 def test_event_padded_above_its_bound_is_never_let_through() -> None:
@@ -162,7 +184,7 @@ def test_event_padded_above_its_bound_is_never_let_through() -> None:
     event = json.dumps(an_event()).encode()
     for gap in (b" " * MAX_EVENT_BYTES, b"\t" * MAX_EVENT_BYTES):
         padded = event.replace(b'"data": ', b'"data": ' + gap)
-        assert read_orders_paid(padded, SINGLE_CONTENT_TYPE) is None
+        assert not assert_same(padded, SINGLE_CONTENT_TYPE)
         assert read_orders_paid(b"[" + padded + b"," + event + b"]", BATCH_CONTENT_TYPE) is None
 
 

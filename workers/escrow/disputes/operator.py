@@ -136,5 +136,5 @@ def _as_asked(lost: LostRefund) -> InboundEvent:
 
 
 def _as_event(shop_id: str, key: UUID, data: RefundRequested | DisputeResolved) -> InboundEvent:
-    envelope = Envelope(key.hex, f"/shops/{shop_id}", data.TYPE, None, None)
+    envelope = Envelope(key.hex, f"/shops/{shop_id}", data.TYPE, None)
     return InboundEvent(shop_id, True, envelope, data, data.content_hash())

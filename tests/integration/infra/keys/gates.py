@@ -15,7 +15,7 @@ from infra.messaging.ingress import Ingress
 from infra.rabbitmq import topology
 from infra.rabbitmq.messages import Delivery
 from infra.security.encryption import Vault
-from infra.security.signatures import Scheme, sign_v1a
+from infra.security.signatures import Scheme, sign_v1, sign_v1a
 
 VAULT = Vault(base64.b64encode(bytes(range(32))).decode())
 
@@ -43,21 +43,22 @@ class Gate:
             )
         return shop
 
-    def add_key(self, shop: str, key: Ed25519PrivateKey, scope: str = "orders") -> None:
+    def add_key(self, shop: str, key: Ed25519PrivateKey | bytes, scope: str = "orders") -> None:
+        """Register a shop's Ed25519 key, or its HMAC secret."""
         with self.engine.begin() as connection:
             add_sender_key(
                 connection,
                 VAULT,
                 kind="shop",
                 sender_id=shop,
-                scheme=Scheme.ED25519,
-                material=key.public_key().public_bytes_raw(),
+                scheme=Scheme.HMAC_SHA256 if isinstance(key, bytes) else Scheme.ED25519,
+                material=key if isinstance(key, bytes) else key.public_key().public_bytes_raw(),
                 scopes=(scope,),
             )
 
 
 def order_from(
-    shop: str, key: Ed25519PrivateKey, *, signed_seconds_ago: int = 0, attempt: int = 0
+    shop: str, key: Ed25519PrivateKey | bytes, *, signed_seconds_ago: int = 0, attempt: int = 0
 ) -> Delivery:
     """Return an order as it comes out of the intake queue."""
     event_id, now = secrets.token_hex(8), datetime.now(UTC).isoformat()
@@ -80,12 +81,13 @@ def order_from(
         "data": order,
     }
     body = json.dumps(envelope).encode()
+    signed = event_id, int(time.time()) - signed_seconds_ago, body
     return Delivery(
         queue_name=topology.PAYMENT_INTAKE,
         exchange="holdfast.inbound",
         routing_key="order.paid",
         body=body,
         content_type="application/cloudevents+json",
-        headers=dict(sign_v1a(key, event_id, int(time.time()) - signed_seconds_ago, body)),
+        headers=sign_v1(key, *signed) if isinstance(key, bytes) else sign_v1a(key, *signed),
         attempt=attempt,
     )

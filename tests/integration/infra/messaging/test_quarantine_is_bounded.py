@@ -9,7 +9,7 @@ import pytest
 from sqlalchemy import Engine, text
 from structlog.testing import capture_logs
 
-from infra.messaging.ingress import quarantine_message
+from infra.messaging.quarantine import quarantine_message
 from infra.messaging.quarantine_bounds import Bounds
 from infra.messaging.recorded_messages import record_refused_event
 from infra.rabbitmq.messages import DELIVER_EXCHANGE, Delivery, delivery_from_wire, retry_message
@@ -159,7 +159,7 @@ def test_what_no_worker_has_judged_goes_by_the_user_as_well(books: Engine) -> No
 
 
 def test_what_a_bank_signed_takes_no_room_of_strangers(books: Engine) -> None:
-    envelope = Envelope(fresh("e"), "/banks/sim", "bank.credited", None, {})
+    envelope = Envelope(fresh("e"), "/banks/sim", "bank.credited", {})
     with books.begin() as connection:
         record_refused_event(
             connection, envelope, reason="conflicting_duplicate", detail="", now=datetime.now(UTC)

@@ -10,7 +10,7 @@ import pytest
 from prometheus_client import REGISTRY
 from structlog.testing import capture_logs
 
-from infra.messaging.ingress import QuarantineUnavailable, quarantine_message
+from infra.messaging.quarantine import QuarantineUnavailable, quarantine_message
 from infra.rabbitmq import closed_exchanges, declaring
 from infra.rabbitmq import consumer as consumer_module
 from infra.rabbitmq.messages import Delivery, PublishOutcome

@@ -14,7 +14,7 @@ import pytest
 from msgspec import structs
 from sqlalchemy import Engine, text
 
-from infra.messaging.ingress import quarantine_message
+from infra.messaging.quarantine import quarantine_message
 from infra.rabbitmq import declaring, topology
 from infra.rabbitmq.messages import (
     DEAD_LETTER_EXCHANGE,

@@ -38,7 +38,7 @@ ORDER = {
 
 def an_order(number: int) -> InboundEvent:
     data = validate_data("order.paid", ORDER | {"order_id": f"o-{number}"})
-    envelope = Envelope(f"e-{number}", "/shops/acme", "order.paid", None, ORDER)
+    envelope = Envelope(f"e-{number}", "/shops/acme", "order.paid", ORDER)
     return InboundEvent("acme", True, envelope, data, b"")
 
 

@@ -1,0 +1,97 @@
+"""Copy refused deliveries into the quarantine queue, from where the relay records them for operators."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import structlog
+
+from infra.crash_points import reach
+from infra.observability.metrics import QUARANTINED
+from infra.rabbitmq.messages import (
+    DETAIL_HEADER,
+    FIRST_ROUTING_KEY_HEADER,
+    QUEUE_HEADER,
+    REASON_HEADER,
+    SIGNED_BY_HEADER,
+    USER_HEADER,
+    Delivery,
+    Outgoing,
+    PublishOutcome,
+    foreign_headers,
+)
+from infra.rabbitmq.publisher import Publisher
+from infra.rabbitmq.topology import QUARANTINE_QUEUE, UNROUTED_EXCHANGE
+from infra.rabbitmq.way_out import WayOutClosed
+from schemas.reasons import QuarantineReason
+
+log = structlog.get_logger(__name__)
+
+
+class QuarantineUnavailable(WayOutClosed):
+    """The broker did not take a message into quarantine, so it stays unacknowledged where it is."""
+
+
+@dataclass(frozen=True, slots=True)
+class Refusal:
+    """`signed_by` is whose signature fits, as `shops/acme`; empty where none does."""
+
+    reason: QuarantineReason
+    detail: str
+    signed_by: str = ""
+
+
+def put_in_quarantine(
+    publisher: Publisher, refused: Sequence[tuple[Delivery, Refusal]], *, timeout_seconds: float
+) -> None:
+    """
+    Publish a copy of each delivery with its refusal, and wait for the broker's confirms.
+
+    Raises:
+        QuarantineUnavailable: the broker did not confirm one.
+    """
+    if not refused:
+        return
+    reach("quarantine: before publish")
+    copies = [
+        quarantine_message(delivery, refusal.reason, refusal.detail, refusal.signed_by)
+        for delivery, refusal in refused
+    ]
+    outcomes = publisher.publish(copies, timeout_s=timeout_seconds)
+    for copy, outcome in zip(copies, outcomes, strict=True):
+        if outcome is not PublishOutcome.CONFIRMED:
+            raise QuarantineUnavailable(copy, outcome)
+    reach("quarantine: confirmed")
+    for delivery, refusal in refused:
+        QUARANTINED.labels(refusal.reason.value).inc()
+        log.warning(
+            "message_quarantined",
+            queue=delivery.queue_name,
+            reason=refusal.reason.value,
+            bytes=len(delivery.body),
+        )
+
+
+def quarantine_message(delivery: Delivery, reason: str, detail: str, signed_by: str = "") -> Outgoing:
+    """
+    Copy a message for quarantine: body and headers as they came, why it is there, and who sent it.
+
+    `signed_by` is the sender of whom a signature fits, as `shops/acme`; empty where none does.
+    """
+    return Outgoing(
+        # Where RabbitMQ sends what matches no binding; it leads into quarantine and nowhere else.
+        exchange=UNROUTED_EXCHANGE,
+        routing_key=QUARANTINE_QUEUE,
+        body=delivery.body,
+        content_type=delivery.content_type or "",
+        type=delivery.type,
+        headers={
+            **foreign_headers(delivery.headers),
+            REASON_HEADER: str(reason),
+            DETAIL_HEADER: detail,
+            QUEUE_HEADER: delivery.queue_name,
+            FIRST_ROUTING_KEY_HEADER: delivery.routing_key,
+            **({SIGNED_BY_HEADER: signed_by} if signed_by else {}),
+            **({USER_HEADER: delivery.user_id} if delivery.user_id else {}),
+        },
+        message_id=delivery.message_id,
+    )

@@ -1,0 +1,107 @@
+"""Single orders with one HMAC are admitted by a path of their own, which lets in what the other does."""
+
+import secrets
+import time
+from collections.abc import Callable
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from msgspec.structs import replace
+from sqlalchemy import text
+
+from infra.messaging import ingress
+from infra.rabbitmq import topology
+from infra.rabbitmq.messages import Delivery
+from infra.security.signatures import ID_HEADER, SIGNATURE_HEADER, TIMESTAMP_HEADER, sign_v1
+from tests.integration.infra.keys.gates import Gate, order_from
+
+SECRET = secrets.token_bytes(32)
+
+
+@pytest.fixture
+def shop(gate: Gate) -> str:
+    shop_id = gate.a_shop()
+    gate.add_key(shop_id, SECRET)
+    return shop_id
+
+
+def with_header(order: Delivery, name: str, value: object) -> Delivery:
+    return replace(order, headers={**order.headers, name: value})
+
+
+def signed_anew(order: Delivery, *, webhook_id: str = "", timestamp: object = None) -> Delivery:
+    webhook_id = webhook_id or str(order.headers[ID_HEADER])
+    signed_at = timestamp or int(time.time())
+    return replace(order, headers=sign_v1(SECRET, webhook_id, signed_at, order.body))  # type: ignore[arg-type]
+
+
+def test_both_paths_make_the_same_event(gate: Gate, shop: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A retry takes the general path."""
+    order = order_from(shop, SECRET)
+    general = gate.ingress.admit([replace(order, attempt=1)])
+    monkeypatch.delattr(ingress, "verify")
+    assert gate.ingress.admit([order]) == general != []
+
+
+def test_events_keep_their_order_whichever_path_each_took(gate: Gate, shop: str) -> None:
+    other, key = gate.a_shop(), Ed25519PrivateKey.generate()
+    gate.add_key(other, key)
+    honest = [
+        order_from(other, key),
+        order_from(shop, SECRET),
+        order_from(other, key),
+        order_from(shop, SECRET),
+    ]
+    events = gate.ingress.admit([*honest[:2], order_from(other, SECRET), *honest[2:]])
+    assert [event.envelope.id for event in events] == [order.headers[ID_HEADER] for order in honest]
+
+
+_SPOILED: dict[str, Callable[[Delivery], Delivery]] = {
+    "another body": lambda order: replace(order, body=order.body.replace(b"b-1", b"b-2")),
+    "another id in the header": lambda order: with_header(order, ID_HEADER, "other"),
+    "signed under another id": lambda order: signed_anew(order, webhook_id="other"),
+    "another timestamp": lambda order: with_header(order, TIMESTAMP_HEADER, str(int(time.time()) - 99)),
+    "stale": lambda order: signed_anew(order, timestamp=int(time.time()) - 3_700),
+    "ahead": lambda order: signed_anew(order, timestamp=int(time.time()) + 400),
+    "a timestamp with a sign": lambda order: signed_anew(order, timestamp=f"+{int(time.time())}"),
+    "a timestamp that is too long": lambda order: signed_anew(order, timestamp=f"000{int(time.time())}"),
+    "a timestamp in other digits": lambda order: signed_anew(order, timestamp=f"\u0660{int(time.time())}"),
+    "a signature that is not ASCII": lambda order: with_header(order, SIGNATURE_HEADER, "v1,\u00e4"),
+    "an empty signature": lambda order: with_header(order, SIGNATURE_HEADER, "v1,"),
+    "another routing key": lambda order: replace(order, routing_key="dispute.opened"),
+    "another queue": lambda order: replace(order, queue_name=topology.ESCROW_DISPUTE),
+    "another content type": lambda order: replace(order, content_type="text/plain"),
+}
+
+
+@pytest.mark.parametrize("fault", _SPOILED)
+def test_a_spoiled_order_is_refused_and_its_neighbours_are_not(gate: Gate, shop: str, fault: str) -> None:
+    first, spoiled, last = (order_from(shop, SECRET) for _ in range(3))
+    events = gate.ingress.admit([first, _SPOILED[fault](spoiled), last])
+    assert [event.envelope.id for event in events] == [first.headers[ID_HEADER], last.headers[ID_HEADER]]
+
+
+def test_a_secret_counts_for_its_own_shop_and_scope_alone(gate: Gate, shop: str) -> None:
+    other, of_sellers = gate.a_shop(), secrets.token_bytes(32)
+    gate.add_key(other, of_sellers, "sellers")
+    forged = [order_from(other, SECRET), order_from(other, of_sellers), order_from("nobody", SECRET)]
+    assert [event.sender_id for event in gate.ingress.admit([*forged, order_from(shop, SECRET)])] == [shop]
+
+
+def test_a_public_key_is_no_secret(gate: Gate) -> None:
+    shop, key = gate.a_shop(), Ed25519PrivateKey.generate()
+    gate.add_key(shop, key)
+    assert gate.admits(order_from(shop, key.public_key().public_bytes_raw())) == 0
+
+
+def test_either_of_two_secrets_is_enough(gate: Gate, shop: str) -> None:
+    newer = secrets.token_bytes(32)
+    gate.add_key(shop, newer)
+    for _ in range(2):
+        assert gate.admits(order_from(shop, SECRET), order_from(shop, newer)) == 2
+
+
+def test_an_order_of_a_suspended_shop_says_so(gate: Gate, shop: str) -> None:
+    with gate.engine.begin() as connection:
+        connection.execute(text("UPDATE shops SET state = 'suspended' WHERE shop_id = :id"), {"id": shop})
+    assert [event.sender_active for event in gate.ingress.admit([order_from(shop, SECRET)])] == [False]
