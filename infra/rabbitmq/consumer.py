@@ -4,7 +4,7 @@ From a queue to batches.
 A consumer owns one connection at a time. What the connection has delivered waits in a buffer; a batch takes
 what is there, up to a bound, as soon as nothing of the queue is being worked on. Else it grows: until nothing
 is being worked on, until it is full, or, where a worker thread is free for it, until `GROW_SECONDS` after the
-last batch was taken. So batches are small when little comes in and grow by themselves when much does.
+last batch began or ended. So batches are small when little comes in and grow by themselves when much does.
 Messages of several kinds make no larger batch by waiting, so they don't.
 
 A batch belongs to the channel that delivered it. After a reconnect the same delivery tags mean other
@@ -303,7 +303,10 @@ class QueueConsumer(Consumer):
         if self._unfinished_batches >= self._batches_ahead - 1:
             # Nobody is free, at least until one of those at work ends.
             return math.inf
-        return self._taken_at + max(GROW_SECONDS, self._gather_seconds) - now
+        # Counted from the end of a batch, too: only its acknowledgement lets the broker deliver more of a
+        # backlog, and the first few of those would be a transaction of their own.
+        grown_at = max(self._taken_at, self._progress_at) + GROW_SECONDS
+        return max(grown_at, self._taken_at + self._gather_seconds) - now
 
     def _pause_seconds(self, deadline: float) -> float:
         """How long to wait for what comes; a batch that ends wakes us before that."""

@@ -342,10 +342,7 @@ class Session:
     def _on_delivery(self, _channel: Any, method: Any, properties: Any, body: bytes) -> None:  # noqa: ANN401
         """Take what the reader left to pika."""
         headers = properties.headers or {}
-        if self._careful:
-            # On a first delivery the header is the sender's word.
-            self._widen = not method.redelivered or delivery_count(headers) < SUSPECT_DELIVERY_COUNT
-        self._add(
+        self._take(
             method.delivery_tag,
             delivery_from_wire(
                 self._queue_name,
@@ -360,13 +357,13 @@ class Session:
                 user_id=properties.user_id,
             ),
         )
+        # On a first delivery the header is the sender's word.
+        if method.redelivered and delivery_count(headers) >= SUSPECT_DELIVERY_COUNT:
+            self._widen = False
 
     def _take(self, tag: int, delivery: Delivery) -> None:
         # A count of deliveries would be a number, which the reader leaves to pika.
         if self._careful:
             self._widen = True
-        self._add(tag, delivery)
-
-    def _add(self, tag: int, delivery: Delivery) -> None:
         if not self._stopped:
             self.delivered.append(Buffered(tag, delivery))

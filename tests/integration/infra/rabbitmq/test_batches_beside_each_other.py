@@ -105,6 +105,35 @@ def test_while_a_batch_is_at_work_the_next_one_grows_though_somebody_is_free(
     assert sizes == [1, 40, 20]
 
 
+def test_what_comes_when_one_of_two_long_batches_ends_has_time_to_grow(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """In a backlog each acknowledgement lets more in; the first few of them are no batch of their own."""
+    monkeypatch.setattr("infra.rabbitmq.consumer.GROW_SECONDS", 60.0)
+    leave, sizes = {b"first": threading.Event(), b"second": threading.Event()}, list[int]()
+
+    def hang(deliveries: Sequence[Delivery]) -> None:
+        sizes.append(len(deliveries))
+        assert deliveries[0].body not in leave or leave[deliveries[0].body].wait(20)
+
+    send_commands(url, b"first")
+    place = Workplace(url, threads=2, batch_bound=2, prefetch_batches=4)
+    with place.on("escrow.hold", Recorder(hang), actor_name="hold_funds"):
+        wait_until(lambda: sizes == [1])
+        send_commands(url, b"second", b"second")
+        wait_until(lambda: sizes == [1, 2])
+        (consumer,) = place.broker._consumers.values()
+        consumer._taken_at -= 120
+        leave[b"second"].set()
+        wait_until(lambda: consumer._unfinished_batches == 1)
+        send_commands(url, b"third")
+        wait_until(lambda: _in_hand(consumer) == 1)
+        send_commands(url, b"third")
+        wait_until(lambda: sum(sizes) == 5)
+        leave[b"first"].set()
+    assert sizes == [1, 2, 2]
+
+
 def test_messages_of_another_kind_do_not_wait_for_a_batch_to_grow(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
