@@ -35,10 +35,8 @@ def new_ids(count: int) -> list[UUID]:
     """Make as many of them as a batch needs, with one reading of the clock and of the system's randomness."""
     prefix = (time.time_ns() // 1_000_000).to_bytes(_TIME_PREFIX_BYTES, "big")
     noise = secrets.token_bytes(_RANDOM_BYTES * count)
-    return _stamped(
-        [prefix + noise[start : start + _RANDOM_BYTES] for start in range(0, len(noise), _RANDOM_BYTES)],
-        _VERSION_7,
-    )
+    raw_ids = [prefix + noise[start : start + _RANDOM_BYTES] for start in range(0, len(noise), _RANDOM_BYTES)]
+    return _as_ids(_stamped(raw_ids, _VERSION_7))
 
 
 def derive_id(kind: str, parent: UUID) -> UUID:
@@ -53,6 +51,11 @@ def derive_id(kind: str, parent: UUID) -> UUID:
 
 def derive_ids(kinds: Iterable[str], parents: Iterable[UUID]) -> list[UUID]:
     """Compute `derive_id` of as many as a batch needs."""
+    return _as_ids(derive_id_bytes(kinds, parents))
+
+
+def derive_id_bytes(kinds: Iterable[str], parents: Iterable[UUID]) -> Sequence[bytes]:
+    """Compute the same as 16 bytes each, for ids that are only stored: a UUID costs as much as its hash."""
     return _stamped(
         [
             raw[:_TIME_PREFIX_BYTES] + sha256(kind.encode() + b"|" + raw).digest()[:_RANDOM_BYTES]
@@ -74,10 +77,7 @@ def key_id(kind: str, *parts: str) -> UUID:
 
 def key_ids(kind: str, keys: Iterable[tuple[str, ...]]) -> list[UUID]:
     """Compute `key_id` of as many business keys as a batch needs."""
-    return _stamped(
-        [sha256("\x1f".join((kind, *parts)).encode()).digest()[:_ID_BYTES] for parts in keys],
-        _VERSION_8,
-    )
+    return _as_ids(_stamped([digest[:_ID_BYTES] for digest in _hash_keys(kind, keys)], _VERSION_8))
 
 
 def dated_key_ids(kind: str, keys: Iterable[tuple[str, ...]], moments: Iterable[datetime]) -> list[UUID]:
@@ -87,14 +87,11 @@ def dated_key_ids(kind: str, keys: Iterable[tuple[str, ...]], moments: Iterable[
     The moment stands before the hash as in a UUIDv7, so that rows of one time lie close together in every
     index. It is part of what the key stands for: said again with another, it is other content.
     """
-    return _stamped(
-        [
-            (int(moment.timestamp() * 1000) & _PREFIX_MASK).to_bytes(_TIME_PREFIX_BYTES)
-            + sha256("\x1f".join((kind, *parts)).encode()).digest()[:_RANDOM_BYTES]
-            for parts, moment in zip(keys, moments, strict=True)
-        ],
-        _VERSION_8,
-    )
+    raw_ids = [
+        (int(moment.timestamp() * 1000) & _PREFIX_MASK).to_bytes(_TIME_PREFIX_BYTES) + digest[:_RANDOM_BYTES]
+        for moment, digest in zip(moments, _hash_keys(kind, keys), strict=True)
+    ]
+    return _as_ids(_stamped(raw_ids, _VERSION_8))
 
 
 def order_answer_ids(orders: Iterable[tuple[str, str]]) -> list[UUID]:
@@ -144,9 +141,18 @@ def attempt_suffix(attempt: int) -> str:
     return f":{attempt}" if attempt else ""
 
 
-def _stamped(raw_ids: Sequence[bytes], version: bytes) -> list[UUID]:
-    """Make ids of 16 random or hashed bytes each, with version and variant set; every loop runs in C."""
+def _hash_keys(kind: str, keys: Iterable[tuple[str, ...]]) -> list[bytes]:
+    first = (kind,)
+    return [sha256("\x1f".join(first + parts).encode()).digest() for parts in keys]
+
+
+def _stamped(raw_ids: Sequence[bytes], version: bytes) -> Sequence[bytes]:
+    """Set version and variant in ids of 16 random or hashed bytes each; every loop runs in C."""
     octets = bytearray().join(raw_ids)
     octets[_VERSION_OCTETS] = octets[_VERSION_OCTETS].translate(version)
     octets[_VARIANT_OCTETS] = octets[_VARIANT_OCTETS].translate(_VARIANT)
-    return convert(struct.Struct(f"{_ID_BYTES}s" * len(raw_ids)).unpack(octets), list[UUID])
+    return struct.Struct(f"{_ID_BYTES}s" * len(raw_ids)).unpack(octets)
+
+
+def _as_ids(raw_ids: Sequence[bytes]) -> list[UUID]:
+    return convert(raw_ids, list[UUID])

@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from ledger.accounts import NO_SELLER, SELLER_KINDS, AccountKind
 from ledger.errors import InvalidPosting
-from ledger.ids import derive_ids
+from ledger.ids import derive_id_bytes
 
 # One posting's bound by the contract; sums may be far larger.
 MAX_AMOUNT_MINOR = 10**15
@@ -184,7 +184,7 @@ class Posting(Struct, frozen=True, gc=False):
     @property
     def posting_id(self) -> UUID:
         """Computed each time: ask once."""
-        return posting_ids([self])[0]
+        return UUID(bytes=posting_ids([self])[0])
 
     @property
     def debit(self) -> AccountKind:
@@ -200,6 +200,6 @@ def moves_cash(kind: PostingKind) -> bool:
     return _K.BANK_CASH in ACCOUNTS_OF[kind]
 
 
-def posting_ids(postings: Sequence[Posting]) -> list[UUID]:
-    """Compute the ids of as many as a batch books: of each, from its kind and its cause."""
-    return derive_ids([posting.kind for posting in postings], [posting.cause_id for posting in postings])
+def posting_ids(postings: Sequence[Posting]) -> Sequence[bytes]:
+    """Compute the ids of as many as a batch books, 16 bytes each, from their kinds and causes."""
+    return derive_id_bytes([posting.kind for posting in postings], [posting.cause_id for posting in postings])

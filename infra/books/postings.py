@@ -79,7 +79,7 @@ def record_postings(
     }
     if left_out:
         written = dict(zip(ids, ordered, strict=True))
-        _refuse_other_content(connection, {id_: written.pop(id_) for id_ in sorted(left_out)})
+        _refuse_other_content(connection, {id_: written.pop(id_.bytes) for id_ in sorted(left_out)})
         ordered = list(written.values())
     _move_available(connection, ordered)
 
@@ -236,7 +236,7 @@ def _balance_of(row: Any) -> SellerBalance:  # noqa: ANN401 - a result row
     )
 
 
-def _each_once(postings: Sequence[Posting]) -> tuple[list[UUID], list[Posting]]:
+def _each_once(postings: Sequence[Posting]) -> tuple[list[bytes], list[Posting]]:
     """
     Return ids and their postings in id order, each once: the table takes an id once, and so must the
     balance beside it.
@@ -245,13 +245,13 @@ def _each_once(postings: Sequence[Posting]) -> tuple[list[UUID], list[Posting]]:
         ConflictingPosting: one id stands here twice with different content.
     """
     ids = posting_ids(postings)
-    positions = {id_.int: position for position, id_ in enumerate(ids)}
-    if len(positions) < len(postings):
+    by_id = dict(zip(ids, postings, strict=True))
+    if len(by_id) < len(postings):
         for id_, posting in zip(ids, postings, strict=True):
-            if postings[positions[id_.int]] != posting:
+            if by_id[id_] != posting:
                 raise ConflictingPosting(f"{posting.kind} of {posting.cause_id} stands twice, not the same")
-    order = [positions[number] for number in sorted(positions)]
-    return [ids[position] for position in order], [postings[position] for position in order]
+    ordered = sorted(by_id)
+    return ordered, [by_id[id_] for id_ in ordered]
 
 
 def _columns(postings: Sequence[Posting], booked_at: datetime) -> dict[str, Sequence[object]]:

@@ -83,7 +83,12 @@ def uuid_array(ids: Iterable[UUID | None]) -> UuidArray:
         packed = [id_.int.to_bytes(_UUID_BYTES) for id_ in values]  # type: ignore[union-attr]  # None raises
     except AttributeError:
         return UuidArray(_array(_UUID_OID, [None if value is None else value.bytes for value in values]))
-    return UuidArray(_array_of_one_length(_UUID_OID, _UUID_BYTES, packed))
+    return uuid_array_of_bytes(packed)
+
+
+def uuid_array_of_bytes(ids: Sequence[bytes]) -> UuidArray:
+    """Pack ids that are given as their 16 bytes."""
+    return UuidArray(_array_of_one_length(_UUID_OID, _UUID_BYTES, ids))
 
 
 def _bytea_array(values: Sequence[bytes]) -> ByteaArray:

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from itertools import repeat
+from itertools import chain, compress, repeat
 from typing import assert_never
 from uuid import UUID
 
@@ -58,17 +58,17 @@ _FEE_TAKEN, _DEBT_PAID = PostingKind.FEE_TAKEN, PostingKind.CLAIM_PAID
 
 def hold_funds(steps: Steps, commands: Sequence[HoldFunds], *, day_seconds: int) -> None:
     """Hold received payments for their protection period and set the alarm for its end."""
-    payment_ids = each_once(payment_id for command in commands for payment_id in command.payment_ids)
-    booked = steps.carry_out(
+    payment_ids = each_once(chain.from_iterable(command.payment_ids for command in commands))
+    orders, holds = steps.carry_out(
         "hold_funds", lambda step: _hold_payments(step, payment_ids, day_seconds=day_seconds)
     )
-    if booked:
-        log.info("funds_held", orders=len(booked), holds=sum(len(holds) for _, holds in booked))
+    if orders:
+        log.info("funds_held", orders=orders, holds=holds)
 
 
 def release_hold(steps: Steps, commands: Sequence[ReleaseHold]) -> None:
     """Make due holds withdrawable; an early alarm sleeps on, a late or second one changes nothing."""
-    hold_ids = each_once(hold_id for command in commands for hold_id in command.hold_ids)
+    hold_ids = each_once(chain.from_iterable(command.hold_ids for command in commands))
     done = steps.carry_out("release_hold", lambda step: _release_due(step, hold_ids))
     for release in done.releases:
         RELEASE_LAG_SECONDS.observe((done.at - release.hold.release_at).total_seconds())
@@ -84,27 +84,31 @@ def release_hold(steps: Steps, commands: Sequence[ReleaseHold]) -> None:
         log.info("holds_released", count=len(done.releases))
 
 
-def _hold_payments(
-    step: Step, payment_ids: Sequence[UUID], *, day_seconds: int
-) -> list[tuple[Payment, list[NewHold]]]:
-    """Book the holds of payments that have none yet, and return them."""
+def _hold_payments(step: Step, payment_ids: Sequence[UUID], *, day_seconds: int) -> tuple[int, int]:
+    """Book the holds of payments that have none yet; return how many payments and holds."""
     payments = store.find_payments(step.connection, payment_ids)
     decided = decide_holds(payments, now=step.now, day_seconds=day_seconds)
-    booked = [(payment, holds) for payment, holds in zip(payments, decided, strict=True) if holds]
-    known = store.insert_holds(
-        step.connection, [hold for _, holds in booked for hold in holds], all_new=step.all_new
+    holds = list(chain.from_iterable(decided))
+    known = store.insert_holds(step.connection, holds, all_new=step.all_new)
+    if known or not all(decided):
+        is_new = [bool(of_order) and of_order[0].hold_id not in known for of_order in decided]
+        payments, decided = list(compress(payments, is_new)), list(compress(decided, is_new))
+        holds = list(chain.from_iterable(decided))
+    step.post(
+        [
+            Posting(_HELD, one.hold_id, one.shop_id, one.seller_id, one.currency, one.amount_minor)
+            for one in holds
+        ]
     )
-    if known:
-        booked = [(payment, holds) for payment, holds in booked if holds[0].hold_id not in known]
-    _book_holds(step, booked)
-    for days, hold_ids in group_by_period([hold for _, holds in booked for hold in holds]).items():
+    _tell_held(step, payments, decided)
+    for days, hold_ids in group_by_period(holds).items():
         step.command_for_each(
             ESCROW_RELEASE,
             hold_ids,
             lambda ids: ReleaseHold(hold_ids=ids),
             delay_ms=days * day_seconds * 1000,
         )
-    return booked
+    return len(payments), len(holds)
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,16 +180,9 @@ def _find_over_bound(step: Step, holds: Sequence[Hold]) -> Collection[UUID]:
     return find_over_bound(step.connection, on_word) if on_word else ()
 
 
-def _book_holds(step: Step, booked: Sequence[tuple[Payment, Sequence[NewHold]]]) -> None:
-    step.post(
-        [
-            Posting(_HELD, hold.hold_id, hold.shop_id, hold.seller_id, hold.currency, hold.amount_minor)
-            for _, holds in booked
-            for hold in holds
-        ]
-    )
-    event_ids = order_answer_ids((payment.shop_id, payment.order_id) for payment, _ in booked)
-    for event_id, (payment, holds) in zip(event_ids, booked, strict=True):
+def _tell_held(step: Step, payments: Sequence[Payment], decided: Sequence[Sequence[NewHold]]) -> None:
+    event_ids = order_answer_ids([(payment.shop_id, payment.order_id) for payment in payments])
+    for event_id, payment, holds in zip(event_ids, payments, decided, strict=True):
         step.emit_text(
             event_id,
             payment.shop_id,
