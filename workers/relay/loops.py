@@ -152,6 +152,8 @@ def publish_events(process: WorkerProcess) -> int:
             max_bytes=_BYTES_AT_ONCE,
         )
     published = _publish(process, rows)
+    if not rows:
+        return 0
     with process.engine.begin() as connection:
         if published.refused_by:
             note_refused(connection, published.refused_by)
