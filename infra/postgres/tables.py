@@ -632,14 +632,6 @@ payments = Table(
     CheckConstraint("amount_minor BETWEEN 1 AND 1000000000000000", name="amount"),
     CheckConstraint("protection_days BETWEEN 3 AND 7", name="protection_days"),
     UniqueConstraint("shop_id", "order_id"),  # the business key
-    # One bank reference per shop: of releases that compared it as it is, until a contraction.
-    Index(
-        "payments_bank_reference_key",
-        "bank_reference",
-        "shop_id",
-        unique=True,
-        postgresql_where=text("state = 'received'"),
-    ),
     # One bank reference per shop, and how a bank's credit finds its payment.
     Index(
         "payments_reference_key",
@@ -648,7 +640,7 @@ payments = Table(
         unique=True,
         postgresql_where=text("state = 'received'"),
     ),
-    # The same for payments of those releases.
+    # The same for payments of 0.1.0, which have no key.
     Index(
         "payments_unkeyed_reference_idx",
         text(f"({comparable_sql('bank_reference')})"),

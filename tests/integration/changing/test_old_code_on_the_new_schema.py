@@ -87,6 +87,8 @@ def unpublished_commands(engine: Engine) -> list[CommandRow]:
 def test_a_releases_statements_do_on_the_new_schema_what_they_did_on_its_own(
     release: Path, url: str, engine: Engine
 ) -> None:
+    """Until `migrate --contract`, that is; a new database would get the contractions, too."""
+    migrate(url, to=messages_of(release)["revision"])
     migrate(url)
     assert carry_out(load(release / "transcript.jsonl"), engine) == []
     nothing_is_wrong(engine)

@@ -99,7 +99,7 @@ def _receive_round(step: Step, events: Sequence[InboundEvent]) -> None:
         fresh = [event for position, event in enumerate(fresh) if position not in faults]
         booked = [row for position, row in enumerate(booked) if position not in faults]
     refused_rows: list[store.NewPayment] = []
-    known = store.insert_payments(step.connection, booked, all_new=step.all_new)
+    known = _insert(step, booked, shops)
     if known:
         left_out = [(event, row) for event, row in zip(fresh, booked, strict=True) if row.payment_id in known]
         booked = [row for row in booked if row.payment_id not in known]
@@ -108,6 +108,16 @@ def _receive_round(step: Step, events: Sequence[InboundEvent]) -> None:
         if row.reason is not None:
             _reject_order(step, row)
     _follow_up(step, [row for row in booked if row.reason is None])
+
+
+def _insert(step: Step, rows: Sequence[store.NewPayment], shops: Mapping[str, store.ShopTerms]) -> set[UUID]:
+    """Insert the payments whose order and reference are new; return the ids of the others."""
+    repeats: set[UUID] = set()
+    if any(shop.unkeyed_exist for shop in shops.values()):
+        repeats = store.find_unkeyed_repeats(step.connection, rows)
+    if repeats:
+        rows = [row for row in rows if row.payment_id not in repeats]
+    return repeats | store.insert_payments(step.connection, rows, all_new=step.all_new)
 
 
 def _find_faults(

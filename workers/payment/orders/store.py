@@ -9,9 +9,13 @@ from msgspec import Struct
 from sqlalchemy import Connection, text
 
 from infra.books.shops import SHOP_STATE
+from infra.postgres.arrays import text_array
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
-from infra.postgres.references import prefixes_sql
+from infra.postgres.references import comparable_sql, prefixes_sql
 from infra.postgres.tables import payments
+
+_IS_UNKEYED = "state = 'received' AND reference_key IS NULL"
+_REFERENCE = comparable_sql("bank_reference")
 
 
 class NewPayment(Struct, frozen=True, gc=False):
@@ -37,7 +41,12 @@ class NewPayment(Struct, frozen=True, gc=False):
 
 @dataclass(frozen=True, slots=True)
 class ShopTerms:
-    """What was agreed with a shop; `others_have_prefixes` is whether a reference may begin with another's."""
+    """
+    What was agreed with a shop.
+
+    `others_have_prefixes` is whether a reference may begin with another shop's prefix, and `unkeyed_exist`
+    whether any shop has an order of 0.1.0, see `find_unkeyed_repeats`.
+    """
 
     shop_id: str
     active: bool
@@ -45,6 +54,7 @@ class ShopTerms:
     prefixes: tuple[str, ...]
     grace_until: datetime | None
     others_have_prefixes: bool
+    unkeyed_exist: bool
 
 
 def find_shop_terms(connection: Connection, shop_ids: Iterable[str]) -> dict[str, ShopTerms]:
@@ -56,6 +66,7 @@ def find_shop_terms(connection: Connection, shop_ids: Iterable[str]) -> dict[str
             tuple(row.prefixes or ()),
             row.grace_until,
             row.others_have_prefixes,
+            row.unkeyed_exist,
         )
         for row in connection.execute(
             text(f"""
@@ -63,7 +74,10 @@ def find_shop_terms(connection: Connection, shop_ids: Iterable[str]) -> dict[str
                        (SELECT array_agg(prefix ORDER BY prefix) FROM reference_prefixes AS own
                         WHERE own.shop_id = shops.shop_id AND own.ended_at IS NULL) AS prefixes,
                        EXISTS (SELECT FROM reference_prefixes AS other
-                               WHERE other.shop_id <> shops.shop_id) AS others_have_prefixes
+                               WHERE other.shop_id <> shops.shop_id) AS others_have_prefixes,
+                       -- In the order of their index, so that no plan reads the table to find none.
+                       coalesce((SELECT true FROM payments WHERE {_IS_UNKEYED}
+                                 ORDER BY {_REFERENCE} LIMIT 1), false) AS unkeyed_exist
                 FROM shops WHERE shop_id = ANY(CAST(:shops AS text[]))
             """),
             {"shops": sorted(set(shop_ids))},
@@ -84,6 +98,25 @@ def find_prefix_owners(connection: Connection, references: Iterable[str]) -> dic
             """),
             {"references": sorted(set(references))},
         )
+    }
+
+
+def find_unkeyed_repeats(connection: Connection, rows: Sequence[NewPayment]) -> set[UUID]:
+    """Return which accepted orders have the reference of one of 0.1.0, which no unique index would refuse."""
+    taken = {
+        (row.shop_id, row.reference)
+        for row in connection.execute(
+            text(f"""
+                SELECT shop_id, reference FROM unnest(CAST(:references AS text[])) AS given(reference)
+                CROSS JOIN LATERAL (
+                    SELECT shop_id FROM payments WHERE {_IS_UNKEYED} AND {_REFERENCE} = reference OFFSET 0
+                ) AS unkeyed
+            """),
+            {"references": text_array([row.reference_key for row in rows])},
+        )
+    }
+    return {
+        row.payment_id for row in rows if row.reason is None and (row.shop_id, row.reference_key) in taken
     }
 
 

@@ -1,6 +1,7 @@
 """`order.paid`: booked once, answered always."""
 
 import json
+from collections.abc import Callable
 
 import pytest
 
@@ -182,6 +183,25 @@ def test_a_bank_reference_that_another_order_has_is_refused(desk: Desk) -> None:
     assert refusal(refused[0])[0] == "invalid_data"
     assert "bank_reference" in refused[0].data["detail"]
     assert desk.shop_says(order_paid(shop, second))[:1] == refused
+
+
+@pytest.mark.parametrize("spell", [str, str.lower], ids=["as it was", "in small letters"])
+def test_the_reference_of_an_order_of_the_first_release_is_refused(
+    desk: Desk, spell: Callable[[str], str]
+) -> None:
+    """Such an order has no `reference_key`, so no unique index knows its reference."""
+    shop, other_shop = desk.a_shop(), desk.a_shop()
+    old = order_data()
+    [held] = desk.shop_says(order_paid(shop, old))
+    desk.value("UPDATE payments SET reference_key = NULL WHERE shop_id = :shop RETURNING 1", shop=shop)
+    repeat = order_data(bank_reference=spell(old["bank_reference"]))
+    told = desk.shop_says(order_paid(shop, repeat), order_paid(shop))
+    assert [(one.type, one.data.get("reason")) for one in told] == [
+        ("order.rejected", "invalid_data"),
+        ("order.held", None),
+    ]
+    assert desk.shop_says(order_paid(shop, old))[0] == held
+    assert [one.type for one in desk.shop_says(order_paid(other_shop, repeat))] == ["order.held"]
 
 
 def test_two_orders_with_one_bank_reference_in_one_batch_leave_one(desk: Desk) -> None:
