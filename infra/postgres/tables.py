@@ -650,6 +650,7 @@ payments = Table(
     Index("payments_short_idx", "shop_id", postgresql_where=text("short_minor <> 0")),
     # Payments received but not held: the sweep reads the recent end of the table.
     Index("payments_arrival_idx", "received_at"),
+    Index("payments_rejected_idx", "shop_id", postgresql_where=text("state = 'rejected'")),  # `order list`
 )
 
 bank_credits = Table(
@@ -782,6 +783,7 @@ holds = Table(
     Index("holds_unbacked_idx", "shop_id", "currency", postgresql_where=text("is_unbacked")),
     # With those that are held: what is protected still.
     Index("holds_frozen_idx", "shop_id", postgresql_where=text("state = 'frozen'")),
+    Index("holds_refunded_idx", "shop_id", postgresql_where=text("state = 'refunded'")),  # `order list`
 )
 
 # --- recourse -------------------------------------------------------------------------------------

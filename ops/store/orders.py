@@ -5,33 +5,60 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
+from infra.books.release import AWAITS_DEBIT, FUNDING, IS_BACKED
+from infra.postgres.references import comparable_sql
 from ledger.waiting import OrderState, Why
 
 
+def _of_shop(table: str, condition: str) -> str:
+    return f"SELECT order_id FROM {table} WHERE shop_id = :shop AND {condition}"
+
+
 def _has_hold(condition: str) -> str:
-    return f"EXISTS (SELECT FROM holds AS h WHERE h.payment_id = p.payment_id AND ({condition}))"
+    return f"""EXISTS (SELECT FROM holds AS h JOIN shops AS s USING (shop_id)
+                       WHERE h.payment_id = p.payment_id AND ({condition}))"""
 
 
-# Each state by its own index.
-_IS_OPEN: Final = _has_hold("h.state = 'held' OR h.state = 'frozen'")
+_FROZEN: Final = _of_shop("holds", "state = 'frozen'")
+_OPEN: Final = " UNION ALL ".join([_of_shop("holds", "state = 'held'"), _FROZEN])
+_UNHELD: Final = _of_shop(
+    "payments AS p", f"received_at >= :swept AND state = 'received' AND NOT {_has_hold('true')}"
+)
+_UNDER_WAY: Final = " UNION ALL ".join(
+    [_OPEN, _UNHELD, _of_shop("refunds", "state NOT IN ('settled', 'rejected')")]
+)
+# The orders among which a filter finds its own, by indexes that leave out the shop's past. Narrowest first.
+_AMONG: Final[Mapping[OrderState | Why, str]] = {
+    Why.DISPUTED: _FROZEN,
+    Why.EXPOSURE: _of_shop("holds", "awaits_room AND state = 'held'"),
+    OrderState.RECEIVED: _UNHELD,
+    OrderState.REJECTED: _of_shop("payments", "state = 'rejected'"),
+    OrderState.REFUNDED: _of_shop("holds", "state = 'refunded'"),
+    **dict.fromkeys([OrderState.HELD, OrderState.PARTLY_RELEASED, Why.PERIOD], _OPEN),
+    **dict.fromkeys(
+        [Why.NO_CREDIT, Why.OTHER_AMOUNT, Why.CHARGED_BACK, Why.BANK_DEBIT, Why.PEOPLE], _UNDER_WAY
+    ),
+}
 _IS_RELEASED: Final = _has_hold("h.state = 'released'")
-# What an order must have to be so far, or to wait for that; `ledger.waiting` judges those that have it.
+_LACKS_CREDIT: Final = "p.funded_at IS NULL AND NOT " + _has_hold(f"{FUNDING} = 'announced'")
+_CREDIT_LIES: Final = f"""EXISTS (
+    SELECT FROM bank_credits AS c WHERE c.payment_id IS NULL
+        AND {comparable_sql("c.bank_reference")} = {comparable_sql("p.bank_reference")})"""
+# What else an order must have to be so far, or to wait for that; `ledger.waiting` judges those that have it.
 _NEEDS: Final[Mapping[OrderState | Why, str]] = {
-    OrderState.RECEIVED: f"NOT {_has_hold('true')}",
-    OrderState.HELD: _IS_OPEN,
-    OrderState.PARTLY_RELEASED: f"{_IS_OPEN} AND {_IS_RELEASED}",
+    OrderState.PARTLY_RELEASED: _IS_RELEASED,
     OrderState.RELEASED: _IS_RELEASED,
-    OrderState.REFUNDED: _has_hold("h.state = 'refunded'"),
-    OrderState.REJECTED: "p.state = 'rejected'",
-    Why.NO_CREDIT: "p.funded_at IS NULL",
-    Why.OTHER_AMOUNT: "p.funded_at IS NULL",
+    Why.NO_CREDIT: _LACKS_CREDIT,
+    Why.OTHER_AMOUNT: f"{_LACKS_CREDIT} AND {_CREDIT_LIES}",
     Why.CHARGED_BACK: "p.charged_back_at IS NOT NULL",
-    Why.DISPUTED: _has_hold("h.state = 'frozen'"),
-    Why.EXPOSURE: _has_hold("h.awaits_room AND h.state = 'held'"),
+    Why.BANK_DEBIT: AWAITS_DEBIT,
     Why.SELLER_FROZEN: _has_hold(
         "h.seller_id IN (SELECT seller_id FROM seller_freezes WHERE ended_at IS NULL)"
     ),
-    Why.PERIOD: _IS_OPEN,
+    Why.PEOPLE: f"""(
+        NOT {_has_hold("true")} OR {_CREDIT_LIES}
+        OR {_has_hold("h.refunded_minor > 0 OR h.release_at < statement_timestamp()")})""",
+    Why.PERIOD: _has_hold(f"h.release_at > statement_timestamp() AND {IS_BACKED}"),
 }
 
 
@@ -46,16 +73,26 @@ def find_order_ids(
     limit: int,
 ) -> list[str]:
     """Return the ids of a shop's orders behind one, and of one seller, that may fit `state` and `why`."""
-    conditions = [_NEEDS.get(wanted, "true") for wanted in (state, why) if wanted is not None]
+    conditions = ["p.shop_id = :shop", *(_NEEDS[wanted] for wanted in _NEEDS if wanted in {state, why})]
     if seller_id is not None:
         conditions.append(_has_hold("h.seller_id = :seller"))
-    return list(
-        connection.scalars(
-            text(f"""
-                SELECT order_id FROM payments AS p
-                WHERE shop_id = :shop AND order_id > :after AND {" AND ".join(conditions) or "true"}
-                ORDER BY order_id LIMIT :limit
-            """),
-            {"shop": shop_id, "after": after, "limit": limit, "seller": seller_id},
-        )
+    fits = " AND ".join(conditions)
+    among = next((orders for wanted, orders in _AMONG.items() if wanted in {state, why}), None)
+    if among is None:
+        found = f"SELECT order_id FROM payments AS p WHERE order_id > :after AND {fits}"
+    else:
+        # By key and in order, so that it stops at the limit and no plan walks all of the shop's orders.
+        found = f"""
+            SELECT order_id
+            FROM (SELECT DISTINCT order_id FROM ({among} OFFSET 0) AS every WHERE order_id > :after
+                  ORDER BY order_id) AS among
+            CROSS JOIN LATERAL (
+                SELECT FROM payments AS p WHERE p.order_id = among.order_id AND {fits} LIMIT 1
+            ) AS fitting
+        """
+    # The sweep has seen all earlier payments held. As a value, so that the planner knows how few are left.
+    swept = connection.scalar(
+        text("SELECT coalesce(max(settled_until), 'epoch') FROM sweep_marks WHERE what = 'payments'")
     )
+    values = {"shop": shop_id, "after": after, "limit": limit, "seller": seller_id, "swept": swept}
+    return list(connection.scalars(text(f"{found} ORDER BY order_id LIMIT :limit"), values))

@@ -1,18 +1,43 @@
 """Operators list a shop's orders and sellers: by what they wait for, and page by page."""
 
 import json
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import Any
 
 import pytest
 from sqlalchemy import Engine, text
 
 from infra.books.waiting import find_order_statuses
+from infra.postgres.sweep_marks import set_mark
+from ledger.waiting import OrderState, Why
 from ops.cli import main
 from ops.store.orders import find_order_ids
 from tests.integration.ops.rich_history import history
-from tests.workflow_support.desk import ENCRYPTION_KEY, Desk
+from tests.workflow_support.desk import ENCRYPTION_KEY, Desk, database_engine
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
 
 __all__ = ["history"]
+
+_PAST_ORDERS = 2_000
+
+
+@pytest.fixture(scope="module")
+def long_past(databases: Any, migrated_template: str) -> Iterator[Engine]:
+    """Books with one shop, all of whose many orders are released and were seen by the sweep."""
+    name = databases.create(template=migrated_template)
+    with database_engine(databases.url(name)) as engine:
+        desk = Desk(engine)
+        shop = desk.a_shop()
+        desk.shop_says(*[order_paid(shop) for _ in range(_PAST_ORDERS)])
+        desk.close()
+        with engine.begin() as connection:
+            connection.execute(text("UPDATE holds SET state = 'released', released_at = release_at"))
+            set_mark(connection, "payments", datetime.now(UTC))
+        with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
+            connection.execute(text("VACUUM (ANALYZE, INDEX_CLEANUP ON) payments, holds"))
+        yield engine
+    databases.drop(name)
 
 
 def test_no_filter_loses_an_order_that_fits_it(history: Engine) -> None:
@@ -24,9 +49,26 @@ def test_no_filter_loses_an_order_that_fits_it(history: Engine) -> None:
         statuses = find_order_statuses(connection, orders)
         assert len({(one.state, one.why) for one in statuses.values()}) >= 5
         for (shop, order), one in statuses.items():
-            assert order in find_order_ids(
-                connection, shop, seller_id=None, state=one.state, why=one.why, after="", limit=len(orders)
-            )
+            for state, why in ((one.state, one.why), (one.state, None), (None, one.why)):
+                assert order in find_order_ids(
+                    connection, shop, seller_id=None, state=state, why=why, after="", limit=len(orders)
+                )
+
+
+@pytest.mark.parametrize(
+    "wanted", [one for one in (*OrderState, *Why) if one not in {OrderState.RELEASED, Why.SELLER_FROZEN}]
+)
+def test_a_filter_reads_none_of_the_orders_that_are_over(long_past: Engine, wanted: OrderState | Why) -> None:
+    state, why = (wanted, None) if isinstance(wanted, OrderState) else (None, wanted)
+    read = text("""
+        SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class
+        WHERE relname LIKE 'payments%' OR relname LIKE 'holds%'
+    """)
+    with long_past.connect() as connection:
+        shop = connection.scalar(text("SELECT shop_id FROM shops"))
+        before = connection.scalar(read)
+        find_order_ids(connection, shop, seller_id=None, state=state, why=why, after="", limit=10)
+        assert connection.scalar(read) - before < _PAST_ORDERS / 10
 
 
 def test_orders_and_sellers_are_listed_by_what_is_asked_and_page_by_page(

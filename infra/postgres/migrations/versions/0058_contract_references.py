@@ -7,11 +7,11 @@ have no key. From this revision on the payment worker looks for those itself.
 
 from alembic import op
 
-revision = "0057"
-down_revision = "0056"
+revision = "0058"
+down_revision = "0057"
 
 
 def upgrade() -> None:
     with op.get_context().autocommit_block():
         op.execute("DROP INDEX CONCURRENTLY IF EXISTS payments_bank_reference_key")
-    op.execute("UPDATE deployment SET oldest_code = '0057'")
+    op.execute("UPDATE deployment SET oldest_code = '0058'")
