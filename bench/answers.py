@@ -1,11 +1,15 @@
 """How long operators, the exporter and shops wait for an answer, on books that grow."""
 
 import os
+import subprocess
+import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import redirect_stdout
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from io import StringIO
+from pathlib import Path
 from unittest.mock import patch
 
 from drain import MeasurementFailed
@@ -18,6 +22,7 @@ from servers import Servers
 
 from infra.postgres.engine import create_database_engine
 from infra.settings import DAY_SECONDS, load_settings
+from ledger.waiting import OrderState, Why
 from ops.cli import run_command
 from schemas.questions import (
     BalanceRequested,
@@ -34,6 +39,9 @@ from workers.query.snapshots import Snapshots
 # Of so many orders one is still held.
 _ONE_HELD_OF = 50
 _TIMES = 3
+# The most that each may take, whatever the books hold; a command beyond its start.
+_COMMAND_MS, _EXPORTER_MS, _QUESTION_MS, _START_MS = 1_000, 2_000, 300, 300
+_EXPORTER, _START = "the exporter's round", "starting a command"
 
 
 def measure_answers(servers: Servers, sizes: Sequence[int]) -> dict[str, dict[int, float]]:
@@ -70,13 +78,14 @@ def _measure(there: Installation, orders: int) -> dict[str, float]:
 
         try:
             return {
+                _START: _best_of(lambda: _start(there)),
                 **{
-                    f"holdfast {' '.join(line[:2])}": _best_of(lambda line=line: _run(line))
-                    for line in _commands(f"old-{orders // 2}")
+                    f"holdfast {name}": _best_of(partial(_run, [*name.split(), *rest]))
+                    for name, *rest in _commands(f"old-{orders // 2}")
                 },
-                "the exporter's round": _best_of(read),
+                _EXPORTER: _best_of(read),
                 **{
-                    question.TYPE: _best_of(lambda question=question: ask(question))
+                    question.TYPE: _best_of(partial(ask, question))
                     for question in _questions(f"old-{orders // 2}")
                 },
             }
@@ -89,15 +98,20 @@ def _commands(order: str) -> Sequence[Sequence[str]]:
     # All that is in the books came just now, so this hour begins behind it.
     an_hour = ("--from", now.isoformat(), "--to", (now + timedelta(hours=1)).isoformat())
     return (
-        ("order", "list", SHOP),
+        ("order list", SHOP),
+        *((f"order list --state {state}", SHOP) for state in OrderState),
+        *((f"order list --waits-for {why}", SHOP) for why in Why),
+        ("order list --seller", "s-1", SHOP),
         ("trace", "--shop", SHOP, "--order", order),
         ("balances", "--shop", SHOP, "--seller", "s-1"),
         ("statement", "--shop", SHOP, "--seller", "s-1", *an_hour),
-        ("refund", "list"),
-        ("suspense", "list"),
-        ("withdrawal", "list"),
-        ("shop", "rest", SHOP),
-        ("actions", "list"),
+        ("seller list", SHOP),
+        *((f"shop {word}", SHOP) for word in ("rest", "exposure", "payout list")),
+        *((f"{subject} list",) for subject in ("refund", "suspense", "withdrawal", "actions", "quarantine")),
+        ("claim list", "--shop", SHOP),
+        ("payouts status",),
+        ("chain heads",),
+        ("safeguarding",),
     )
 
 
@@ -117,8 +131,15 @@ def _questions(order: str) -> Sequence[Question]:
 def _run(line: Sequence[str]) -> None:
     with redirect_stdout(StringIO()):
         ended = run_command(list(line))
-    if ended.exit_code:
+    # Without a sentence it is an answer, such as that money is missing: these books have no bank.
+    if ended.exit_code and ended.sentence:
         raise MeasurementFailed(f"holdfast {' '.join(line)}: {ended.sentence}")
+
+
+def _start(there: Installation) -> None:
+    """Run a command that has next to nothing to ask, as a process."""
+    command = [str(Path(sys.prefix) / "bin" / "holdfast"), "shop", "list"]
+    subprocess.run(command, env=dict(there.environment), check=True, stdout=subprocess.DEVNULL)
 
 
 def _best_of(act: Callable[[], None]) -> float:
@@ -136,6 +157,11 @@ def print_answers(console: Console, found: Mapping[str, Mapping[int, float]]) ->
     table.add_column("")
     for size in sizes:
         table.add_column(f"{size:,}", justify="right")
+    table.add_column("at most", justify="right")
+    table.add_column("")
     for name, by_size in found.items():
-        table.add_row(name, *(f"{by_size[size]:,.0f}" for size in sizes))
+        most = _COMMAND_MS if name.startswith("holdfast ") else _QUESTION_MS
+        most = {_EXPORTER: _EXPORTER_MS, _START: _START_MS}.get(name, most)
+        verdict = "reached" if max(by_size.values()) <= most else "[red]above[/red]"
+        table.add_row(name, *(f"{by_size[size]:,.0f}" for size in sizes), f"{most:,}", verdict)
     console.print(table)

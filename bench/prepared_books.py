@@ -1,6 +1,6 @@
 """Books that have a past: postings that were booked before, and holds that wait for their time."""
 
-from datetime import datetime
+from datetime import UTC, datetime
 from itertools import pairwise
 from typing import LiteralString
 from uuid import UUID
@@ -11,6 +11,7 @@ from sqlalchemy import create_engine
 
 from infra.books.chain import chain_postings
 from infra.books.postings import seal_postings
+from infra.postgres.sweep_marks import set_mark
 
 _SELLERS = 10_000
 _CHUNK = 250_000
@@ -61,11 +62,11 @@ _HELD = _postings("held", "hold", _SELLER, "received", "held")
 _PAYMENTS = f"""
     INSERT INTO payments (payment_id, shop_id, order_id, event_id, content_hash, state, buyer_id,
                           amount_minor, currency, bank_reference, splits, protection_days, paid_at,
-                          received_at, funded_at)
+                          received_at, funded_at, reference_key)
     SELECT {_id("payment")}, %(shop)s, 'old-' || i, 'old-' || i, sha256(CAST(CAST(i AS text) AS bytea)),
            'received', 'b', 100, %(currency)s, 'OLD' || i,
            json_build_array(json_build_object('seller_id', {_SELLER}, 'amount', 100)), 3, now(), now(),
-           CASE WHEN i <= CAST(%(released)s AS int) THEN now() END
+           CASE WHEN i <= CAST(%(released)s AS int) THEN now() END, 'OLD' || i
     FROM generate_series(CAST(%(first)s AS int), CAST(%(last)s AS int)) AS i
 """
 _HOLDS = f"""
@@ -177,7 +178,7 @@ def book_holds(
 
 
 def _seal(database_url: str) -> None:
-    """Fold what was booked into the subtotals, and chain it, as the relay would have done long ago."""
+    """Fold what was booked into the subtotals, chain it and mark it as swept, as the relay would have."""
     engine = create_engine("postgresql+psycopg://" + database_url.split("://", 1)[1])
     try:
         with engine.begin() as connection:
@@ -186,6 +187,8 @@ def _seal(database_url: str) -> None:
         while chained:
             with engine.begin() as connection:
                 chained = chain_postings(connection)
+        with engine.begin() as connection:
+            set_mark(connection, "payments", datetime.now(UTC))
     finally:
         engine.dispose()
 
