@@ -17,10 +17,14 @@ set_up := ./sandbox/setup.sh
 # (tests/workflow_support/scheduling.py). A server that is given is used as it is, so by one alone.
 in_parallel = $(if $(HOLDFAST_BROKER_URL)$(HOLDFAST_DATABASE_URL),,--numprocesses $(1) --dist loadfile --no-loadscope-reorder)
 
-.PHONY: help demo demo-bank test test-guides one chaos check up down status clean distclean interpreters matrix bench drill lock static docs contract dependencies
+# These kill workers and servers again and again, and wait for what recovers.
+crashes := $(filter-out %/test_failovers.py %/test_a_standby_that_lagged.py %/test_ledgers_from_dumps.py,\
+	$(wildcard tests/crash/test_*.py tests/recovery/test_*.py))
+
+.PHONY: help demo demo-bank test test-crashes test-guides one chaos check up down status clean distclean interpreters matrix bench drill lock static docs contract dependencies
 
 help: ## this list
-	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 demo: ## set everything up, run the whole path with real messages, show and audit it (< 2 minutes)
 	@$(set_up) runtime
@@ -31,12 +35,16 @@ demo-bank: ## two days at a bank that speaks ISO 20022 files: credits, payouts, 
 	@$(set_up) runtime
 	@$(bin)/python -m sandbox.demo --bank-files
 
-test: ## set everything up, then run every check and test on real services
+test: ## set everything up, then run all checks, and the tests on real services but for the next two
 	@$(set_up) dev
 	@$(MAKE) --no-print-directory static
 	@# 2 is an index that could not be asked, which is said loudly; `make dependencies` fails at it.
 	@$(bin)/python -m tools.dependencies || test $$? = 2
-	$(bin)/pytest $(call in_parallel,3) --ignore tests/guides
+	$(bin)/pytest $(call in_parallel,3) --ignore tests/guides $(addprefix --ignore ,$(crashes))
+
+test-crashes: ## kill a worker at every named place, take servers away, restore backups; nothing may be lost
+	@$(set_up) dev
+	$(bin)/pytest $(call in_parallel,2) $(crashes)
 
 test-guides: ## run the examples in PHP, Java and Go against a whole system; installs what they need
 	@$(set_up) guides

@@ -6,6 +6,7 @@ own: runs beside each other and a running `make up` do not meet. Where services 
 they never skip.
 """
 
+import gc
 import os
 import secrets
 import shutil
@@ -48,6 +49,8 @@ settings.load_profile("holdfast")
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     longest_first(items)
+    # All that was imported and collected stays to the end; the garbage collector need not look at it again.
+    gc.freeze()
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:

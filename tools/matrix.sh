@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the README's two commands from nothing on each supported system, in folders of its own, for `make matrix`.
+# Runs the demo and the tests, crashes included, from nothing on each supported system, in folders of its own, for `make matrix`.
 #
 #   tools/matrix.sh [SYSTEM…]      a SYSTEM is a suite of Debian, or SUITE:user for an ordinary user without root
 #
@@ -75,7 +75,7 @@ run_system() {
     if [ "$user" != root ]; then chroot "$root" chown -R "$user" "/home/$user/holdfast"; fi
     for step in $steps; do
         outcome=passed
-        inside "$root" "$user" "make $step" || outcome=failed
+        inside "$root" "$user" "make ${step/#test/test test-crashes}" || outcome=failed
         printf 'matrix: %s %s\n' "$step" "$outcome"
     done
     inside "$root" "$user" ".local/venv/bin/python -m sandbox.programs versions" | sed 's/^/matrix: /'

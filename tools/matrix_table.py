@@ -33,7 +33,7 @@ def read_log(system: str, log: str, *, today: str) -> dict[str, str]:
         "system": _SUITES.get(suite, suite) + (", without root" if user else ""),
         **{name: said.get(name, _UNKNOWN) for name in ("Python", "RabbitMQ", "PostgreSQL")},
         "demo": said.get("demo", "not run"),
-        "test": f"{test}: {counts[-1]}" if counts else test,
+        "test": f"{test}: {' + '.join(counts)}" if counts else test,
         "date": today,
     }
 

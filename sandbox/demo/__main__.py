@@ -24,7 +24,7 @@ _WHAT_NEXT = """
 What to try next
   make up                              the same in the background, for clients of yours; `make down` stops it
   . .local/env && holdfast doctor      then `holdfast --help`
-  make test                            every check and test, on real services
+  make test                            checks and tests, on real services
 """
 
 
