@@ -57,7 +57,7 @@ inside() { # ROOT USER COMMAND
 }
 
 run_system() {
-    local system=$1 root user=root home step outcome
+    local system=$1 root user=root home step targets outcome
     root=$(root_of "$system")
     # The last word on a step counts, so one that is never come to is told, too.
     for step in $steps; do printf 'matrix: %s did not end\n' "$step"; done
@@ -75,7 +75,9 @@ run_system() {
     if [ "$user" != root ]; then chroot "$root" chown -R "$user" "/home/$user/holdfast"; fi
     for step in $steps; do
         outcome=passed
-        inside "$root" "$user" "make ${step/#test/test test-crashes}" || outcome=failed
+        targets=$step
+        if [ "$step" = test ]; then targets='test test-crashes'; fi
+        inside "$root" "$user" "make --keep-going $targets" || outcome=failed
         printf 'matrix: %s %s\n' "$step" "$outcome"
     done
     inside "$root" "$user" ".local/venv/bin/python -m sandbox.programs versions" | sed 's/^/matrix: /'
