@@ -11,7 +11,6 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from itertools import repeat
-from sys import intern
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta, MsgspecError, Struct
@@ -194,9 +193,8 @@ def _values_of(events: Sequence[_Event], bodies: Sequence[bytes]) -> OrdersRead 
     orders = [event.data for event in events]
     splits = [order.splits for order in orders]
     event_ids = [event.id for event in events]
-    # Interned, a text that thousands of events share is in memory once.
-    sources = [intern(event.source) for event in events]
-    currencies = [intern(order.currency) for order in orders]
+    sources = _shared([event.source for event in events])
+    currencies = _shared([order.currency for order in orders])
     order_ids = [order.order_id for order in orders]
     buyer_ids = [order.buyer_id for order in orders]
     seller_ids = [split.seller_id for of_order in splits for split in of_order]
@@ -231,6 +229,12 @@ def _values_of(events: Sequence[_Event], bodies: Sequence[bytes]) -> OrdersRead 
         list(map(Envelope, event_ids, sources, repeat(OrderPaid.TYPE), repeat(None))),
         list(map(UsualOrder, order_ids, buyer_ids, amounts, currencies, paid_at, references, splits, days)),
     )
+
+
+def _shared(texts: Sequence[str]) -> list[str]:
+    """Make equal texts one object. Not by `sys.intern`: Python 3.12 may keep a stranger's texts for ever."""
+    first: dict[str, str] = {}
+    return list(map(first.setdefault, texts, texts))
 
 
 def _total_of(splits: Sequence[UsualSplit]) -> int | None:

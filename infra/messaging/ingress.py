@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from functools import cache
 
-from msgspec import Struct
+from msgspec import Struct, field
 from prometheus_client import Histogram
 
 from infra.keys.senders import KeyStore, SenderRecord
@@ -95,12 +95,14 @@ class _Intake(Struct, frozen=True):
     Deliveries that are judged together.
 
     They came before a moment of the monotonic clock, and `now` is when they are judged. `sent` tells of each
-    message that is seen for the first time its queue and the second in which it was signed.
+    message that is seen for the first time its queue and the second in which it was signed. `unknown` are
+    the senders that were asked for and are not registered.
     """
 
     came_before: float
     now: datetime
-    sent: list[tuple[str, int]]
+    sent: list[tuple[str, int]] = field(default_factory=list)
+    unknown: set[tuple[str, str]] = field(default_factory=set)
 
 
 def _read(delivery: Delivery) -> _Read | Refusal:
@@ -174,7 +176,7 @@ class Ingress:
             QuarantineUnavailable: the broker did not confirm; try the deliveries again.
             SQLAlchemyError: the database does not tell a sender's keys, or the time.
         """
-        batch = _Intake(time.monotonic(), self._now(), [])
+        batch = _Intake(time.monotonic(), self._now())
         usual = self._admit_usual_orders(deliveries, batch)
         if len(usual) == len(deliveries):
             admitted = list(usual.values())
@@ -210,7 +212,7 @@ class Ingress:
         ]
         found, read = read_single_orders([deliveries[position].body for position in candidates])
         positions = [candidates[index] for index in found]
-        keys = self._find_hmac_keys(read.envelopes)
+        keys = self._find_hmac_keys(read.envelopes, batch)
         now_s, max_age_s, max_ahead_s = batch.now.timestamp(), self._max_age_seconds, self._max_ahead_seconds
         admitted: dict[int, InboundEvent] = {}
         for position, envelope, order in zip(positions, read.envelopes, read.orders, strict=True):
@@ -228,11 +230,12 @@ class Ingress:
         return admitted
 
     def _find_hmac_keys(
-        self, envelopes: Sequence[Envelope]
+        self, envelopes: Sequence[Envelope], batch: _Intake
     ) -> dict[str, tuple[str, bool, VerifyingKey | None]]:
         """Return by source the shop's id, whether it is active, and its most likely HMAC key for orders."""
         names = {source: one.sender for source, one in {one.source: one for one in envelopes}.items()}
         senders = self._keys.senders(names.values())
+        batch.unknown.update(set(names.values()) - senders.keys())
         found: dict[str, tuple[str, bool, VerifyingKey | None]] = {}
         for source, name in names.items():
             sender, fitted = senders.get(name, _NOBODY), self._fitted.get((name, _OF_ORDERS))
@@ -250,7 +253,9 @@ class Ingress:
         """Return the authentic events of each delivery; put the rest into quarantine first."""
         read = [(delivery, _read(delivery)) for delivery in deliveries]
         # Asked for together: however many names are invented, it is one question.
-        senders = self._keys.senders({one.sender for _, one in read if isinstance(one, _Read)})
+        senders = self._keys.senders(
+            {one.sender for _, one in read if isinstance(one, _Read)} - batch.unknown
+        )
         verdicts = [
             one if isinstance(one, Refusal) else self._judge(delivery, one, senders, batch)
             for delivery, one in read

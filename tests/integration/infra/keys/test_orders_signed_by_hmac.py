@@ -88,6 +88,13 @@ def test_a_secret_counts_for_its_own_shop_and_scope_alone(gate: Gate, shop: str)
     assert [event.sender_id for event in gate.ingress.admit([*forged, order_from(shop, SECRET)])] == [shop]
 
 
+def test_invented_senders_cost_one_query_a_batch(gate: Gate, shop: str) -> None:
+    assert gate.admits(order_from(shop, SECRET)) == 1
+    before = gate.queries
+    assert gate.admits(*(order_from(f"nobody-{number}", SECRET) for number in range(20))) == 0
+    assert gate.queries - before == 1
+
+
 def test_a_public_key_is_no_secret(gate: Gate) -> None:
     shop, key = gate.a_shop(), Ed25519PrivateKey.generate()
     gate.add_key(shop, key)
