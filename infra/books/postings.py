@@ -10,12 +10,12 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from infra.postgres.arrays import uuid_array
+from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import columns_of, insert_unless_known
 from infra.postgres.tables import postings as postings_table
 from ledger.accounts import AccountKind
@@ -30,8 +30,7 @@ _MOVES_AVAILABLE = {
 }
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class SellerCurrency:
+class SellerCurrency(NamedTuple):
     """Whose withdrawable balance, in what. Its order is the order in which balance rows are locked."""
 
     shop_id: str
@@ -314,7 +313,7 @@ def _add_to_available(connection: Connection, amounts: Mapping[SellerCurrency, i
                 ON CONFLICT (shop_id, seller_id, currency) DO UPDATE
                 SET available_minor = old.available_minor + excluded.available_minor
             """),
-            {**key_arrays(list(amounts)), "amounts": list(amounts.values())},
+            {**key_arrays(list(amounts)), "amounts": array_of(list(amounts.values()))},
         )
 
 
@@ -330,16 +329,16 @@ def _take_from_available(connection: Connection, amounts: Mapping[SellerCurrency
             WHERE (old.shop_id, old.seller_id, old.currency)
                 = (given.shop_id, given.seller_id, given.currency)
         """),
-        {**key_arrays(list(amounts)), "amounts": list(amounts.values())},
+        {**key_arrays(list(amounts)), "amounts": array_of(list(amounts.values()))},
     )
     if taken.rowcount != len(amounts):
         raise InvalidPosting("taken from a withdrawable balance that never had anything")
 
 
-def key_arrays(keys: Sequence[SellerCurrency]) -> dict[str, list[str]]:
+def key_arrays(keys: Sequence[SellerCurrency]) -> dict[str, str]:
     """Return keys as the three arrays that a set-based statement unnests."""
     return {
-        "shops": [key.shop_id for key in keys],
-        "sellers": [key.seller_id for key in keys],
-        "currencies": [key.currency for key in keys],
+        "shops": text_array([key.shop_id for key in keys]),
+        "sellers": text_array([key.seller_id for key in keys]),
+        "currencies": text_array([key.currency for key in keys]),
     }

@@ -1,5 +1,6 @@
 """The escrow worker's steps: hold what was received, release what is due."""
 
+from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
@@ -11,7 +12,12 @@ import structlog
 
 from infra.books.exposure import ShopCurrency, find_over_bound
 from infra.books.postings import SellerCurrency
-from infra.observability.metrics import HOLDS_AWAITING_CLOCK, HOLDS_AWAITING_CREDIT, RELEASE_LAG_SECONDS
+from infra.observability.metrics import (
+    HOLDS_AWAITING_CLOCK,
+    HOLDS_AWAITING_CREDIT,
+    RELEASE_LAG_SECONDS,
+    observe_alike,
+)
 from infra.postgres.replays import find_release_limit
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from infra.unit_of_work import Step, Steps, milliseconds_until
@@ -70,8 +76,8 @@ def release_hold(steps: Steps, commands: Sequence[ReleaseHold]) -> None:
     """Make due holds withdrawable; an early alarm sleeps on, a late or second one changes nothing."""
     hold_ids = each_once(chain.from_iterable(command.hold_ids for command in commands))
     done = steps.carry_out("release_hold", lambda step: _release_due(step, hold_ids))
-    for release in done.releases:
-        RELEASE_LAG_SECONDS.observe((done.at - release.hold.release_at).total_seconds())
+    for release_at, holds in Counter([release.hold.release_at for release in done.releases]).items():
+        observe_alike(RELEASE_LAG_SECONDS, (done.at - release_at).total_seconds(), times=holds)
     if done.unfunded:
         HOLDS_AWAITING_CREDIT.inc(len(done.unfunded))
         log.warning("holds_await_credit", count=len(done.unfunded), first_hold_id=str(done.unfunded[0]))
