@@ -10,7 +10,7 @@ from orders import CURRENCY, SHOP
 from sqlalchemy import create_engine
 
 from infra.books.chain import chain_postings
-from infra.books.postings import seal_postings
+from infra.books.postings import roll_up_postings
 from infra.postgres.sweep_marks import set_mark
 
 _SELLERS = 10_000
@@ -182,7 +182,7 @@ def _seal(database_url: str) -> None:
     engine = create_engine("postgresql+psycopg://" + database_url.split("://", 1)[1])
     try:
         with engine.begin() as connection:
-            seal_postings(connection)
+            roll_up_postings(connection)
         chained = 1
         while chained:
             with engine.begin() as connection:

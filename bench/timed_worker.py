@@ -5,7 +5,7 @@ import sys
 import time
 from pathlib import Path
 
-from infra.crash_points import watch
+from infra.failpoints import watch
 
 if __name__ == "__main__":
     _, file, module = sys.argv

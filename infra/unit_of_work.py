@@ -18,7 +18,7 @@ from sqlalchemy import Connection, Engine, text
 from sqlalchemy.exc import IntegrityError
 
 from infra.books.postings import record_postings
-from infra.crash_points import reach
+from infra.failpoints import failpoint
 from infra.messaging.asked_again import copy_answers
 from infra.messaging.commands import MAX_IDS, Command
 from infra.messaging.outbox import (
@@ -52,17 +52,17 @@ class Step:
 
     `vouched_until` is the latest moment that has come by another clock as well, see `DatabaseClock`.
 
-    `all_new` is the hope that every key to be written is new: writing is cheaper, and a known key fails the
-    transaction, after which `Steps.carry_out` does the work again without it.
+    With `optimistic`, rows are inserted without ON CONFLICT. A unique violation then rolls the transaction
+    back, and `Steps.carry_out` runs the work again with ON CONFLICT DO NOTHING.
     """
 
     def __init__(
-        self, connection: Connection, now: datetime, *, vouched_until: datetime, all_new: bool = False
+        self, connection: Connection, now: datetime, *, vouched_until: datetime, optimistic: bool = False
     ) -> None:
         self.connection = connection
         self.now = now
         self.vouched_until = vouched_until
-        self.all_new = all_new
+        self.optimistic = optimistic
         self._events: list[StoredEvent] = []
         self._again: list[UUID] = []
         self._repeated: list[StoredEvent] = []
@@ -127,9 +127,9 @@ class Step:
 
     def finish(self, *, grace_seconds: float) -> list[OutboxRow]:
         """Write what was collected; called once, right before the commit."""
-        record_postings(self.connection, self._postings, booked_at=self.now, all_new=self.all_new)
+        record_postings(self.connection, self._postings, booked_at=self.now, optimistic=self.optimistic)
         new = list({event.event_id.int: event for event in self._events}.values())
-        known = write_events(self.connection, new, all_new=self.all_new)
+        known = write_events(self.connection, new, optimistic=self.optimistic)
         # Published as it was kept, not as this step would tell it now: one id, one event for ever.
         again = find_events(self.connection, known.union(self._again))
         if known:
@@ -187,13 +187,13 @@ class Steps:
         """
         if monotonic() >= self._ask_first_until:
             try:
-                with self._open(name, all_new=True) as step:
+                with self._open(name, optimistic=True) as step:
                     return work(step)
             except IntegrityError as error:
                 if not isinstance(error.orig, UniqueViolation):
                     raise
                 self._ask_first_until = monotonic() + _ASK_FIRST_SECONDS
-        with self._open(name, all_new=False) as step:
+        with self._open(name, optimistic=False) as step:
             return work(step)
 
     def begin(self, name: str = "step") -> AbstractContextManager[Step]:
@@ -205,20 +205,20 @@ class Steps:
         An error that leaves the block says nothing about the commit when the connection broke: the
         caller tries the same messages again, and every effect is keyed so that it happens once.
         """
-        return self._open(name, all_new=False)
+        return self._open(name, optimistic=False)
 
     @contextmanager
-    def _open(self, name: str, *, all_new: bool) -> Iterator[Step]:
-        reach(f"{name}: before begin")
+    def _open(self, name: str, *, optimistic: bool) -> Iterator[Step]:
+        failpoint(f"{name}: before begin")
         with self._begin_transaction() as connection:
             began = self._clock.begin_look()
             now: datetime = connection.execute(text("SELECT clock_timestamp()")).scalar_one()
             self._clock.end_look(now, began)
-            step = Step(connection, now, vouched_until=self._clock.vouched_until(), all_new=all_new)
+            step = Step(connection, now, vouched_until=self._clock.vouched_until(), optimistic=optimistic)
             yield step
             rows = step.finish(grace_seconds=self._grace_seconds)
-            reach(f"{name}: before commit")
-        reach(f"{name}: committed")
+            failpoint(f"{name}: before commit")
+        failpoint(f"{name}: committed")
         if rows:
             self._after_commit(rows)
-        reach(f"{name}: followed up")
+        failpoint(f"{name}: followed up")

@@ -36,7 +36,7 @@ _FIRST_WORDS: Final = {
     "statement": ("statement", "show_statement"),
     "claim": ("claims", "app"),
     "refund": ("refunds", "app"),
-    "dispute": ("recourse", "dispute_app"),
+    "dispute": ("disputes", "dispute_app"),
     "suspense": ("suspense", "app"),
     "book": ("house_books", "app"),
     "reconcile": ("reconcile", "reconcile"),

@@ -67,7 +67,7 @@ def take_in(
         arrivals += _arrivals(invalid, map(invalid_id, invalid))
     proof_id = new_id() if events and events[0].message is not None else None
     known = register_arrivals(
-        step.connection, arrivals, now=step.now, proof_id=proof_id, all_new=step.all_new
+        step.connection, arrivals, now=step.now, proof_id=proof_id, optimistic=step.optimistic
     )
     if proof_id is not None:
         _keep_messages(step, proof_id, [one for one in events if one.key not in known] if known else events)

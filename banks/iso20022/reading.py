@@ -21,7 +21,7 @@ from banks.iso20022.folders import BankSide, claim, give_back, let_wait, move, s
 from banks.iso20022.messages import ACCOUNT_MESSAGES, MessageKind, Unreadable
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements import StatementBook, Survey, survey
-from infra.crash_points import reach
+from infra.failpoints import failpoint
 from infra.files import write_whole
 from infra.security.encryption import Vault
 
@@ -147,13 +147,13 @@ class FileReader:
             with self._engine.begin() as connection:
                 facts = self._apply(connection, path, name, kind, surveys)
                 reading_store.write_file(connection, {**row, "state": _READ, "kind": kind, **facts})
-                reach("statements: read")
+                failpoint("statements: read")
         except Exception as error:
             if _is_ours(error):
                 raise
             self._refuse(path, {**row, "state": _REFUSED, "sentence": _sentence(error)})
             return
-        reach("statements: booked")
+        failpoint("statements: booked")
         log.info("bank_file_read", file=name, kind=kind, entries=facts["entries"], sentence=facts["sentence"])
         self._put_away(path, self._folders.done, name)
 
@@ -185,7 +185,7 @@ class FileReader:
     @staticmethod
     def _put_away(path: Path, folder: Path, name: str) -> None:
         move(path, folder / name)
-        reach("statements: put away")
+        failpoint("statements: put away")
 
 
 def digest(path: Path) -> str:

@@ -32,7 +32,7 @@ from banks.iso20022.pain001 import (
     write_payment_file,
 )
 from banks.iso20022.profile import Account, Profile
-from infra.crash_points import reach
+from infra.failpoints import failpoint
 from infra.security.encryption import Vault
 
 log = structlog.get_logger(__name__)
@@ -210,23 +210,23 @@ class PaymentWriter:
         message_id = file["message_id"]
         # Not the name that the bank sees: the profile may say another by the time it is given.
         prepared = f"{message_id}.xml"
-        reach("payments: decided")
+        failpoint("payments: decided")
         if file["stage"] == "decided":
             if not self._kept.has(message_id):
                 content = write_payment_file(self._describe(file), self._profile.payments)
                 self._bank_side.prepare(prepared, content)
-                reach("payments: prepared")
+                failpoint("payments: prepared")
                 self._kept.keep(message_id, content)
-            reach("payments: kept")
+            failpoint("payments: kept")
             with self._engine.begin() as connection:
                 is_ours = store.mark_kept(connection, message_id)
             self._decided.discard(message_id)
             if not is_ours:
                 self._kept.path(message_id).unlink()
                 raise CannotStart(f"another connector has taken over: it pays what {message_id} was to pay")
-            reach("payments: noted")
+            failpoint("payments: noted")
         self._bank_side.release(prepared, self._name(file))
-        reach("payments: released")
+        failpoint("payments: released")
         with self._engine.begin() as connection:
             store.mark_handed_over(connection, message_id)
         log.info("payment_file_handed_over", message_id=message_id)

@@ -39,14 +39,14 @@ class SellerCurrency(NamedTuple):
 
 
 def record_postings(
-    connection: Connection, postings: Sequence[Posting], *, booked_at: datetime, all_new: bool = False
+    connection: Connection, postings: Sequence[Posting], *, booked_at: datetime, optimistic: bool = False
 ) -> None:
     """
     Write postings in the caller's transaction and carry the withdrawable balances along.
 
     A posting whose id is known with the same content, or stands twice among these, moves nothing the second
     time. Balance rows are taken in key order, so two calls cannot deadlock. Amounts are minor units. With
-    `all_new` a known id fails the transaction, see `Steps.carry_out`.
+    `optimistic` a known id fails the transaction, see `Steps.carry_out`.
 
     Raises:
         ConflictingPosting: an id is known with other content. The transaction must be rolled back.
@@ -63,7 +63,7 @@ def record_postings(
             postings_table,
             {"posting_id": ids, **_columns(ordered, booked_at)},
             key=("posting_id",),
-            all_new=all_new,
+            optimistic=optimistic,
             often_equal=(
                 "kind",
                 "shop_id",
@@ -110,7 +110,7 @@ def lock_available(connection: Connection, keys: Iterable[SellerCurrency]) -> di
     return balances
 
 
-def seal_postings(connection: Connection) -> int:
+def roll_up_postings(connection: Connection) -> int:
     """
     Fold every posting that is certain to be committed into the subtotals; return how many.
 

@@ -51,14 +51,14 @@ def register_arrivals(
     *,
     now: datetime,
     proof_id: UUID | None = None,
-    all_new: bool = False,
+    optimistic: bool = False,
 ) -> dict[tuple[str, str], Seen]:
     """
     Record arrivals in the caller's transaction and return the records of those that are not new.
 
     No `(source, event_id)` may stand twice in one call. Rows are written in key order, so two
     transactions with the same events wait for each other instead of deadlocking; the second then finds
-    the first's rows. `proof_id` names the signed messages that they came in. With `all_new` a known one
+    the first's rows. `proof_id` names the signed messages that they came in. With `optimistic` a known one
     fails the transaction, see `Steps.carry_out`.
     """
     known_before = _find_known_before(connection, arrivals)
@@ -76,7 +76,7 @@ def register_arrivals(
                 "proof_id": [proof_id] * len(ordered),
             },
             key=("source", "event_id"),
-            all_new=all_new,
+            optimistic=optimistic,
             often_equal=("source", "type", "received_at", "proof_id"),
         )
     }

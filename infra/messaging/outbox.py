@@ -64,12 +64,12 @@ OutboxRow = CommandRow | EventsRow
 
 
 def write_events(
-    connection: Connection, events: Sequence[StoredEvent], *, all_new: bool = False
+    connection: Connection, events: Sequence[StoredEvent], *, optimistic: bool = False
 ) -> set[UUID]:
     """
     Keep events, no id of which stands here twice; return the ids that are known and stay as they are.
 
-    With `all_new` a known id fails the transaction, see `Steps.carry_out`.
+    With `optimistic` a known id fails the transaction, see `Steps.carry_out`.
     """
     ordered = sorted_by(events, "event_id.int")
     left_out = insert_unless_known(
@@ -77,7 +77,7 @@ def write_events(
         events_table,
         columns_of(StoredEvent, ordered),
         key=("event_id",),
-        all_new=all_new,
+        optimistic=optimistic,
         often_equal=("shop_id", "type", "occurred_at"),
     )
     return {row.event_id for row in left_out}

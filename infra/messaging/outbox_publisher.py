@@ -19,7 +19,7 @@ from msgspec import UNSET, Raw
 from sqlalchemy import Engine
 from sqlalchemy.exc import SQLAlchemyError
 
-from infra.crash_points import reach
+from infra.failpoints import failpoint
 from infra.messaging.outbox import CommandRow, EventsRow, OutboxRow, mark_published, postpone
 from infra.rabbitmq.messages import Outgoing, PublishOutcome, command_message
 from infra.rabbitmq.publisher import Publisher
@@ -95,7 +95,7 @@ class OutboxPublisher:
         publishing = self._tracing.publishing(rows) if self._tracing is not None else None
         headers = publishing.headers if publishing is not None else {}
         traceparents = publishing.traceparents if publishing is not None else {}
-        reach("outbox: before publish")
+        failpoint("outbox: before publish")
         messages = [
             self._compose(row, now, headers.get(position), traceparents) for position, row in enumerate(rows)
         ]
@@ -105,7 +105,7 @@ class OutboxPublisher:
             )
         )
         outcomes = [PublishOutcome.UNSAYABLE if message is None else next(answers) for message in messages]
-        reach("outbox: confirmed")
+        failpoint("outbox: confirmed")
         if publishing is not None:
             publishing.done(outcomes)
         confirmed = [

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 import structlog
 
-from infra.crash_points import reach
+from infra.failpoints import failpoint
 from infra.observability.metrics import QUARANTINED
 from infra.rabbitmq.messages import (
     DETAIL_HEADER,
@@ -51,7 +51,7 @@ def put_in_quarantine(
     """
     if not refused:
         return
-    reach("quarantine: before publish")
+    failpoint("quarantine: before publish")
     copies = [
         quarantine_message(delivery, refusal.reason, refusal.detail, refusal.signed_by)
         for delivery, refusal in refused
@@ -60,7 +60,7 @@ def put_in_quarantine(
     for copy, outcome in zip(copies, outcomes, strict=True):
         if outcome is not PublishOutcome.CONFIRMED:
             raise QuarantineUnavailable(copy, outcome)
-    reach("quarantine: confirmed")
+    failpoint("quarantine: confirmed")
     for delivery, refusal in refused:
         QUARANTINED.labels(refusal.reason.value).inc()
         log.warning(

@@ -9,7 +9,7 @@ of a batch are timed once, and every order of it gets spans of its own, in its o
 event that began it, kept in PostgreSQL beside the rows (`infra/messaging/trace_contexts.py`); the
 `traceparent` of a command says which process sent it, and becomes a link.
 
-The stages are those that the code names anyway, with `reach`; see infra/crash_points.py.
+The stages are those that the code names anyway, with `reach`; see infra/failpoints.py.
 """
 
 import threading
@@ -33,7 +33,7 @@ from opentelemetry.util.types import AttributeValue
 from sqlalchemy import Connection, Engine, event
 from sqlalchemy.exc import SQLAlchemyError
 
-from infra import crash_points
+from infra import failpoints
 from infra.messaging.commands import Command
 from infra.messaging.ingress import InboundEvent
 from infra.messaging.outbox import CommandRow, EventsRow, OutboxRow
@@ -90,7 +90,7 @@ class Tracing:
         self._engine = engine
         self._provider = provider
         self._tracer = provider.get_tracer("holdfast")
-        crash_points.watch(note_stage)
+        failpoints.watch(note_stage)
         event.listen(engine, "before_cursor_execute", statement_begins)
         event.listen(engine, "after_cursor_execute", statement_ends)
 

@@ -51,7 +51,7 @@ def insert_unless_known(
     columns: Mapping[str, Sequence[Any]],
     *,
     key: Sequence[str],
-    all_new: bool = False,
+    optimistic: bool = False,
     often_equal: Sequence[str] = (),
 ) -> list[Any]:
     """
@@ -61,16 +61,16 @@ def insert_unless_known(
     order given, `key` must tell them apart, and whoever is told of rows left out must compare the existing
     content.
 
-    With `all_new` nothing is asked, which costs PostgreSQL a good part less, and a row that meets a key
+    With `optimistic` nothing is asked, which costs PostgreSQL a good part less, and a row that meets a key
     fails the transaction. Columns that are `often_equal` then travel as one value where all their values
     are the same; each of them may double the number of statements to prepare, so name only those.
 
     Raises:
-        sqlalchemy.exc.IntegrityError: with `all_new`, a key is known.
+        sqlalchemy.exc.IntegrityError: with `optimistic`, a key is known.
     """
     if not next(iter(columns.values())):
         return []
-    if not all_new:
+    if not optimistic:
         statement = _insert_and_tell(table, tuple(columns), tuple(key))
         return list(
             connection.execute(statement, {name: _packed(table, name, columns[name]) for name in columns})

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import structlog
 
-from infra.crash_points import reach
+from infra.failpoints import failpoint
 from infra.observability.metrics import MESSAGES
 from infra.rabbitmq.availability import Availability
 from infra.rabbitmq.batch import Batch
@@ -207,9 +207,9 @@ class BatchRunner:
                 if failure is Failure.UNAVAILABLE and futile >= (RECOVERIES_BEFORE_OTHERS if patient else 1):
                     return _Failed(positions[0], failure, error)
             else:
-                reach("batch: before acknowledge")
+                failpoint("batch: before acknowledge")
                 batch.settle(positions)
-                reach("batch: acknowledged")
+                failpoint("batch: acknowledged")
                 MESSAGES.labels(batch.deliveries[0].queue_name, _DONE).inc(len(positions))
                 return None
         raise _GivenUp
@@ -248,9 +248,9 @@ class BatchRunner:
         while rest.to_send:
             if batch.abandoned:
                 raise _GivenUp
-            reach("retry: before publish")
+            failpoint("retry: before publish")
             outcomes = self._publish([message for _, message in rest.to_send])
-            reach("retry: confirmed")
+            failpoint("retry: confirmed")
             answered = list(zip(rest.to_send, outcomes, strict=True))
             batch.settle(position for (position, _), out in answered if out is PublishOutcome.CONFIRMED)
             refused = [(entry, out) for entry, out in answered if out is not PublishOutcome.CONFIRMED]

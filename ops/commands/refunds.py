@@ -6,8 +6,8 @@ from typing import Annotated, Any
 import typer
 
 from ledger.states import RefundState
+from ops.commands.disputes import request_refund
 from ops.commands.endings import end_unknown_refund
-from ops.commands.recourse import request_refund
 from ops.dual_control import Deed, require_second_above_bound, require_two_people
 from ops.environment import Environment, Need
 from ops.failures import BadUsage, CommandFailed, unknown
@@ -24,7 +24,7 @@ from ops.options import (
 from ops.output import money, print_json, print_table, say
 from ops.store.actions import Action, record_actions
 from ops.store.bounds import BoundKind
-from ops.store.remedies import find_refund_sellers, find_refunds
+from ops.store.manual_resolution import find_refund_sellers, find_refunds
 from ops.store.senders import is_shop
 from workers.payout.refunds.operator import CannotRemedy, Remedied, retry_refund, settle_refund_by_hand
 

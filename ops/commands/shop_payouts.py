@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 from pydantic import TypeAdapter, ValidationError
 
-from infra.books.own_money import find_own_money
+from infra.books.platform_balance import find_platform_balance
 from infra.security.destinations import destination_context, mask_destination
 from infra.unit_of_work import Step
 from ledger.accounts import NO_SELLER
@@ -137,7 +137,9 @@ def list_payouts(shop: ShopArgument, *, json: JsonOption = False) -> None:
     with Environment(Need.DATABASE).reading() as connection:
         if not is_shop(connection, shop):
             raise unknown("shop", shop)
-        own = {one: find_own_money(connection, shop, one) for one in find_own_currencies(connection, shop)}
+        own = {
+            one: find_platform_balance(connection, shop, one) for one in find_own_currencies(connection, shop)
+        }
         payouts = find_shop_payouts(connection, shop)
     if json:
         balances = {

@@ -26,7 +26,7 @@ from ops.output import money, print_json, print_table, say
 from ops.reference_hints import likeness
 from ops.store.actions import Action, record_actions
 from ops.store.bounds import BoundKind
-from ops.store.remedies import count_suspense, find_order_sellers, find_suspense
+from ops.store.manual_resolution import count_suspense, find_order_sellers, find_suspense
 from ops.store.senders import is_shop
 from workers.payment.bank_lines.operator import (
     Assigned,

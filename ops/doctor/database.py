@@ -24,9 +24,9 @@ from ops.doctor.sweep import look_at_sweep
 from ops.environment import Need
 from ops.failures import database_place, diagnose_database_error
 from ops.store.deployment import find_day_length, is_contracted
+from ops.store.manual_resolution import count_unremedied
 from ops.store.payouts import count_in_review, find_pauses
 from ops.store.quarantine import count_open
-from ops.store.remedies import count_unremedied
 from ops.store.shop_money import find_shops_with_neither
 from workers.exporter.books import GAUGES
 

@@ -5,7 +5,7 @@ from datetime import datetime
 from sqlalchemy import Connection, text
 
 from infra.books.chain import look_by_id_next
-from infra.books.postings import seal_postings
+from infra.books.postings import roll_up_postings
 from infra.books.records import make_records_ours
 from infra.postgres.engine import lift_time_outs
 
@@ -38,7 +38,7 @@ def reseal(connection: Connection) -> tuple[int, int]:
     connection.execute(text("UPDATE seal SET horizon = '0'"))
     look_by_id_next(connection)
     # This transaction's own rows stay in the tail; the relay's next seal folds them in.
-    return changed, seal_postings(connection)
+    return changed, roll_up_postings(connection)
 
 
 def find_last_heard(connection: Connection, until: datetime | None) -> dict[str, datetime]:

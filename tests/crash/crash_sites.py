@@ -14,7 +14,7 @@ import pika
 from sqlalchemy import Engine, text
 
 from infra.books.audit import run_audit
-from infra.crash_points import CRASH_AT_VARIABLE, CRASH_EXIT_CODE
+from infra.failpoints import CRASH_AT_VARIABLE, CRASH_EXIT_CODE
 from infra.keys.own import ensure_own_keys, find_own_public_keys
 from infra.keys.senders import add_sender_key
 from infra.rabbitmq import declaring, topology

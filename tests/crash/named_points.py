@@ -26,13 +26,13 @@ class NamedPoints:
 
 
 def read_named_points() -> NamedPoints:
-    """Read every `reach(…)` of infra/ and workers/, and every step that workers/ begins or carries out."""
+    """Read every `failpoint(…)` of infra/ and workers/, and every step that workers/ begins."""
     found = NamedPoints()
     for path in sorted([*(CHECKOUT / "workers").rglob("*.py"), *(CHECKOUT / "infra").rglob("*.py")]):
         for call in _calls(path):
             where = f"{path.relative_to(CHECKOUT)}:{call.lineno}"
-            if _is_reach(call):
-                _take_reach(found, call, path, where)
+            if _is_failpoint(call):
+                _take_failpoint(found, call, path, where)
             elif _begins_step(call) and path.is_relative_to(CHECKOUT / "workers"):
                 _take(found.steps, found.nameless, call, where)
     return found
@@ -44,8 +44,8 @@ def _calls(path: Path) -> Iterator[ast.Call]:
             yield node
 
 
-def _is_reach(call: ast.Call) -> bool:
-    return isinstance(call.func, ast.Name) and call.func.id == "reach"
+def _is_failpoint(call: ast.Call) -> bool:
+    return isinstance(call.func, ast.Name) and call.func.id == "failpoint"
 
 
 def _begins_step(call: ast.Call) -> bool:
@@ -55,7 +55,7 @@ def _begins_step(call: ast.Call) -> bool:
     return not ast.unparse(call.func.value).endswith(("engine", "connection"))
 
 
-def _take_reach(found: NamedPoints, call: ast.Call, path: Path, where: str) -> None:
+def _take_failpoint(found: NamedPoints, call: ast.Call, path: Path, where: str) -> None:
     [argument] = call.args
     if path == STEP and isinstance(argument, ast.JoinedStr):
         # A place of every step: the step's name comes first, then what stands in the text.

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from infra.crash_points import CRASH_EXIT_CODE
+from infra.failpoints import CRASH_EXIT_CODE
 from infra.rabbitmq.delay_lanes import period_lanes
 from tests.crash.crash_sites import NET, Begin, Site
 from tests.crash.outcomes import heard

@@ -30,7 +30,7 @@ TALES = {tale.name: tale for scenario in SCENARIOS for tale in tales_of(scenario
 
 
 def test_every_step_and_every_point_has_a_name_of_its_own() -> None:
-    assert POINTS.nameless == [], "begin() and reach() need a literal name, or no test can find the place"
+    assert POINTS.nameless == [], "begin() and failpoint() need a literal name, or no test can find the place"
     assert sorted(POINTS.steps) == sorted(set(POINTS.steps))
     assert sorted(POINTS.others) == sorted(set(POINTS.others))
     assert set(POINTS.places_of_a_step) == {"before begin", "before commit", "committed", "followed up"}

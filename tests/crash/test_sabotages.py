@@ -13,7 +13,7 @@ import pytest
 from sqlalchemy import Engine
 
 from infra.books.audit import run_audit
-from infra.crash_points import CRASH_EXIT_CODE
+from infra.failpoints import CRASH_EXIT_CODE
 from infra.keys.own import ensure_own_keys
 from infra.messaging.outbox_publisher import OutboxPublisher
 from infra.rabbitmq import declaring, topology

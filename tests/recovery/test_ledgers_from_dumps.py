@@ -11,7 +11,7 @@ from sqlalchemy.exc import ProgrammingError
 
 from infra.books.audit import run_audit
 from infra.books.chain import chain_postings, chain_records, read_coverage
-from infra.books.postings import read_seller_balances, seal_postings
+from infra.books.postings import read_seller_balances, roll_up_postings
 from infra.postgres.roles import GRANTS, grant_roles, role_name, role_statements
 from ops import cli
 from sandbox.postgres import PrivatePostgres
@@ -31,7 +31,7 @@ def trade(desk: Desk, shop: str) -> None:
     """A release of 10,000 for one seller, sealed if it may be."""
     desk.released_order(shop, splits={"s-1": 10_000})
     with desk.engine.begin() as connection:
-        seal_postings(connection)
+        roll_up_postings(connection)
 
 
 @pytest.mark.timeout(120)
@@ -129,7 +129,7 @@ def test_a_reseal_is_the_owners_and_leaves_nothing_unproven(  # noqa: PLR0915 - 
         with owner.connect() as connection:
             assert not read_coverage(connection).judged, "and the audit says so"
     with database_engine(logins["relay"]) as relay:
-        for work in (seal_postings, chain_postings):
+        for work in (roll_up_postings, chain_postings):
             with relay.begin() as connection:
                 assert work(connection) > 0
     with database_engine(logins["operator"]) as operator, operator.connect() as connection:

@@ -26,7 +26,7 @@ import httpx
 import banks.simulated.server  # noqa: F401 - as the next, for processes that are born later
 import ops.cli
 import workers.exporter.books  # noqa: F401
-from infra import crash_points
+from infra import failpoints
 from tests.crash import sabotages
 from tests.workflow_support import certificates
 from tests.workflow_support.nursery import place_of_death
@@ -58,9 +58,9 @@ def _die_at_first(places: Collection[str], told: Path) -> None:
             # Never given back: whoever comes to the next place meanwhile gets no further.
             dying.acquire()
             told.write_text(place)
-            os._exit(crash_points.CRASH_EXIT_CODE)
+            os._exit(failpoints.CRASH_EXIT_CODE)
 
-    crash_points.watch(end_there)
+    failpoints.watch(end_there)
 
 
 def _live(order: dict[str, Any]) -> int:
@@ -74,7 +74,7 @@ def _live(order: dict[str, Any]) -> int:
         del os.environ[name]
     os.environ.update(order["environment"])
     # It reads its variable at import, which was before this process was born.
-    importlib.reload(crash_points)
+    importlib.reload(failpoints)
     if order["sabotage"] is not None:
         getattr(sabotages, order["sabotage"])()
     if order["die_at"]:

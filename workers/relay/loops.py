@@ -9,8 +9,8 @@ from functools import partial
 import structlog
 from sqlalchemy.exc import SQLAlchemyError
 
-from infra.books.postings import seal_postings
-from infra.crash_points import reach
+from infra.books.postings import roll_up_postings
+from infra.failpoints import failpoint
 from infra.messaging.full_queues import bring_back, find_full, note_refused, note_taken, set_aside
 from infra.messaging.outbox import (
     MAX_BACK_OFF_SECONDS,
@@ -67,7 +67,7 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
 
     def seal() -> bool:
         with process.engine.begin() as connection:
-            seal_postings(connection)
+            roll_up_postings(connection)
         return False
 
     def sweep_once() -> bool:
@@ -164,7 +164,7 @@ def publish_events(process: WorkerProcess) -> int:
 
 
 def _publish(process: WorkerProcess, rows: Sequence[OutboxRow]) -> Published:
-    reach("relay: leased")
+    failpoint("relay: leased")
     published = process.outbox.publish(rows)
     if rows:
         log.info("outbox_relayed", leased=len(rows), published=published.confirmed)

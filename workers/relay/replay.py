@@ -16,7 +16,7 @@ import pika.exceptions
 import structlog
 from sqlalchemy import Connection
 
-from infra.crash_points import reach
+from infra.failpoints import failpoint
 from infra.observability.metrics import REPLAYED, REPLAYING
 from infra.postgres import replays
 from infra.postgres.forgotten import Loss, find_open_loss, mark_replayed
@@ -249,7 +249,7 @@ class _Replaying:
         messages = [_again(one.message) for one in window]
         with self._process.engine.connect() as connection:
             awaited = Awaited(connection, window)
-        reach("replay: before publish")
+        failpoint("replay: before publish")
         while messages:
             self._go_on()
             outcomes = self._process.publisher.publish(
@@ -262,7 +262,7 @@ class _Replaying:
             ]
             if messages:
                 self._stopping.wait(_AGAIN_SECONDS)
-        reach("replay: published")
+        failpoint("replay: published")
         REPLAYED.inc(len(window))
         while (not_taken := self._look(awaited)) is None:
             self._go_on()

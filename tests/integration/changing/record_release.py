@@ -23,7 +23,7 @@ sys.path.insert(0, str(_TESTS.parent))
 
 from sqlalchemy import Engine
 
-from infra.books.postings import seal_postings
+from infra.books.postings import roll_up_postings
 from infra.messaging.commands import Command
 from infra.messaging.outbox import delete_published, lease_commands, lease_events, mark_published, postpone
 from infra.postgres.migrate import migrate
@@ -165,7 +165,7 @@ def _relay(desk: Desk, engine: Engine) -> None:
         mark_published(connection, [row.outbox_id for row in rows[1:]])
         postpone(connection, [rows[0].outbox_id], base_seconds=0.5)
     with engine.begin() as connection:
-        seal_postings(connection)
+        roll_up_postings(connection)
     with engine.begin() as connection:
         delete_published(connection, retention_seconds=1, limit=10)
     sweep(desk.steps, grace_seconds=0.0, queue_depth=lambda _queue: 0)

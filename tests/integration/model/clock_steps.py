@@ -2,7 +2,7 @@
 
 import hypothesis.strategies as st
 
-from infra.books.postings import seal_postings
+from infra.books.postings import roll_up_postings
 from infra.messaging.outbox import CommandRow
 from tests.integration.model.beside_the_books import HOUR, MINUTE, PERIOD_SECONDS, BesideTheBooks, step
 from tests.workflow_support.desk import DAY_SECONDS
@@ -71,7 +71,7 @@ class TimePasses(BesideTheBooks):
     @step()
     def the_ledger_is_sealed(self) -> None:
         with self.engine.begin() as connection:
-            seal_postings(connection)
+            roll_up_postings(connection)
 
     def _clock_forward(self, seconds: int) -> None:
         self._gather_alarms()

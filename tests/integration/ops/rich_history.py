@@ -8,7 +8,7 @@ import pytest
 from sqlalchemy import Engine
 
 from infra.books.chain import chain_postings, chain_records
-from infra.books.postings import seal_postings
+from infra.books.postings import roll_up_postings
 from infra.messaging.outbox import CommandRow
 from infra.security.destinations import destination_context
 from infra.settings import PausePayoutsOn
@@ -268,7 +268,7 @@ def history(engine: Engine) -> Iterator[Engine]:
         register_signers(connection)
     two_who_are_proven(desk)
     with engine.begin() as connection:
-        assert seal_postings(connection) > 0
+        assert roll_up_postings(connection) > 0
     with engine.begin() as connection:
         assert chain_postings(connection) > 0
         assert chain_records(connection) > 0

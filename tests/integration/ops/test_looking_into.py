@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
-from infra.books.postings import seal_postings
+from infra.books.postings import roll_up_postings
 from infra.security.own_keys import decode_base64url
 from infra.security.signatures import Scheme, VerifyingKey, verify
 from tests.integration.ops.broker_access import channel, take_all
@@ -47,7 +47,7 @@ def test_balances_follow_the_money_through_sealing_and_payout(set_up: Holdfast, 
     one = ("balances", "--shop", shop, "--seller", seller, "--json")
     assert set_up(*one).json == {"shop": shop, "seller": seller, "balances": {"CNY": expected}}
     with desk.engine.begin() as connection:
-        seal_postings(connection)
+        roll_up_postings(connection)
     everyone = {entry["seller"]: entry for entry in set_up("balances", "--shop", shop, "--json").json}
     assert everyone == {
         seller: {"shop": shop, "seller": seller, "balances": {"CNY": expected}},

@@ -14,7 +14,7 @@ import psycopg
 import pytest
 from psycopg import errors
 
-from infra.crash_points import CRASH_EXIT_CODE
+from infra.failpoints import CRASH_EXIT_CODE
 from tests.integration.ops.command_runs import Holdfast, Ran, a_public_key
 from tests.integration.ops.proven import Person, Team, approvals, runner
 from tests.workflow_support.desk import Desk

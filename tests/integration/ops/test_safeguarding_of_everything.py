@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 from sqlalchemy import Engine, text
 
-from infra.books.own_money import find_own_money
+from infra.books.platform_balance import find_platform_balance
 from infra.books.safeguarding import read_requirement
 from tests.integration.ops.rich_history import history
 
@@ -29,7 +29,7 @@ def test_requirement_and_cash_differ_by_what_is_named(history: Engine) -> None:
         ).scalar_one()
         owns = {}
         for shop in connection.execute(text("SELECT shop_id FROM shops")).scalars():
-            own = find_own_money(connection, shop, "CNY")
+            own = find_platform_balance(connection, shop, "CNY")
             owns[shop] = own.fees_minor + own.recovered_minor - own.owed_minor - own.lost_minor
     cash = -balances["bank_cash"] - balances.get("cash_transit", 0)
     house = sum(balances.get(account, 0) for account in ("own_money", "income", "costs"))

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import pytest
 from sqlalchemy.exc import IntegrityError
 
-from infra.books.own_money import find_own_money
+from infra.books.platform_balance import find_platform_balance
 from infra.unit_of_work import Steps
 from ops.commands.shop_payouts import _lock
 from tests.integration.ops.command_runs import Holdfast, Ran, books_are_right
@@ -67,7 +67,7 @@ class Till:
 
     def payable(self, source: Source) -> int:
         with self.desk.engine.connect() as connection:
-            return find_own_money(connection, self.shop, "CNY").payable_minor(source)
+            return find_platform_balance(connection, self.shop, "CNY").payable_minor(source)
 
 
 @pytest.fixture

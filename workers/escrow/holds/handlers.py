@@ -95,7 +95,7 @@ def _hold_payments(step: Step, payment_ids: Sequence[UUID], *, day_seconds: int)
     payments = store.find_payments(step.connection, payment_ids)
     decided = decide_holds(payments, now=step.now, day_seconds=day_seconds)
     holds = list(chain.from_iterable(decided))
-    known = store.insert_holds(step.connection, holds, all_new=step.all_new)
+    known = store.insert_holds(step.connection, holds, optimistic=step.optimistic)
     if known or not all(decided):
         is_new = [bool(of_order) and of_order[0].hold_id not in known for of_order in decided]
         payments, decided = list(compress(payments, is_new)), list(compress(decided, is_new))

@@ -55,11 +55,11 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
     ]
 
 
-def insert_holds(connection: Connection, rows: Sequence[NewHold], *, all_new: bool = False) -> set[UUID]:
+def insert_holds(connection: Connection, rows: Sequence[NewHold], *, optimistic: bool = False) -> set[UUID]:
     """
     Insert holds that are not booked yet; return the ids of those that were. A repeat writes nothing.
 
-    With `all_new` a repeat fails the transaction, see `Steps.carry_out`.
+    With `optimistic` a repeat fails the transaction, see `Steps.carry_out`.
     """
     ordered = sorted_by(rows, "hold_id.int")
     return {
@@ -69,7 +69,7 @@ def insert_holds(connection: Connection, rows: Sequence[NewHold], *, all_new: bo
             holds,
             columns_of(NewHold, ordered),
             key=("hold_id",),
-            all_new=all_new,
+            optimistic=optimistic,
             often_equal=(
                 "shop_id",
                 "seller_id",

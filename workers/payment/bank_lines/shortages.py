@@ -7,7 +7,7 @@ In a step of their own: what a shop's own money is has to be committed before it
 from collections.abc import Iterable, Sequence
 from uuid import UUID
 
-from infra.books.own_money import find_own_money, lock_own_money
+from infra.books.platform_balance import find_platform_balance, lock_platform_balance
 from infra.unit_of_work import Step
 from ledger.accounts import AccountKind
 from workers.payment.bank_lines import store
@@ -27,8 +27,8 @@ def lock_bearable(step: Step, purses: Iterable[Purse]) -> dict[Purse, int]:
     """
     bearable: dict[Purse, int] = {}
     for shop_id, currency in sorted(set(purses)):
-        lock_own_money(step.connection, shop_id, currency)
-        own = find_own_money(step.connection, shop_id, currency)
+        lock_platform_balance(step.connection, shop_id, currency)
+        own = find_platform_balance(step.connection, shop_id, currency)
         bearable[shop_id, currency] = own.payable_minor(AccountKind.FEES)
     return bearable
 

@@ -117,7 +117,7 @@ def _insert(step: Step, rows: Sequence[store.NewPayment], shops: Mapping[str, st
         repeats = store.find_unkeyed_repeats(step.connection, rows)
     if repeats:
         rows = [row for row in rows if row.payment_id not in repeats]
-    return repeats | store.insert_payments(step.connection, rows, all_new=step.all_new)
+    return repeats | store.insert_payments(step.connection, rows, optimistic=step.optimistic)
 
 
 def _find_faults(

@@ -121,12 +121,12 @@ def find_unkeyed_repeats(connection: Connection, rows: Sequence[NewPayment]) -> 
 
 
 def insert_payments(
-    connection: Connection, rows: Sequence[NewPayment], *, all_new: bool = False
+    connection: Connection, rows: Sequence[NewPayment], *, optimistic: bool = False
 ) -> set[UUID]:
     """
     Insert payments whose order is new and whose bank reference is free; return the ids left out.
 
-    With `all_new` any other fails the transaction, see `Steps.carry_out`.
+    With `optimistic` any other fails the transaction, see `Steps.carry_out`.
     """
     ordered = sorted_by(rows, "shop_id", "order_id")
     return {
@@ -136,7 +136,7 @@ def insert_payments(
             payments,
             columns_of(NewPayment, ordered),
             key=("payment_id",),
-            all_new=all_new,
+            optimistic=optimistic,
             often_equal=("shop_id", "state", "reason", "currency", "protection_days", "received_at"),
         )
     }

@@ -6,7 +6,7 @@ Until the bank has done it the money lies in suspense; what fails, or comes back
 
 from collections.abc import Iterator, Sequence
 
-from infra.crash_points import reach
+from infra.failpoints import failpoint
 from infra.observability.metrics import REFUNDS
 from infra.rabbitmq.topology import PAYMENT_MATCH
 from infra.unit_of_work import Step, Steps
@@ -68,9 +68,9 @@ def check_credit_returns(
 def _ask_and_book(
     steps: Steps, to_ask: life_cycle.ToAsk[CreditReturn], tools: TransferTools, *, tries: int
 ) -> None:
-    reach("credit return: before bank")
+    failpoint("credit return: before bank")
     answers = life_cycle.call_bank(CREDIT_RETURN, to_ask, tools)
-    reach("credit return: bank answered")
+    failpoint("credit return: bank answered")
     if not answers:
         return
     with steps.begin("book_credit_return") as step:

@@ -11,7 +11,7 @@ from uuid import UUID
 
 from sqlalchemy import Row, text
 
-from infra.books.own_money import find_own_money, lock_own_money
+from infra.books.platform_balance import find_platform_balance, lock_platform_balance
 from infra.books.postings import SellerCurrency
 from infra.unit_of_work import Step
 from ledger.accounts import HOUSE, NO_SELLER, AccountKind
@@ -140,8 +140,8 @@ def _bear(step: Step, row: Row[Any], borne_by: BorneBy) -> None:
         case BorneBy.SELLER:
             return
         case BorneBy.SHOP:
-            lock_own_money(step.connection, row.shop_id, row.currency)
-            own = find_own_money(step.connection, row.shop_id, row.currency)
+            lock_platform_balance(step.connection, row.shop_id, row.currency)
+            own = find_platform_balance(step.connection, row.shop_id, row.currency)
             bearable = own.payable_minor(AccountKind.FEES)
             if row.missing_minor > bearable:
                 raise CannotBookDifference(

@@ -14,7 +14,7 @@ from uuid import UUID
 
 import structlog
 
-from infra.crash_points import reach
+from infra.failpoints import failpoint
 from infra.observability.metrics import PASSWORD_CHECKS, PASSWORD_LOCKS, begin_at_zero
 from infra.rabbitmq.topology import PAYOUT_PASSWORD
 from infra.security.encryption import Vault
@@ -79,9 +79,9 @@ def check_passwords(steps: Steps, commands: Sequence[CheckPassword], *, tools: P
     while left:
         impatient = time.monotonic() - began > _PATIENCE_SECONDS
         turns, done = _count(steps, left, tools, put_back=impatient)
-        reach("password: before check")
+        failpoint("password: before check")
         checked = [one for one in tools.pool.map(lambda turn: _check(turn, tools), turns) if one is not None]
-        reach("password: checked")
+        failpoint("password: checked")
         done |= _decide(steps, checked, tools)
         done |= {turn.attempt.attempt_id for turn in turns} - {c.turn.attempt.attempt_id for c in checked}
         left = [id_ for id_ in left if id_ not in done]

@@ -9,7 +9,7 @@ from datetime import datetime
 
 from sqlalchemy import Connection, text
 
-from infra.books.own_money import find_own_money, lock_own_money
+from infra.books.platform_balance import find_platform_balance, lock_platform_balance
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import shop_payouts
 from infra.rabbitmq.topology import PAYOUT_BANK
@@ -34,7 +34,7 @@ def propose_shop_payout(step: Step, payout: ShopPayout, *, by: str, why: str) ->
     Raises:
         CannotPayOut: the reference is known with other content, or the shop has no such destination.
     """
-    lock_own_money(step.connection, payout.shop_id, payout.currency)
+    lock_platform_balance(step.connection, payout.shop_id, payout.currency)
     standing = lock_shop_payout(step.connection, payout.shop_id, payout.reference)
     if standing is not None:
         if standing.payout != payout:
@@ -84,7 +84,7 @@ def carry_out_shop_payout(step: Step, payout: ShopPayout, *, by: str, why: str) 
     Raises:
         CannotPayOut: the money is not there any more.
     """
-    lock_own_money(step.connection, payout.shop_id, payout.currency)
+    lock_platform_balance(step.connection, payout.shop_id, payout.currency)
     _refuse_too_much(step.connection, payout)
     _decide(step.connection, payout, "approved", by=by, why=why, now=step.now)
     step.post(
@@ -109,7 +109,7 @@ def reject_shop_payout(step: Step, payout: ShopPayout, *, by: str, why: str) -> 
 
 
 def _refuse_too_much(connection: Connection, payout: ShopPayout) -> None:
-    payable = find_own_money(connection, payout.shop_id, payout.currency).payable_minor(payout.source)
+    payable = find_platform_balance(connection, payout.shop_id, payout.currency).payable_minor(payout.source)
     if payout.amount_minor > payable:
         raise CannotPayOut(
             f"{payout.amount_minor} is more than the {payable} {payout.currency} (minor units) of"

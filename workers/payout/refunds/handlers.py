@@ -8,7 +8,7 @@ people decide what becomes of it.
 from collections.abc import Sequence
 from uuid import UUID
 
-from infra.crash_points import reach
+from infra.failpoints import failpoint
 from infra.observability.metrics import REFUNDS, begin_at_zero
 from infra.unit_of_work import Step, Steps
 from ledger.ids import attempt_suffix, derive_id, refund_part_id
@@ -60,9 +60,9 @@ def check_refunds(steps: Steps, commands: Sequence[CheckRefund], *, tools: Trans
 def _ask_and_book(
     steps: Steps, to_ask: life_cycle.ToAsk[store.Refund], tools: TransferTools, *, tries: int
 ) -> None:
-    reach("refund: before bank")
+    failpoint("refund: before bank")
     answers = life_cycle.call_bank(REFUND, to_ask, tools)
-    reach("refund: bank answered")
+    failpoint("refund: bank answered")
     if not answers:
         return
     with steps.begin("book_refund") as step:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 import structlog
 
-from infra.crash_points import reach
+from infra.failpoints import failpoint
 from infra.security.encryption import Vault
 from infra.unit_of_work import Steps
 from workers.commands import CollectReturns
@@ -49,7 +49,7 @@ def collect_returns(steps: Steps, _commands: Sequence[CollectReturns], *, tools:
         if tools.bank_is_away.is_set():
             log.info("bank_back")
             tools.bank_is_away.clear()
-        reach("returns: bank answered")
+        failpoint("returns: bank answered")
         if not page:
             return
         _book_returns(steps, tools.vault, page)

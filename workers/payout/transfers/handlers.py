@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from uuid import UUID
 
 from infra.books.postings import SellerCurrency
-from infra.crash_points import reach
+from infra.failpoints import failpoint
 from infra.observability.metrics import PAYOUTS, begin_at_zero
 from infra.security.destinations import destination_context
 from infra.unit_of_work import Step, Steps
@@ -46,9 +46,9 @@ def check_transfers(steps: Steps, commands: Sequence[CheckTransfer], *, tools: T
 def _ask_and_book(
     steps: Steps, to_ask: life_cycle.ToAsk[store.Transfer], tools: TransferTools, *, tries: int
 ) -> None:
-    reach("transfer: before bank")
+    failpoint("transfer: before bank")
     answers = life_cycle.call_bank(PAYOUT, to_ask, tools)
-    reach("transfer: bank answered")
+    failpoint("transfer: bank answered")
     if not answers:
         return
     with steps.begin("book_transfer") as step:

@@ -11,7 +11,7 @@ from sqlalchemy import Engine
 
 from banks.errors import CannotStart
 from banks.iso20022.profile import Profile, read_profile
-from infra import crash_points
+from infra import failpoints
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.iso_connector import PROFILE, Connector
 
@@ -50,10 +50,10 @@ def test_a_file_that_comes_while_one_of_its_name_is_read_is_read_next(
 ) -> None:
     def overwrite(place: str) -> None:
         if place == "statements: booked":
-            monkeypatch.setattr(crash_points, "_at_each", lambda _: None)
+            monkeypatch.setattr(failpoints, "_at_each", lambda _: None)
             (connector.profile.folders.incoming / "statement.xml").write_bytes(statement(2))
 
-    monkeypatch.setattr(crash_points, "_at_each", overwrite)
+    monkeypatch.setattr(failpoints, "_at_each", overwrite)
     connector.receive("statement.xml", statement(1))
     connector.reader.read_new()
     assert amounts(connector) == [100, 200]
@@ -129,7 +129,7 @@ def test_a_payment_leaves_under_whatever_name_and_place_the_profile_says_by_then
     connector.writer.start()
     connector.pay("w-1")
     with monkeypatch.context() as failing:
-        failing.setattr(crash_points, "_at_each", fail)
+        failing.setattr(failpoints, "_at_each", fail)
         with pytest.raises(OSError, match="no such name"):
             connector.write()
     reopened(connector, name="PAY.{message_id}.xml")

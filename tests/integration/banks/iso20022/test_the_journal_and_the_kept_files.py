@@ -21,7 +21,7 @@ from banks.iso20022.profile import read_profile
 from banks.iso20022.server import OnlyOne
 from banks.iso20022.writing import FilesMissing
 from banks.wire import Refused
-from infra import crash_points
+from infra import failpoints
 from infra.postgres.advisory_locks import AdvisoryLock
 from infra.security.encryption import Vault
 from tests.workflow_support import iso_files as iso
@@ -92,7 +92,7 @@ def test_two_connectors_on_copies_of_one_folder_hand_over_a_payment_once(
     def begin_another(reached: str) -> None:
         if reached != f"payments: {place}":
             return
-        monkeypatch.setattr(crash_points, "_at_each", lambda _: None)
+        monkeypatch.setattr(failpoints, "_at_each", lambda _: None)
         other = Connector(connector.engine, connector.profile.model_copy(update={"folders": copied}))
         with suppress(FilesMissing):
             other.writer.start()
@@ -100,7 +100,7 @@ def test_two_connectors_on_copies_of_one_folder_hand_over_a_payment_once(
         other.kept.close()
 
     connector.pay("w-1")
-    monkeypatch.setattr(crash_points, "_at_each", begin_another)
+    monkeypatch.setattr(failpoints, "_at_each", begin_another)
     with suppress(CannotStart):
         connector.write()
     connector.kept.close()

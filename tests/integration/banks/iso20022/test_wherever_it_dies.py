@@ -16,7 +16,7 @@ import banks.iso20022
 from banks.errors import CannotStart
 from banks.iso20022.profile import Sftp, read_profile
 from banks.iso20022.sftp import SftpSide
-from infra import crash_points
+from infra import failpoints
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.iso_connector import PROFILE, Connector
 from tests.workflow_support.nursery import wait_until
@@ -60,7 +60,7 @@ def test_a_payment_leaves_once_and_a_line_is_told_once(
     connector.pay("w-1")
     statement = iso.statement([iso.Entry("10.00", text=["ACME-1"])], "0.00", "10.00")
     with monkeypatch.context() as dying:
-        dying.setattr(crash_points, "_at_each", dying_at(place))
+        dying.setattr(failpoints, "_at_each", dying_at(place))
         with pytest.raises(Died):  # noqa: PT012 - one of the two dies
             connector.write()
             connector.receive("1.xml", statement)

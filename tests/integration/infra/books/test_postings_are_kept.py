@@ -13,7 +13,7 @@ from infra.books.postings import (
     lock_available,
     read_seller_balances,
     record_postings,
-    seal_postings,
+    roll_up_postings,
 )
 from ledger.errors import ConflictingPosting
 from ledger.ids import new_id
@@ -202,7 +202,7 @@ def test_a_seller_without_a_balance_has_nothing(engine: Engine) -> None:
 
 def seal(engine: Engine) -> int:
     with engine.begin() as connection:
-        return seal_postings(connection)
+        return roll_up_postings(connection)
 
 
 def read(engine: Engine, shop: str) -> dict[str, dict[str, int]]:
@@ -320,5 +320,5 @@ def test_sealing_reads_only_what_came_since_the_last_seal(engine: Engine) -> Non
     with engine.begin() as connection:
         # What this session read before may not have been counted away yet.
         before = connection.execute(read).scalar_one()
-        assert seal_postings(connection) > 0
+        assert roll_up_postings(connection) > 0
         assert connection.execute(read).scalar_one() == before

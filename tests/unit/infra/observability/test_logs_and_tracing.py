@@ -15,7 +15,7 @@ import structlog
 from opentelemetry.sdk.trace import SpanProcessor, TracerProvider
 from sqlalchemy import create_engine
 
-from infra import crash_points
+from infra import failpoints
 from infra.messaging.ingress import InboundEvent
 from infra.messaging.log_context import command_ids, event_ids
 from infra.messaging.tracing import FLUSH_SECONDS, Tracing
@@ -144,11 +144,11 @@ def test_workers_do_not_import_opentelemetry_while_tracing_is_off() -> None:
 
 
 def test_places_in_the_code_are_not_watched_unless_somebody_asks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(crash_points, "_at_each", None)
-    crash_points.reach("step: committed")
+    monkeypatch.setattr(failpoints, "_at_each", None)
+    failpoints.failpoint("step: committed")
     passed: list[str] = []
-    crash_points.watch(passed.append)
-    crash_points.reach("step: committed")
+    failpoints.watch(passed.append)
+    failpoints.failpoint("step: committed")
     assert passed == ["step: committed"]
 
 
@@ -157,7 +157,7 @@ def test_a_collector_that_hangs_does_not_keep_a_worker_from_ending(monkeypatch: 
         def shutdown(self) -> None:
             threading.Event().wait(30)
 
-    monkeypatch.setattr(crash_points, "_at_each", None)
+    monkeypatch.setattr(failpoints, "_at_each", None)
     provider = TracerProvider(shutdown_on_exit=False)
     provider.add_span_processor(Hanging())
     tracing = Tracing(create_engine("postgresql+psycopg://nobody@127.0.0.1:1/none"), provider)

@@ -6,7 +6,7 @@ from ledger.accounts import AccountKind
 
 
 @dataclass(frozen=True, slots=True)
-class OwnMoney:
+class PlatformBalance:
     """
     What the books say that is a shop's own, and what speaks against paying it out; minor units.
 

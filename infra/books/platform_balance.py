@@ -9,7 +9,7 @@ from typing import Final
 from sqlalchemy import Connection, text
 
 from infra.postgres.advisory_locks import lock_names
-from ledger.own_money import OwnMoney
+from ledger.platform_balance import PlatformBalance
 
 _OWN_MONEY: Final = """
     WITH balances AS (
@@ -55,7 +55,7 @@ _OWN_MONEY: Final = """
 """
 
 
-def find_own_money(connection: Connection, shop_id: str, currency: str) -> OwnMoney:
+def find_platform_balance(connection: Connection, shop_id: str, currency: str) -> PlatformBalance:
     """
     Return what the books say that is the shop's, in one statement and so of one moment.
 
@@ -64,7 +64,7 @@ def find_own_money(connection: Connection, shop_id: str, currency: str) -> OwnMo
     A part that the bank took and that is off a hold or a refund has not left a second time.
     """
     row = connection.execute(text(_OWN_MONEY), {"shop": shop_id, "currency": currency}).one()
-    return OwnMoney(
+    return PlatformBalance(
         fees_minor=int(row.fees),
         recovered_minor=int(row.recovered),
         charged_back_minor=int(row.charged_back),
@@ -73,6 +73,6 @@ def find_own_money(connection: Connection, shop_id: str, currency: str) -> OwnMo
     )
 
 
-def lock_own_money(connection: Connection, shop_id: str, currency: str) -> None:
+def lock_platform_balance(connection: Connection, shop_id: str, currency: str) -> None:
     """One at a time takes of a shop's own money, so that no two take the same."""
     lock_names(connection, "own money", [f"{shop_id} {currency}"])

@@ -27,7 +27,7 @@ class Tries:
 
     def tell(self, event_id: UUID) -> None:
         def work(step: Step) -> None:
-            self.hopes.append(step.all_new)
+            self.hopes.append(step.optimistic)
             step.emit_text(event_id, self._shop, "order.held", "{}")
 
         self._desk.steps.carry_out("tell", work)
@@ -86,7 +86,7 @@ def test_any_other_rule_of_the_database_is_no_reason_to_try_again(desk: Desk) ->
     asked: list[bool] = []
 
     def break_a_check(step: Step) -> None:
-        asked.append(step.all_new)
+        asked.append(step.optimistic)
         step.connection.execute(text("UPDATE seal SET seal_id = 2"))
 
     with pytest.raises(IntegrityError, match="seal"):
@@ -110,14 +110,14 @@ def test_two_workers_with_the_same_order_meet_at_its_key(desk: Desk) -> None:
     assert balance(desk.engine, shop, "s-1") == {"held": 10_000, "received": -10_000}
 
 
-@pytest.mark.parametrize("all_new", [True, False])
+@pytest.mark.parametrize("optimistic", [True, False])
 @pytest.mark.parametrize(
     "types",
     [["a", "a", "a"], ["a", "b", "a"], ["'; --", "'; --", "'; --"]],
     ids=["equal", "mixed", "hostile"],
 )
 def test_columns_travel_as_one_value_or_many_and_arrive_the_same(
-    desk: Desk, types: list[str], *, all_new: bool
+    desk: Desk, types: list[str], *, optimistic: bool
 ) -> None:
     shop = desk.a_shop()
     ids = [new_id() for _ in types]
@@ -135,7 +135,7 @@ def test_columns_travel_as_one_value_or_many_and_arrive_the_same(
             events,
             columns,
             key=("event_id",),
-            all_new=all_new,
+            optimistic=optimistic,
             often_equal=("shop_id", "type", "occurred_at"),
         )
     assert left_out == []

@@ -23,7 +23,7 @@ def _end_there(point: str) -> None:
 _at_each: Callable[[str], None] | None = _end_there if _crash_at is not None else None
 
 
-def reach(point: str) -> None:
+def failpoint(point: str) -> None:
     """Pass a named place; costs one comparison where nobody wants to know."""
     if _at_each is not None:
         _at_each(point)
