@@ -1,5 +1,5 @@
-"""What can go wrong while a bank's connector is started."""
+"""Start-up errors of bank connectors."""
 
 
 class CannotStart(Exception):
-    """The connector can't run like this; the sentence says what to do about it."""
+    """The connector cannot run as configured; the message says how to fix that."""

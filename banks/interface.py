@@ -22,30 +22,30 @@ Answer = Mapping[str, str | int | None]
 
 @dataclass(frozen=True, slots=True)
 class Submitted:
-    """`answered` is False where a simulated bank did as it was asked and then never says so."""
+    """A submission's result; `answered` is False if a simulated bank withholds the response."""
 
     answer: Answer
     answered: bool = True
 
 
 class TransferBook(Protocol):
-    """What a bank knows of the transfers that it was handed; called from any thread."""
+    """A bank's record of submitted transfers; called from any thread."""
 
     def submit(self, request: TransferRequest) -> Submitted:
-        """Take a transfer, or say what became of the one that has this id already."""
+        """Accept a transfer, or return the status of the existing one with this id."""
 
     def find(self, end_to_end_id: str) -> Answer:
-        """Say what became of a transfer."""
+        """Return a transfer's status."""
 
     def transfers_after(self, seq: int, limit: int) -> Sequence[Answer]:
-        """List what was ever handed over after a place, oldest first."""
+        """List the transfers submitted after `seq`, oldest first."""
 
     def returns_after(self, seq: int, limit: int) -> Sequence[Answer]:
-        """List what came back after a place, oldest first."""
+        """List the returns after `seq`, oldest first."""
 
 
 class TransferInterface:
-    """Requests in, answers out; what is decided is the book's."""
+    """The HTTP handlers; all decisions are delegated to the book."""
 
     def __init__(self, book: TransferBook) -> None:
         self._book = book
@@ -67,7 +67,7 @@ class TransferInterface:
         return JSONResponse(submitted.answer) if submitted.answered else await self.stay_silent(request)
 
     async def stay_silent(self, _request: Request) -> Response:
-        """Answer a request that shall have no answer; only a simulated bank has such."""
+        """Handle a request whose response is withheld; only a simulated bank does that."""
         return Response(status_code=HTTPStatus.GATEWAY_TIMEOUT)
 
     async def find(self, request: Request) -> Response:
@@ -104,7 +104,7 @@ async def read_body(request: Request) -> bytes:
 
 
 def _page(request: Request) -> tuple[int, int]:
-    """Return the place after which to go on, and how much to tell at most."""
+    """Return the pagination cursor and the page size."""
     after = _count(request, "after", default=0, most=2**63 - 1)
     return after, _count(request, "limit", default=_PAGE, most=_MAX_PAGE)
 

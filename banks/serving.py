@@ -1,4 +1,4 @@
-"""A bank's connector as a process: its HTTP interface, and threads that do what happens by itself."""
+"""A bank's connector as a process: its HTTP interface and its background threads."""
 
 import signal
 import threading
@@ -15,11 +15,11 @@ from banks.errors import CannotStart
 log = structlog.get_logger(__name__)
 
 Loop = Callable[[threading.Event], None]
-"""Runs until the event is set; what it raises ends the process."""
+"""Runs until the event is set; an exception ends the process."""
 
 # Longer than clients keep an idle connection, so that they are the ones who close it.
 _KEEP_IDLE_SECONDS = 120
-# Requests that a simulated bank leaves without an answer on purpose do not delay its end.
+# Short, so that requests that a simulated bank deliberately leaves unanswered do not delay shutdown.
 _DRAIN_SECONDS = 1
 
 
@@ -34,7 +34,7 @@ class Address:
 
 
 class _Server(uvicorn.Server):
-    """Tells when it serves; a server that can't listen says so before."""
+    """Calls `on_ready` once it is listening; a failure to listen is reported before that."""
 
     def __init__(self, config: uvicorn.Config, on_ready: Callable[[], None]) -> None:
         super().__init__(config)
@@ -57,7 +57,7 @@ class Service:
         self.failed = threading.Event()
 
     def fail(self) -> None:
-        """End the process with an exit code that says so."""
+        """Shut down with a failure exit code."""
         self.failed.set()
         if self._server is not None:
             self._server.should_exit = True
@@ -76,7 +76,7 @@ class Service:
         ]
         for thread in threads:
             thread.start()
-        # Uvicorn raises the signal that ended it once more; to us it has been dealt with by then.
+        # Uvicorn re-raises the signal that stopped it; ignore it, because it has been handled by then.
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: None)
         try:
@@ -96,7 +96,7 @@ class Service:
         try:
             run(self.stopping)
         except Exception:
-            # A bank without one of its threads would only look alive.
+            # A connector that has lost a thread would look healthy without working.
             log.critical("bank_thread_died", thread=threading.current_thread().name, exc_info=True)
             self.fail()
 

@@ -1,4 +1,4 @@
-"""Tells Holdfast what a bank has booked, until its broker has confirmed each event."""
+"""Publishes a bank's bookings to Holdfast, retrying until the broker confirms each event."""
 
 import json
 import random
@@ -24,13 +24,13 @@ _IDLE_SECONDS = 30.0
 _FIRST_PAUSE_SECONDS = 0.1
 _LONGEST_PAUSE_SECONDS = 2.0
 _PUBLISH_TIMEOUT_SECONDS = 10.0
-# Messages on their way at once: enough to share the broker's disk flushes, few enough to hold in memory.
+# Messages in flight at once: enough to share the broker's disk flushes, few enough to hold in memory.
 _MESSAGES_AHEAD = 16
 
 
 @dataclass(frozen=True, slots=True)
 class BankEvent:
-    """One event; its id is made from what it tells, so that what is told again is the same."""
+    """One event; its id is derived from its content, so a re-published event has the same id."""
 
     id: str
     type: str
@@ -39,17 +39,17 @@ class BankEvent:
 
 
 class Untold(Protocol):
-    """What is booked and not confirmed by the broker yet."""
+    """A source of booked events that the broker has not confirmed yet."""
 
     def wait(self, stopping: threading.Event, limit: int, timeout_s: float) -> Sequence[BankEvent]:
-        """Return the oldest, all of one type; none if none came in time."""
+        """Return the oldest unconfirmed events, all of one type; empty on timeout."""
 
     def mark_told(self, events: Sequence[BankEvent], message_id: str) -> None:
-        """Note that the broker has these; what isn't noted is told again."""
+        """Mark these events as confirmed by the broker; unmarked events are re-published."""
 
 
 class Teller:
-    """Publishes what is not confirmed yet, oldest first, for as long as it takes."""
+    """Publishes unconfirmed events, oldest first, and retries indefinitely."""
 
     def __init__(self, untold: Untold, publisher: Publisher, key: Ed25519PrivateKey, source: str) -> None:
         self._untold = untold
@@ -69,7 +69,7 @@ class Teller:
                 pause_seconds = _FIRST_PAUSE_SECONDS
                 continue
             if pause_seconds == _FIRST_PAUSE_SECONDS:
-                # One line when it begins, not one for each try.
+                # Log once per outage, not once per retry.
                 log.warning("statement_feed_waits_for_broker", waiting=len(events))
             stopping.wait(pause_seconds * random.uniform(0.5, 1.0))  # noqa: S311 - spreads load, no secret
             pause_seconds = min(pause_seconds * 2, _LONGEST_PAUSE_SECONDS)
@@ -131,5 +131,5 @@ def sign_events(events: Sequence[BankEvent], source: str, key: Ed25519PrivateKey
 
 
 def _json(document: object) -> str:
-    # Escaped, a batch of lines in another script than Latin would be larger than a message may be.
+    # With ASCII escapes, a batch of non-Latin text would exceed the message size limit.
     return json.dumps(document, ensure_ascii=False)

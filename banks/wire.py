@@ -1,4 +1,4 @@
-"""What every bank's connector accepts over HTTP, checked field by field, and how it says no."""
+"""The HTTP request models that all bank connectors share, their validation and their error responses."""
 
 import hashlib
 from http import HTTPStatus
@@ -35,16 +35,16 @@ class TransferRequest(Strict):
     destination: Annotated[
         IbanDestination | BankAccountDestination | ReturnOfCredit, Field(discriminator="type")
     ]
-    # The account of the house that it leaves; where there is one only, it may be left out.
+    # The house account to debit; optional if there is only one.
     from_account: ExternalId | None = None
 
     def content_hash(self) -> str:
-        """Return SHA-256 of the values: the same transfer asked for again has the same."""
+        """Return the SHA-256 of the fields; a repeated request has the same hash."""
         return hashlib.sha256(self.model_dump_json(exclude_none=True).encode()).hexdigest()
 
     @property
     def destination_names(self) -> tuple[str, ...]:
-        """All that a behaviour may be set for: our client's name of the account, and the account."""
+        """The keys that a behaviour rule can match: the client's `destination_id`, and the account."""
         match self.destination:
             case IbanDestination(iban=account) | BankAccountDestination(account_number=account):
                 return self.destination_id, account

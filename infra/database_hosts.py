@@ -1,7 +1,7 @@
 """
-Where a database URL leads, as libpq reads it: what is judged here is what is connected to.
+Parse database URLs with libpq, so that validation sees the same hosts as the connection.
 
-No other reading of the URL is made anywhere: two that differ in one case are a way past the judgement.
+No other code parses the URL: any difference between two parsers could bypass the validation.
 """
 
 import os
@@ -16,19 +16,19 @@ from psycopg.pq import PGconn
 _SCHEME = re.compile(r"postgres(ql)?(\+\w+)?://")
 _DEFAULT_PORT = "5432"
 _MAX_PORT = 65_535
-# Nothing listens there, so libpq comes no further than to judge the values.
+# Nothing listens at this path, so libpq validates the parameters but cannot connect.
 _NOWHERE = "/nonexistent"
 _NEVER_WRITABLE = frozenset({"read-only", "standby"})
 _WRITABLE = frozenset({"read-write", "primary"})
 
 
 class BadDatabaseUrl(ValueError):
-    """No session can come of it; the sentence holds nothing that may be a password."""
+    """The URL cannot open a session; the message contains nothing that may be a password."""
 
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """One place that libpq tries: a name, an address or a folder of sockets; `address` is its `hostaddr`."""
+    """One host that libpq tries: a name, an address or a socket directory; `address` is `hostaddr`."""
 
     name: str
     address: str
@@ -86,7 +86,7 @@ def hosts_of(fields: Mapping[str, str]) -> tuple[Host, ...]:
 
 def check_database_url(url: str) -> str:
     """
-    Return the URL if sessions that can write may come of it.
+    Return the URL if it can open a writable session.
 
     Raises:
         BadDatabaseUrl: why none can.
@@ -99,7 +99,7 @@ def check_database_url(url: str) -> str:
 
 def check_reading_url(url: str) -> str:
     """
-    Return the URL if sessions may come of it that read.
+    Return the URL if it can open a session for reading.
 
     Raises:
         BadDatabaseUrl: why none can.
@@ -110,14 +110,14 @@ def check_reading_url(url: str) -> str:
 
 def refused_value(url: str) -> str | None:
     """
-    Return what libpq says of a value that it can't work with, such as `sslmode=verify-ful`; None if it can.
+    Return libpq's error for an invalid value, such as `sslmode=verify-ful`; None if all are valid.
 
-    It judges values only when it connects. So it is led to where nothing listens, the values as they are.
+    libpq validates values only on connecting, so connect with the same values to a nonexistent socket.
     """
     fields = conninfo_of(url)
     elsewhere = {"host", "hostaddr", "port", "service", "servicefile", "passfile"}
     judged = {name: value for name, value in fields.items() if name not in elsewhere}
-    # With a password libpq looks into no file for one.
+    # A dummy password stops libpq from reading a password file.
     nowhere = {"host": _NOWHERE, "password": "-"}
     probe = PGconn.connect_start(make_conninfo(**judged | nowhere).encode())
     said = probe.error_message.decode(errors="replace").partition("\n")[0]
@@ -133,7 +133,7 @@ def database_place(url: str) -> str:
 
 
 def unaimed_hosts(url: str) -> int:
-    """Return how many hosts a URL names where nothing in it asks for the one that takes writes; else 0."""
+    """Return the host count of a multi-host URL that does not ask for the writable host; else 0."""
     fields = conninfo_of(url)
     hosts = len(hosts_of(fields))
     target = fields.get("target_session_attrs") or os.environ.get("PGTARGETSESSIONATTRS", "")
@@ -141,7 +141,7 @@ def unaimed_hosts(url: str) -> int:
 
 
 def _without_secrets(said: str) -> str:
-    """Keep the kind of a parser's error; what it quotes may be a piece of the password."""
+    """Reduce a parser error to its kind; the text it quotes may be part of the password."""
     unknown = re.search(r'URI query parameter: "([a-z_]+)"', said)
     if unknown is not None and "@" not in said:
         return f"has a parameter that libpq does not know, or that has no one value: {unknown[1]}"

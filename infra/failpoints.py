@@ -1,8 +1,8 @@
 """
-Named places at which a test can kill the process, as a power cut would; and by which tracing tells the time.
+Failpoints: named places where a test can kill the process abruptly, and where tracing takes timestamps.
 
-`HOLDFAST_CRASH_AT` names one; the process ends there at once, without a goodbye to database or broker.
-The proof in tests/crash visits every name that stands in the code. Refused in production.
+`HOLDFAST_CRASH_AT` names a failpoint. The process exits there at once, without closing its database or broker
+connections. tests/crash visits every failpoint in the code. Refused in production.
 """
 
 import os
@@ -24,13 +24,13 @@ _at_each: Callable[[str], None] | None = _end_there if _crash_at is not None els
 
 
 def failpoint(point: str) -> None:
-    """Pass a named place; costs one comparison where nobody wants to know."""
+    """Pass a failpoint; costs one comparison when no crash or observer is set."""
     if _at_each is not None:
         _at_each(point)
 
 
 def watch(observer: Callable[[str], None]) -> None:
-    """Have every place that is passed told to an observer, in the thread that passes it."""
+    """Call `observer` at every failpoint, in the thread that passes the failpoint."""
 
     def both(point: str) -> None:
         observer(point)

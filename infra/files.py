@@ -11,12 +11,12 @@ _OWNER_ONLY = 0o600
 
 
 def write_whole(path: Path, text: str, *, mode: int = 0o644) -> None:
-    """Replace a file at once, so that a reader sees the old text or the new one, never a part."""
+    """Replace a file atomically: a reader sees the old text or the new text, never a part."""
     _written_beside(path, text, mode).replace(path)
 
 
 def secret(path: Path, make: Callable[[], str]) -> str:
-    """Return the secret kept in a file, made once, whoever comes first; only the owner may read it."""
+    """Return the secret in a file that only its owner may read; the first caller creates the file."""
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     if not path.exists():
         made = _written_beside(path, make() + "\n", _OWNER_ONLY)

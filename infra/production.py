@@ -1,8 +1,8 @@
 """
-What an installation that moves real money must not run with.
+Checks for settings that are forbidden in production.
 
-Pure: URLs and flags in, sentences out. Each sentence starts with the variable that is wrong and never repeats
-its value, because URLs carry passwords.
+Pure functions from URLs and flags to error messages. Each message starts with the offending variable and
+never repeats its value, because URLs carry passwords.
 """
 
 import ipaddress
@@ -12,7 +12,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 from infra.database_hosts import conninfo_of, hosts_of
 
-# What installers, images and examples ship with, and what people type when they mean to change it later.
+# Defaults of installers, images and examples, and common placeholders.
 _WELL_KNOWN_PASSWORDS = frozenset(
     {"admin", "changeme", "default", "example", "guest", "holdfast", "password", "postgres", "rabbitmq"}
     | {"root", "secret", "test", "123456", "change-me"}
@@ -55,13 +55,13 @@ def database_problems(variable: str, url: str) -> Iterator[str]:
     """Say what is wrong with a URL of PostgreSQL in production."""
     given = conninfo_of(url)
     if given.keys() & {"service", "servicefile"}:
-        # What a service file adds has been looked at by nobody.
+        # Parameters from a service file would bypass these checks.
         yield f"{variable} must not name a service file's entry in production: say all in the URL"
     places = [host.address or host.name for host in hosts_of(given)]
     if not all(places):
         # libpq would take PGHOST, which nobody has checked.
         yield f"{variable} must name its host in production, and each one where it has several"
-    # A name is what the certificate is for, an address where libpq connects: both must be on this machine.
+    # The certificate is for the name, and libpq connects to the address: to skip TLS, both must be local.
     named = [part for host in hosts_of(given) for part in (host.name, host.address) if part]
     if not all(map(is_loopback, named)) and given.get("sslmode") != "verify-full":
         yield (
@@ -70,14 +70,14 @@ def database_problems(variable: str, url: str) -> Iterator[str]:
     if given.get("user") == "postgres":
         yield f"{variable} must name a user of ours in production, not postgres"
     password = given.get("password", "")
-    # A socket's peer, a client certificate and a password file are not passwords in an environment.
+    # Peer authentication, a client certificate or a password file needs no password in the environment.
     by_other_means = given.keys() & {"passfile", "sslcert"} or all(place.startswith("/") for place in places)
     if password or not by_other_means:
         yield from _password_problems(variable, given.get("user", ""), password)
 
 
 def libpq_problems(environment: Mapping[str, str]) -> Iterator[str]:
-    """Say which of libpq's own variables would lead a connection past what the URL says."""
+    """Report libpq environment variables that could redirect a connection away from the URL's host."""
     # With PGHOSTADDR libpq connects there, also where the URL says localhost and therefore needs no TLS.
     for name in ("PGHOSTADDR", "PGSERVICE", "PGSERVICEFILE"):
         if environment.get(name):
@@ -92,7 +92,7 @@ def http_problems(variable: str, url: str) -> Iterator[str]:
 
 
 def encryption_key_problems(variable: str, raw: bytes) -> Iterator[str]:
-    """Say what is wrong with an encryption key: none of these is drawn by chance."""
+    """Report an encryption key that is evidently not random."""
     if len(set(raw)) == 1:
         yield f"{variable} must be random: it is one byte over and over"
     elif len({(after - before) % 256 for before, after in pairwise(raw)}) == 1:
@@ -104,7 +104,7 @@ def encryption_key_problems(variable: str, raw: bytes) -> Iterator[str]:
 def floor_problems(
     *, cooling_off_s: int, signature_max_age_s: int, argon2_memory_kib: int, argon2_iterations: int
 ) -> Iterator[str]:
-    """Say which of the protections that can be tuned are tuned away."""
+    """Report security settings that are weaker than production allows."""
     if cooling_off_s < _MIN_COOLING_OFF_SECONDS:
         yield f"HOLDFAST_COOLING_OFF_SECONDS must be at least {_MIN_COOLING_OFF_SECONDS} in production"
     if signature_max_age_s > _MAX_SIGNATURE_AGE_SECONDS:

@@ -1,8 +1,8 @@
 """
-One step of the workflow: one transaction with everything that follows from it.
+The unit of work (`Step`): one transaction with all its effects.
 
-A step's state changes, postings and outbox rows are committed together. What a crash may lose after
-that is only the publishing, which the relay makes good.
+State changes, postings and outbox rows are committed together. A crash after the commit can lose only the
+publishing, and the relay then publishes the rows.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -37,7 +37,7 @@ from schemas.told import OutgoingData
 AfterCommit = Callable[[Sequence[OutboxRow]], None]
 Result = TypeVar("Result")
 
-# Repeats come in swarms: after a crash, or when a shop sends its day again.
+# How long inserts stay pessimistic. Duplicates come in bursts: after a crash, or when a shop resends a day.
 _ASK_FIRST_SECONDS = 1.0
 
 
@@ -48,9 +48,9 @@ def milliseconds_until(moment: datetime, now: datetime) -> int:
 
 class Step:
     """
-    What a handler works with inside its transaction; `now` is the database's clock, read once.
+    A handler's unit of work; `now` is the database's clock, read once.
 
-    `vouched_until` is the latest moment that has come by another clock as well, see `DatabaseClock`.
+    `vouched_until` is the latest time that a second clock confirms has passed; see `DatabaseClock`.
 
     With `optimistic`, rows are inserted without ON CONFLICT. A unique violation then rolls the transaction
     back, and `Steps.carry_out` runs the work again with ON CONFLICT DO NOTHING.
@@ -72,7 +72,7 @@ class Step:
 
     @property
     def certain_now(self) -> datetime:
-        """The time by more than one clock, by which it is judged whether a wait of hours or days is over."""
+        """The time that both clocks have reached; decides whether a wait of hours or days is over."""
         return min(self.now, self.vouched_until)
 
     def post(self, postings: Iterable[Posting]) -> None:
@@ -80,31 +80,31 @@ class Step:
         self._postings.extend(postings)
 
     def emit(self, event_id: UUID, shop_id: str, data: OutgoingData) -> None:
-        """Tell the shop; an event whose id is known already is published again as it was."""
+        """Emit an event to the shop; an event whose id is already stored is re-published unchanged."""
         self.emit_text(event_id, shop_id, data.TYPE, data.model_dump_json(exclude_none=True))
 
     def emit_text(self, event_id: UUID, shop_id: str, type_: str, data: str) -> None:
-        """Tell the shop the same with `data` as JSON text, which schemas/outgoing.py writes."""
+        """Emit an event like `emit`, with `data` as JSON text written by schemas/outgoing.py."""
         self._events.append(StoredEvent(event_id, shop_id, type_, self.now, data))
 
     @property
     def told(self) -> Sequence[StoredEvent]:
-        """What shops will hear if this step is committed."""
+        """The events that shops receive if this step commits."""
         return self._events
 
     def emit_again(self, event_ids: Iterable[UUID | None]) -> None:
-        """Publish earlier answers again, ids unchanged; one that is not there yet will come by itself."""
+        """Re-publish earlier answers under their ids; a pending answer is published once it exists."""
         self._again.extend(event_id for event_id in event_ids if event_id is not None)
 
     def repeat(self, events: Iterable[StoredEvent]) -> None:
-        """Publish stored events again, in this order and before what this step tells."""
+        """Re-publish stored events, in this order and before this step's own events."""
         self._repeated.extend(events)
 
     def answer_again(self, answer_ids: Iterable[UUID], *, shop_id: str, event_id: str) -> None:
         """
-        Publish earlier answers again, unchanged, and once more for the other event that asked the same.
+        Re-publish earlier answers unchanged, plus a copy for the event that repeated the request.
 
-        An answer that is not there yet is told to both when it is.
+        A pending answer is published for both events once it exists.
         """
         ids = tuple(answer_ids)
         self._again.extend(ids)
@@ -121,7 +121,7 @@ class Step:
         *,
         delay_ms: int = 0,
     ) -> None:
-        """Name many rows in as few commands as a command's bound allows."""
+        """Split the ids into as few commands as `MAX_IDS` allows."""
         for start in range(0, len(ids), MAX_IDS):
             self.command(queue, make(tuple(ids[start : start + MAX_IDS])), delay_ms=delay_ms)
 
@@ -130,7 +130,7 @@ class Step:
         record_postings(self.connection, self._postings, booked_at=self.now, optimistic=self.optimistic)
         new = list({event.event_id.int: event for event in self._events}.values())
         known = write_events(self.connection, new, optimistic=self.optimistic)
-        # Published as it was kept, not as this step would tell it now: one id, one event for ever.
+        # Publish the stored event, not this step's version: the content under an id never changes.
         again = find_events(self.connection, known.union(self._again))
         if known:
             new = [event for event in new if event.event_id not in known]
@@ -141,7 +141,7 @@ class Step:
             again += find_events(self.connection, kept)
         rows: list[OutboxRow] = [
             *self._commands,
-            # A message has events of one type, so each run of them is one.
+            # A message holds events of one type, so group consecutive events by type.
             *(row for _, run in groupby(self._repeated, _type_of) for row in group_events(run)),
             *group_events([*new, *again]),
         ]
@@ -156,7 +156,7 @@ class Steps:
     """
     Opens steps on one engine and hands their outbox rows on after the commit.
 
-    Each step is a look at the database's clock, which `clock` carries on; without one it has its own.
+    Each step gives `clock` a reading of the database's clock. If no `clock` is passed, one is created.
     """
 
     def __init__(
@@ -177,13 +177,13 @@ class Steps:
 
     def carry_out(self, name: str, work: Callable[[Step], Result]) -> Result:
         """
-        Do `work` in one transaction in the hope that all it writes is new; else again, asking first.
+        Run `work` in one transaction with optimistic inserts; rerun it on a unique violation.
 
-        Asking whether a key is known costs a good part of every insert, and nearly always the answer is no.
-        So the unique keys are left to answer: where one does, the transaction is rolled back and `work` is
-        done once more with `ON CONFLICT`, and so is whatever comes in the next second. See docs/adr/0019.
+        Checking for an existing key is a large part of an insert's cost, and keys are nearly always new. So
+        the first run relies on the unique constraints. On a violation the transaction is rolled back and
+        `work` runs again with `ON CONFLICT`, as does all work in the next second. See docs/adr/0019.
 
-        `work` may be called twice, so it keeps nothing and tells nobody anything but through its step.
+        `work` may be called twice, so it must have no side effects except through its step.
         """
         if monotonic() >= self._ask_first_until:
             try:
@@ -200,10 +200,10 @@ class Steps:
         """
         Open a transaction; commit at the end of the block, roll back on any error.
 
-        `name` is the step's, in the crash proof and wherever one has to be told from another.
+        `name` identifies the step, for example in the failpoints of the crash tests.
 
-        An error that leaves the block says nothing about the commit when the connection broke: the
-        caller tries the same messages again, and every effect is keyed so that it happens once.
+        If the connection broke, the outcome of the commit is unknown. The caller retries the same messages,
+        and every effect is keyed, so the retry is idempotent.
         """
         return self._open(name, optimistic=False)
 

@@ -1,4 +1,4 @@
-"""What can be wrong with money before it is written down."""
+"""Errors raised before a posting is written."""
 
 
 class LedgerError(Exception):

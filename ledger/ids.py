@@ -1,10 +1,10 @@
 """
-Identifiers that a replay makes again.
+Deterministic ids: a replay produces the same ones.
 
-What a message from outside leads to (payment, credit, dispute, payout, refund) has an id that is computed
-from its business key: not even a database that has forgotten it makes another one. Everything below it has
-an id that is computed from the parent, so handling a message twice names the same rows twice. Only what
-operators and the recorder make gets a time-ordered UUIDv7 once.
+An entity created by an external message (payment, credit, dispute, payout, refund) derives its id from its
+business key, so the id is the same even after data is lost in a restore. Child ids derive from the parent's,
+so a redelivered message addresses the same rows. Only rows created by operators and the recorder get a
+time-ordered UUIDv7, generated once.
 """
 
 import secrets
@@ -82,10 +82,10 @@ def key_ids(kind: str, keys: Iterable[tuple[str, ...]]) -> list[UUID]:
 
 def dated_key_ids(kind: str, keys: Iterable[tuple[str, ...]], moments: Iterable[datetime]) -> list[UUID]:
     """
-    Compute ids from business keys and a moment that each of them has for ever, as many as a batch needs.
+    Derive a batch of ids, each from a business key and its immutable timestamp.
 
-    The moment stands before the hash as in a UUIDv7, so that rows of one time lie close together in every
-    index. It is part of what the key stands for: said again with another, it is other content.
+    The timestamp precedes the hash, as in a UUIDv7, so rows of the same time are close in every index. It is
+    part of the content: the same key with another timestamp counts as different content.
     """
     raw_ids = [
         (int(moment.timestamp() * 1000) & _PREFIX_MASK).to_bytes(_TIME_PREFIX_BYTES) + digest[:_RANDOM_BYTES]
@@ -106,7 +106,7 @@ def order_answer_id(shop_id: str, order_id: str) -> UUID:
 
 def each_once(ids: Iterable[UUID]) -> list[UUID]:
     """Return ids in the order in which rows are locked, each once."""
-    # By number: what UUID itself does to hash and to compare is a call in Python each time.
+    # Use the integer: hashing or comparing a UUID costs a Python-level call each time.
     by_number = {id_.int: id_ for id_ in ids}
     return [by_number[number] for number in sorted(by_number)]
 
@@ -115,8 +115,8 @@ def refund_part_id(refund_key: UUID, hold_id: UUID, attempt: int = 0) -> UUID:
     """
     Compute the cause of a refund's postings: one part, of one hold.
 
-    It is reserved under the first attempt's. A further attempt, after the bank refused it or it came
-    back, settles under a cause of its own, so that its postings are new ones.
+    The reservation uses the first attempt's id. A retry, after the bank refused or returned the refund,
+    settles under its own cause id, so that its postings are distinct.
     """
     return derive_id(f"refund_part:{hold_id}{attempt_suffix(attempt)}", refund_key)
 
@@ -127,7 +127,7 @@ def refund_attempt_id(refund_key: UUID, attempt: int) -> str:
 
 
 def match_undone_id(credit_id: UUID, number: int) -> UUID:
-    """Compute what a credit's postings go by since people freed it, counted from 0."""
+    """Derive the cause id of a credit's postings after a match is undone; `number` counts from 0."""
     return derive_id(f"match_undone:{number}", credit_id)
 
 
@@ -137,7 +137,7 @@ def difference_id(payout_id: UUID) -> UUID:
 
 
 def attempt_suffix(attempt: int) -> str:
-    """Return what tells a further attempt's ids from the first one's."""
+    """Return the suffix that distinguishes a retry's ids from the first attempt's."""
     return f":{attempt}" if attempt else ""
 
 

@@ -1,5 +1,5 @@
 """
-What changes what a seller can withdraw, less what is owed: the lines of a seller's statement.
+Lines of a seller's statement: changes to the net balance (withdrawable minus owed).
 
 An accountant sees postings; a seller sees that an order's money came and that a debt was paid out of it.
 """
@@ -48,7 +48,7 @@ _PAY_DEBTS: Final = frozenset({_K.CLAIM_PAID, _K.DEBT_REPAID})
 
 
 def effect_of(kind: PostingKind, amount_minor: int) -> int:
-    """Return by how much a posting changes what a seller can withdraw less what is owed."""
+    """Return a posting's effect on the seller's net balance."""
     debit, credit = ACCOUNTS_OF[kind]
     return amount_minor * ((credit in OWN_ACCOUNTS) - (debit in OWN_ACCOUNTS))
 
@@ -57,10 +57,10 @@ def find_movements(
     postings: Iterable[tuple[PostingKind, int]], *, is_adopted: bool = False
 ) -> list[tuple[MovementKind, int]]:
     """
-    Say what postings of one cause and one time are to their seller, in signed minor units.
+    Convert postings with the same cause and time into the seller's movements, in signed minor units.
 
-    What paid a debt is a movement of its own and taken off the one that brought the money, so their sum is
-    what the postings change. With `is_adopted` the cause is a payout that operators took into the books.
+    A debt repayment is a separate movement and is subtracted from the movement that funded it, so the total
+    equals the postings' effect. `is_adopted` marks a payout booked by a reconciliation import.
     """
     found: dict[MovementKind, int] = {}
     debt_paid = 0

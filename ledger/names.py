@@ -1,4 +1,4 @@
-"""Who acts: what moves much money needs two people, and one person may write a name in many ways."""
+"""Normalize operator names for dual control, since one person can write a name in many ways."""
 
 import unicodedata
 
@@ -8,10 +8,10 @@ _INVISIBLE = frozenset({"Cc", "Cf"})
 
 def person(name: str) -> str:
     """
-    Return what identifies the person whom a name names: names that read alike are one person's.
+    Return a name's canonical form, so that names that read alike identify the same person.
 
-    Case, width, composition, the space around and the number of spaces within do not tell people apart, nor
-    does what can not be seen. Empty if the name shows nothing at all.
+    Ignores case, width, Unicode composition, surrounding and repeated spaces, and invisible characters. The
+    result is empty if the name has no visible characters.
     """
     visible = "".join(
         " " if letter.isspace() else letter

@@ -1,4 +1,4 @@
-"""How much of a shop's own money may leave it: pure rules."""
+"""Pure rules for the payable part of a shop's platform balance."""
 
 from dataclasses import dataclass
 
@@ -8,10 +8,10 @@ from ledger.accounts import AccountKind
 @dataclass(frozen=True, slots=True)
 class PlatformBalance:
     """
-    What the books say that is a shop's own, and what speaks against paying it out; minor units.
+    A shop's platform balance and the deductions that limit its payout; minor units.
 
-    `recovered` counts what sellers still owe, and what was claimed for credits that the bank has taken back:
-    that money is not here. `lost` is what left without a credit behind it.
+    `recovered` includes sellers' outstanding debts and clawbacks for charged-back credits; that money is not
+    at the bank. `lost` is money that left without a backing credit.
     """
 
     fees_minor: int
@@ -21,7 +21,7 @@ class PlatformBalance:
     lost_minor: int
 
     def payable_minor(self, source: str) -> int:
-        """Return how much of it may leave, so that what is left at the bank covers everybody else in full."""
+        """Return the amount payable from `source`, such that the remaining cash covers everyone else."""
         own: dict[str, int] = {
             AccountKind.FEES: self.fees_minor,
             AccountKind.RECOVERED: self.recovered_minor - self.charged_back_minor,

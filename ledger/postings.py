@@ -49,7 +49,7 @@ class PostingKind(StrEnum):
     PAYOUT_FAILED = "payout_failed"  # cause: withdrawal
     PAYOUT_RETURNED = "payout_returned"  # cause: withdrawal
     PAYOUT_ADVANCED = "payout_advanced"  # cause: withdrawal that was adopted
-    PAYOUT_PAID_LATE = "payout_paid_late"  # cause: withdrawal that people had called not made
+    PAYOUT_PAID_LATE = "payout_paid_late"  # cause: withdrawal that operators declared not made
     PAYOUT_OWED_LATE = "payout_owed_late"  # cause: the same; what was not withdrawable any more
     DIFFERENCE_RETURNED = "difference_returned"  # cause: return of a withdrawal, as a line tells it
     DIFFERENCE_BORNE = "difference_borne"  # cause: the same
@@ -74,7 +74,7 @@ class PostingKind(StrEnum):
     RECOVERED_PAYOUT_FAILED = "recovered_payout_failed"  # cause: shop payout
     RECOVERED_PAYOUT_RETURNED = "recovered_payout_returned"  # cause: shop payout
     SHOP_PAYOUT_SETTLED = "shop_payout_settled"  # cause: shop payout
-    FEES_PAYOUT_PAID_LATE = "fees_payout_paid_late"  # cause: shop payout that people had called not made
+    FEES_PAYOUT_PAID_LATE = "fees_payout_paid_late"  # cause: shop payout that operators declared not made
     RECOVERED_PAYOUT_PAID_LATE = "recovered_payout_paid_late"  # cause: the same
 
 
@@ -183,7 +183,7 @@ class Posting(Struct, frozen=True, gc=False):
 
     @property
     def posting_id(self) -> UUID:
-        """Computed each time: ask once."""
+        """Recomputed on every access; read it once."""
         return UUID(bytes=posting_ids([self])[0])
 
     @property

@@ -20,12 +20,12 @@ _PREFIX: Final = re.compile(rf"[A-Z0-9/?:().,'+-]{{1,{MAX_PREFIX_LENGTH}}}\Z")
 
 def comparable(text: str) -> str:
     """Return a reference or an account number as it is compared: without blanks, a-z as A-Z."""
-    # The first is what the second does to ASCII, in a third of the time.
+    # ASCII fast path: the same result as `translate` in a third of the time.
     return text.replace(" ", "").upper() if text.isascii() else text.translate(_COMPARABLE)
 
 
 def identifying_part(reference: str) -> str:
-    """Return what of a comparable reference a prefix stands before: check digits are not the shop's."""
+    """Return the part of a normalized reference that starts with the prefix: strip a leading `RFnn`."""
     return reference[_CHECKED:] if _CREDITOR_REFERENCE.match(reference) else reference
 
 

@@ -1,4 +1,4 @@
-"""What has to be here before money may leave its hold; `infra.books.release` has the same rule in SQL."""
+"""Funding conditions for a release; `infra.books.release` has the same rule in SQL."""
 
 from collections.abc import Iterable
 from typing import NamedTuple
@@ -30,9 +30,9 @@ def find_fitting(waiting: Iterable[Waiting], *, room_minor: int) -> set[UUID]:
 
 def is_backed(*, announced: bool, funded: bool, charged_back: bool, awaits_debit: bool = False) -> bool:
     """
-    Judge whether an order's money may be released: the bank's credit stands, or the shop's word is enough.
+    Return whether an order may be released: it is funded, or the shop's policy is `announced`.
 
-    Where the bank took its credit back, the shop's word is not enough any more. While a debit of the bank
-    may be about it, and nobody has said yet what that takes, nothing leaves.
+    A chargeback blocks the release under either policy, as does an unresolved bank debit that may concern the
+    order.
     """
     return (announced or funded) and not charged_back and not awaits_debit

@@ -51,22 +51,22 @@ class WithdrawalState(StrEnum):
 
 
 class Freeze(StrEnum):
-    """How a seller is frozen, to whom nothing leaves."""
+    """The kind of freeze on a seller. A frozen seller receives no payouts."""
 
     TOLD = "told"
     SILENT = "silent"  # the shop does not hear of it
 
 
 class EndVerdict(StrEnum):
-    """What people say that became of an instruction about which the bank did not."""
+    """The operators' verdict on an instruction whose outcome the bank did not report."""
 
     MADE = "made"
     NOT_MADE = "not_made"
 
 
-# Of these the bank has not said its last word.
+# States without a final outcome from the bank.
 OPEN_STATES = frozenset(
     {TransferState.READY, TransferState.SENDING, TransferState.UNKNOWN, TransferState.SUBMITTED}
 )
-# Of these the bank may have heard.
+# Open states in which the bank may have received the instruction.
 SENT_STATES = OPEN_STATES - {TransferState.READY}

@@ -1,7 +1,7 @@
 """
-For what money waits, in the one word that the contract has for it: pure rules.
+Pure rules that name the reason why money is waiting, in the contract's terms.
 
-`trace` and what platforms are answered say the same; `infra.books.waiting` reads the facts.
+`trace` and the answers to platforms give the same reason; `infra.books.waiting` reads the facts.
 """
 
 from collections.abc import Iterable
@@ -45,7 +45,7 @@ class Backing:
 
     is_backed: bool
     is_charged_back: bool = False
-    # A debit of the bank may be about it, and nobody has said yet what that takes.
+    # An unresolved bank debit may concern the order.
     awaits_debit: bool = False
     # In suspense lies a credit with the order's reference: of another amount, or one that nothing matched.
     has_other_amount: bool = False
@@ -58,9 +58,9 @@ class HoldFacts:
 
     state: HoldState
     is_due: bool
-    # Due for so long that what moves it by itself would have.
+    # Due for so long that automatic processing should have released the hold.
     is_overdue: bool = False
-    # Its shop has as much released without a credit as it may.
+    # The shop has reached its exposure limit.
     awaits_room: bool = False
     # Its seller gets nothing: what is released stays withdrawable and does not leave.
     seller_frozen: bool = False
@@ -83,7 +83,7 @@ def why_unbacked(backing: Backing) -> Why | None:
 
 
 def why_hold_waits(backing: Backing, hold: HoldFacts) -> Why | None:
-    """Say for what the money of a hold waits; None where it waits for nothing."""
+    """Return the reason why a hold's money is waiting, or None."""
     is_open = hold.state in _OPEN
     return first_of(
         [
@@ -98,7 +98,7 @@ def why_hold_waits(backing: Backing, hold: HoldFacts) -> Why | None:
 
 
 def first_of(reasons: Iterable[Why | None]) -> Why | None:
-    """Return the one that is told of several; None where there is none."""
+    """Return the highest-priority reason, or None."""
     given = set(reasons)
     return next((why for why in Why if why in given), None)
 
@@ -140,7 +140,7 @@ def judge_withdrawal(facts: WithdrawalFacts) -> str:
 
 
 def why_withdrawal_waits(facts: WithdrawalFacts) -> str | None:
-    """Say for what a withdrawal waits, or why it was rejected; None where it waits for nothing."""
+    """Return the reason why a withdrawal is waiting or was rejected, or None."""
     if facts.state is not WithdrawalState.ACCEPTED:
         return facts.reason
     if facts.transfer is TransferState.READY and facts.is_stopped:

@@ -1,8 +1,7 @@
 import gc
 
-# Nothing on the hot path makes cycles, so looking for them after every few hundred objects, as Python does by
-# default, is a fifth of a worker's time for nothing, and a sixth of its start. What does make some is still
-# collected.
+# The hot path creates no reference cycles. Python's default, a collection every few hundred objects, wastes a
+# fifth of a worker's run time and a sixth of its startup. Cycles created elsewhere are still collected.
 gc.set_threshold(50_000, 20, 50)
 
 # glibc returns freed memory to the kernel beyond twice the largest block that was freed so far (mallopt(3),

@@ -1,8 +1,8 @@
 """
 The commands that our own queues carry.
 
-A command names rows that are committed and says nothing else about them: a forged one can do nothing
-that the rows do not already allow.
+A command carries only references to committed rows, so a forged command can do nothing that the rows do not
+already allow.
 """
 
 from typing import Annotated, ClassVar
@@ -15,7 +15,7 @@ from infra.messaging.commands import MAX_IDS, Command
 
 Ids = Annotated[tuple[UUID, ...], Len(1, MAX_IDS)]
 
-# Bounded, because whoever computes a wait from it must not be handed a number of a thousand digits.
+# Bounded, because the back-off is computed from this number and must not get a huge one.
 Tries = Annotated[int, Field(strict=True, ge=0, le=1_000_000)]
 
 
@@ -40,7 +40,7 @@ class CheckPassword(Command):
 
 
 class ResumeWithdrawal(Command):
-    """Let withdrawals go on that have waited for their cooling-off."""
+    """Resume withdrawals whose cooling-off has ended."""
 
     NAME: ClassVar[str] = "resume_withdrawal"
     payout_ids: Ids
@@ -86,14 +86,14 @@ class CheckCreditReturn(Command):
 
 
 class SettleClaims(Command):
-    """Claim from sellers what was released of payments that the bank took back, or give it back to them."""
+    """Claw back from sellers the released money of charged-back payments, or reverse the clawback."""
 
     NAME: ClassVar[str] = "settle_claims"
     payment_ids: Ids
 
 
 class BookLines(Command):
-    """Compare lines of a statement with our own instructions, which they prove."""
+    """Reconcile statement lines with the instructions of ours that they confirm."""
 
     NAME: ClassVar[str] = "book_lines"
     line_ids: Ids

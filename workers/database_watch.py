@@ -1,4 +1,4 @@
-"""A thread that asks every few seconds whether the database takes writes, also where nothing else asks."""
+"""A thread that checks every few seconds that the database accepts writes, even in an idle process."""
 
 import threading
 import time
@@ -14,17 +14,17 @@ from infra.rabbitmq.availability import Availability
 from workers.failures import OUTAGES, classify_failure, describe_failure
 
 _ASK_SECONDS = 5.0
-# Asking has a deadline of five seconds for each step, and connecting another five for each host.
+# A check has a deadline of five seconds per step, and connecting has another five per host.
 _OLD_SECONDS = 20.0
-# A wait ends at its deadline; one that lasts so much longer never will.
+# A wait that is this far past its deadline is hung.
 OVERDUE_SECONDS = 30.0
 
 
 class DatabaseWatch:
     """
-    Knows whether the database takes writes, and closes the process while it does not.
+    Tracks whether the database accepts writes, and suspends the process while it does not.
 
-    Whoever asks it gets the last answer and waits for nothing.
+    Callers get the last result and never block.
     """
 
     def __init__(self, engine: Engine, availability: Availability, stopping: threading.Event) -> None:
@@ -36,14 +36,14 @@ class DatabaseWatch:
 
     @property
     def problem(self) -> str | None:
-        """What keeps the database from being worked with, in a sentence; None where nothing does."""
+        """The reason why the database is unusable; None if it is usable."""
         silent_seconds = time.monotonic() - self._answered_at
         if silent_seconds > _OLD_SECONDS:
             return f"the database has not answered for {silent_seconds:.0f} s"
         return self._problem
 
     def run(self) -> None:
-        """Ask until the process stops."""
+        """Check the database until the process stops."""
         with ExitStack() as waiting:
             closed = False
             while not self._stopping.is_set():
@@ -56,14 +56,14 @@ class DatabaseWatch:
                 self._stopping.wait(_ASK_SECONDS)
 
     def _ask(self) -> str | None:
-        """Return what the outage is, if there is one."""
+        """Return the cause of the outage, if there is one."""
         cause = problem = None
         try:
             with self._engine.connect() as connection:
                 problem = schema_problem(connection)
                 must_take_writes(connection)
         except SQLAlchemyError as error:
-            # A lock that was not had in time says that the database lives.
+            # A lock timeout shows that the database is up.
             if classify_failure(error) in OUTAGES:
                 cause = describe_failure(error)
                 problem = f"the database takes no writes ({cause})"
@@ -72,11 +72,11 @@ class DatabaseWatch:
 
 
 def overdue() -> str | None:
-    """What waits for the database for longer than any wait may, in a sentence; None where nothing does."""
+    """Describe a statement that is hung far past its deadline; None if there is none."""
     seconds = most_overdue_seconds()
     return f"a statement has waited {seconds:.0f} s past its deadline" if seconds > OVERDUE_SECONDS else None
 
 
 def reads_nothing(connection: Connection) -> None:
-    """Ask only for an answer."""
+    """Check only that the database responds."""
     connection.exec_driver_sql("SELECT 1")

@@ -1,4 +1,4 @@
-"""Errors that more than one subject raises."""
+"""Errors shared by several worker packages."""
 
 
 class LostRace(Exception):
@@ -6,11 +6,11 @@ class LostRace(Exception):
 
 
 class CannotAdopt(Exception):
-    """It is not to be adopted, or not like this; the sentence says why. Roll back what was begun."""
+    """A reconciliation import is refused; the message says why. The caller must roll back."""
 
 
 class NumbersTooOld(Exception):
-    """The replica that answers come from is too far behind; what was asked waits."""
+    """The read replica lags too far behind; the request waits."""
 
     def __init__(self, age_seconds: float | None) -> None:
         behind = (

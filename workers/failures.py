@@ -1,4 +1,4 @@
-"""Which failures are worth another try, and which mean that something we need is away."""
+"""Classify failures: which are worth a retry, and which mean that a dependency is unavailable."""
 
 import random
 import threading
@@ -28,7 +28,7 @@ OUTAGES = frozenset({Failure.UNAVAILABLE, Failure.BROKEN})
 _FIRST_PING_SECONDS = 0.2
 _LAST_PING_SECONDS = 10.0
 
-# What libpq says of a host that `target_session_attrs` does not want; such a session never began.
+# libpq's messages for a host that `target_session_attrs` rejects; no session was opened.
 _NO_HOST_TAKES_WRITES = ("session is read-only", "server is in hot standby mode")
 
 _FAILURES = {
@@ -40,11 +40,11 @@ _FAILURES = {
 
 def classify_failure(error: BaseException) -> Failure:
     """
-    Judge what a handler raised.
+    Classify an exception raised by a handler.
 
-    UNAVAILABLE: the database or broker can't now; nothing is wrong with the message, so it waits without
-    using up an attempt. BROKEN: the session ended without a word from the server. POISON: no try can ever
-    help. RETRY: everything else.
+    UNAVAILABLE: the database or broker cannot serve now; the message is not at fault, so it waits without
+    using up an attempt. BROKEN: the session ended without an error from the server. POISON: no retry can
+    succeed. RETRY: everything else.
     """
     if isinstance(error, MalformedCommand):
         return Failure.POISON
@@ -70,27 +70,27 @@ def _classify_database_error(error: DBAPIError) -> Failure:
 
 
 def sqlstate_of(error: BaseException) -> str | None:
-    """Return the server's own code of an error; None where it said none."""
+    """Return an error's SQLSTATE; None if the server sent none."""
     sqlstate = getattr(error.orig if isinstance(error, DBAPIError) else error, "sqlstate", None)
     return sqlstate if isinstance(sqlstate, str) else None
 
 
 def is_away(error: BaseException) -> bool:
-    """Tell whether the server as a whole can't now, and not only a part of its schema."""
+    """Tell whether the whole server is unavailable, not just a part of its schema."""
     sqlstate = sqlstate_of(error)
     entry = sqlstates.entry_of(sqlstate) if sqlstate is not None else None
     return classify_failure(error) in OUTAGES and (entry is None or entry.ends_sessions)
 
 
 def describe_failure(error: BaseException) -> str:
-    """Say in a line, without any value of ours, what an outage is."""
+    """Describe an outage in one line that contains no application data."""
     sqlstate = sqlstate_of(error)
     if sqlstate is not None:
         return sqlstates.describe(sqlstate) + _missing_right(error)
     cause = error.orig if isinstance(error, DBAPIError) else error
     if any(words in str(cause) for words in _NO_HOST_TAKES_WRITES):
         return sqlstates.describe("25006")
-    # Ours have no values in them.
+    # The messages of our own exceptions contain no data.
     return (
         str(cause)
         if isinstance(cause, ServerSilent | UnfitDatabase | NumbersTooOld)
@@ -99,7 +99,7 @@ def describe_failure(error: BaseException) -> str:
 
 
 def _missing_right(error: BaseException) -> str:
-    """Return the server's own words about a right that is missing: they name a table or a kind, no value."""
+    """Return the server's message for a missing privilege; it names a table or a kind, never a value."""
     cause = error.orig if isinstance(error, DBAPIError) else error
     said = cause.diag.message_primary if isinstance(cause, InsufficientPrivilege) else None
     return f" ({said})" if said else ""
@@ -112,12 +112,12 @@ def wait_for_database(
     ask: Callable[[Connection], object] = must_take_writes,
 ) -> bool:
     """
-    Block until the database does what is asked, or until the process is told to stop; back off with jitter.
+    Block until `ask` succeeds or the process is told to stop; back off with jitter.
 
-    What is asked is rolled back.
+    The transaction of `ask` is rolled back.
 
     Returns:
-        Whether it did not at once.
+        Whether the database was unavailable at first.
     """
     wait_seconds = _FIRST_PING_SECONDS
     was_away = False
@@ -127,10 +127,10 @@ def wait_for_database(
                 ask(connection)
         except SQLAlchemyError as error:
             if classify_failure(error) not in OUTAGES:
-                # It answers, and only this transaction lost, to a lock for example.
+                # The database is up; only this transaction failed, for example on a lock.
                 return was_away
             was_away = True
-            # Half to full: workers that lost the same database do not come back in step.
+            # Jitter of 50 to 100%, so that workers do not all reconnect at the same moment.
             stopping.wait(wait_seconds * random.uniform(0.5, 1.0))  # noqa: S311 - spreads load, no secret
             wait_seconds = min(wait_seconds * 2, _LAST_PING_SECONDS)
         else:

@@ -1,4 +1,4 @@
-"""What every inbound event goes through before its own rules: seen before? valid at all?"""
+"""Deduplicate and validate every inbound event before its business rules run."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
@@ -22,22 +22,22 @@ Rejection = Callable[[InboundEvent, Reason, str], OutgoingData | None]
 
 
 class Known(NamedTuple):
-    """What stands under an event's business key: which event made it, and by what this one differs."""
+    """The record under a business key: the event that created it, and the first field that differs."""
 
     event_id: str
     field: str | None
 
 
-# Looks what stands under the business key of a valid event; None where nothing does.
+# Looks up the record under a valid event's business key; None if there is none.
 FindKnown = Callable[[Connection, InboundEvent], Known | None]
 
 
 def nothing_known(_connection: Connection, _event: InboundEvent) -> None:
-    """For events that are about no row of their own."""
+    """Find nothing; for events that have no row of their own."""
 
 
 def first_difference(known: Mapping[str, object], said: Mapping[str, object]) -> str | None:
-    """Name the first field that is said otherwise than it is known."""
+    """Return the first field whose value in `said` differs from `known`."""
     return next((name for name, value in known.items() if said[name] != value), None)
 
 
@@ -56,9 +56,10 @@ def take_in(
 
     `answer_ids` names the event that answers each valid one, now or later; None where there is none.
 
-    A repeat gets the first answer again under its first id, and what was told before it (`told_before`
-    names that by the answer's id); other content under a known id and data that breaks the schema are
-    refused. Repeats that are valid are added to `told_again`. No `(source, id)` may stand twice in one call.
+    A duplicate gets the original answer again under the original id, with the events that preceded that
+    answer (`told_before` maps the answer's id to their ids). A known id with different content is refused, as
+    is data that violates the schema. Valid duplicates are appended to `told_again`. Each `(source, id)` may
+    occur only once per call.
     """
     valid = [event for event in events if not isinstance(event.data, InvalidData)]
     arrivals = _arrivals(valid, answer_ids(valid))
@@ -83,7 +84,7 @@ def take_in(
         else:
             if seen.answer_id is not None:
                 answers = [*told_before(seen.answer_id), seen.answer_id]
-                # It may itself have asked what another event had asked.
+                # This event may itself have repeated another event's request, so re-publish its copies too.
                 step.emit_again([*answers, *(copy_id(id_, event.envelope.id) for id_ in answers)])
             if told_again is not None and not isinstance(event.data, InvalidData):
                 told_again.append(event)
@@ -91,13 +92,13 @@ def take_in(
 
 
 def _keep_messages(step: Step, proof_id: UUID, events: Sequence[InboundEvent]) -> None:
-    """Keep what proves events that are seen for the first time; a flood of repeats keeps nothing."""
+    """Store the signed messages of new events as proof; duplicates store nothing."""
     messages = [event.message for event in events if event.message is not None]
     if messages:
         write_signed_messages(
             step.connection,
             proof_id,
-            # One of a batch holds many events.
+            # A batch message holds many events; store it once.
             {id(message): message for message in messages}.values(),
             events=len(messages),
             is_sealed=has_sealed({event.envelope.type for event in events}),
@@ -114,7 +115,7 @@ def refuse(
     *,
     rejection: Rejection,
 ) -> None:
-    """Tell the sender why not; where there is no reply, keep the event for the operator."""
+    """Send the sender a rejection; if the sender gets no replies, record the event for the operator."""
     answer = rejection(event, reason, detail)
     if answer is None:
         record_refused_event(step.connection, event.envelope, reason=reason, detail=detail, now=step.now)
@@ -135,12 +136,12 @@ def refuse_conflicts(
 
 
 def came_before(field: str | None) -> str:
-    """Say by what an event differs from the one that came first, behind the key that both have."""
+    """Describe how an event differs from the original; the text follows their shared key."""
     return f"came before with {'other content' if field is None else f'another {field}'}"
 
 
 def _name_field(step: Step, event: InboundEvent, seen: Seen, find_known: FindKnown) -> str:
-    """Say by what an event differs from the first one of its id, of which only a hash is kept."""
+    """Name the field in which an event differs from the original with its id; the inbox has only a hash."""
     type_ = event.envelope.type
     if seen.type != type_:
         return "type"

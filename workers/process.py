@@ -1,4 +1,4 @@
-"""What every worker process is made of: settings, database, publisher, broker; and its start and end."""
+"""The parts of every worker process (settings, database, publisher, broker), its startup and shutdown."""
 
 import gc
 import os
@@ -62,8 +62,8 @@ class WorkerProcess:
     """
     The parts of one process.
 
-    Who declares it adds to `needs` what else must be right before it is ready, and to `beside` what else runs
-    until it stops.
+    A worker's `declare` function adds extra readiness checks to `needs`, and background threads that run
+    until shutdown to `beside`.
     """
 
     settings: Settings
@@ -87,7 +87,7 @@ CommandT = TypeVar("CommandT", bound=Command)
 def declare_event_actor(
     process: WorkerProcess, *, queue: str, name: str, handle: Callable[[Sequence[InboundEvent]], None]
 ) -> None:
-    """Have the authentic events of a queue handled; what is not authentic is quarantined before."""
+    """Register a handler for a queue's authentic events; other messages are quarantined first."""
     begin_at_zero(QUARANTINED, QuarantineReason)
     admit = process.ingress.admit
 
@@ -115,7 +115,7 @@ def declare_command_actor(
     gives_way: bool = False,
 ) -> None:
     """
-    Have one kind of command of a queue handled; a body that is none of it is poison.
+    Register a handler for one command type of a queue; a body that fails to decode is a poison message.
 
     For `gives_way` see `HoldfastBroker.declare_batch_actor`.
     """
@@ -151,8 +151,8 @@ def run_worker(
     """
     Run one worker process until it is told to stop; return its exit code.
 
-    Waits for a database that is away. Ends with a sentence for the operator where the environment or
-    the database is wrong, since waiting would not mend that.
+    Waits while the database is unreachable. Exits with a message for the operator if the environment or the
+    database is misconfigured, since waiting would not help.
     """
     try:
         settings = load_settings()
@@ -169,7 +169,7 @@ def run_worker(
         process = assemble(settings, engine, publisher, tracing=tracing)
         declare(process)
         watch = DatabaseWatch(engine, process.broker.availability, process.broker.stopping)
-        # Before the database is waited for: whoever asks meanwhile is told so.
+        # Serve health checks first, so that probes get an answer during the wait for the database.
         if settings.metrics_port:
             _serve_health(process, watch)
         await_deployment(engine, settings, process.broker.stopping, process=name)
@@ -225,7 +225,7 @@ def await_deployment(
     engine: Engine, settings: Settings, stopping: threading.Event, *, process: str | None = None
 ) -> None:
     """
-    Wait for the database, also where it goes away while it is being looked at, and check what it is.
+    Wait for the database and check the deployment; retry if the database becomes unreachable meanwhile.
 
     Raises:
         WrongDeployment: it is not the one that this process is set up for.
@@ -238,7 +238,7 @@ def await_deployment(
             if not away:
                 log.warning("database_awaited", because=str(getattr(error, "orig", error)).partition("\n")[0])
             away = True
-            # Whether it takes writes is asked once it is known to be the right one.
+            # Writability is checked only once this is known to be the right database.
             wait_for_database(engine, stopping, ask=reads_nothing)
         else:
             if away:
@@ -250,11 +250,11 @@ def check_deployment(engine: Engine, settings: Settings, *, process: str | None 
     """
     Refuse to work on a database with another schema or another length of a day.
 
-    In production also as a login that may do more than `process`, a worker of the Procfile, needs.
+    In production, also refuse a login with more privileges than `process`, a Procfile worker, needs.
 
     Raises:
         WrongDeployment: with what to do about it.
-        SQLAlchemyError: the database is away, which says nothing about it.
+        SQLAlchemyError: the database is unreachable, so nothing is known about the deployment.
     """
     try:
         with engine.connect() as connection:
@@ -292,10 +292,10 @@ def check_deployment(engine: Engine, settings: Settings, *, process: str | None 
 
 def warn_of_risks(connection: Connection, settings: Settings) -> None:
     """
-    Log what the server has that puts the books at risk.
+    Log the server's properties that put the books at risk.
 
     Raises:
-        WrongDeployment: real money must not be moved like that.
+        WrongDeployment: a risk is forbidden in production.
     """
     for risk in find_risks(connection, settings):
         if risk.forbidden_in_production and settings.environment is Environment.PRODUCTION:
@@ -306,7 +306,7 @@ def warn_of_risks(connection: Connection, settings: Settings) -> None:
 def must_have_own_login(connection: Connection, process: str) -> None:
     """
     Raises:
-        WrongDeployment: whoever takes this process over could do what is not its business.
+        WrongDeployment: the login has more privileges than this process needs.
     """
     surplus = find_surplus_rights(connection, process.replace("-", "_"))
     if surplus:
@@ -393,7 +393,7 @@ def _announce_ready(process: WorkerProcess) -> threading.Thread:
 
 
 def announce_ready_file() -> None:
-    """Touch HOLDFAST_READY_FILE, if given: whoever started this process waits for it."""
+    """Touch HOLDFAST_READY_FILE, if given: the launcher of this process waits for the file."""
     path = os.environ.get("HOLDFAST_READY_FILE")
     if path:
         Path(path).touch()

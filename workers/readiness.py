@@ -1,4 +1,4 @@
-"""Whether a worker could work: the database takes writes, the broker messages, its queues are consumed."""
+"""Readiness checks: the database accepts writes, the broker accepts messages, the queues are consumed."""
 
 import threading
 from typing import Final
@@ -15,7 +15,7 @@ from infra.rabbitmq.publisher import Publisher
 from infra.rabbitmq.topology import EVENTS_EXCHANGE
 from workers.failures import describe_failure
 
-# No shop's id is empty, so nobody is bound to it: the broker says that it took the message and drops it.
+# No shop has an empty id, so no queue is bound to this key: the broker confirms the probe and drops it.
 PROBE: Final = Outgoing(EVENTS_EXCHANGE, ".readiness", b"", content_type="application/octet-stream")
 PROBE_SECONDS = 3.0
 # A commit takes milliseconds; a synchronous standby that is dead makes it wait for ever.
@@ -34,7 +34,7 @@ _STATE = text(
 def watch_readiness(
     engine: Engine, publisher: Publisher, broker: HoldfastBroker, stopping: threading.Event
 ) -> Check:
-    """Begin to look, and return what answers at once whether this process is ready."""
+    """Start the observers and return a non-blocking readiness check."""
     observers = (
         Observer("the database", lambda: database_problem(engine)),
         Observer("the broker", lambda: broker_problem(publisher)),
@@ -48,7 +48,7 @@ def watch_readiness(
 
 
 def database_problem(engine: Engine) -> str | None:
-    """Say why no step could be carried out in the database now; blocks for as long as it does not answer."""
+    """Return why the database cannot run a unit of work now; blocks until the database responds."""
     try:
         with engine.connect() as connection:
             problem = schema_problem(connection)

@@ -1,8 +1,8 @@
 """
-What sellers owe, and what pays it: the one rule that money which becomes withdrawable pays debts first.
+Sellers' debts and netting: money that becomes withdrawable pays debts first.
 
-Else a seller could put money out of a claim's reach, by having it sent where it can not arrive for example,
-and withdraw it afterwards.
+Otherwise a seller could shield money from a clawback, for example with a payout that is bound to fail, and
+withdraw the money afterwards.
 """
 
 from collections.abc import Sequence
@@ -18,7 +18,7 @@ from schemas.outgoing import SellerDebtPaid
 
 
 class DebtPaid(NamedTuple):
-    """What some money paid of what its seller owed, and what is still owed; minor units."""
+    """The amount applied to a seller's debt, and the debt that remains; minor units."""
 
     amount_minor: int
     owed_minor: int
@@ -32,11 +32,11 @@ def pay_debts(step: Step, coming: Sequence[tuple[SellerCurrency, int]]) -> list[
     Reduce what sellers owe by money of theirs that becomes withdrawable in this step.
 
     Args:
-        step: the caller's, which posts what is paid.
-        coming: whose money, and how much, in minor units; of one seller in the order given.
+        step: the caller's unit of work.
+        coming: sellers and amounts in minor units; a seller's amounts are applied in the order given.
 
     Returns:
-        how much of each pays a debt; the caller posts and tells it.
+        the part of each amount that pays a debt; the caller posts it and emits the event.
     """
     debts = lock_standing_debts(step.connection, (key for key, _ in coming))
     if not any(debts.values()):
@@ -57,7 +57,7 @@ def pay_debts(step: Step, coming: Sequence[tuple[SellerCurrency, int]]) -> list[
 
 
 def repay_from_payouts(step: Step, back: Sequence[tuple[UUID, SellerCurrency, int]]) -> None:
-    """Let payouts whose money is withdrawable again pay debts first: payout, seller and amount."""
+    """Net money that came back from payouts against debts; `back` holds (payout, seller, amount)."""
     debts_paid = pay_debts(step, [(key, amount_minor) for _, key, amount_minor in back])
     for (payout_id, key, _), paid in zip(back, debts_paid, strict=True):
         if paid.amount_minor:
@@ -84,9 +84,9 @@ def tell_debt_paid(
 
 def reserve_with_advance(step: Step, payout_id: UUID, key: SellerCurrency, amount_minor: int) -> int:
     """
-    Set an adopted payout's money aside; what is not withdrawable is advanced, and owed. Returns that.
+    Reserve an imported payout's money; advance any shortfall as a debt, and return the shortfall.
 
-    After a restore its money may be still to be released again.
+    After a restore, the money for the payout may not have been released again yet.
     """
     debts = lock_debts(step.connection, [key])
     missing = max(0, amount_minor - lock_available(step.connection, [key])[key])
@@ -99,10 +99,10 @@ def reserve_with_advance(step: Step, payout_id: UUID, key: SellerCurrency, amoun
 
 def take_paid_late(step: Step, paid: Sequence[tuple[UUID, SellerCurrency, int, str | None]]) -> None:
     """
-    Take payouts that were called not made, and were, from what is withdrawable; the rest is owed.
+    Debit payouts that were declared failed but were paid after all; any shortfall becomes a debt.
 
-    Their money was given back when people ended them. `paid` are payout, seller,
-    amount, and the account that it left.
+    The money went back to the seller when operators ended the payouts. `paid` holds (payout, seller, amount,
+    source account).
     """
     keys = sorted({key for _, key, _, _ in paid})
     debts, available = lock_debts(step.connection, keys), lock_available(step.connection, keys)

@@ -1,4 +1,4 @@
-"""A rule's refusal of what was asked: the reason that the answer names, and a sentence without secrets."""
+"""A business rule's refusal of a request: a reason code and a detail text without secrets."""
 
 from dataclasses import dataclass
 

@@ -1,4 +1,4 @@
-"""Cut a batch so that no key stands twice in one set-based statement."""
+"""Split a batch so that no key occurs twice in one set-based statement."""
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from itertools import chain
@@ -9,7 +9,7 @@ Item = TypeVar("Item")
 
 def in_rounds(items: Sequence[Item], keys_of: Callable[[Item], Iterable[Hashable]]) -> list[list[Item]]:
     """
-    Split items into rounds in which every key stands once; order is kept among items that share a key.
+    Split items into rounds in which every key occurs once; order is kept among items that share a key.
 
     A batch without repeats, the usual case, is one round.
     """

@@ -1,4 +1,4 @@
-"""Let an order's money go on that waited for the bank's word: holds that are due, and refunds."""
+"""Resume the due holds and the refunds of an order that was waiting for the bank's confirmation."""
 
 from collections.abc import Sequence
 from datetime import timedelta
@@ -11,16 +11,16 @@ from infra.rabbitmq.topology import ESCROW_RELEASE, PAYOUT_BANK
 from infra.unit_of_work import Step, milliseconds_until
 from workers.commands import ReleaseHold, SubmitRefund
 
-# An alarm that rings while this transaction commits may still find the order waiting, so holds that are due
-# within this time of it are called once more.
+# A timer that fires while this transaction commits may still find the order waiting, so holds due within this
+# window get another release command.
 _WAKE_WINDOW: Final = timedelta(seconds=60)
 
 
 def wake(step: Step, payment_ids: Sequence[UUID]) -> set[UUID]:
     """
-    Release what waited for the bank's word alone, and hand refunds over that did.
+    Send commands for the releases and refunds that waited only for the bank's confirmation.
 
-    Returns the payments of which something had been released without a credit.
+    Returns the payments with a hold that was released without a credit.
     """
     if not payment_ids:
         return set()

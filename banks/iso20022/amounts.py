@@ -11,7 +11,7 @@ _NOON = time(12, tzinfo=UTC)
 
 
 class WrongAmount(ValueError):
-    """What stands there is no amount of that currency."""
+    """The text is not a valid amount in that currency."""
 
 
 def minor_units(text: str, currency: str) -> int:
@@ -46,7 +46,7 @@ def decimal_text(amount_minor: int, currency: str) -> str:
 
 
 def day_of(text: str) -> date | None:
-    """Return the day of a date or a time as the bank wrote it: its days are its own."""
+    """Return the date part of a date or timestamp as the bank wrote it, without time zone conversion."""
     try:
         return date.fromisoformat(text[:10])
     except ValueError:
@@ -55,9 +55,9 @@ def day_of(text: str) -> date | None:
 
 def booked_at(day: date, written: str) -> datetime:
     """
-    Return an instant that lies in the booking day by UTC, too, so that nobody counts it to another day.
+    Return an instant whose UTC date is the booking day, so that it is never attributed to another day.
 
-    It is the bank's own where it gives one that does, else noon.
+    Use the bank's timestamp if it qualifies, otherwise noon UTC.
     """
     try:
         instant = datetime.fromisoformat(written)
@@ -66,6 +66,6 @@ def booked_at(day: date, written: str) -> datetime:
             if instant.date() == day:
                 return instant.replace(microsecond=0)
     except (ValueError, OverflowError):
-        # No time, or one that no calendar has, such as the midnight of year 1 somewhere else.
+        # No timestamp, or one out of range, such as midnight of year 1 in another time zone.
         pass
     return datetime.combine(day, _NOON)

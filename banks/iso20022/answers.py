@@ -15,7 +15,7 @@ _VERDICTS = {
     **dict.fromkeys(("ACSC", "ACCC"), Verdict.SETTLED),
     "PART": Verdict.PARTLY,
 }
-# The file, the part or the payment was there before, and what became of it then is not said here.
+# Reason codes for a duplicate file, part or payment; they say nothing about the original's outcome.
 _REPEATED = frozenset({"DUPL", "DU01", "DU02", "DU03", "DU04", "DU05", "AM05"})
 
 
@@ -76,9 +76,8 @@ def refused_payments(report: StatusReport, payments: list[str]) -> dict[str, str
     """
     Return which payments of a file are refused, each with its reason.
 
-    A file or part that is refused takes all its payments with it, but for those of which the report itself
-    says something else. One that was 'accepted' or 'settled' is not paid by that: what has left stands in the
-    account's books.
+    Refusing a file or part refuses all its payments, except those to which the report gives another status.
+    'Accepted' or 'settled' here does not mark a payment as paid: only an entry on the account does.
     """
     refused: dict[str, str] = {}
     levels = [*([report.group] if report.group else []), *(status for _, status in report.parts)]

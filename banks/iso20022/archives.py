@@ -32,7 +32,7 @@ def unpack(path: Path, name: str, folder: Path) -> int:
             if len(members) > _MAX_MEMBERS or sum(member.file_size for member in members) > MAX_FILE_BYTES:
                 raise Unreadable("holds more than can be unpacked")
             for member in members:
-                # The name alone: a path in an archive may lead anywhere, and two may end alike.
+                # Use the base name only, against path traversal; two members may share a base name.
                 whole = free_path(folder / f"{Path(name).stem}.{Path(member.filename).name}")
                 unfinished = folder / unfinished_name(whole.name)
                 with archive.open(member) as source, unfinished.open("wb") as target:
@@ -48,5 +48,5 @@ def unpack(path: Path, name: str, folder: Path) -> int:
         NotImplementedError,
         EOFError,
     ) as error:
-        # Also one with a password, or packed in a way that nobody here knows.
+        # Includes password-protected archives and unsupported compression methods.
         raise Unreadable(f"is no archive that can be unpacked: {type(error).__name__}") from None

@@ -1,4 +1,4 @@
-"""What the connector answers over HTTP: transfers taken, and what has become of them by its journal."""
+"""The connector's HTTP backend: accepts transfers and reports their status from the journal."""
 
 import json
 import threading
@@ -35,7 +35,7 @@ class _Refusal:
 
 
 def payer_context(statement_line: str) -> str:
-    """Name what the payer of a credit is encrypted for."""
+    """Return the encryption context for a credit's payer."""
     return f"connector payer {statement_line}"
 
 
@@ -49,12 +49,12 @@ class JournalBook:
         self._vault = vault
         self._profile = profile
         self._recall = recall
-        # One at a time, so that the order of the list is the order in which they were committed.
+        # Serialise submissions, so that `seq` order equals commit order.
         self._taking = threading.Lock()
 
     def submit(self, request: TransferRequest) -> Submitted:
         """
-        Take a transfer, or say what became of the one that has this id already.
+        Accept a transfer, or return the status of the existing one with this id.
 
         Raises:
             Refused: 422; the id stands for a transfer with other content.
@@ -73,14 +73,14 @@ class JournalBook:
 
     def find(self, end_to_end_id: str) -> Answer:
         """
-        Say what became of a transfer.
+        Return a transfer's status.
 
         Raises:
             Refused: 404; neither the journal nor a kept file has it.
         """
         with self._engine.begin() as connection:
             known = store.find_transfer(connection, end_to_end_id)
-            # A journal that was restored may have forgotten a file since we last looked.
+            # A restore may have lost a payment file from the journal since the last check.
             if known is None and self._recall(connection):
                 known = store.find_transfer(connection, end_to_end_id)
         if known is None:
@@ -172,7 +172,7 @@ class JournalBook:
         name, account, bank_code = json.loads(opened)
         if is_iban(account):
             return Payee(name or "NOTPROVIDED", account)
-        # The same number at our own bank is somebody else's.
+        # Without a bank code, the number would address a different account at our own bank.
         if not self._profile.payments.plain_accounts or not bank_code:
             return _Refusal(NO_PAYER_ACCOUNT)
         return Payee(name or "NOTPROVIDED", account, bank_code)
@@ -184,7 +184,7 @@ class JournalBook:
 
 
 def reencrypt_payers(connection: Connection, vault: Vault) -> int:
-    """Move some payers' accounts from an old key to the current one; return how many."""
+    """Re-encrypt one batch of payers' accounts under the current key; return how many."""
     old = reading_store.find_payers_under_old_keys(connection, vault.current_prefix, limit=_AT_ONCE)
     renewed = {}
     for row in old:
@@ -192,7 +192,7 @@ def reencrypt_payers(connection: Connection, vault: Vault) -> int:
         try:
             renewed[row["statement_line"]] = vault.encrypt(vault.decrypt(row["payer"], context), context)
         except DecryptionFailed:
-            # Its refund waits for people; everything else goes on.
+            # This payer's refund needs manual resolution; continue with the others.
             log.error("payer_not_readable", statement_line=row["statement_line"])  # noqa: TRY400 - no trace
     if renewed:
         reading_store.renew_payers(connection, renewed)
@@ -202,7 +202,7 @@ def reencrypt_payers(connection: Connection, vault: Vault) -> int:
 def _is_same(known: Mapping[str, Any], request: TransferRequest, content_hash: str) -> bool:
     if known["content_hash"] is not None:
         return bool(known["content_hash"] == content_hash)
-    # Learnt from a kept file, which has no more than this to compare.
+    # The transfer was recovered from a kept file, so only amount and currency can be compared.
     return (known["amount_minor"], known["currency"]) == (request.amount, request.currency)
 
 

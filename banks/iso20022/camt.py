@@ -45,8 +45,8 @@ def read_statements(path: Path, *, details: bool = True) -> Iterator[tuple[State
     """
     Yield each entry with its statement, and each statement without an entry at its end.
 
-    A statement is known whole only at its end: balances may stand behind the entries. Without details an
-    entry has its money and its day alone, in half the time.
+    A statement is complete only at its end, because balances may follow the entries. With `details` off,
+    entries have no transaction details and reading takes half the time.
 
     Raises:
         Unreadable: an entry or statement lacks or contradicts something that would be booked.
@@ -75,7 +75,7 @@ def read_statements(path: Path, *, details: bool = True) -> Iterator[tuple[State
 
 
 def _statement(element: etree._Element) -> Statement:
-    """Read what stands around the entries, as far as it has been reached."""
+    """Read a statement's header and balances, as far as they have been parsed."""
     line = element.sourceline
     balances: list[tuple[str, Fields]] = []
     parts: dict[str, Fields] = {}
@@ -208,7 +208,7 @@ def _detail(fields: Fields) -> Detail:
         servicer_reference=_given(fields.first("Refs/AcctSvcrRef")),
         message_id=_given(fields.first("Refs/MsgId")),
         payment_information_id=_given(fields.first("Refs/PmtInfId")),
-        # Of a payment in other money banks give fractions; what is booked is the entry's amount.
+        # Banks give fractions of minor units for foreign-currency payments; the entry's amount is booked.
         amount_minor=_amount_if_any(fields, path, currency) if path and currency else None,
         currency=currency,
         debtor=_party(fields, "Dbtr"),
@@ -238,7 +238,7 @@ def _instructed(fields: Fields, currency: str) -> int | None:
 
 
 def _charges(fields: Fields, currency: str) -> int:
-    """Add up the charges that were taken out of the amount or put on it; 0 where they are in other money."""
+    """Sum the charges deducted from or added to the amount; 0 if they are in another currency."""
     total = 0
     for amount, named in zip(
         fields.all("Chrgs/Rcrd/Amt") or fields.all("Chrgs/Amt"),

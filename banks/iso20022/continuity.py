@@ -15,7 +15,7 @@ from banks.iso20022.calendars import BankDays
 
 
 class Break(StrEnum):
-    """What can be wrong between statements, and within one."""
+    """The kinds of inconsistency between statements or within one."""
 
     GAP = "gap"
     OVERLAP = "overlap"
@@ -73,7 +73,7 @@ def find_problems(
     Args:
         statements: all that were read, in any order.
         days: the bank's calendar.
-        every_business_day: whether a day on which the bank works without a statement is one.
+        every_business_day: whether a business day without a statement counts as a break.
         until: the first day of which no statement is expected yet.
     """
     before: ReadStatement | None = None

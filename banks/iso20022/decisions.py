@@ -1,8 +1,8 @@
 """
-What an entry of a statement is: pure rules. Every entry ends in exactly one place.
+Pure rules that classify statement entries. Every entry gets exactly one classification.
 
-The sign of an entry is its own; a mark such as 'reversal' explains it and never turns it round. What nothing
-explains is told as `other`, which people look at, and never as something that takes a credit back.
+An entry's credit/debit indicator alone sets its sign; a flag such as 'reversal' never inverts it. An entry
+that no rule explains is published as `other` for manual review, never as the reversal of a credit.
 """
 
 import hashlib
@@ -16,19 +16,19 @@ from banks.iso20022.references import MAX_REFERENCE, MAX_TEXT, ReferenceFinder, 
 from ledger.references import comparable
 from schemas.bank_line import CreditKind, DebitKind
 
-# ISO's sub-families for what a bank takes for itself, and for interest.
+# ISO sub-family codes for bank charges and for interest.
 _CHARGES = frozenset({"CHRG", "COMM", "FEES", "COMI", "COME", "TAXE"})
 _INTEREST = frozenset({"INTR", "COIN", "ODFT"})
 _RETURNS = frozenset({"RRTN", "RPCR", "ARET", "UPDD", "UPCT"})
-# Families of what the house has issued, and of what it has received; money that goes the other way is back.
+# ISO family codes for issued and received payments; an entry in the opposite direction is a return.
 _SENT = frozenset({"ICDT", "IRCT"})
 _RECEIVED = frozenset({"RCDT", "RRCT", "IDDT"})
-# Payments and collections that others have begun; anybody may name a transfer of ours in theirs.
+# Payments and direct debits initiated by third parties, who can quote any of our transfer ids.
 _PAID_TO_US, _COLLECTED_FROM_US = frozenset({"RCDT", "RRCT"}), "RDDT"
 _MAX_ID = 64
 _MAX_REASON = 200
 _MAX_TEXTS = 20
-# A short number counts the entries of a statement, and another statement counts anew.
+# A shorter reference is a sequence number that restarts with each statement, so it identifies nothing.
 _MIN_TELLING_REFERENCE = 8
 _SHORTEST_ACCOUNT = 6
 
@@ -38,24 +38,24 @@ _NOBODY = Party()
 
 @dataclass(frozen=True, slots=True)
 class OurTransfer:
-    """What the connector knows of a transfer that it was handed; minor units."""
+    """A transfer that was submitted to the connector; minor units."""
 
     end_to_end_id: str
     amount_minor: int
     currency: str
     account: str
-    # Whether its debit was told, once and for all.
+    # Whether its debit has been reported; that happens only once.
     is_told: bool = False
     returned_minor: int = 0
-    # Whether it stands in a file: what has not left can't be back.
+    # Whether it is in a payment file; an unsent transfer cannot be returned.
     is_written: bool = True
-    # Whether the bank has refused it. Some take it off with its batch all the same, and bring it back.
+    # Whether the bank rejected it. Some banks still debit it with its batch and then credit it back.
     is_refused: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class ToldCredit:
-    """A credit that was told before; minor units."""
+    """A previously reported credit; minor units."""
 
     statement_line: str
     amount_minor: int
@@ -63,7 +63,7 @@ class ToldCredit:
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """What the journal has about the ids that stand in some entries."""
+    """The journal's records for the ids that a batch of entries refers to."""
 
     transfers: Mapping[str, OurTransfer] = field(default_factory=dict)
     # Those of a payment file, by the file's id.
@@ -71,13 +71,13 @@ class Known:
     # By end-to-end id or the bank's id of the transaction.
     credits: Mapping[str, Sequence[ToldCredit]] = field(default_factory=dict)
     returns: Mapping[str, str] = field(default_factory=dict)
-    # The ids for which `credits` was asked.
+    # The ids that were looked up to fill `credits`.
     taken_back: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """What of the profile decides about entries."""
+    """The profile settings that affect classification."""
 
     references: ReferenceFinder
     accounts: Collection[str]
@@ -88,9 +88,9 @@ class Rules:
 @dataclass(frozen=True, slots=True)
 class Line:
     """
-    One line as it is told to Holdfast; minor units.
+    One statement line as published to Holdfast; minor units.
 
-    `settles` and `returns` name the transfer of ours that this is the bank's evidence of.
+    `settles` and `returns` name the transfer of ours that this line proves settled or returned.
     """
 
     is_credit: bool
@@ -113,10 +113,10 @@ class Line:
 
 def identity_of(entry: Entry, account: str, scope: str) -> bytes:
     """
-    Return what tells an entry from all others of an account, in whatever file it stands.
+    Return a fingerprint that identifies an entry within its account, whichever file contains it.
 
-    The bank's own references do. Of an entry without any, its whole content does, together with `scope`: the
-    balance with which the day began, which moves on where a second statement of the day tells new entries.
+    Use the bank's references if there are any. Otherwise use the whole content plus `scope`, the day's
+    opening balance, which differs when a second statement of the same day reports new entries.
     """
     details = entry.details
     given = [entry.servicer_reference, *(d.transaction_id or d.servicer_reference for d in details[:1])]
@@ -132,18 +132,18 @@ def identity_of(entry: Entry, account: str, scope: str) -> bytes:
 
 
 def statement_line(identity: bytes, day: date, ordinal: int, part: int = 0) -> str:
-    """Name a line: the same entry has the same name for ever, the second of two that are alike another."""
+    """Build a line's id: stable for the same entry, with an ordinal that separates identical entries."""
     name = f"{day:%Y%m%d}-{identity.hex()}"
     return name + (f"-{ordinal}" if ordinal > 1 else "") + (f".{part}" if part else "")
 
 
 def explain(entry: Entry, account: str, known: Known, rules: Rules) -> list[Line]:
-    """Say what an entry is: one line, or one for each part of a batch that adds up."""
+    """Classify an entry into one line, or one line per part of a batch that adds up."""
     return _Explanation(entry, account, known, rules).lines()
 
 
 def known_after(known: Known, told: Mapping[str, Line]) -> Known:
-    """Return what is known once these lines are booked, by their names, for the entries that follow them."""
+    """Return `known` updated with these lines (keyed by line id), for classifying the entries that follow."""
     transfers: dict[str, OurTransfer] = {}
     credits_: dict[str, Sequence[ToldCredit]] = {}
     for name, line in told.items():
@@ -193,7 +193,7 @@ class _Explanation:
         lines: list[Line] = []
         named: set[str] = set()
         for part in parts:
-            # A second part of one id is not the same transfer once more.
+            # Only the first part with a given end-to-end id can match our transfer.
             lines += self._lines_of(part, is_first=part.end_to_end_id not in named)
             named.add(part.end_to_end_id)
         return lines
@@ -206,7 +206,7 @@ class _Explanation:
             complete = [amount for amount in amounts if amount]
             if len(complete) == len(details) and sum(complete) == entry.amount_minor:
                 return details
-            # What can't be told apart has no reference of its own; its text is for people.
+            # A batch that cannot be split gets no reference; its text is kept for operators.
             texts = tuple(text for detail in details for text in detail.text)[:_MAX_TEXTS]
             amount = entry.amount_minor
             return [Detail(amount_minor=amount, currency=entry.currency, text=texts, is_several=True)]
@@ -214,7 +214,7 @@ class _Explanation:
         return [replace(one, amount_minor=entry.amount_minor, currency=entry.currency)]
 
     def _settled_file(self) -> list[Line]:
-        """Where an entry names a file of ours and no payment, it settles all of them, if they add up."""
+        """Settle all payments of our file if the entry names the file, no single payment, and their total."""
         entry, files = self.entry, self.known.files
         if any(detail.end_to_end_id for detail in entry.details):
             return []
@@ -249,7 +249,7 @@ class _Explanation:
         return [self._debit(detail, line, ours), *charges]
 
     def _described(self, detail: Detail) -> Line:
-        """Take over what describes an entry, whatever it is."""
+        """Build a line with the entry's descriptive fields, not yet classified."""
         entry = self.entry
         text = text_of(detail.text) or " ".join(entry.information.split())
         return Line(
@@ -271,7 +271,7 @@ class _Explanation:
             back = replace(line, kind=CreditKind.TRANSFER_RETURN, bank_reference="", reason=reason)
             return replace(back, returns=ours.end_to_end_id)
         if ours is not None or self.entry.is_reversal or self._is_return(detail):
-            # Money that had left by other hands comes back: it pays for no order.
+            # A return that matches no open transfer of ours; it funds no order.
             return line
         other = detail.debtor.account
         if self._is_of_the_house(other):
@@ -290,7 +290,7 @@ class _Explanation:
     def _debit(self, detail: Detail, line: Line, ours: OurTransfer | None) -> Line:
         if ours is not None:
             sent = replace(line, kind=DebitKind.TRANSFER, bank_reference="", settles=ours.end_to_end_id)
-            # Else it left twice, or with other money: nobody's guess.
+            # A second debit or a different amount stays `other`; do not guess.
             return sent if line.amount_minor == ours.amount_minor and not ours.is_told else line
         if self._is_of_the_house(detail.creditor.account):
             return replace(line, kind=DebitKind.OWN_TRANSFER, counter_account=detail.creditor.account)
@@ -329,7 +329,7 @@ class _Explanation:
         return transfer.is_written and is_here and transfer.currency == self.entry.currency
 
     def _is_of_others(self, detail: Detail) -> bool:
-        """Whether the bank says that others have begun it, so that an id of ours in it says nothing."""
+        """Tell whether a third party initiated the entry, so that an id of ours in it proves nothing."""
         _, family, sub_family = self._codes
         if not self.entry.is_credit:
             return family in _RECEIVED or family == _COLLECTED_FROM_US
@@ -352,7 +352,7 @@ def _sum(transfers: Sequence[OurTransfer]) -> int:
 
 
 def _without_charges(line: Line, detail: Detail) -> tuple[Line, list[Line]]:
-    """Part a debit from the bank's charges inside of it, where what was instructed tells them apart."""
+    """Split the bank's charges out of a debit, if the instructed amount confirms them."""
     charges = detail.charges_minor
     if not 0 < charges < line.amount_minor or detail.instructed_minor != line.amount_minor - charges:
         return line, []

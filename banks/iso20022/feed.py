@@ -1,4 +1,4 @@
-"""What the journal still has to tell Holdfast: lines first, and a statement when its lines were told."""
+"""The feed of unpublished journal rows: lines first, then each statement once its lines are published."""
 
 import hashlib
 import threading
@@ -13,12 +13,12 @@ from schemas.envelope import MAX_BATCH_EVENTS
 from schemas.fields import format_rfc3339
 
 STATEMENT_CLOSED = BankStatementClosed.TYPE
-# Workers of a release before the event would quarantine it, so it is told once none is left.
+# Workers of releases older than this event would quarantine it, so publish it only once none remains.
 _IS_KNOWN = "NOT EXISTS (SELECT FROM deployment WHERE coalesce(oldest_code, '') < '0040')"
 
 
 class JournalFeed:
-    """Hands out what was not told yet; for one thread."""
+    """Supplies unpublished events; for one thread."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -37,7 +37,7 @@ class JournalFeed:
         return events
 
     def mark_told(self, events: Sequence[BankEvent], _message_id: str) -> None:
-        """Note that the broker has these; what isn't noted is told again."""
+        """Mark these events as confirmed by the broker; unmarked events are re-published."""
         with self._engine.begin() as connection:
             if events[0].type == STATEMENT_CLOSED:
                 _mark_statements(connection, events)
@@ -71,7 +71,7 @@ class JournalFeed:
 
 
 def _closed(connection: Connection) -> list[BankEvent]:
-    """Return the statements whose lines are all there and told, oldest first."""
+    """Return events for the statements whose lines are complete and published, oldest first."""
     rows = connection.execute(
         text(f"""
             SELECT s.*, told.credits, told.debits, told.lines

@@ -21,13 +21,13 @@ class BankSide(Protocol):
 
     @property
     def place(self) -> str:
-        """Name where that is: what was prepared at one place can't be released at another."""
+        """The location's name; a file prepared at one location cannot be released at another."""
 
     def prepare(self, prepared: str, content: bytes) -> None:
-        """Put a file there under a name that the bank leaves alone."""
+        """Upload a file under a temporary name that the bank ignores."""
 
     def release(self, prepared: str, name: str) -> None:
-        """Give a prepared file its name; one that is not there any more has been released."""
+        """Rename a prepared file to its final name; a missing file counts as already released."""
 
     def fetch(self, incoming: Path) -> None:
         """Bring what the bank has left for us into the folder of incoming files."""
@@ -45,14 +45,14 @@ class OutFolder:
 
     def prepare(self, prepared: str, content: bytes) -> None:
         write_unfinished(self._folder / unfinished_name(prepared), content)
-        # Its name, too: a file that a power cut takes away would pass for one that has left.
+        # Sync the directory too: a file lost in a power cut would be mistaken for a released one.
         sync_folder(self._folder)
 
     def release(self, prepared: str, name: str) -> None:
         unfinished = self._folder / unfinished_name(prepared)
         if unfinished.exists():
             unfinished.replace(self._folder / name)
-        # Fails where the folder itself is away: then nothing of it has left.
+        # Raises if the folder itself is missing, so that the file does not count as released.
         sync_folder(self._folder)
 
     def fetch(self, incoming: Path) -> None:
@@ -64,7 +64,7 @@ def unfinished_name(name: str) -> str:
 
 
 def is_being_written(name: str) -> bool:
-    """Whether a file has a name that it is to lose when it is whole."""
+    """Tell whether a name is the temporary name of an incomplete file."""
     return name.startswith(".") or name.endswith(_UNFINISHED)
 
 
@@ -95,20 +95,20 @@ def move(path: Path, target: Path) -> None:
 
 
 def claim(path: Path) -> Path:
-    """Take a file out of the way of a later one that has its name; return where it is."""
+    """Rename a file so that a later one of the same name cannot replace it; return the new path."""
     claimed = path.with_name(f".{path.name}{_CLAIMED}")
     move(path, claimed)
     return claimed
 
 
 def give_back(folder: Path) -> None:
-    """Let files wait again that were claimed and not read to the end."""
+    """Requeue the files that were claimed but not fully read."""
     for claimed in folder.glob(f".*{_CLAIMED}"):
         move(claimed, free_path(folder / claimed.name[1:].removesuffix(_CLAIMED)))
 
 
 def let_wait(path: Path, folder: Path) -> bool:
-    """Move a file to those that wait, unless one of its name does or it is gone; return whether it was."""
+    """Move a file into `folder`, unless the name is taken or the file is gone; return whether it moved."""
     if (folder / path.name).exists() or not path.exists():
         return False
     move(path, folder / path.name)
@@ -116,7 +116,7 @@ def let_wait(path: Path, folder: Path) -> bool:
 
 
 def free_path(path: Path) -> Path:
-    """Return the path, or one beside it where there is such a file."""
+    """Return the path, or a numbered variant if the path exists."""
     free, number = path, 1
     while free.exists():
         number += 1

@@ -1,5 +1,5 @@
 """
-The written payment files: the connector's memory of what has left, which no restore of a database touches.
+The archive of written payment files: the connector's record of sent payments, safe from database restores.
 
 Each file is on disk here before the bank can take it. The folder lies on another disk than the database and
 is part of the backup; docs/guides/banks.md tells why.
@@ -57,7 +57,7 @@ class KeptFiles:
         return self.path(message_id).exists()
 
     def keep(self, message_id: str, content: bytes) -> None:
-        """Have a file on disk for ever; one that is there stays as it is."""
+        """Store a file durably and permanently; never overwrite an existing one."""
         if not self.has(message_id):
             write_durably(self.path(message_id), content)
 
@@ -66,7 +66,7 @@ class KeptFiles:
         Note where payment files are handed over.
 
         Raises:
-            CannotStart: some that were prepared at another place wait there; here they would pass for gone.
+            CannotStart: files prepared at the previous location still wait; here they would look released.
         """
         note = self._folder / ".place"
         before = note.read_text(encoding="utf-8") if note.exists() else place
@@ -97,7 +97,7 @@ def write_durably(path: Path, content: bytes) -> None:
 
 
 def write_unfinished(path: Path, content: bytes) -> None:
-    """Write a file under the name that it has until it is whole, to the disk."""
+    """Write and fsync a file under its temporary name."""
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, _OWNER_ONLY)
     try:
         with os.fdopen(descriptor, "wb") as file:
@@ -110,7 +110,7 @@ def write_unfinished(path: Path, content: bytes) -> None:
 
 
 def sync_folder(folder: Path) -> None:
-    """Have the names in a folder on disk."""
+    """Flush a folder's directory entries to disk."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)

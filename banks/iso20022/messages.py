@@ -1,4 +1,4 @@
-"""What a bank's files say, whatever their version: plain values, no XML."""
+"""The contents of bank files as plain values, independent of XML and message version."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -16,7 +16,7 @@ class MessageKind(StrEnum):
     RETURN = "pacs.004"
 
 
-# Those that tell entries of an account.
+# The message kinds that report account entries.
 ACCOUNT_MESSAGES = frozenset({MessageKind.STATEMENT, MessageKind.REPORT, MessageKind.NOTIFICATION})
 
 
@@ -29,11 +29,11 @@ class Unreadable(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Party:
-    """Who paid or was paid; never in `repr`."""
+    """A payer or payee; name and account are excluded from `repr`."""
 
     name: str = field(default="", repr=False)
     account: str = field(default="", repr=False)
-    # Without it an account number that is no IBAN says nothing: each bank has its own.
+    # Needed with an account number that is not an IBAN: such numbers are unique only within a bank.
     bank_code: str = ""
 
 
@@ -54,10 +54,10 @@ class Detail:
     structured: tuple[str, ...] = ()
     is_return: bool = False
     return_reason: str = ""
-    # What was ordered, where the bank's charges are inside the amount or on top of it.
+    # The instructed amount, where bank charges were deducted from it or added to it.
     instructed_minor: int | None = None
     charges_minor: int = 0
-    # Several transactions that can't be told apart: what one of them says is not said of all the money.
+    # Set for a batch that cannot be split: no single transaction's details apply to the whole amount.
     is_several: bool = False
 
 
@@ -87,7 +87,7 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """What stands before the entries; balances in minor units, negative where the account is overdrawn."""
+    """A statement's header; balances in minor units, negative if the account is overdrawn."""
 
     statement_id: str
     account: str
@@ -106,13 +106,13 @@ class Statement:
 
 
 class Verdict(StrEnum):
-    """What a status report says of a payment."""
+    """A payment's status according to a status report."""
 
     UNDER_WAY = "under_way"
     REFUSED = "refused"
     SETTLED = "settled"
     PARTLY = "partly"
-    # The bank had the file before: that says nothing about its payments.
+    # The bank reports a duplicate file, which says nothing about the status of its payments.
     REPEATED = "repeated"
     UNKNOWN = "unknown"
 
@@ -128,7 +128,7 @@ class Status:
 
 @dataclass(frozen=True, slots=True)
 class StatusReport:
-    """A bank's answer to a payment file; the more particular word counts."""
+    """A bank's response to a payment file; the most specific status takes precedence."""
 
     message_id: str
     group: Status | None
@@ -139,7 +139,7 @@ class StatusReport:
 
 @dataclass(frozen=True, slots=True)
 class AnnouncedReturn:
-    """A payment that comes back, says the bank before it is on the account."""
+    """A return that the bank announces before booking it."""
 
     end_to_end_id: str
     reason: str

@@ -1,8 +1,8 @@
 """
 Writes payment files: pain.001.001.09, one account, one service level and one day a file.
 
-A file is written once. What it says can be read back from it, so that the written files are the connector's
-memory of what has left, whatever a database has forgotten.
+A file is written once and can be parsed back. The written files are therefore the connector's record of sent
+payments, even if the database loses data in a restore.
 """
 
 import unicodedata
@@ -22,7 +22,7 @@ _MAX_NAME = 70
 _MAX_TEXT = 140
 
 _SEPA = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/-?:().,'+ ")
-# As the European Payments Council recommends; accents fall off by themselves.
+# Transliterations as the European Payments Council recommends; normalisation strips other accents.
 _WRITTEN_OUT = {
     "ä": "ae", "ö": "oe", "ü": "ue", "Ä": "Ae", "Ö": "Oe", "Ü": "Ue", "ß": "ss", "æ": "ae", "Æ": "Ae",
     "ø": "o", "Ø": "O", "œ": "oe", "Œ": "Oe", "ł": "l", "Ł": "L", "đ": "d", "Đ": "D", "ð": "d", "þ": "th",
@@ -52,7 +52,7 @@ class Payment:
 
 @dataclass(frozen=True, slots=True)
 class PaymentFile:
-    """What is decided of a file before its first byte is written."""
+    """The content of a payment file, fixed before its first byte is written."""
 
     message_id: str
     created_at: datetime
@@ -78,7 +78,7 @@ class _Writer:
 
     def text(self, value: str, most: int) -> str:
         written = sepa_text(value) if self._terms.characters == "sepa" else " ".join(value.split())
-        # A name of another script has no letter left; banks refuse an empty one.
+        # A non-Latin name may end up empty, and banks reject empty names.
         return escape(written[:most].strip() or "NOTPROVIDED")
 
     def lines(self) -> Iterator[str]:

@@ -97,7 +97,7 @@ class Bank(_Part):
     time_zone: Annotated[str, AfterValidator(_zone)]
     # Beside weekends: those of TARGET, or a list.
     holidays: Literal["TARGET"] | tuple[date, ...] = "TARGET"
-    # With which the connector signs what it tells Holdfast.
+    # The key with which the connector signs its events.
     signing_key: Path = Path("bank.key")
 
 
@@ -115,7 +115,7 @@ class Payments(_Part):
 
     version: Literal["pain.001.001.09"] = "pain.001.001.09"
     initiating_party: Name
-    # What some banks give their customer to name itself by.
+    # The customer id that some banks assign.
     customer_id: Annotated[OneLine, Len(1, 35)] | None = None
     # Payments are collected until these times of a business day, or until there are so many.
     write_at: Annotated[tuple[TimeOfDay, ...], Len(1, 24)] = (time(14),)
@@ -126,7 +126,7 @@ class Payments(_Part):
     batch_booking: bool = True
     instant: bool = False
     service_level: Annotated[str, Field(pattern=r"^[A-Z]{4}$")] | None = "SEPA"
-    # Those that every bank of SEPA takes, or any.
+    # The character set: the one that all SEPA banks accept, or any.
     characters: Literal["sepa", "any"] = "sepa"
     text: Annotated[OneLine, Len(1, 100)] = "Payout"
     # Whether accounts without an IBAN can be paid, by the number of a bank and of an account.
@@ -136,7 +136,7 @@ class Payments(_Part):
 class Statements(_Part):
     """What tells the entries, and how they are read."""
 
-    # Entries are told from this kind of message and from no other.
+    # Entries are published from this message kind only.
     book_by: Literal["camt.053", "camt.054"] = "camt.053"
     every_business_day: bool = True
     # How references of the house look, such as "ACME-[0-9]{6}".
@@ -167,7 +167,7 @@ class Sftp(_Part):
     host: Annotated[str, Len(1, 253)]
     port: Annotated[PositiveInt, Field(le=65535)] = 22
     user: Annotated[str, Len(1, 128)]
-    # What the server proves itself by, as in a file `known_hosts`: "ssh-ed25519 AAAA…".
+    # The server's host key, as in `known_hosts`: "ssh-ed25519 AAAA…".
     host_key: Annotated[str, Field(pattern=r"^[a-z0-9@.-]+ [A-Za-z0-9+/=]+$")]
     key_file: Path | None = None
     password_file: Path | None = None
@@ -200,7 +200,7 @@ class Profile(_Part):
     folders: Folders = Folders()
     sftp: Sftp | None = None
     interface: Interface = Interface()
-    # For trying things out: statements of accounts that stand nowhere are read, too.
+    # For testing: also read statements of accounts that the profile does not list.
     any_account: bool = False
 
     @model_validator(mode="after")

@@ -1,8 +1,8 @@
 """
-Files in: each is read whole or not at all, in one transaction, and then put away.
+Incoming files: each is booked atomically, in one transaction, and then archived.
 
-A file is looked through first, so that what can't be booked is refused before anything is written. What was
-told before, in whatever file, is not told again.
+A first pass validates the file, so an unbookable file is refused before anything is written. Entries already
+reported by any file are not published again.
 """
 
 import hashlib
@@ -50,9 +50,9 @@ class FileReader:
 
     def start(self) -> None:
         """
-        Read again what a restored journal has forgotten.
+        Re-read the files that the journal lost in a restore.
 
-        Else a refund whose payer stands in it would be refused for good.
+        Otherwise a refund whose payer is named in such a file would be refused permanently.
         """
         if self.recall():
             self._read_waiting()
@@ -62,7 +62,7 @@ class FileReader:
         try:
             self._bank_side.fetch(self._folders.incoming)
         finally:
-            # What has come is read, whatever the bank's server is at.
+            # Read the files already here even if fetching from the bank's server fails.
             count = self._read_waiting()
         return count
 
@@ -85,9 +85,9 @@ class FileReader:
 
     def recall(self) -> int:
         """
-        Have every file read again that lies in `done` and that the journal has forgotten; return how many.
+        Requeue every file in `done` that the journal lost in a restore; return how many.
 
-        What it tells has the names that it had, so whoever has heard it knows it.
+        The re-published lines keep their ids, so consumers recognise them as duplicates.
         """
         with self._engine.begin() as connection:
             known = reading_store.find_names(connection)
@@ -101,7 +101,7 @@ class FileReader:
         return recalled
 
     def _unpack(self, path: Path, named: str) -> None:
-        """Put what came packed beside itself, file by file."""
+        """Unpack an archive into the incoming folder."""
         sha256 = digest(path)
         before, name = self._names(named, sha256)
         if before is not None:
@@ -123,7 +123,7 @@ class FileReader:
         with self._engine.begin() as connection:
             before = reading_store.find_read(connection, sha256)
             is_taken = reading_store.is_taken(connection, named, sha256)
-        # A journal that was restored has forgotten files that still lie there.
+        # After a restore, the folders may hold files that the journal does not know.
         places = (self._folders.done / named, self._folders.refused / named)
         is_taken = is_taken or any(place.exists() and digest(place) != sha256 for place in places)
         return before, f"{Path(named).stem}.{sha256[:8]}{Path(named).suffix}" if is_taken else named
@@ -139,10 +139,10 @@ class FileReader:
         row = {"file": name, "sha256": sha256, "kind": None, "statements": 0, "entries": 0}
         try:
             kind, _ = kind_of(path)
-            # Before the transaction, which no session may leave idle for as long as a large file takes.
+            # Survey outside the transaction: a large file takes longer than a transaction may stay idle.
             surveys = survey(path, self._profile) if kind in ACCOUNT_MESSAGES else []
             with self._engine.begin() as connection:
-                # A journal that was restored takes our own payments for somebody else's.
+                # Otherwise a restored journal would not recognise our own payments.
                 self._recall_payments(connection)
             with self._engine.begin() as connection:
                 facts = self._apply(connection, path, name, kind, surveys)
@@ -195,13 +195,13 @@ def digest(path: Path) -> str:
 
 
 def _is_ours(error: Exception) -> bool:
-    """Whether something of ours failed, and not the file, which must not hold up those behind it."""
+    """Tell whether the failure is ours rather than the file's; a bad file must not block later ones."""
     of_content = isinstance(error, DataError | IntegrityError)
     return isinstance(error, OSError | SQLAlchemyError | CannotStart) and not of_content
 
 
 def _sentence(error: Exception) -> str:
-    """Say why a file is refused; what the database says repeats what stands in the file."""
+    """Return the reason for refusing a file; omit database messages, which quote the file's content."""
     return str(error) if isinstance(error, Unreadable) else f"can't be booked ({type(error).__name__})"
 
 

@@ -1,4 +1,4 @@
-"""SQL of the connector's journal: what banks say, entry by entry, and what is told to Holdfast of it."""
+"""SQL for the connector's journal: incoming bank files, their entries, and the published lines."""
 
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
@@ -71,7 +71,7 @@ def find_known(
     files: Collection[str],
     taken_back: Collection[str],
 ) -> Known:
-    """Read what the journal has about the ids that stand in some entries."""
+    """Load the transfers, files, credits and announced returns that a batch of entries refers to."""
     transfers = _transfers(connection, "end_to_end_id = ANY(:ids)", end_to_end_ids)
     of_files = _transfers(connection, "message_id = ANY(:ids)", files)
     by_file: dict[str, list[OurTransfer]] = {}
@@ -136,7 +136,7 @@ def _select(connection: Connection, statement: str, ids: Collection[str], **more
 
 
 def find_told(connection: Connection, names: Sequence[str]) -> dict[str, str]:
-    """Return which of these lines were told before, each with its statement."""
+    """Return the lines among `names` that are already stored, each with its statement id."""
     rows = _select(
         connection,
         "SELECT statement_line, statement_id FROM connector.lines WHERE statement_line = ANY(:ids)",
@@ -145,11 +145,11 @@ def find_told(connection: Connection, names: Sequence[str]) -> dict[str, str]:
     return {row["statement_line"]: row["statement_id"] for row in rows}
 
 
-# --- what entries make of transfers ---
+# --- effects of entries on transfers ---
 
 
 def settle(connection: Connection, settled: Mapping[str, str | None]) -> None:
-    """Note that money has left, by the bank's books; each with the line that tells it, if that is told."""
+    """Mark transfers as settled, each with its statement line if there is one yet."""
     connection.execute(
         text("""
             UPDATE connector.transfers AS t
@@ -163,7 +163,7 @@ def settle(connection: Connection, settled: Mapping[str, str | None]) -> None:
 
 
 def book_returns(connection: Connection, returns: Sequence[Mapping[str, Any]]) -> None:
-    """Add what came back to its transfers; rows of `returns` are new."""
+    """Record returns and add their amounts to their transfers; only new `returns` rows count."""
     connection.execute(
         text("""
             WITH back AS (
@@ -190,7 +190,7 @@ def book_returns(connection: Connection, returns: Sequence[Mapping[str, Any]]) -
 
 
 def reject(connection: Connection, refused: Mapping[str, str]) -> int:
-    """Note that the bank refuses transfers, each with its reason; return how many still waited."""
+    """Mark transfers as rejected, each with its reason; return how many were still pending."""
     rejected = connection.execute(
         text("""
             UPDATE connector.transfers AS t
@@ -266,7 +266,7 @@ def find_statements(connection: Connection, *, days: int) -> list[Row]:
 
 
 def forget_payers(connection: Connection, *, days: int) -> int:
-    """Delete whose accounts old credits came from."""
+    """Erase the payer's account from credits published more than `days` ago."""
     forgotten = connection.execute(
         text("""
             UPDATE connector.lines SET payer = NULL

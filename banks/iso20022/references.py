@@ -1,8 +1,8 @@
 """
-Where a payer has written what a payment is for.
+Extracts the payment reference from a payer's remittance information.
 
-Banks cut the text into lines anywhere, move its blanks and put marks before it. A reference that is found is
-compared by Holdfast without blanks and case; a guess between two would pay somebody else's order.
+Banks wrap the text anywhere, move its spaces and add tags. Holdfast compares references ignoring spaces and
+case. Guessing between two candidates could fund somebody else's order.
 """
 
 import re
@@ -10,12 +10,12 @@ from collections.abc import Sequence
 
 from banks.iso20022.messages import Detail, Entry
 
-# Where a line that is full was cut, the next one goes on without a blank.
+# A line of one of these lengths was wrapped, so the next line joins it without a space.
 _FULL_LINES = frozenset({35, 70, 140})
 MAX_REFERENCE = 140
 MAX_TEXT = 500
 
-# What German banks put before the parts of the text; the payer's own words stand behind SVWZ.
+# Tags that German banks put before parts of the text; the payer's own text follows SVWZ.
 _MARKED = re.compile(r"(?:^|\s)(?:SVWZ|EREF|KREF|MREF|CRED|DEBT|ABWA|ABWE|IBAN|BIC|COAM|OAMT)(?:\+|: ?)")
 _OWN_WORDS = re.compile(r"(?:^|\s)SVWZ(?:\+|: ?)")
 
@@ -53,18 +53,18 @@ class ReferenceFinder:
     def __init__(self, patterns: Sequence[str]) -> None:
         joined = "|".join(f"(?:{pattern})" for pattern in patterns)
         self._whole = re.compile(rf"(?<![A-Z0-9])(?:{joined})(?![A-Z0-9])") if patterns else None
-        # Without blanks the next word follows at once; only a longer number is another reference.
+        # With spaces removed the next word follows directly; only a further digit makes it another reference.
         self._within = re.compile(rf"(?:{joined})(?![0-9])") if patterns else None
 
     def find(self, entry: Entry, detail: Detail) -> str:
-        """Return the reference; empty where nothing tells one, or several stand there."""
+        """Return the reference; empty if there is none or it is ambiguous."""
         text = text_of(detail.text) or text_of(entry.information.splitlines())
         written = own_words(text)
         sources = [*detail.structured, written, detail.end_to_end_id]
         if self._whole is not None and self._within is not None:
             for pattern, blanks in ((self._whole, True), (self._within, False)):
                 found = {
-                    # All of it: a pattern may have groups.
+                    # Use the whole match: a pattern may have groups.
                     match[0].replace(" ", "")
                     for source in sources
                     for match in pattern.finditer(

@@ -1,4 +1,4 @@
-"""Runs the connector: HTTP for the payout worker, payments out, files in, and what is told to Holdfast."""
+"""Runs the connector: HTTP for the payout worker, outgoing payments, incoming files, and event publishing."""
 
 import base64
 import hmac
@@ -52,7 +52,7 @@ log = structlog.get_logger(__name__)
 
 _PASS_SECONDS = 1.0
 _WATCH_SECONDS = 60.0
-# A machine that lost its power ends no session; `insist` is heard more often than this.
+# A host that loses power leaves its session open, so set an idle timeout; `insist` runs more often than this.
 _SILENT_AT_MOST = "3min"
 _LOCK = {"key": AdvisoryLock.BANK_CONNECTOR}
 
@@ -75,7 +75,7 @@ def run_connector(settings: Settings) -> int:
     vault = open_vault(settings)
     bank_side = _bank_side(profile)
     writer = PaymentWriter(engine, vault, profile, kept, bank_side)
-    # Before the first question is answered: a journal that was restored may have forgotten payments.
+    # Recover before serving any request: the journal may have lost payments in a restore.
     writer.start()
     reader = FileReader(engine, vault, profile, bank_side, writer.recall)
     reader.start()
@@ -102,19 +102,19 @@ def run_connector(settings: Settings) -> int:
 
 
 class OnlyOne:
-    """The session that keeps every other connector from this database, whatever folder it has."""
+    """A session whose advisory lock keeps other connectors off this database, whatever their folder."""
 
     def __init__(self, engine: Engine, bank_id: str) -> None:
         """
-        Begin it.
+        Open the session, take the lock and claim the journal.
 
         Raises:
-            CannotStart: another connector works there, or has, for another bank.
+            CannotStart: another connector holds the lock, or the journal belongs to another bank.
         """
         self._engine = engine
         self._session = self._open()
         try:
-            # Of one that was killed the server takes a moment to notice.
+            # Wait for the lock: the server takes a moment to notice a killed connector.
             self._session.execute(text("SELECT pg_advisory_lock(:key)"), _LOCK)
         except OperationalError as error:
             self._session.close()
@@ -146,13 +146,13 @@ class OnlyOne:
             raise CannotStart("another connector has taken over this database")
 
     def close(self) -> None:
-        """Let another one begin."""
+        """Release the lock and close the session."""
         self._session.execute(text("SELECT pg_advisory_unlock_all()"))
         self._session.close()
 
 
 def _reading(reader: FileReader, feed: JournalFeed) -> Loop:
-    """Return the loop that reads what the bank has left, and now and then what the journal has forgotten."""
+    """Return the loop that reads incoming files and periodically re-reads those lost in a restore."""
     recall_at = 0.0
 
     def read() -> None:
@@ -184,7 +184,7 @@ def _serve_health(settings: Settings, service: Service) -> None:
 
 
 def repeated(what: str, work: Callable[[], object], pause_seconds: float) -> Loop:
-    """Return a loop that does the work again and again; what is away now, or a key, may be back later."""
+    """Return a loop that repeats `work`, and retries after database, I/O and decryption errors."""
 
     def run(stopping: threading.Event) -> None:
         failing = False
@@ -206,7 +206,7 @@ def repeated(what: str, work: Callable[[], object], pause_seconds: float) -> Loo
 
 
 def create_app(book: JournalBook, credentials: str | None) -> Starlette:
-    """Build the HTTP interface; with credentials, only who has them is heard."""
+    """Build the HTTP interface; if `credentials` is set, every request must present them."""
 
     async def health(_request: Request) -> Response:
         return JSONResponse({"ok": True})
@@ -237,7 +237,7 @@ def _profile(settings: Settings) -> Profile:
 
 
 def _interface(settings: Settings, profile: Profile) -> tuple[Address, str | None]:
-    """Return where to listen, and what a client must send to be heard."""
+    """Return the listen address and the `Authorization` header that clients must send, if any."""
     if settings.bank_url is None:
         raise CannotStart("HOLDFAST_BANK_URL must say where the payout worker reaches the connector")
     url = urlsplit(str(settings.bank_url))
@@ -267,7 +267,7 @@ def _interface(settings: Settings, profile: Profile) -> tuple[Address, str | Non
 def _bank_side(profile: Profile) -> BankSide:
     if profile.sftp is None:
         return OutFolder(profile.folders.out)
-    # Only who needs it has the library loaded.
+    # Imported lazily, so that the SSH library loads only when SFTP is configured.
     from banks.iso20022.sftp import SftpSide  # noqa: PLC0415
 
     return SftpSide(profile.sftp)

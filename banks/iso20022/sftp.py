@@ -1,8 +1,8 @@
 """
 The bank's SFTP server: payment files are put there, and what the bank has left is brought here.
 
-The server proves itself by the key in the profile, and by no other. A file is sent under a name that the bank
-leaves alone; only the renaming, which either happened or did not, makes it the bank's.
+The server is authenticated only by the host key in the profile. A file is uploaded under a temporary name
+that the bank ignores; only the atomic rename hands it over.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ _State = tuple[int | None, int | None]
 
 
 class SftpSide:
-    """One connection for each thing that is done: it happens a few times an hour."""
+    """Opens one connection per operation, since there are only a few an hour."""
 
     def __init__(self, terms: Sftp) -> None:
         """
@@ -45,7 +45,7 @@ class SftpSide:
         self._options = _options(terms)
         self._next_fetch = 0.0
         self._failure: OSError | None = None
-        # Size and time of each file there: at the last look, and when it was brought here.
+        # Size and mtime of each remote file: at the last poll, and when it was downloaded.
         self._seen: dict[str, _State] = {}
         self._brought: dict[str, _State] = {}
 
@@ -58,14 +58,14 @@ class SftpSide:
         async def send(sftp: asyncssh.SFTPClient) -> None:
             async with sftp.open(self._out(unfinished_name(prepared)), "wb") as file:
                 await file.write(content)
-                # Few servers of banks know how; a file that one of them loses is one that nobody answers.
+                # Few bank servers support fsync; a file that a server loses shows up as unanswered.
                 with contextlib.suppress(asyncssh.SFTPOpUnsupported):
                     await file.fsync()
 
         self._do(send)
 
     def release(self, prepared: str, name: str) -> None:
-        """Rename it; only where the server says that it is not there, in a folder that is, has it left."""
+        """Rename the file; if that fails, it counts as released only if it is gone and its folder exists."""
 
         async def rename(sftp: asyncssh.SFTPClient) -> None:
             unfinished = self._out(unfinished_name(prepared))
@@ -79,9 +79,9 @@ class SftpSide:
 
     def fetch(self, incoming: Path) -> None:
         """
-        Bring each file here whole, and only then take it away there; as often as the profile says.
+        Download each file completely, then delete it on the server; poll at the profile's interval.
 
-        A file that has changed since the last look is still being written. What fails is said until it works.
+        A file changed since the last poll is still being written. An error is re-raised until a poll works.
         """
         if time.monotonic() < self._next_fetch:
             if self._failure is not None:
@@ -108,7 +108,7 @@ class SftpSide:
             try:
                 await self._bring_one(sftp, there, incoming / name, state)
             except asyncssh.SFTPError as error:
-                # One that can't be had holds up no other.
+                # One failed download does not block the others.
                 log.warning("bank_file_not_fetched", file=name, error=type(error).__name__)
                 failure = error
         self._brought = {name: state for name, state in self._brought.items() if name in self._seen}
@@ -124,7 +124,7 @@ class SftpSide:
         here.replace(free_path(path))
         sync_folder(path.parent)
         self._brought[path.name] = state
-        # Some banks let nobody take away what they have left, and do so themselves.
+        # Some banks forbid deletion and remove their files themselves.
         with contextlib.suppress(asyncssh.SFTPPermissionDenied):
             await sftp.remove(there)
 
@@ -155,7 +155,7 @@ def _options(terms: Sftp) -> dict[str, Any]:
         raise CannotStart(f"sftp: a key can't be read: {error}") from None
     return {
         "username": terms.user,
-        # No file of the user's, no other key, no key of an agent.
+        # Ignore the user's SSH files, other keys and the SSH agent.
         "known_hosts": ([host_key], [], []),
         "client_keys": keys,
         "agent_path": None,
@@ -169,7 +169,7 @@ def _options(terms: Sftp) -> dict[str, Any]:
 
 @contextmanager
 def _as_os_error() -> Iterator[None]:
-    """What fails on the way to a server may work in a minute, like a disk that is full."""
+    """Convert SSH errors to `OSError`: like a full disk, they may be transient."""
     try:
         yield
     except asyncssh.Error as error:
@@ -182,7 +182,7 @@ async def _state(sftp: asyncssh.SFTPClient, path: str) -> _State:
 
 
 async def _is_there(sftp: asyncssh.SFTPClient, path: str) -> bool:
-    """Whether there is such a file or folder; unlike `exists`, a server that won't tell has said nothing."""
+    """Tell whether a path exists; unlike `exists`, raise if the server gives no definite answer."""
     try:
         await sftp.stat(path)
     except (asyncssh.SFTPNoSuchFile, asyncssh.SFTPNoSuchPath):

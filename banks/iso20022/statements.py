@@ -1,8 +1,8 @@
 """
-Books the entries of a statement: what each is, what was told before, and what becomes of our transfers.
+Books a statement's entries: classifies them, skips duplicates, and updates our transfers.
 
-Entries are told from one kind of message. The others tell only what became of our own transfers: the same
-entry stands in several of them, and a guess that two are one books money twice.
+Entries are published from one message kind only; other kinds only update the status of our transfers. The
+same entry appears in several kinds, and matching them by guesswork could book money twice.
 """
 
 import json
@@ -46,14 +46,14 @@ _SHOWN_DIGITS = 4
 
 @dataclass(slots=True)
 class Survey:
-    """What one statement adds up to, known before anything of it is booked; minor units."""
+    """A statement's totals, computed before anything is booked; minor units."""
 
     statement: Statement
     entries: int = 0
     by_day: dict[date, int] = field(default_factory=lambda: defaultdict(int))
 
     def scope(self, day: date) -> str:
-        """Name the balance with which a day began."""
+        """Return a day's opening balance as text, or the statement id if there is no opening balance."""
         if self.statement.opening_minor is None:
             return self.statement.statement_id
         return str(
@@ -76,7 +76,7 @@ def survey(path: Path, profile: Profile) -> list[Survey]:
             account = profile.account(statement.account, statement.currency)
             if account is None and not profile.any_account:
                 raise Unreadable(f"account …{statement.account[-_SHOWN_DIGITS:]} is none of the profile's")
-            # Many a notification says of its entries alone in what money they are.
+            # Many notifications give the currency only on their entries.
             others = {statement.currency, *currencies} - {"", account.currency if account else ""}
             if account is not None and others:
                 raise Unreadable(f"is in {min(others)}, and the account is in {account.currency}")
@@ -92,20 +92,20 @@ def survey(path: Path, profile: Profile) -> list[Survey]:
 
 @dataclass(slots=True)
 class _Told:
-    """What a statement of a file has newly told; minor units."""
+    """Running totals of the new entries of one statement in a file; minor units."""
 
     file: str
-    # Of a statement that was read before and tells more now, what is new has an id of its own.
+    # If a statement is read again with more entries, the new entries get their own statement id.
     statement_id: str
     before: Mapping[str, Any] | None = None
     net_minor: int = 0
     entries: int = 0
     lines: int = 0
-    # What was told before, and how much of it under this very statement.
+    # Entries booked before, and how many of them under this same statement.
     known_minor: int = 0
     known: int = 0
     known_of_this: int = 0
-    # How often each entry was met: two that are alike are two.
+    # Occurrences per entry identity: two identical entries are two bookings.
     seen: dict[bytes, int] = field(default_factory=dict)
 
 
@@ -127,7 +127,7 @@ class StatementBook:
     def book(
         self, connection: Connection, path: Path, file: str, kind: MessageKind, surveys: Sequence[Survey]
     ) -> dict[str, object]:
-        """Book what a file tells; return what it was, for `bank files`."""
+        """Book a file's contents; return a summary for `bank files`."""
         told_new = 0
         batches = _in_batches(path)
         for surveyed in surveys:
@@ -159,7 +159,7 @@ class StatementBook:
     # --- entries ---
 
     def _tell(self, connection: Connection, entries: Sequence[Entry], surveyed: Survey, told: _Told) -> None:
-        """Write down what the entries are, as far as they are new."""
+        """Classify the new entries and store their lines."""
         statement = surveyed.statement
         named: list[tuple[Entry, str, str]] = []
         for entry in entries:
@@ -210,7 +210,7 @@ class StatementBook:
             reading_store.book_returns(connection, returns)
 
     def _take_news(self, connection: Connection, entries: Sequence[Entry], account: str) -> None:
-        """Learn from entries that are told by another kind of message which transfers have left."""
+        """Mark transfers as settled, from entries of a message kind that is not used for booking."""
         known = self._find_known(connection, entries, account)
         settled: dict[str, str | None] = {
             line.settles: None
@@ -226,7 +226,7 @@ class StatementBook:
     def _find_known(connection: Connection, entries: Sequence[Entry], account: str) -> Known:
         details = [detail for entry in entries for detail in entry.details]
         debits = [entry for entry in entries if not entry.is_credit]
-        # Where payments are named the file says nothing more, and it may have many.
+        # Load a file's payments, which may be many, only for entries that name no individual payment.
         batches = [entry for entry in debits if not any(d.end_to_end_id for d in entry.details)]
         files = {
             name
@@ -297,15 +297,15 @@ class StatementBook:
     # --- statements ---
 
     def _statement_id(self, statement: Statement, entry: Entry | None = None) -> str:
-        """Name a statement, or that of an entry: banks use some ids again, and number pages as they like."""
+        """Build the id of a statement, or of an entry's: banks reuse ids and number pages inconsistently."""
         if self._books_by is not MessageKind.STATEMENT:
-            # Lines come in notifications, before anybody knows their statement: it is that of their day.
+            # Lines arrive in notifications before their statement is known, so the day serves as its id.
             return f"{entry.booked_on if entry else statement.last_day:%Y%m%d}"
         page = f".p{statement.page}" if statement.is_paged else ""
         return f"{statement.last_day:%Y%m%d}-{printable(statement.statement_id)}{page}"[:_MAX_ID]
 
     def _close(self, connection: Connection, surveyed: Survey, told: _Told) -> None:
-        """Write a statement into the book of statements, if it tells anything new."""
+        """Store a statement, if it contains anything new."""
         statement, before = surveyed.statement, told.before
         if before is not None:
             if self._books_by is MessageKind.STATEMENT and told.known_of_this < before["entries"]:
@@ -316,7 +316,7 @@ class StatementBook:
             if not told.entries:
                 return
         elif told.known and not told.entries:
-            # Other statements have told all of it.
+            # Other statements have already reported all of its entries.
             return
         by_notifications = self._books_by is not MessageKind.STATEMENT
         money = surveyed.by_day.values()
@@ -333,7 +333,7 @@ class StatementBook:
                     "first_day": statement.first_day,
                     "last_day": statement.last_day,
                     "currency": statement.currency,
-                    # What other statements have told stands before what this one adds.
+                    # Entries that other statements reported count towards the opening balance.
                     "opening_minor": None if opening is None else opening + told.known_minor,
                     "closing_minor": statement.closing_minor,
                     "net_minor": sum(money) if by_notifications else told.net_minor,
@@ -346,7 +346,7 @@ class StatementBook:
 
 
 def printable(text: str) -> str:
-    """Write what the contract has in printable ASCII alone."""
+    """Replace all but printable ASCII with `?`, for fields that the event contract restricts to it."""
     return "".join(character if " " <= character <= "~" else "?" for character in text)
 
 

@@ -13,7 +13,7 @@ _ANSWERED = "end_to_end_id, seq, state, reason, amount_minor, currency, returned
 
 
 def insert_rows(connection: Connection, table: str, rows: Sequence[Row], *, returning: str) -> list[Any]:
-    """Insert rows that all have the same columns, those apart that meet a unique key; return one column."""
+    """Insert rows with identical columns, skipping unique-key conflicts; return one column."""
     if not rows:
         return []
     columns = ", ".join(rows[0])
@@ -34,7 +34,7 @@ def _plain(value: object) -> str:
 
 
 def claim_journal(connection: Connection, bank_id: str) -> str:
-    """Return whose journal this is; the first who asks has it."""
+    """Claim the journal for a bank if it is unclaimed; return the owning bank."""
     connection.execute(
         text("INSERT INTO connector.journal (bank_id) VALUES (:bank) ON CONFLICT DO NOTHING"),
         {"bank": bank_id},
@@ -72,7 +72,7 @@ def returns_after(connection: Connection, seq: int, limit: int) -> list[Row]:
 
 
 def find_payer(connection: Connection, statement_line: str) -> bytes | None:
-    """Return whose account a credit came from, encrypted."""
+    """Return the encrypted account of a credit's payer."""
     payer = connection.execute(
         text("SELECT payer FROM connector.lines WHERE statement_line = :line AND is_credit"),
         {"line": statement_line},
@@ -84,7 +84,7 @@ def find_payer(connection: Connection, statement_line: str) -> bytes | None:
 
 
 def find_files(connection: Connection) -> list[Row]:
-    """Return what is known of every payment file; of a lost one operators have given up the bytes."""
+    """Return every payment file's id, stage and folder, and whether it was given up as lost."""
     rows = connection.execute(
         text("SELECT message_id, stage, folder, lost_at IS NOT NULL AS is_lost FROM connector.payment_files")
     )
@@ -124,7 +124,7 @@ def take_over(connection: Connection, file: Row, payments: Sequence[Row]) -> Non
 
 
 def find_waiting(connection: Connection) -> list[Row]:
-    """Count the transfers that no file pays yet, by what a file has in common."""
+    """Count the pending transfers that are in no file yet, by account, currency and `instant`."""
     rows = connection.execute(
         text("""
             SELECT account, currency, instant, count(*) AS payments, min(accepted_at) AS since
@@ -178,7 +178,7 @@ def find_payments(connection: Connection, message_id: str) -> list[Row]:
 
 
 def mark_kept(connection: Connection, message_id: str) -> bool:
-    """Note that a file's bytes are kept, where whom it pays stands from now on; False if it was given up."""
+    """Mark a file as kept and erase its payees, which the file now holds; False if it was abandoned."""
     marked = connection.execute(
         text("""
             UPDATE connector.payment_files SET stage = 'kept'
@@ -195,7 +195,7 @@ def mark_kept(connection: Connection, message_id: str) -> bool:
 
 
 def give_up(connection: Connection, message_ids: Sequence[str]) -> None:
-    """Let files never leave whose bytes were not kept; another one pays what they were to pay."""
+    """Abandon files whose bytes were not kept, and free their transfers for another file."""
     connection.execute(
         text("""
             WITH given_up AS (

@@ -1,4 +1,4 @@
-"""Looks at what the bank should have said by now, and has not; people are told by metrics and log."""
+"""Monitors for missing statements and bank responses, and reports them in metrics and the log."""
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
@@ -21,7 +21,7 @@ _EXPECTED_AFTER = timedelta(hours=36)
 
 
 def look(connection: Connection, profile: Profile, now: datetime) -> None:
-    """Show every break between statements, what was refused, and files that nobody answers."""
+    """Report breaks between statements, refused files and unanswered payment files."""
     problems = statement_problems(
         reading_store.find_statements(connection, days=_LOOKED_AT_DAYS), profile, now
     )

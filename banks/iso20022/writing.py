@@ -1,12 +1,12 @@
 """
-Payments out: collected, written once, handed over once.
+Outgoing payments: batched into files, each written once and handed over once.
 
-A file's bytes are put where the bank will find them under a name that it leaves alone, then kept in a folder
-that no restore touches, and only then given their name. So wherever the process dies, or whatever a database
-forgets: what is kept and not prepared any more has left, and what is not kept never has.
+A file is first prepared at the bank's side under a temporary name that the bank ignores, then kept in a
+folder that no restore touches, and only then renamed. So after any crash or database restore, a kept file
+whose temporary name is gone has been handed over, and a file that is not kept has not.
 
-Only the process that has decided on a file writes its bytes. The next one gives up what was not kept and pays
-it by another file, so a copy of the folder, or a process that all took for dead, hands over nothing twice.
+Only the process that decided on a file writes its bytes. Its successor abandons files that were not kept and
+puts their payments in a new file. So neither a copied folder nor a process presumed dead pays anything twice.
 """
 
 import json
@@ -41,7 +41,7 @@ _NAMED_AT_MOST = 3
 
 
 class FilesMissing(CannotStart):
-    """The folder lacks written files: what they paid may be paid again, so nothing is written."""
+    """Written files are missing from the folder. Writing stops, because their payments could be repeated."""
 
     def __init__(self, message_ids: Sequence[str]) -> None:
         named = ", ".join(message_ids[:_NAMED_AT_MOST])
@@ -64,12 +64,12 @@ class PaymentWriter:
         self._profile = profile
         self._kept = kept
         self._bank_side = bank_side
-        # Of this process, not kept yet.
+        # Files that this process has decided on and not kept yet.
         self._decided: set[str] = set()
 
     def recall(self, connection: Connection) -> int:
         """
-        Compare the journal with the kept files, and take over what it has forgotten; return how many files.
+        Import the kept files that the journal lost in a restore; return how many.
 
         Raises:
             FilesMissing: the folder lacks what the journal has.
@@ -90,7 +90,7 @@ class PaymentWriter:
 
     def _lacks(self, row: Mapping[str, Any], names: Collection[str]) -> bool:
         message_id = row["message_id"]
-        # Looked for again: it may have been kept since the names were read.
+        # Check again: the file may have been kept since the folder was listed.
         return row["stage"] != "decided" and message_id not in names and not self._kept.has(message_id)
 
     def _take_over(self, connection: Connection, message_id: str) -> None:
@@ -120,11 +120,11 @@ class PaymentWriter:
 
     def start(self) -> None:
         """
-        Learn from the kept files what the journal has forgotten, and see that what waits can go on.
+        Recover lost journal rows from the kept files, and check that unfinished files can be handed over.
 
         Raises:
             FilesMissing: see `recall`.
-            CannotStart: files wait where the profile does not lead any more.
+            CannotStart: prepared files wait at a location that the profile no longer names.
         """
         with self._recalling() as connection:
             waiting = [file["message_id"] for file in store.find_unfinished(connection, self._kept.id)]
@@ -133,10 +133,10 @@ class PaymentWriter:
     @contextmanager
     def _recalling(self) -> Iterator[Connection]:
         """
-        Open a transaction in which the journal knows all that the kept files know.
+        Open a transaction in which the journal includes every kept file.
 
-        What another process left unkept is given up, in every pass: its COMMIT may have waited for a standby
-        while this process started.
+        Every pass abandons the files that another process decided on but did not keep: that process's COMMIT
+        may have been waiting for a standby while this process started.
         """
         try:
             with self._engine.begin() as connection:
@@ -154,13 +154,13 @@ class PaymentWriter:
 
     def write_due(self, now: datetime) -> int:
         """
-        Write and hand over what is due; return how many files left.
+        Write and hand over the payment files that are due; return how many.
 
         Raises:
             FilesMissing: see `recall`.
         """
         with self._recalling() as connection:
-            # In the transaction that decides, so that no other database stands behind the decision.
+            # Recall and decide in one transaction, so that both see the same database.
             for waiting in store.find_waiting(connection):
                 if self._is_due(waiting, now):
                     self._decide(connection, waiting, now)
@@ -200,15 +200,15 @@ class PaymentWriter:
             "created_at": now.isoformat(),
         }
         payments = store.decide_file(connection, file, at_most=self._profile.payments.at_most)
-        # None are left where a decision has just come to light; then this file is given up as well.
+        # No transfers remain if an earlier decision has just become visible; this file is then abandoned too.
         if payments:
             self._decided.add(message_id)
             log.info("payment_file_decided", message_id=message_id, payments=payments)
 
     def _finish(self, file: Mapping[str, Any]) -> None:
-        """Take a file through the stages that are left of its way to the bank."""
+        """Run the remaining stages of a file's handover to the bank."""
         message_id = file["message_id"]
-        # Not the name that the bank sees: the profile may say another by the time it is given.
+        # Independent of the final name, because the profile's name pattern may change before the rename.
         prepared = f"{message_id}.xml"
         failpoint("payments: decided")
         if file["stage"] == "decided":
@@ -262,7 +262,7 @@ class PaymentWriter:
 
 
 def seal_payee(vault: Vault, end_to_end_id: str, payee: Payee, text: str) -> bytes:
-    """Encrypt whom a transfer pays, until it stands in its file."""
+    """Encrypt a transfer's payee, for storage until the payment file is kept."""
     content = json.dumps([payee.name, payee.account, payee.bank_code, text])
     return vault.encrypt(content.encode(), f"connector transfer {end_to_end_id}")
 

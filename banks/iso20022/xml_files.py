@@ -67,7 +67,7 @@ class Fields:
 
 
 class _Guarded:
-    """A file that ends the reading where it holds more than allowed, or a document type."""
+    """A file wrapper that aborts reading at the size limit, or at a DOCTYPE or ENTITY declaration."""
 
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file
@@ -104,7 +104,7 @@ def read_elements(path: Path, names: Sequence[str]) -> Iterator[tuple[str, etree
             load_dtd=False,
             no_network=True,
             huge_tree=False,
-            # A text ends for lxml where a comment begins: half an amount.
+            # lxml ends `.text` at a comment, which could truncate an amount.
             remove_comments=True,
             remove_pis=True,
         )
@@ -113,7 +113,7 @@ def read_elements(path: Path, names: Sequence[str]) -> Iterator[tuple[str, etree
                 name = element.tag[element.tag.rfind("}") + 1 :]
                 yield name, element
                 element.clear(keep_tail=False)
-                # Only what was complete before may leave the tree while it is being read.
+                # While parsing, only earlier, completed elements may be removed from the tree.
                 before, parent = previous.get(name), element.getparent()
                 if before is not None and parent is not None and before.getparent() is parent:
                     parent.remove(before)

@@ -1,7 +1,6 @@
 """
 The simulated bank: for development, demonstrations and tests only.
 
-It is a bank in what matters to its clients: it has a memory of its own that survives `kill -9`, it moves
-money once per id however often it is asked, and it can be told to behave badly. docs/bank.md has its
-HTTP interface.
+To its clients it behaves like a bank: its state survives `kill -9`, and it moves money once per id however
+often a request is repeated. It can also be told to misbehave. docs/bank.md describes its HTTP interface.
 """

@@ -80,7 +80,7 @@ class _Interface(TransferInterface):
         )
 
     async def journal_failed(self, _request: Request, error: Exception) -> Response:
-        # What this request did is unknown, to us too, until a restart has read the journal.
+        # The request's outcome is unknown, even to the bank, until a restart replays the journal.
         log.critical("journal_failed", why=str(error))
         self._on_failure()
         return JSONResponse({"error": "journal_failed"}, status_code=HTTPStatus.SERVICE_UNAVAILABLE)

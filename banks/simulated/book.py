@@ -1,9 +1,9 @@
 """
-What the bank knows and decides. Everything it knows comes from its journal, and nothing is known, done or
-answered before the journal has it on disk.
+The simulated bank's state and decisions. All state derives from the journal, which is written ahead: nothing
+is applied or answered before it is on disk.
 
-One lock stands around deciding, journalling and knowing, so of any number of equal requests exactly one
-moves money.
+One lock covers deciding, journalling and applying, so exactly one of any number of identical requests moves
+money.
 """
 
 import bisect
@@ -35,7 +35,7 @@ class Book:
 
     def __init__(self, journal: Journal) -> None:
         """
-        Learn from the journal all that was done before.
+        Rebuild the state by replaying the journal.
 
         Raises:
             CannotStart: the journal is damaged.
@@ -45,7 +45,7 @@ class Book:
         self._journal_id = ""
         self._transfers: dict[str, Transfer] = {}
         self._returns: list[tuple[int, str, str, int]] = []
-        # (when, journal number, transfer): what has to happen by itself.
+        # A heap of (due time, journal number, transfer): scheduled settlements and returns.
         self._due: list[tuple[float, int, str]] = []
         self._behaviours: dict[str | None, BehaviourRequest] = {None: _WELL_BEHAVED}
         self._account = BuyersAccount()
@@ -63,7 +63,7 @@ class Book:
 
     def submit(self, request: TransferRequest) -> Submitted:
         """
-        Make a transfer, or say what became of the one that has this id already.
+        Make a transfer, or return the status of the existing one with this id.
 
         Raises:
             Refused: 422; the id stands for a transfer with other content.
@@ -80,7 +80,7 @@ class Book:
 
     def find(self, end_to_end_id: str) -> Mapping[str, str | int | None]:
         """
-        Say what became of a transfer.
+        Return a transfer's status.
 
         Raises:
             Refused: 404; the bank has never seen it.
@@ -92,7 +92,7 @@ class Book:
             return known.answer()
 
     def returns_after(self, seq: int, limit: int) -> list[dict[str, str | int]]:
-        """List what came back after a place in the journal, oldest first."""
+        """List the returns after journal position `seq`, oldest first."""
         with self._changed:
             start = bisect.bisect_right(self._returns, seq, key=lambda entry: entry[0])
             return [
@@ -101,7 +101,7 @@ class Book:
             ]
 
     def transfers_after(self, seq: int, limit: int) -> list[Mapping[str, str | int | None]]:
-        """List what was ever handed over after a place in the journal, oldest first."""
+        """List the transfers submitted after journal position `seq`, oldest first."""
         with self._changed:
             # Kept in the order of the journal.
             later = (transfer for transfer in self._transfers.values() if transfer.seq > seq)
@@ -160,7 +160,7 @@ class Book:
                 return self._behaviours[name]
         return self._behaviours[None]
 
-    # --- what happens by itself ---
+    # --- scheduled settlements and returns ---
 
     def run_clock(self, stopping: threading.Event) -> None:
         """Settle and return what is due, until told to stop (and woken)."""
@@ -184,11 +184,11 @@ class Book:
             elif transfer.state is TransferState.SETTLED and transfer.return_reason is not None:
                 came_back = {**step, "amount": transfer.came_back, "reason": transfer.return_reason}
                 self._write([{**came_back, "kind": "transfer_returned"}])
-            # Only now: a write that failed leaves it due.
+            # Pop last, so that a failed write leaves the transfer due.
             heapq.heappop(self._due)
 
     def wake(self) -> None:
-        """Let the waiting threads look around."""
+        """Wake the waiting threads."""
         with self._changed:
             self._changed.notify_all()
 
@@ -225,7 +225,7 @@ class Book:
         return [event_of(line) for line in lines if line["kind"] == lines[0]["kind"]]
 
     def mark_told(self, events: Sequence[BankEvent], message_id: str) -> None:
-        """Note that the broker has these lines; what isn't noted is published again."""
+        """Mark these lines as confirmed by the broker; unmarked lines are re-published."""
         with self._changed:
             self._write(
                 [
@@ -238,7 +238,7 @@ class Book:
             )
 
     def close_statements(self, request: StatementRequest) -> list[dict[str, Any]]:
-        """Close what stands on an account since its last statement; one statement a currency."""
+        """Close an account's open statements, one per currency."""
         with self._changed:
             entries = self._account.draft_closing(self._journal_id, request)
             self._write(entries)
@@ -261,10 +261,10 @@ class Book:
             self._changed.notify_all()
         return statement_lines
 
-    # --- looking at it ---
+    # --- inspection ---
 
     def read_journal(self) -> Iterator[bytes]:
-        """Yield all that the bank ever did as one JSON array."""
+        """Yield the whole journal as one JSON array."""
         return self._journal.read_json_array()
 
     def counts(self) -> dict[str, Any]:
@@ -286,7 +286,7 @@ class Book:
     def unpublished(self) -> int:
         return len(self._account.unpublished)
 
-    # --- journal in, knowledge out ---
+    # --- writing and applying journal entries ---
 
     def _write(self, entries: Sequence[Entry]) -> None:
         for entry in self._journal.append(entries):
@@ -345,7 +345,7 @@ class Book:
             self._behaviours = {None: _WELL_BEHAVED}
             return
         rule = BehaviourRequest.model_validate(
-            # A journal of an earlier release lacks what has come since.
+            # A journal from an earlier release lacks the newer fields.
             {name: entry.get(name) for name in BehaviourRequest.model_fields},
             strict=False,
         )

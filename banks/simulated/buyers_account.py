@@ -33,7 +33,7 @@ class _Repeatable:
 
 
 class BuyersAccount:
-    """What the journal tells of the account; the book writes what is drafted here. Callers take turns."""
+    """The account's state, built from the journal. Drafts entries for the book to write. Not thread-safe."""
 
     def __init__(self) -> None:
         # Moved money per currency, minor units.
@@ -52,14 +52,14 @@ class BuyersAccount:
 
     def refuse_overdraft(self, requests: Sequence[DebitRequest]) -> None:
         """
-        Let credits be taken back as far as they still stand.
+        Check that the debits take back no more than remains of their credits.
 
         Raises:
             Refused: 400; more would be taken back than was credited.
         """
         wanted: Counter[tuple[str, str]] = Counter()
         for index, request in enumerate(requests):
-            # One that names its credit may come before it.
+            # A debit that names its credit may arrive before that credit.
             if request.takes_back is not None or not request.takes_a_credit_back:
                 continue
             account = (request.bank_reference, request.currency)
@@ -116,12 +116,12 @@ class BuyersAccount:
         return statement_lines, entries
 
     def draft_closing(self, journal_id: str, request: StatementRequest) -> list[Entry]:
-        """Return entries that close what stands on an account since its last statement, one a currency."""
+        """Return the entries that close an account's open statements, one per currency."""
         today = datetime.now(UTC).date()
         return self._statements.closing(request.account, request.currency, journal_id, today)
 
     def unchanged_since(self, events: Sequence[BankEvent]) -> list[str]:
-        """Name what is still as it was told; a line whose statement closed meanwhile is not."""
+        """Return the keys of events unchanged since publishing; closing a statement changes its lines."""
         names = {event.data.get("statement_line", event.id): event for event in events}
         return [
             name
@@ -130,7 +130,7 @@ class BuyersAccount:
         ]
 
     def apply(self, entry: Entry) -> None:
-        """Learn what an entry of the journal says of this account."""
+        """Apply a journal entry to this account."""
         match entry["kind"]:
             case LineKind.CREDITED | LineKind.DEBITED:
                 self._apply_line(entry)
@@ -147,7 +147,7 @@ class BuyersAccount:
                 )
 
     def _apply_closing(self, entry: Entry) -> None:
-        # Its lines were told without it, and are told again.
+        # The lines were published without a statement id; re-publish them with it.
         told = {name_of(entry): entry} | {
             name: {**self._statement[name], "statement_id": entry["statement"]["statement_id"]}
             for name in self._statements.close(entry)
@@ -172,7 +172,7 @@ class BuyersAccount:
 
 
 def _line_entry(kind: LineKind, statement_line: str, request: CreditRequest | DebitRequest) -> Entry:
-    """Write a line as it stands in the journal, where `kind` is the entry's own."""
+    """Build a line's journal entry; the request's `kind` becomes `line_kind`, as the entry has its own."""
     told = request.model_dump(mode="json", exclude_none=True)
     line_kind = told.pop("kind", None)
     return {

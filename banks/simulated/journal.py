@@ -1,8 +1,8 @@
 """
-The bank's memory: a file that is only ever appended to, and read once at the start.
+The simulated bank's journal: an append-only file that is replayed once at start-up.
 
-Each line is a JSON array of the entries that became true together. What `append` returned for is on
-disk; a line that a crash cut short was never answered for and is dropped.
+Each line is a JSON array of entries that commit atomically. Entries are on disk when `append` returns. A line
+torn by a crash was never acknowledged and is dropped.
 """
 
 import fcntl
@@ -25,7 +25,7 @@ class JournalFailed(Exception):
 
 
 class Journal:
-    """One process's journal in a folder; a second process is refused. Callers take turns."""
+    """A journal in a folder, locked against other processes. Not thread-safe."""
 
     def __init__(self, folder: Path) -> None:
         """
@@ -61,7 +61,7 @@ class Journal:
 
     def append(self, entries: Sequence[Entry]) -> list[Entry]:
         """
-        Write entries that become true together, and return them numbered and dated once they are on disk.
+        Append entries atomically, and return them numbered and timestamped once they are on disk.
 
         Raises:
             JournalFailed: now, and for every later call.
@@ -108,7 +108,7 @@ class Journal:
         whole = _end_of_last_line(self._file, size)
         if whole != size:
             os.ftruncate(self._file, whole)
-        # What a killed process wrote may still be in memory only; from here on it counts.
+        # A killed process's writes may be only in the page cache; sync them before relying on them.
         os.fsync(self._file)
         return whole
 

@@ -1,4 +1,4 @@
-"""Runs the bank: HTTP on loopback, a clock for what happens by itself, a feed of statement lines."""
+"""Runs the bank: HTTP on loopback, a clock for scheduled settlements and returns, a statement line feed."""
 
 import os
 from collections.abc import Mapping
@@ -22,7 +22,7 @@ _LOOPBACK_NAMES = frozenset({LOOPBACK, "localhost", "::1"})
 
 @dataclass(frozen=True, slots=True)
 class BankSettings:
-    """Where the bank listens, what it publishes to, and where it keeps what it must not forget."""
+    """The bank's listen address, broker URL and persistent files."""
 
     host: str
     port: int

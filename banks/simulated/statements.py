@@ -1,4 +1,4 @@
-"""The statements of the simulated bank's accounts, and how their lines are told to Holdfast."""
+"""The statements of the simulated bank's accounts, and the events that report their lines to Holdfast."""
 
 import hashlib
 from dataclasses import dataclass, field
@@ -12,12 +12,12 @@ BANK_ID = "sim"
 SOURCE = f"/banks/{BANK_ID}"
 CLOSED = "statement_closed"
 
-# Told where whoever asked for the line gave them; `kind` stands in the journal under another name.
+# Fields that are published only if the request supplied them; `kind` is journalled as `line_kind`.
 _OPTIONAL = ("account", "text", "end_to_end_id", "collection_account", "counter_account", "takes_back")
 
 
 def event_of(entry: Entry) -> BankEvent:
-    """Return what is told of a line, or of a statement that was closed."""
+    """Return the event for a line or a closed statement."""
     if entry["kind"] == CLOSED:
         return BankEvent(name_of(entry), f"bank.{CLOSED}", entry["at"], entry["statement"])
     data = {
@@ -36,7 +36,7 @@ def event_of(entry: Entry) -> BankEvent:
 
 
 def name_of(entry: Entry) -> str:
-    """Return by what a line, or a closed statement, is known until the broker has it."""
+    """Return the key that tracks a line or a closed statement until the broker confirms it."""
     if entry["kind"] != CLOSED:
         return str(entry["statement_line"])
     statement = entry["statement"]
@@ -58,10 +58,10 @@ class _Open:
 
 
 class Statements:
-    """What stands on each account since its last statement; learned from the journal like all the rest."""
+    """The open statement of each account; rebuilt from the journal like all other state."""
 
     def __init__(self) -> None:
-        # By account, as it is compared, and currency.
+        # Keyed by normalised account and currency.
         self._open: dict[tuple[str, str], _Open] = {}
 
     def enter(self, line: Entry) -> None:

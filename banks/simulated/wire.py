@@ -1,4 +1,4 @@
-"""What the simulated bank accepts over HTTP beside transfers: what it shall book, and how it shall behave."""
+"""The simulated bank's HTTP requests other than transfers: bookings and behaviour rules."""
 
 from enum import StrEnum
 from typing import Annotated
@@ -22,7 +22,7 @@ ReasonCode = Annotated[OneLine, Len(1, 35)]
 
 
 class Behaviour(StrEnum):
-    """What happens to a transfer that comes in."""
+    """How the bank treats an incoming transfer."""
 
     SETTLE = "settle"
     REJECT = "reject"
@@ -38,7 +38,7 @@ class BehaviourRequest(Strict):
     destination: Annotated[OneLine, Len(1, 64)] | None = None
     delay_seconds: Annotated[float, Field(ge=0, le=_MAX_DELAY_SECONDS, strict=False)] = 2.0
     reason: ReasonCode | None = None
-    # How much comes back, at most, of what is returned; all, where it is not given.
+    # The most that a return brings back; the full amount if unset.
     returned_amount: AmountMinor | None = None
 
     @property

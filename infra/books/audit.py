@@ -1,9 +1,9 @@
 """
-The audit: every invariant proved from the rows, in one snapshot.
+The audit: check every invariant against the rows, in one snapshot.
 
-What is promised and the SQL that proves it stand in `infra.books.invariants`. They can be run at any
-time, also in the middle of the work; only what depends on time has a bound. What was proven before, a mark
-says: see `infra.books.bounded`.
+The invariants and their SQL are in `infra.books.invariants`. They can run at any time, also under load; only
+time-dependent checks have a grace period. A mark (checkpoint) records earlier results: see
+`infra.books.bounded`.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -58,7 +58,7 @@ CHECKS: Final[tuple[Check, ...]] = tuple(
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """What one check found; examples only where something is broken. `of_new` is what is new since a mark."""
+    """The result of one check; examples only for violations. `of_new`: checked since a mark only."""
 
     check: Check
     checked: int
@@ -76,12 +76,12 @@ class SchemaNotCurrent(Exception):
 
 
 def _say_nothing(_name: str) -> None:
-    """Nobody waits."""
+    """Report no progress."""
 
 
 def must_be_current(connection: Connection) -> None:
     """
-    See that the database is at the revision that these statements were written for.
+    Check that the database is at the revision that these statements were written for.
 
     Raises:
         SchemaNotCurrent: run the migrations, or the audit of the version that fits.
@@ -104,10 +104,10 @@ def run_audit(
     Takes as long as it takes: the statement time-out is lifted for this transaction.
 
     Args:
-        connection: Of a transaction that may make temporary tables, where there is a mark.
-        mark: What was proven before, and need not be read again; must fit this database.
+        connection: With a mark, its transaction must be allowed to create temporary tables.
+        mark: An earlier audit's checkpoint, to skip verified rows; must match this database.
         spread: Connections that see the same snapshot, to share the work.
-        say_next: Is told the name of each check before it runs.
+        say_next: Called with the name of each check before it runs.
 
     Raises:
         SchemaNotCurrent: as `must_be_current`.
@@ -134,7 +134,7 @@ def _judge(connection: Connection, *, check: Check, say_next: Callable[[str], No
 def _judge_balances(
     connection: Connection, *, checks: Sequence[Check], say_next: Callable[[str], None]
 ) -> list[Finding]:
-    """Prove the subtotals, and balances by them: each would read all postings else."""
+    """Verify the subtotals, then check balances from them, so that not every check scans all postings."""
     findings = []
     are_proven = True
     for check in sorted(checks, key=lambda one: one.name != SEALED):
@@ -149,7 +149,7 @@ def _judge_balances(
 
 
 def _run(connection: Connection, check: Check, *, entries: str = "") -> Finding:
-    """Count what a check judges; `entries` is SQL that stands in for the view of that name."""
+    """Count a check's rows and violations; `entries` is SQL that replaces the view of that name."""
     given = f"WITH entries AS ({entries})" if entries else ""
     counted = connection.execute(
         text(f"""

@@ -1,4 +1,4 @@
-"""Whether a closed statement of a bank has all its lines: in SQL, for whoever asks."""
+"""SQL that tests whether all lines of a closed bank statement have arrived."""
 
 from typing import Final
 

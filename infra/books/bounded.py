@@ -1,9 +1,9 @@
 """
-Which checks an audit may judge on what is new since a mark, and how.
+Incremental audit: the checks that can run on only the rows that changed since a mark.
 
-Bounded is what proves a row by rows that belong to it: what was proven of them stands while nobody touches
-them. What is not named here is judged whole each time: what operators set, and what few orders have, by an
-index of its own. A check that finds something among the copies is run again over everything.
+A check is bounded if it verifies a row against its related rows: the result holds until one of them changes.
+Checks not listed here always run in full: they cover operator settings, or rare cases that have their own
+index. A check that finds a violation in the copies is run again on the full tables.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -17,7 +17,7 @@ from infra.books.marks import Mark, compare_sums
 
 # New statements and outbox rows, against the real tables of what they list.
 _LISTS: Final = frozenset({"closed_statements_have_lines", "outbox_rows_are_whole"})
-# An order, a payout or a claim that something has happened to, whole.
+# Each changed order, payout or clawback, with all its related rows.
 _TOUCHED: Final = frozenset(
     {
         *("postings_are_sound", "one_posting_per_effect", "credits_add_up", "cash_lies_on_accounts"),
@@ -36,16 +36,16 @@ _TOUCHED: Final = frozenset(
         *("one_instruction_per_withdrawal", "payouts_follow_the_bank"),
     }
 )
-# Balances, which are read from the subtotals where those are what they were.
+# Balances, read from the subtotals if those still match the mark.
 BALANCES: Final = frozenset(
     {
         *("ledger_sums_to_zero", "available_balances_equal_postings", "receivables_equal_postings"),
         *("no_balance_is_negative", "held_equals_open_holds", "suspense_is_explained"),
     }
 )
-# Those again, beside whatever has the key of one of them.
+# The same copies, plus any row that shares a business key with one of them.
 _KEYS: Final = frozenset({"one_effect_per_business_key"})
-# What came in, with the event that it came by.
+# Newly arrived rows, with their inbound events.
 _RESOLVED: Final = frozenset({"lines_come_from_banks"})
 _OPENED: Final = frozenset(
     {
@@ -54,7 +54,7 @@ _OPENED: Final = frozenset(
     }
 )
 _FOLLOW: Final = "chain_links_follow_each_other"
-# What was chained, and what should have been.
+# Rows that are in the hash chain, or should be.
 _CHAINED: Final = frozenset(
     {
         *(_FOLLOW, "chained_postings_are_unchanged", "past_postings_are_chained"),
@@ -71,9 +71,9 @@ def judge_new(
     connection: Connection, checks: Sequence[Check], mark: Mark, say_next: Callable[[str], None]
 ) -> Mapping[str, int]:
     """
-    Return how many things each bounded check has judged and found in order, by its name.
+    Return the number of rows checked by each bounded check that passed, by check name.
 
-    One that is missing in the answer must be run over everything.
+    A check that is missing from the result must run on the full tables.
     """
     judged = compare_sums(connection, mark)
     by_name = {check.name: check for check in checks}

@@ -1,14 +1,13 @@
 """
-The hash chain over postings and the records beside them, and its signed heads.
+The hash chain over postings and other records, and its signed heads.
 
-A link fixes the content of up to 5,000 rows and the hash of the link before it, so nothing that is in the
-chain can be changed, taken out or put in without changing every hash that follows. What the last hash was is
-signed with Holdfast's own key, which the database's owner does not have, and leaves the database: see
-`infra.security.chain_heads` and docs/adr/0017.
+A link hashes up to 5,000 rows and the previous link's hash, so changing, deleting or inserting a chained row
+changes every later hash. The latest hash is signed with Holdfast's own key, which the database owner does not
+have, and is exported: see `infra.security.chain_heads` and docs/adr/0017.
 
-Only what is certain to be committed goes in: rows below the xmin of the snapshot. Rows and links are matched
-by id, never by transaction id, because a restore on another server gives other transaction ids. What the
-records are stands in `infra.books.records`.
+Only rows below the snapshot's xmin are chained, because they are certain to be committed. Rows and links are
+matched by id, never by transaction id, which changes in a restore on another server. `infra.books.records`
+defines the records.
 """
 
 from collections.abc import Sequence
@@ -25,14 +24,13 @@ from infra.security.chain_heads import Head, SignedHead
 
 _POSTINGS_A_LINK: Final = 5_000
 POSTINGS_AT_ONCE: Final = 50_000
-# Looking by id reads all that is chained already, each time.
+# Each search by id rereads everything that is already chained.
 _TIMES_MORE_BY_ID: Final = 20
-# Above all that any server gives out: whoever reads it as progress looks for what is missing by id.
+# Higher than any real transaction id: as the progress value, it forces a search by id for unchained rows.
 _LARGEST_XID8: Final = 2**64 - 1
 
-# What a posting says, in one unambiguous line: no column can hold the separator. Left out is `xact`, which
-# belongs to a server and not to a posting. An account that is null adds nothing: so postings of before there
-# were accounts have the hash that they had.
+# A posting's content as one unambiguous line: no column can contain the separator. `xact` is omitted because
+# it is specific to a server. A null account adds nothing, so postings older than that column keep their hash.
 ROW_HASH: Final = """
     sha256(convert_to(concat_ws(chr(31), posting_id, kind, cause_id, shop_id, seller_id, currency, debit,
                                 credit, amount_minor, extract(epoch FROM booked_at), account), 'UTF8'))
@@ -50,9 +48,9 @@ def link_hash(previous: str, link_id: str, digest: str, total: str, sealed_at: s
 @dataclass(frozen=True, slots=True)
 class _Chained:
     """
-    What links are of: SQL for its rows (`row_id`, `row_hash`, `xact`), and the column of its progress.
+    A source of chained rows: SQL for the rows (`row_id`, `row_hash`, `xact`), and its progress column.
 
-    `total_postings` counts on with postings alone.
+    Only postings add to `total_postings`.
     """
 
     rows: str
@@ -114,7 +112,7 @@ def _write_links(chained: _Chained, chosen: str) -> str:
 
 
 _NEW: Final = "xact >= CAST(CAST(:low AS text) AS xid8) AND xact < CAST(CAST(:high AS text) AS xid8)"
-# Records of before there was a chain over them have no transaction id.
+# Records written before records were chained have no transaction id.
 _UNCHAINED: Final = """
     coalesce(xact < CAST(CAST(:high AS text) AS xid8), true) AND NOT EXISTS (
         SELECT FROM (SELECT unnest(posting_ids) AS row_id FROM chain_links
@@ -128,14 +126,14 @@ def chain_postings(connection: Connection, *, at_most: int = POSTINGS_AT_ONCE) -
     """
     Put the postings that are certain to be committed into the chain, in the caller's transaction.
 
-    One writer at a time; whoever comes second does nothing. At most about `at_most` postings, so that a long
+    One writer at a time; a second caller does nothing. Takes about `at_most` postings at most, so that a long
     backlog takes several transactions instead of much memory. Returns how many.
     """
     return _chain(connection, _OF_POSTINGS, at_most)
 
 
 def chain_records(connection: Connection, *, at_most: int = POSTINGS_AT_ONCE) -> int:
-    """Do the same for operators' actions, the lines of banks and the events that shops were told."""
+    """Chain operator actions, bank statement lines and outbound events, like `chain_postings`."""
     return _chain(connection, _OF_RECORDS, at_most)
 
 
@@ -144,7 +142,7 @@ def _chain(connection: Connection, chained: _Chained, at_most: int) -> int:
         text("SELECT pg_try_advisory_xact_lock(:key)"), {"key": AdvisoryLock.CHAIN}
     ).scalar_one():
         return 0
-    # A new statement, so that its snapshot was taken behind the lock and sees what the last writer did.
+    # A separate statement, so that its snapshot is taken after the lock and sees the last writer's rows.
     low, high = connection.execute(
         text(f"""
             SELECT CAST(CAST({chained.progress} AS text) AS numeric),
@@ -175,10 +173,10 @@ def _chain(connection: Connection, chained: _Chained, at_most: int) -> int:
 
 def _chain_by_id(connection: Connection, chained: _Chained, high: int, at_most: int) -> int:
     """
-    Go on where transaction ids tell nothing of what is in the chain: what is not in it is looked for by id.
+    Find unchained rows by id and chain them, when transaction ids cannot show the progress.
 
-    So it is behind a restore on a server that gives out lower ids than the last one, and for the records of
-    before there was a chain over them.
+    Needed after a restore on a server with lower transaction ids, and for records written before records were
+    chained.
     """
     lift_time_outs(connection)
     count = connection.execute(
@@ -192,17 +190,17 @@ def _chain_by_id(connection: Connection, chained: _Chained, high: int, at_most: 
 
 def look_by_id_next(connection: Connection) -> None:
     """
-    Let the next round look for what is missing by id, whatever transaction ids there are by then.
+    Make the next round search for unchained rows by id, regardless of transaction ids.
 
-    For a ledger that came from another server. Its progress could be seen to be foreign only until this
-    server has given out as many transaction ids; what was posted by then would stay out of it for ever.
+    For a ledger restored from another server. Its progress is recognizable as foreign only until this
+    server's transaction ids catch up; postings written by then would never be chained.
     """
     for chained in (_OF_POSTINGS, _OF_RECORDS):
         _set_progress(connection, chained, _LARGEST_XID8)
 
 
 def is_progress_foreign(connection: Connection) -> bool:
-    """Whether the chain's progress is another server's, and nobody has said so yet."""
+    """Return whether the chain's progress comes from another server and has not been reset yet."""
     return bool(
         connection.execute(
             text("""
@@ -230,7 +228,7 @@ def read_coverage(connection: Connection, *, is_whole: bool = False) -> Coverage
     """
     Count, in one snapshot, what is in the ledger, in the chain, and below its last signed head.
 
-    Of a chain that an audit found whole, the postings are not counted again.
+    With `is_whole` (an audit found the chain intact), chained postings are not counted again.
     """
     row = connection.execute(
         text("""
@@ -329,9 +327,9 @@ def find_links(connection: Connection, link_ids: Sequence[int]) -> dict[int, Hea
 
 def find_link_before(connection: Connection, at: datetime) -> tuple[int, bytes]:
     """
-    Return number and hash of the newest link that was written by then; before the first, of the beginning.
+    Return the id and hash of the newest link written by `at`, or the genesis hash if there is none.
 
-    A posting is in a link only after it was booked, so all in it were booked by then.
+    A posting is chained only after it is booked, so all postings in that link were booked by `at`.
     """
     row = connection.execute(
         text(f"""
@@ -366,9 +364,9 @@ LINKS_FOLLOW_EACH_OTHER: Final = f"""
     FROM chain_heads AS h LEFT JOIN chain_links AS l USING (link_id)
 """
 
-# One row for each posting that is in the chain: gone, changed, or in it twice. The join is full, and what is
-# in no link left out behind it, so that both sides are read through: nobody can tell the planner how long
-# arrays are, and it would look up millions of postings one by one.
+# One row per chained posting: deleted, changed, or chained twice. The full join, with unchained postings
+# filtered out afterwards, forces a scan of both sides: the planner cannot estimate array lengths and would
+# otherwise look up millions of postings one by one.
 CHAINED_POSTINGS_ARE_UNCHANGED: Final = f"""
     SELECT 'posting ' || member.posting_id || ' of link ' || link_id
            || CASE WHEN p.posting_id IS NULL THEN ' is gone' ELSE ' was changed' END AS example,
@@ -383,7 +381,7 @@ CHAINED_POSTINGS_ARE_UNCHANGED: Final = f"""
     WHERE coalesce(link_id, 0) > 0
 """
 
-# Between a restore on another server and the relay's first round, transaction ids tell nothing: not judged.
+# Skipped from a restore on another server until the relay's first round: transaction ids are meaningless.
 PAST_POSTINGS_ARE_CHAINED: Final = """
     SELECT 'posting ' || p.posting_id || ' was put in' AS example, member.posting_id IS NULL AS broken
     FROM chain_progress

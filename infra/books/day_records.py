@@ -1,8 +1,8 @@
 """
-What the relay has found of each day, kept for good: a row is never changed, and is in the hash chain.
+The relay's end-of-day results, kept permanently: rows are immutable and in the hash chain.
 
-What is found of a day later, because another statement of it came or what differed was explained, is another
-row with the next number.
+A later result for the same day, after another statement arrives or a difference is explained, is a new row
+with the next number.
 """
 
 import json
@@ -20,16 +20,16 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import day_records
 from ledger.ids import key_id
 
-# A statement that lacks lines is waited for; after that its alert has people look.
+# How long to wait for an incomplete statement; after that, its alert calls in an operator.
 _PATIENCE: Final = "interval '1 hour'"
-# Of a relay that was away; and days of before an update are not recorded without end.
+# How far a relay catches up after downtime; also limits the backfill of days from before an upgrade.
 _LOOKS_BACK: Final = "interval '7 days'"
 _KEY: Final = ("kind", "subject", "currency", "day", "number")
 _FOUND: Final = ("statements", "verdict", "difference_minor", "paused_payouts")
 
 
 class Kind(StrEnum):
-    """What a record is about: an account of the house, or clients' money in a currency."""
+    """The subject of a record: a house bank account, or client money in one currency."""
 
     RECONCILIATION = "reconciliation"
     SAFEGUARDING = "safeguarding"
@@ -38,10 +38,10 @@ class Kind(StrEnum):
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DayRecord:
     """
-    What was found of a day; minor units.
+    The result for one day; minor units.
 
-    `subject` is the account as `bank/number`, empty for clients' money; `statements` counts those of the day
-    that had all their lines.
+    `subject` is the account as `bank/number`, empty for client money; `statements` counts the day's complete
+    statements.
     """
 
     kind: Kind
@@ -58,7 +58,7 @@ class DayRecord:
     recorded_at: datetime | None = None
 
     def as_json(self) -> dict[str, Any]:
-        """Return what was found, as its command prints it, with when it was recorded."""
+        """Return the result as its command prints it, with the time it was recorded."""
         return {
             **self.content,
             "verdict": self.verdict,
@@ -68,7 +68,7 @@ class DayRecord:
         }
 
     def says_more_than(self, before: "DayRecord") -> bool:
-        """Whether it is worth a row of its own behind the last one of the same day."""
+        """Return whether this result differs from the day's previous record and so needs a new row."""
         return (self.statements, self.verdict, self.difference_minor) != (
             before.statements,
             before.verdict,
@@ -79,7 +79,7 @@ class DayRecord:
 def as_records(
     connection: Connection, reconciled: Sequence[Reconciled], safeguarded: Safeguarded | None
 ) -> list[DayRecord]:
-    """Return what was found of the accounts of a currency and of clients' money on them."""
+    """Build the records for one currency: each account's reconciliation, and the safeguarding result."""
     complete = {id(one): sum(statement.is_complete for statement in one.statements) for one in reconciled}
     records = [
         DayRecord(
@@ -115,12 +115,12 @@ def find_due_days(
     connection: Connection, *, settled_seconds: float, look_again: bool = False
 ) -> list[tuple[str, date]]:
     """
-    Return currencies and days of which a statement has closed that no record has seen.
+    Return the (currency, day) pairs that have a closed statement not yet covered by a record.
 
-    Only what has ended is a day: of one that goes on, the ledger knows more than the last statement. Left
-    out are days that ended, or of which a statement closed, within `settled_seconds`, or whose lines are
-    still compared with our instructions: what is on its way between two workers would look like missing
-    money. With `look_again` the last day of what waits for people comes too: they may have done something.
+    Only past days count: during a day, the ledger is ahead of the last statement. A day is skipped if it
+    ended, or one of its statements closed, within `settled_seconds`, or if its lines are still being compared
+    with our instructions: work in flight between two workers would look like missing money. `look_again` adds
+    the latest day of each subject that awaits an operator, who may have acted since.
     """
     return [
         (row.currency, row.day)
@@ -175,7 +175,7 @@ def find_newest_records(connection: Connection) -> list[DayRecord]:
 def find_day_records(
     connection: Connection, kind: Kind, first: date | None = None, last: date | None = None
 ) -> list[DayRecord]:
-    """Return what was recorded of these days, both included, the newest day and record first."""
+    """Return the records from `first` to `last` inclusive, newest day and record first."""
     return [
         _as_record(row)
         for row in connection.execute(

@@ -1,7 +1,7 @@
 """
-How a day has ended: each account beside its bank's balance, and clients' money beside what belongs to others.
+End-of-day checks: reconciliation of each bank account, and safeguarding of client money.
 
-Commands judge a day anew each time. What the relay has found is kept: see `infra.books.day_records`.
+Commands recompute a day on every run. The relay stores its results: see `infra.books.day_records`.
 """
 
 from collections.abc import Sequence
@@ -28,12 +28,12 @@ _NO_CASH: Final = Cash(0, (), ())
 
 
 class Verdict(StrEnum):
-    """What is said of a day; all but the first wait for people."""
+    """The outcome for a day; every value but `OK` needs an operator."""
 
     OK = "ok"
     UNEXPLAINED = "unexplained"
     SHORTFALL = "shortfall"
-    # Cash that names no account of the house: nobody can say where it lies.
+    # Some cash is attributed to no house bank account, so its location is unknown.
     NO_ACCOUNT = "no_account"
 
 
@@ -49,7 +49,7 @@ class Reconciled:
 
     @property
     def difference_minor(self) -> int | None:
-        """What neither the ledger nor what is in transit explains, in minor units."""
+        """The difference that neither the ledger nor items in transit explain, in minor units."""
         if not self.statements:
             return None
         explained = self.cash.ledger_minor + sum(item.amount_minor for item in self.cash.in_transit)
@@ -95,7 +95,7 @@ def reconcile_day(
     *,
     whole: bool = False,
 ) -> Reconciled | None:
-    """Judge an account at the end of a day by statements `in_order`; None where none of them ends there."""
+    """Reconcile an account at the end of a day against statements `in_order`; None if none ends that day."""
     of_day = [one for one in statements if one.last_day == day]
     if not of_day or day <= (account.opening_day or date.min):
         return None
@@ -108,7 +108,7 @@ def reconcile_day(
 
 
 def in_order(statements: Sequence[Statement]) -> list[Statement]:
-    """Put statements of one day, which banks need not number, so that each begins where one has ended."""
+    """Order each day's statements so that each opens with the last closing balance; numbers are optional."""
     ordered: list[Statement] = []
     left = list(statements)
     while left:
@@ -128,12 +128,12 @@ class Safeguarded:
     currency: str
     requirement: Requirement
     resource_minor: int
-    # What operators booked that day as the house's own money, in or out.
+    # The house's own money that operators booked in or out that day.
     booked: Sequence[Item]
 
     @property
     def difference_minor(self) -> int:
-        """What is there beyond what has to be; below 0 it is a shortfall."""
+        """The surplus over the requirement; a negative value is a shortfall."""
         return self.resource_minor - self.requirement.minor
 
     @property
@@ -142,7 +142,7 @@ class Safeguarded:
 
     @property
     def verdict(self) -> Verdict:
-        """Money is missing only beyond what may lie on an account that nobody has registered."""
+        """Report a shortfall only if it exceeds the cash that may be in an unregistered account."""
         if self.difference_minor + max(0, self.requirement.unnamed_minor) < 0:
             return Verdict.SHORTFALL
         return Verdict.OK if self.ok else Verdict.NO_ACCOUNT
@@ -164,7 +164,7 @@ class Safeguarded:
 def safeguard_day(
     connection: Connection, currency: str, day: date, accounts: Sequence[HouseAccount]
 ) -> Safeguarded:
-    """Judge clients' money of a currency at the end of a day, by the clients' accounts of that currency."""
+    """Run the safeguarding check for one currency and day, over that currency's client accounts."""
     return Safeguarded(
         day,
         currency,
@@ -176,10 +176,9 @@ def safeguard_day(
 
 def _read_resource(connection: Connection, account: HouseAccount, day: date) -> int:
     """
-    Return the last balance that the bank had closed by a day, with what it had not booked yet.
+    Return the bank's last closing balance up to a day, adjusted for items in transit.
 
-    What moved since that balance counts as the ledger has it. An account of which no balance is known has
-    nothing.
+    Movements after that balance come from the ledger. An account with no known balance counts as zero.
     """
     since = account.opening_day or date.min
     statements = in_order(find_statements(connection, account))
@@ -198,9 +197,9 @@ def judge_day(
     connection: Connection, currency: str, day: date
 ) -> tuple[list[Reconciled], Safeguarded | None]:
     """
-    Judge all accounts of a currency of which a statement ends on a day, and clients' money on them.
+    Reconcile each account of a currency that has a statement ending on a day, and check safeguarding.
 
-    There is no second part where no account of that currency is registered for clients' money.
+    The safeguarding result is None if no client account is registered in that currency.
     """
     accounts = [one for one in find_house_accounts(connection, None) if one.currency == currency]
     reconciled = (

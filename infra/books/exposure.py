@@ -1,8 +1,8 @@
 """
-What shops have released without the bank's credit, and what may follow it: for shops with a bound.
+Exposure limits: how much a shop has released without a bank credit, and which holds may follow.
 
-Exposed are amounts and fees of released holds whose payments no credit stands behind, less what was claimed
-back of them and is here. See docs/accounts.md.
+Exposure is the amounts and fees of released holds whose payments have no credit, less clawbacks already
+recovered. See docs/accounts.md.
 """
 
 from collections.abc import Collection, Iterable
@@ -23,7 +23,8 @@ class ShopCurrency(NamedTuple):
     currency: str
 
 
-# Of the part of a claim that was not taken at once, so much is here as the seller does not owe any more.
+# The part of a clawback that was not taken at once counts as recovered as far as the seller no longer owes
+# it.
 _EXPOSED: Final = """
     SELECT shop_id, currency, sum(released - here - greatest(0, untaken - owed)) AS exposed_minor
     FROM (
@@ -44,8 +45,8 @@ _EXPOSED: Final = """
     GROUP BY shop_id, currency
 """
 
-# All that is due of these shops and has neither a credit nor a charge-back, in the order in which it may go.
-# What became due a moment ago stands in it before its own alarm has rung.
+# These shops' due holds that have neither a credit nor a chargeback, in release order. Includes holds that
+# have just become due and whose timers have not fired yet.
 _QUEUE: Final = f"""
     SELECT h.hold_id, h.shop_id, h.currency, h.amount_minor - h.refunded_minor AS amount_minor
     FROM (
@@ -67,23 +68,23 @@ _QUEUE: Final = f"""
 
 def find_over_bound(connection: Connection, holds: Collection[tuple[UUID, ShopCurrency]]) -> set[UUID]:
     """
-    Return which of these due holds without a credit must wait, so that their shops stay within their bounds.
+    Return which of these due, unfunded holds must wait to keep their shops within their exposure limits.
 
-    A shop that has a bound is locked, in key order, until the transaction ends: nobody else adds to what it
-    has released meanwhile. Shops without one cost a look.
+    Shops with a limit are locked in key order until the transaction ends, so no other transaction adds to
+    their exposure. Shops without a limit cost only a lookup.
     """
     asked = {key.shop_id for _, key in holds}
     bounded = _find_bounds(connection, asked)
     if not bounded:
         return set()
     lock_names(connection, "exposure", {key.shop_id for key in bounded})
-    # Read behind the lock: it sees what whoever held it has released.
+    # Read after taking the lock, to see the previous holder's releases.
     fitting = _find_fitting(connection, asked, [hold_id for hold_id, _ in holds])
     return {hold_id for hold_id, key in holds if key in bounded and hold_id not in fitting}
 
 
 def find_fitting_again(connection: Connection) -> list[UUID]:
-    """Return holds that wait for room which is there now: a credit came, or the bound was raised."""
+    """Return waiting holds that now fit the exposure limit: a credit arrived, or the limit was raised."""
     shops = set(
         connection.execute(
             text("SELECT DISTINCT shop_id FROM holds WHERE awaits_room AND state = 'held'")
@@ -104,7 +105,7 @@ def find_fitting_again(connection: Connection) -> list[UUID]:
 
 
 def find_exposed(connection: Connection, shops: Iterable[str]) -> dict[ShopCurrency, int]:
-    """Return what each shop has released without a credit, in minor units; where there is nothing, none."""
+    """Return each shop's exposure in minor units; shops without unfunded releases are omitted."""
     return {
         ShopCurrency(row.shop_id, row.currency): int(row.exposed_minor)
         for row in connection.execute(text(_EXPOSED), {"shops": sorted(set(shops))})

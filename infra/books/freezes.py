@@ -9,5 +9,5 @@ def is_frozen_sql(shop: str, seller: str) -> str:
     )
 
 
-# Of a withdrawal `w`: it waits for nothing but the end of a freeze, whatever its shop was told.
+# For a withdrawal `w`: it waits only for a freeze to end, regardless of the reason given to its shop.
 AWAITS_UNFREEZING = "(w.state = 'pending' AND w.pending_reason <> 'cooling_off' AND w.over_limit IS NULL)"

@@ -1,8 +1,8 @@
 """
-The mark 'proven up to link n', which an audit leaves for the next one.
+The audit checkpoint (`Mark`): 'verified up to link n', left for the next audit.
 
-It says what was proven, by which statements, and what the subtotals summed up to. It is signed like the heads
-of the chain, so that nobody who has the database alone can make an audit read less than it must.
+A mark records how far the audit got, which checks ran, and digests of the subtotals. It is signed like the
+chain heads, so database access alone is not enough to make an audit skip rows.
 """
 
 import hashlib
@@ -38,10 +38,10 @@ _SUBTOTALS: Final = {
 @dataclass(frozen=True, slots=True)
 class Mark:
     """
-    What one audit has proven.
+    The checkpoint of one audit.
 
-    `sums` are digests of the subtotals at `horizon`, by the check that proves them; `statements` is a digest
-    of all checks, since a new one has judged nothing yet.
+    `sums` are digests of the subtotals at `horizon`, by check name. `statements` is a digest of all checks,
+    because a new check has verified nothing yet.
     """
 
     head: Head
@@ -55,7 +55,7 @@ class Mark:
 
     @property
     def since(self) -> Since:
-        """From when on the next audit reads."""
+        """The point from which the next audit reads."""
         return Since(self.proven_at - OVERLAP, self.postings_below, self.records_below)
 
     def write(self) -> str:
@@ -98,7 +98,7 @@ def read_mark(content: str) -> Mark:
 
 
 def digest_of(checks: Iterable[Check]) -> str:
-    """Return what tells whether a mark was made by these checks."""
+    """Return a digest that identifies this set of checks."""
     lines = sorted(f"{check.name}\n{check.statement}" for check in checks)
     return hashlib.sha256("\0".join(lines).encode()).hexdigest()
 
@@ -107,13 +107,13 @@ def measure(
     connection: Connection, head: Head, checks: Iterable[Check], *, read_in_full_at: datetime | None
 ) -> Mark | None:
     """
-    Return what this snapshot's audit has proven; None where transaction ids tell nothing yet.
+    Build the mark for this snapshot's audit; None while transaction ids are not yet usable.
 
     Args:
         connection: In the audit's own transaction.
-        head: The newest that was signed.
-        checks: What was proven.
-        read_in_full_at: When all was read last; None is now.
+        head: The newest signed chain head.
+        checks: The checks that passed.
+        read_in_full_at: The time of the last full audit; None means now.
     """
     row = connection.execute(
         text("""
@@ -143,7 +143,7 @@ def measure(
 
 
 def fits(connection: Connection, mark: Mark, checks: Iterable[Check]) -> bool:
-    """Whether this database still has the past that the mark was made of, and all checks have judged it."""
+    """Return whether this database still has the mark's history, and the checks are unchanged."""
     return (
         mark.statements == digest_of(checks)
         and find_links(connection, [mark.head.link_id]).get(mark.head.link_id) == mark.head
@@ -171,16 +171,16 @@ def fits(connection: Connection, mark: Mark, checks: Iterable[Check]) -> bool:
 
 def compare_sums(connection: Connection, mark: Mark) -> dict[str, int]:
     """
-    Return how many subtotals there are, by check, where less what was sealed since they are what they were.
+    Return subtotal counts by check, for subtotals that match the mark once later rollups are subtracted.
 
-    A check that is missing in the answer has to add up all postings.
+    A check that is missing from the result must sum all postings.
     """
     found = {name: _sum_up(connection, name, mark.horizon) for name in _SUBTOTALS}
     return {name: count for name, (count, digest) in found.items() if digest == mark.sums.get(name)}
 
 
 def _sum_up(connection: Connection, name: str, horizon: int) -> tuple[int, str]:
-    """Count subtotals, and hash them less what was sealed since a horizon."""
+    """Count and hash the subtotals, minus the postings rolled up since `horizon`."""
     table, keys, summed, chosen = _SUBTOTALS[name]
     row = connection.execute(
         text(f"""
@@ -217,7 +217,7 @@ class SignedMark:
 
 
 def find_newest_mark(connection: Connection, *, is_progress: bool = False) -> SignedMark | None:
-    """Return the newest, or how far an audit that broke off had come; whoever asks must see who signed it."""
+    """Return the newest mark, or an interrupted audit's progress. The caller must verify the signature."""
     row = connection.execute(
         text("""
             SELECT content, kid, signature FROM proven_marks WHERE is_progress = :is_progress
@@ -237,7 +237,7 @@ def write_mark(connection: Connection, signed: SignedMark) -> None:
 
 
 def write_progress(connection: Connection, signed: SignedMark | None) -> None:
-    """Keep how far an audit has come, in place of what was kept before; None where it has ended."""
+    """Replace the stored progress of an audit; pass None when the audit has finished."""
     connection.execute(
         text("SELECT note_progress(CAST(:content AS text), CAST(:kid AS text), CAST(:signature AS bytea))"),
         {

@@ -1,7 +1,7 @@
 """
-SQL of a shop's own money: what of its fees and of what it recovered may leave.
+SQL for a shop's platform balance: the payable part of its fees and recovered money.
 
-Whoever takes of it, to pay it out or to bear a shortage, locks it first and reads it then.
+To pay out the balance or charge a shortage to it, lock it first and then read it.
 """
 
 from typing import Final
@@ -57,11 +57,11 @@ _OWN_MONEY: Final = """
 
 def find_platform_balance(connection: Connection, shop_id: str, currency: str) -> PlatformBalance:
     """
-    Return what the books say that is the shop's, in one statement and so of one moment.
+    Return a shop's platform balance, read in one statement and so from one snapshot.
 
-    `lost` is what has left, or became withdrawable, of payments that no bank's credit stands behind: under
-    `announced`, or because the bank took the credit back. Other people's money stands in for it meanwhile.
-    A part that the bank took and that is off a hold or a refund has not left a second time.
+    `lost` is money paid out or made withdrawable from payments without a bank credit: under `announced`, or
+    after a chargeback. Other parties' money covers it meanwhile. A partial chargeback already deducted from a
+    hold or a refund is not counted again.
     """
     row = connection.execute(text(_OWN_MONEY), {"shop": shop_id, "currency": currency}).one()
     return PlatformBalance(
@@ -74,5 +74,5 @@ def find_platform_balance(connection: Connection, shop_id: str, currency: str) -
 
 
 def lock_platform_balance(connection: Connection, shop_id: str, currency: str) -> None:
-    """One at a time takes of a shop's own money, so that no two take the same."""
+    """Lock a shop's platform balance, so that two transactions cannot spend the same money."""
     lock_names(connection, "own money", [f"{shop_id} {currency}"])

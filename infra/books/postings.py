@@ -1,9 +1,9 @@
 """
-The ledger in PostgreSQL: postings in, balances out.
+The ledger in PostgreSQL: write postings, read balances.
 
-Postings are only ever inserted. A seller's withdrawable balance is the one sum that is judged before
-money moves, so it alone is kept as a row that is locked; every other balance is the sealed subtotal
-plus the tail of postings behind the seal. See docs/accounts.md.
+Postings are append-only. A seller's withdrawable balance is the only sum that is checked before money moves,
+so only it is stored as a lockable row. Every other balance is the rolled-up subtotal plus the postings since
+the last rollup (`seal`). See docs/accounts.md.
 """
 
 from collections import defaultdict
@@ -31,7 +31,7 @@ _MOVES_AVAILABLE = {
 
 
 class SellerCurrency(NamedTuple):
-    """Whose withdrawable balance, in what. Its order is the order in which balance rows are locked."""
+    """The key of a withdrawable balance. Balance rows are locked in the sort order of this key."""
 
     shop_id: str
     seller_id: str
@@ -42,11 +42,11 @@ def record_postings(
     connection: Connection, postings: Sequence[Posting], *, booked_at: datetime, optimistic: bool = False
 ) -> None:
     """
-    Write postings in the caller's transaction and carry the withdrawable balances along.
+    Write postings in the caller's transaction and update the withdrawable balances.
 
-    A posting whose id is known with the same content, or stands twice among these, moves nothing the second
-    time. Balance rows are taken in key order, so two calls cannot deadlock. Amounts are minor units. With
-    `optimistic` a known id fails the transaction, see `Steps.carry_out`.
+    A duplicate posting (same id and content, stored or in this batch) has no effect. Balance rows are locked
+    in key order, so two calls cannot deadlock. Amounts are minor units. With `optimistic` an existing id
+    fails the transaction, see `Steps.carry_out`.
 
     Raises:
         ConflictingPosting: an id is known with other content. The transaction must be rolled back.
@@ -87,7 +87,7 @@ def lock_available(connection: Connection, keys: Iterable[SellerCurrency]) -> di
     """
     Lock and read withdrawable balances, in minor units, in key order. A seller without a row has 0.
 
-    Whoever reserves money decides on these values; they cannot change before the transaction ends.
+    Use these values to decide on a reservation; they cannot change before the transaction ends.
     """
     ordered = sorted(set(keys))
     found = connection.execute(
@@ -112,14 +112,14 @@ def lock_available(connection: Connection, keys: Iterable[SellerCurrency]) -> di
 
 def roll_up_postings(connection: Connection) -> int:
     """
-    Fold every posting that is certain to be committed into the subtotals; return how many.
+    Roll up every posting that is certain to be committed into the subtotals; return how many.
 
-    'Certain' is a transaction id below the xmin of this snapshot: a posting with a lower id can't appear
-    any more. Sequence numbers or times could not promise that. One sealer at a time: the seal's row is
-    locked, and a second one waits and then finds nothing to do.
+    'Certain' means a transaction id below this snapshot's xmin: no posting with a lower id can still appear.
+    Sequence numbers and timestamps give no such guarantee. The lock on the `seal` row serializes rollups: a
+    second caller waits and then finds nothing to do.
     """
     connection.execute(text("SELECT 1 FROM seal WHERE seal_id = 1 FOR UPDATE"))
-    # A new statement, so that its snapshot is taken after the lock: it sees what the last sealer wrote.
+    # A new statement, so that its snapshot is taken after the lock: it sees what the last rollup wrote.
     return int(
         connection.execute(
             text("""
@@ -162,7 +162,7 @@ def roll_up_postings(connection: Connection) -> int:
 
 @dataclass(frozen=True, slots=True)
 class SellerBalance:
-    """What the ledger says of one seller in one currency; minor units, may exceed 64 bits."""
+    """One seller's balances in one currency; minor units, may exceed 64 bits."""
 
     seller_id: str
     currency: str
@@ -186,8 +186,8 @@ _BALANCES: Final = """
 """
 
 
-# The lines of `balance_lines` as they were at a time: today's less what came since, so that nothing reads the
-# ledger from its beginning. `moved_minor` is above 0 where anything was booked by then.
+# `balance_lines` as of `:at`: current balances minus later postings, which avoids scanning the whole ledger.
+# `moved_minor` is positive if anything was booked by then.
 LINES_AT: Final = """(
     SELECT shop_id, seller_id, currency, kind, account, net_minor, abs(net_minor) AS moved_minor
     FROM balance_lines
@@ -204,11 +204,10 @@ def read_seller_balances(
     """
     Return the balances of some or all sellers of a shop, by seller and currency: subtotals plus the tail.
 
-    `paid_out` is what payouts took from the bank less what came back; what buyers got back is no payout.
-    With `at` by what was booked before, of those who had moved something by then. One statement, so one
-    snapshot.
+    `paid_out` is settled payouts minus returned ones; it excludes refunds to buyers. With `at`, only earlier
+    postings count, and sellers without any are omitted. One statement, so one snapshot.
     """
-    # Only what is asked for: a condition that may be nothing spoils the plan.
+    # Add only the filters in use: an optional condition spoils the query plan.
     chosen = "seller_id <> ''" if seller_ids is None else "seller_id = ANY(CAST(:sellers AS text[]))"
     rows = connection.execute(
         text(f"""
@@ -237,8 +236,7 @@ def _balance_of(row: Any) -> SellerBalance:  # noqa: ANN401 - a result row
 
 def _each_once(postings: Sequence[Posting]) -> tuple[list[bytes], list[Posting]]:
     """
-    Return ids and their postings in id order, each once: the table takes an id once, and so must the
-    balance beside it.
+    Return ids and postings in id order, deduplicated, so that each posting moves its balance only once.
 
     Raises:
         ConflictingPosting: one id stands here twice with different content.

@@ -1,7 +1,7 @@
 """
-What sellers owe: one locked row a seller and currency, equal to the postings of `receivable`.
+Seller debts: one lockable row per seller and currency, equal to the postings of `receivable`.
 
-Whoever changes both locks debts before withdrawable balances, each in key order.
+Lock order: debts before withdrawable balances, each in key order.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -12,23 +12,23 @@ from sqlalchemy import Connection, text
 from infra.books.postings import SellerCurrency, key_arrays
 from infra.postgres.advisory_locks import lock_names
 
-# Locked alone by whoever makes the first debt of a shop's seller, and shared by whoever pays debts.
+# Advisory lock per shop: exclusive to create a seller's first debt, shared to repay debts.
 _DEBTS_BEGIN: Final = "debts"
 
 _CLAIMED: Final = """(
     SELECT coalesce(sum(o.{column}), 0) FROM claims AS o WHERE o.hold_id = h.hold_id AND o.returned_at IS NULL
 )"""
-# Of a released hold `h`: what a charge-back is still to take of it from the seller, whoever has claimed the
-# rest, and which part of the shop's fee goes back with it; minor units, never below 0.
+# For a released hold `h`: the amount that a chargeback must still claw back from the seller after all other
+# clawbacks, and the part of the shop's fee that is reversed with it; minor units, never below 0.
 UNCLAIMED: Final = (
     f"(h.amount_minor - h.refunded_minor - h.fee_minor - {_CLAIMED.format(column='amount_minor')})"
 )
 LEFT_TO_CLAIM: Final = f"greatest(0, {UNCLAIMED})"
 FEE_TO_RETURN: Final = f"greatest(0, h.fee_minor - {_CLAIMED.format(column='fee_minor')})"
-# Whether a charge-back makes a claim at all: a fee goes back also where operators have claimed the rest.
+# Whether a chargeback creates a clawback: the fee is reversed even if operators have clawed back the rest.
 MAKES_A_CLAIM: Final = f"({FEE_TO_RETURN} > 0 OR {LEFT_TO_CLAIM} > 0)"
-# Of a payment `p`, in minor units: what is off its holds and refunds of the part that the bank took back. The
-# rest was claimed from its sellers, or is the shop's loss.
+# For a payment `p`, in minor units: the part of a partial chargeback deducted from its holds and refunds. The
+# rest was clawed back from its sellers, or is the shop's loss.
 TAKEN_OFF: Final = """(
     SELECT coalesce(sum(t.amount_minor), 0) FROM taken_parts AS t
     WHERE t.payment_id = p.payment_id AND t.returned_at IS NULL
@@ -37,10 +37,10 @@ TAKEN_OFF: Final = """(
 
 def lock_debts(connection: Connection, keys: Iterable[SellerCurrency]) -> dict[SellerCurrency, int]:
     """
-    Lock and read what sellers owe, in minor units, in key order, to change it either way.
+    Lock and read seller debts, in minor units, in key order, to raise or lower them.
 
-    Who owes nothing yet gets a row. That waits for money which is on its way to a seller of the shop: else
-    it and a first claim, which it should pay, would pass each other. See `lock_standing_debts`.
+    A missing row is created, which waits for transactions that are crediting a seller of the shop. Otherwise
+    such a credit could race with the first clawback that it should repay. See `lock_standing_debts`.
     """
     ordered = sorted(set(keys))
     given = key_arrays(ordered)
@@ -69,17 +69,17 @@ def lock_debts(connection: Connection, keys: Iterable[SellerCurrency]) -> dict[S
             given,
         )
     else:
-        # In the same order as whoever pays them: rows are locked behind it.
+        # Same lock order as in repayment: the advisory lock first, then the rows.
         lock_names(connection, _DEBTS_BEGIN, {key.shop_id for key in ordered}, shared=True)
     return _lock_rows(connection, ordered)
 
 
 def lock_standing_debts(connection: Connection, keys: Iterable[SellerCurrency]) -> dict[SellerCurrency, int]:
     """
-    Lock and read what sellers owe, in minor units, in key order, to pay it off. Who owes nothing is left out.
+    Lock and read seller debts, in minor units, in key order, to repay them. Sellers with no row are omitted.
 
-    Nobody of these shops begins to owe before the transaction ends: a lock on a row that is not there would
-    lock nothing, and making one for each seller costs more than the release itself.
+    A shared advisory lock blocks first debts in these shops until the transaction ends: a missing row cannot
+    be locked, and creating one per seller costs more than the release itself.
     """
     ordered = sorted(set(keys))
     lock_names(connection, _DEBTS_BEGIN, {key.shop_id for key in ordered}, shared=True)
@@ -87,7 +87,7 @@ def lock_standing_debts(connection: Connection, keys: Iterable[SellerCurrency]) 
 
 
 def _lock_rows(connection: Connection, ordered: Sequence[SellerCurrency]) -> dict[SellerCurrency, int]:
-    # A statement of its own: it sees what was committed while the lock before it was waited for.
+    # A separate statement, so that it sees rows committed during the wait for the advisory lock.
     found = connection.execute(
         text("""
             SELECT shop_id, seller_id, currency, owed_minor FROM receivables

@@ -1,10 +1,10 @@
 """
-What is new since a mark, and what belongs to it, as temporary tables with the names of the real ones.
+Copies of the rows changed since a mark and their related rows, in temporary tables that shadow the real ones.
 
-So a check that is bounded runs the very statement that reads everything, on less. A copy is closed: an order
-comes with its holds, credits, refunds and postings, however old they are. What may still change, as an open
-hold, always comes along. Whatever is found there is looked for again in the real tables before it is
-reported, so the worst that a copy can do is to miss what was changed in old rows: see docs/proof.md.
+A bounded check thus runs its usual statement on fewer rows. The copies are self-contained: an order comes
+with its holds, credits, refunds and postings, however old. Rows that can still change, such as open holds,
+are always copied. A violation is confirmed against the real tables before it is reported, so at worst the
+copies miss a change to old rows: see docs/proof.md.
 """
 
 from dataclasses import dataclass
@@ -17,13 +17,13 @@ from infra.books.invariants.check import attempt_suffix, derived_id
 from infra.books.invariants.effects import BUSINESS_KEYS
 from infra.postgres.tables import metadata
 
-# Longer than anything may rest before it is broken: what was too young to judge then is judged now.
+# Longer than every grace period, so that rows too recent for the last audit are checked by this one.
 OVERLAP: Final = timedelta(hours=4)
 
 
 @dataclass(frozen=True, slots=True)
 class Since:
-    """Before a time, and below these transactions of postings and of records, all was proven."""
+    """The verified range: everything before `moment` and below these posting and record transaction ids."""
 
     moment: datetime
     postings_below: int
@@ -31,12 +31,12 @@ class Since:
 
 
 def read_copies(connection: Connection) -> None:
-    """Let names mean the copies, where there is one."""
+    """Resolve table names to the copies, where they exist."""
     connection.execute(text("SET LOCAL search_path = pg_temp, public"))
 
 
 def read_all(connection: Connection) -> None:
-    """Let names mean the real tables."""
+    """Resolve table names to the real tables."""
     connection.execute(text("SET LOCAL search_path = public, pg_temp"))
 
 
@@ -52,7 +52,7 @@ def may_copy(connection: Connection) -> bool:
     )
 
 
-# No operator may read what sellers have sealed, and no check asks for it.
+# Operators may not read sellers' encrypted payloads, and no check needs them.
 _SEALED: Final = "sealed"
 _XACT: Final = "CAST(CAST(:{bound} AS text) AS xid8)"
 _NEW_POSTING: Final = f"(xact >= {_XACT.format(bound='postings_below')} OR booked_at >= :moment)"
@@ -66,7 +66,7 @@ _OUTBOX: Final = """
 """
 _LIES: Final = "payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL"
 
-# What moved money since, and the orders that it was about; of those that are open, something may be due.
+# The causes of new postings, and their orders; also open orders, where something may be due.
 _FIRST: Final = (
     (
         "touched",
@@ -102,7 +102,7 @@ _FIRST: Final = (
     ),
 )
 
-# Table, the columns that are looked up in it, and which of its rows.
+# Table, columns to index, and row filter.
 _OF_MONEY: Final = (
     ("payments", "payment_id", _OF_ORDERS),
     ("holds", "payment_id; hold_id", _OF_ORDERS),
@@ -165,14 +165,14 @@ _OF_MONEY: Final = (
     ),
 )
 
-# Balances are the subtotals, which are proven by themselves, and the postings behind them.
+# A balance is its subtotal, which is verified separately, plus the postings since the last rollup.
 ENTRIES_BY_SUBTOTALS: Final = """
     SELECT shop_id, seller_id, currency, kind, account, greatest(-net, 0) AS debit_minor,
            greatest(net, 0) AS credit_minor
     FROM (SELECT shop_id, seller_id, currency, kind, account, sum(net_minor) AS net
           FROM public.balance_lines GROUP BY shop_id, seller_id, currency, kind, account) AS lines
 """
-# Every posting's id begins as its cause's, so those of a cause lie beside each other in the index.
+# A posting's id shares its prefix with its cause's id, so one cause's postings are adjacent in the index.
 _REFUND_PART: Final = derived_id("'refund_part:' || p.hold_id || " + attempt_suffix("tried"), "p.refund_key")
 _POSTINGS: Final = (
     (
@@ -223,7 +223,7 @@ def copy_lists(connection: Connection, since: Since) -> None:
 
 
 def copy_touched(connection: Connection, since: Since) -> None:
-    """Copy every order, payout and claim that something has happened to, whole, with all its postings."""
+    """Copy every changed order, payout and clawback, with its related rows and all its postings."""
     for name, keys, rows in _FIRST:
         _copy(connection, since, name, keys, rows)
     for name, keys, chosen in _OF_MONEY:
@@ -248,7 +248,7 @@ def copy_duplicates(connection: Connection) -> None:
 
 
 def copy_arrived(connection: Connection, since: Since) -> None:
-    """Leave of the copies what has arrived since, and copy the events that it came with."""
+    """Reduce the copies to rows that arrived since the mark, and copy their inbound events."""
     _copy(
         connection, since, "inbox", "source, event_id; proof_id",
         "SELECT * FROM public.inbox WHERE received_at >= :moment",
@@ -265,14 +265,14 @@ def copy_arrived(connection: Connection, since: Since) -> None:
         *(("payments", "received_at"), ("bank_credits", "received_at"), ("bank_debits", "received_at")),
         *(("refunds", "requested_at"), ("withdrawals", "requested_at")),
     ):
-        # What came with a message that was there an hour before the overlap ends came with one of these.
+        # Keep an hour's margin, so that every remaining row has its event among the copied inbox rows.
         _run(
             connection, since, f"DELETE FROM pg_temp.{name} WHERE {arrived_at} < :moment + interval '1 hour'"
         )
 
 
 def leave_opened_disputes(connection: Connection, since: Since) -> None:
-    """Leave of the copied disputes those that were opened since, as their events were."""
+    """Reduce the copied disputes to those opened since the mark, to match the copied events."""
     _run(connection, since, "DELETE FROM pg_temp.disputes WHERE opened_at < :moment + interval '1 hour'")
 
 

@@ -1,7 +1,8 @@
 """
-What a bank says is on an account of the house, and the cash that the ledger has there, by the bank's days.
+Bank reconciliation: a house account's statements against the ledger's cash, by the bank's days.
 
-A posting counts on the day of the line that proves it, else on its own. What only one side has is in transit.
+A posting counts on the day of its matching statement line, or else on its booking day. An item that only one
+side has is in transit.
 """
 
 from collections.abc import Sequence
@@ -63,10 +64,10 @@ class Item:
 @dataclass(frozen=True, slots=True)
 class Carried:
     """
-    What a recorded day has settled for good, so that later ones need not read it again.
+    The state carried forward from a recorded day, so that later days need not reread history.
 
-    Postings before `since` are in `settled_minor` where a closed statement has their line. All others are
-    named here, as are lines from before the account was registered.
+    Postings before `since` are summed in `settled_minor` if a closed statement has their line. All others are
+    listed here, as are lines from before the account was registered.
     """
 
     since: datetime
@@ -80,12 +81,12 @@ class Carried:
 
 @dataclass(frozen=True, slots=True)
 class Cash:
-    """What the ledger has on an account at the end of a day; minor units."""
+    """The ledger's cash on an account at the end of a day; minor units."""
 
     ledger_minor: int
-    # Each signed by what it adds to the bank's balance less the ledger's.
+    # Each item is signed by its contribution to the bank's balance minus the ledger's.
     in_transit: tuple[Item, ...]
-    # Without effect on either.
+    # Open items, which affect neither balance.
     open: tuple[Item, ...]
 
 
@@ -106,7 +107,7 @@ def find_house_accounts(connection: Connection, key: str | None) -> list[HouseAc
 
 
 def find_statements(connection: Connection, account: HouseAccount) -> list[Statement]:
-    """Return what the bank has closed of an account, in the order of its days and numbers."""
+    """Return an account's closed statements, ordered by day and sequence number."""
     return [
         Statement(*row)
         for row in connection.execute(
@@ -125,7 +126,7 @@ def read_cash(connection: Connection, account: HouseAccount, day: date, *, whole
     """
     Read the cash of an account at the end of a day, from the postings that name it.
 
-    It goes on from the last recorded day, unless the `whole` of it is to be read.
+    Continues from the last recorded day; `whole` reads the full history instead.
     """
     before = None if whole else _find_carried(connection, account, day)
     found: dict[str, list[Item]] = {"ledger": [], "in_transit": [], "open": []}
@@ -138,9 +139,9 @@ def read_cash(connection: Connection, account: HouseAccount, day: date, *, whole
 
 
 def carry_on(connection: Connection, account: HouseAccount, day: date) -> Carried:
-    """Return what days after this one need not read again; see `Carried`."""
+    """Return the state to carry forward from this day; see `Carried`."""
     before = _find_carried(connection, account, day)
-    # Of the snapshot that is read: what was committed since is not in it.
+    # The snapshot's time: later commits are not visible.
     now = connection.execute(text("SELECT transaction_timestamp()")).scalar_one()
     until = min(datetime.combine(day + timedelta(days=1), time(), UTC), now - COMMITTED_WITHIN)
     if before is not None:
@@ -183,10 +184,10 @@ def _sum(items: Sequence[Item]) -> int:
 
 def lines_sql(which: str, *, among: str | None = None) -> str:
     """
-    Return the CTE `lines`: those that fit a condition on both tables of lines, and `among` these ids.
+    Return the CTE `lines`: the credits and debits that match `which` and whose ids are in `among`.
 
-    Each is on a day of its statement: an instant near midnight lies in another one by UTC. Once the statement
-    has closed, that is its day for good.
+    A line's day is clamped to its statement's period, because a time near midnight may fall on another day in
+    UTC. The day is final once the statement has closed.
     """
     of_credits, of_debits = (
         which if among is None else f"{which} AND {id_} IN ({among})" for id_ in ("credit_id", "debit_id")
@@ -223,8 +224,8 @@ _SUFFIX: Final = attempt_suffix("tried")
 REFUND_PART: Final = derived_id(f"'refund_part:' || part.hold_id || {_SUFFIX}", "part.refund_key")
 RETURN_PART: Final = derived_id("'refund_part:' || part.hold_id", "r.return_id")
 _REFUND_ATTEMPT: Final = derived_id(f"'refund_attempt' || {_SUFFIX}", "part.refund_key")
-# The causes of postings that are no line: of what was told of a line later, and of our instructions. Both are
-# computed, and only where there are postings that could have them.
+# Posting causes other than lines: later information about a line, and our own instructions. Both are
+# computed, and only if there are postings that could have them.
 CASH_CAUSES: Final = f"""
     told AS MATERIALIZED (
         SELECT {derived_id("told.kind", "line_id")} AS cause_id, day, closed_day
@@ -275,7 +276,7 @@ BOOKED_CASH: Final = """
             AND proof.what = CASE WHEN p.minor < 0 THEN 'debit' ELSE 'credit' END
     )
 """
-# Cash that operators said lies here is a part of the opening, where there is one.
+# Cash that operators assigned to this account is part of the opening balance, if there is one.
 _COUNTED: Final = """
     counted AS MATERIALIZED (
         SELECT * FROM booked
@@ -301,8 +302,8 @@ def _posted(which: str) -> str:
 
 
 _WHOLE: Final = f"{_posted('true')}, {lines_sql(_OF_ACCOUNT)}, {CASH_CAUSES}, {BOOKED_CASH}"
-# A line has postings of its own, by which it is found, also where it proves an instruction. What was told of
-# it later has an id that begins as its own.
+# A line is found through its own postings, even if it confirms an instruction. Later information about a line
+# has an id with the same prefix as the line's.
 _NEW: Final = f"""
     {_posted("(booked_at >= :since OR posting_id = ANY(CAST(:postings AS uuid[])))")},
     told_later AS (

@@ -1,8 +1,8 @@
 """
-What stands in the hash chain beside the postings: operators' actions, lines of banks, events, proven days.
+The other records in the hash chain: operator actions, bank lines, events and day records.
 
-Each row is fixed by what never changes of it: a credit may find its order later, and says what it said.
-Answers to questions are left out, since they are deleted after a week.
+Only immutable columns are hashed: a credit may be matched to its order later without changing its hash.
+Answers to shops' queries are excluded, because they are deleted after a week.
 """
 
 from typing import Final
@@ -11,7 +11,7 @@ from sqlalchemy import Connection, text
 
 from infra.postgres.tables import IS_ANSWER
 
-# The relay chains every ten seconds; one that is away for so long pages somebody anyway.
+# The relay chains every ten seconds; a relay that is down for this long pages an operator anyway.
 CHAINED_WITHIN: Final = "interval '1 hour'"
 _TABLES: Final = ("operator_actions", "bank_credits", "bank_debits", "events", "day_records")
 
@@ -30,14 +30,14 @@ _OF_A_LINE: Final = (
     *("currency", _epoch("booked_at"), _epoch("received_at")),
 )
 
-# Two an order, so by half of what JSON takes. No column is ever null, and the text of JSON has no such
-# character, so there is one way to take it apart.
+# There are two events per order, so this hash avoids JSON at half the cost. No column is null and JSON text
+# cannot contain the separator, so the encoding is unambiguous.
 _HASH_OF_AN_EVENT: Final = f"""
     sha256(convert_to(concat_ws(chr(31), 'event', event_id, shop_id, type, {_epoch("occurred_at")}, data),
                       'UTF8'))
 """
 
-# Numbers of actions are ids that begin with zeros.
+# An action's number is zero-padded to a UUID.
 RECORDS: Final = f"""(
     SELECT CAST(lpad(to_hex(action_id), 32, '0') AS uuid) AS row_id, xact, acted_at AS moment,
            'action ' || action_id AS name,
@@ -75,7 +75,7 @@ RECORDS: Final = f"""(
 
 
 def make_records_ours(connection: Connection) -> None:
-    """Give records that name transactions of another server this one's, in the caller's transaction."""
+    """Replace another server's transaction ids in records with the id of the caller's transaction."""
     for table in _TABLES:
         connection.execute(
             text(f"UPDATE {table} SET xact = pg_current_xact_id() WHERE xact >= pg_current_xact_id()")
@@ -86,7 +86,7 @@ def make_records_ours(connection: Connection) -> None:
 
 _MEMBERS: Final = "SELECT unnest(posting_ids) AS row_id FROM chain_links WHERE subject = 'records'"
 
-# Of one that is gone, the id is all that is left; an action's is its number.
+# A deleted record can be named only by its id; an action's id is its number.
 CHAINED_RECORDS_ARE_UNCHANGED: Final = f"""
     SELECT CASE WHEN r.row_id IS NOT NULL THEN r.name || ' of link ' || link_id || ' was changed'
                 WHEN member.row_id < '00000000-0000-0001-0000-000000000000' THEN
@@ -101,7 +101,7 @@ CHAINED_RECORDS_ARE_UNCHANGED: Final = f"""
     WHERE subject = 'records'
 """
 
-# Until the relay's first round behind a restore, or behind the release that began with them, not judged.
+# Skipped until the relay's first round after a restore, or after the release that began chaining records.
 PAST_RECORDS_ARE_CHAINED: Final = f"""
     SELECT r.name || ' was put in' AS example,
            member.row_id IS NULL AND (
@@ -113,7 +113,7 @@ PAST_RECORDS_ARE_CHAINED: Final = f"""
     LEFT JOIN ({_MEMBERS}) AS member ON member.row_id = r.row_id
 """
 
-# Where transaction ids tell nothing the relay is about to look by id, unless nobody has chained for long.
+# While transaction ids are unusable, the relay is about to search by id, unless chaining stopped long ago.
 IS_CHAINING: Final = f"""
     ({{progress}} > pg_snapshot_xmin(pg_current_snapshot())
      AND EXISTS (SELECT FROM chain_links WHERE sealed_at > transaction_timestamp() - {CHAINED_WITHIN}))

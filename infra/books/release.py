@@ -4,13 +4,13 @@ from typing import Final
 
 from infra.postgres.references import comparable_sql
 
-# Of a debit `d`: it takes back a credit, and nobody knows which.
+# For a debit `d`: a reversal that is not yet matched to a credit.
 IS_OPEN_REVERSAL: Final = (
     "(d.credit_id IS NULL AND coalesce(d.kind, 'reversal') = 'reversal' AND NOT d.takes_nothing"
     " AND d.booked_as IS NULL)"
 )
-# Of a debit `d` and a credit `c`: it could be that one, whatever the amounts. One without a reference is
-# about no buyer's payment in particular.
+# For a debit `d` and a credit `c`: `d` could reverse `c`, regardless of the amounts. An empty reference
+# matches no buyer's payment.
 COULD_TAKE: Final = f"""(
     d.bank_id = c.bank_id
     AND coalesce({comparable_sql("d.account")} = {comparable_sql("c.account")}, true)
@@ -18,8 +18,8 @@ COULD_TAKE: Final = f"""(
          OR (d.bank_reference <> ''
              AND {comparable_sql("d.bank_reference")} = {comparable_sql("c.bank_reference")}))
 )"""
-# Of a payment `p`: the bank has taken a part of its money that is not off its holds yet, or an open reversal
-# could be of its credit. There are next to none, which is asked first and once.
+# For a payment `p`: a partial chargeback is not yet deducted from its holds, or an unmatched reversal could
+# apply to its credit. Unmatched reversals are rare, so their existence is tested first, once.
 AWAITS_DEBIT: Final = f"""(
     p.missing_minor <> p.shared_minor
     OR CASE WHEN (SELECT EXISTS (SELECT FROM bank_debits AS d WHERE {IS_OPEN_REVERSAL})) THEN EXISTS (
@@ -37,6 +37,6 @@ IS_BACKED: Final = f"""(
     ({FUNDING} = 'announced' OR p.funded_at IS NOT NULL) AND p.charged_back_at IS NULL AND NOT {AWAITS_DEBIT}
 )"""
 
-# Whether no worker of a release runs any more that takes credits back as a whole only, and that knows no line
-# but payments and reversals. A database without the row is new.
+# True once no worker runs an old release that handles only full chargebacks and no line kinds but payments
+# and reversals. A database without the row is new.
 IS_CONTRACTED: Final = "(NOT EXISTS (SELECT FROM deployment WHERE coalesce(oldest_code, '') < '0034'))"

@@ -1,8 +1,8 @@
 """
-How much has to lie on clients' accounts at the end of a day: what belongs to buyers, sellers and shops.
+The safeguarding requirement: the money of buyers, sellers and shops due in client accounts at day's end.
 
-By the bank's days, as reconciliation counts: a posting of cash on the day of the line that proves it, else on
-its own. What each figure is stands in docs/safeguarding.md.
+Days are the bank's, as in reconciliation: a cash posting counts on the day of its matching line, or else on
+its booking day. docs/safeguarding.md defines each figure.
 """
 
 from collections.abc import Sequence
@@ -27,9 +27,9 @@ from infra.books.reconciliation import (
 class Requirement:
     """Money of one currency that is somebody else's; minor units."""
 
-    # By whose it is: accounts of the ledger, and `shops` for what shops own.
+    # By owner: ledger accounts, and `shops` for platform balances.
     by: dict[str, int]
-    # Cash that names no account of the house: nobody can say where it lies.
+    # Cash attributed to no house bank account, so its location is unknown.
     unnamed_minor: int
 
     @property
@@ -50,7 +50,7 @@ def find_currencies(connection: Connection) -> list[str]:
 
 
 def read_requirement(connection: Connection, currency: str, day: date) -> Requirement:
-    """Read what has to be there at the end of a day, from all postings of the currency."""
+    """Compute the requirement at the end of a day, from all postings of the currency."""
     row = connection.execute(text(_REQUIREMENT), {"currency": currency, "day": day}).one()
     found = {name: int(minor) for name, minor in row._mapping.items()}  # noqa: SLF001 - a public name
     return Requirement(unnamed_minor=found.pop("unnamed"), by=found)
@@ -94,7 +94,7 @@ _ORDERS: Final = """
 """
 # Each match of a credit has an id of its own, by which its postings go; undoing one begins the next.
 _MATCH: Final = derived_id("'match_undone' || chr(58) || n - 1", "c.credit_id")
-# Which postings are about such an order. `confirms` tells a match from the undoing of the one before.
+# The posting causes of those orders. `confirms` distinguishes a match from the undoing of the previous one.
 _ORDER_CAUSES: Final = f"""
     matches AS (
         SELECT CASE n WHEN 0 THEN c.credit_id ELSE {_MATCH} END AS cause_id,
@@ -132,7 +132,7 @@ _ORDER_CAUSES: Final = f"""
         ) AS found JOIN open_orders ON open_orders.payment_id = found.payment_id
     )
 """
-# A debit, and the return of a credit, are about the credit that they are of.
+# Maps each debit and each return to its credit.
 _LINE_CAUSES: Final = """
     line_causes AS MATERIALIZED (
         SELECT match_id AS cause_id, credit_id FROM bank_credits
@@ -143,7 +143,7 @@ _LINE_CAUSES: Final = """
         SELECT return_id, credit_id FROM credit_returns WHERE refund_key IS NULL AND currency = :currency
     )
 """
-# All that was booked by the end of the day, by what it is about where that matters: an order, or a line.
+# Sums of all postings up to the end of the day, grouped by order or line where that matters.
 _SUMS: Final = """
     moved AS (
         SELECT kind, cause_id, shop_id, debit, credit, amount_minor FROM booked WHERE day <= :day
@@ -166,8 +166,8 @@ _SUMS: Final = """
         GROUP BY p.shop_id, side.account, about
     )
 """
-# What of an order no credit stands behind: first of what is not held, last of what is on its way back. The
-# rest has left, and its shop answers for it. Less than nothing is a credit that was here before its order.
+# An order's unfunded amount is allocated to `received` first, then `held`, then `refundable`. The rest has
+# left, and the shop is liable for it. A negative amount is a credit that arrived before its order.
 _UNCOVERED: Final = """
     orders AS (
         SELECT shop_id, -coalesce(sum(minor) FILTER (WHERE account = 'incoming'), 0) AS missing,

@@ -1,8 +1,8 @@
 """
-What a shop's platform is told of its sellers, a page at a time: balances, and the movements of one.
+Paginated seller data for a shop's platform: balances, and one seller's movements.
 
-Read in one snapshot, which may be a replica's. What was before is today's sum less what came since, so that
-nothing reads all of a ledger.
+Read in one snapshot, possibly on a replica. A past balance is the current balance minus later postings, which
+avoids scanning the whole ledger.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -19,13 +19,13 @@ from ledger.movements import OWN_ACCOUNTS, MovementKind, find_movements
 from ledger.postings import PostingKind
 
 _OWN: Final = f"({', '.join(sorted(repr(kind.value) for kind in OWN_ACCOUNTS))})"
-# As the index `postings_of_seller_idx` says it, so that it is used.
+# Must match the predicate of `postings_of_seller_idx`, so that the index is used.
 MOVES_OWN: Final = f"(debit IN {_OWN} OR credit IN {_OWN})"
 _EFFECT: Final = (
     f"(CASE WHEN credit IN {_OWN} THEN amount_minor ELSE 0 END"
     f" - CASE WHEN debit IN {_OWN} THEN amount_minor ELSE 0 END)"
 )
-# A claim, a release or a payout that paid a debt: no cause has more postings that a seller sees.
+# The most seller-visible postings per cause: a clawback, a release, or a payout that repaid a debt.
 _POSTINGS_A_CAUSE: Final = 4
 
 # Seller and currency.
@@ -56,11 +56,11 @@ def find_keys(
     after: Key,
     limit: int,
 ) -> list[Key]:
-    """Return who has or had money in what, in the order of pages, from behind `after` on."""
+    """Return the (seller, currency) keys that have or had money, in page order, starting after `after`."""
     wanted = (
         "shop_id = :shop AND seller_id <> '' AND (seller_id, currency) > (:after_seller, :after_currency)"
     )
-    # Only what is asked for: a condition that may be nothing spoils the plan.
+    # Add only the filters in use: an optional condition spoils the query plan.
     wanted += " AND seller_id = :seller" if seller_id is not None else ""
     wanted += " AND currency = :currency" if currency is not None else ""
     rows = connection.execute(
@@ -90,7 +90,7 @@ def find_keys(
 def read_balances(
     connection: Connection, shop_id: str, keys: Sequence[Key], *, at: datetime | None
 ) -> list[SellerBalance]:
-    """Return the balances of these, in their order; with `at` as they were, by what was booked before."""
+    """Return the balances for `keys`, in that order; with `at`, count only earlier postings."""
     balances = read_seller_balances(connection, shop_id, {seller for seller, _ in keys}, at=at)
     found = {(one.seller_id, one.currency): one for one in balances}
     return [found.get(key) or SellerBalance(*key, 0, 0, 0, 0, 0) for key in keys]
@@ -98,7 +98,7 @@ def read_balances(
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """What one seller could withdraw, less what was owed: minor units of one currency."""
+    """One seller's withdrawable balance minus debt over a period; minor units of one currency."""
 
     currency: str
     opening_minor: int
@@ -119,7 +119,7 @@ class SellerMovement:
     withdrawal_id: str | None
 
 
-# Behind which moment and cause a page begins.
+# Page cursor: the timestamp and cause after which a page begins.
 Reached = tuple[datetime, UUID]
 
 
@@ -194,7 +194,7 @@ def read_movements(
     ).all()
     causes = [(key, list(group)) for key, group in groupby(rows, lambda row: (row.booked_at, row.cause_id))]
     if len(rows) == most:
-        # Of the last one there may be more.
+        # The limit may have cut off some of the last cause's postings.
         causes.pop()
     named = _name_causes(connection, {cause_id for (_, cause_id), _ in causes})
     return [

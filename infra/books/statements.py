@@ -1,8 +1,8 @@
 """
-Statements: what every account held at one time, each movement, and what it held at another.
+Account statements: opening balance, movements and closing balance.
 
-By the time of booking, read from the postings themselves in one snapshot, so that opening plus movements
-is the closing, and the closing of one period the opening of the next.
+Read from the postings by booking time in one snapshot, so opening plus movements equals closing, and one
+period's closing balance is the next one's opening balance.
 """
 
 from collections import defaultdict
@@ -18,13 +18,13 @@ from infra.books.postings import LINES_AT
 from ledger.accounts import ASSET_KINDS, HOUSE, SELLER_KINDS, AccountKind
 from ledger.ids import refund_attempt_id, refund_part_id
 
-# Statements have half a minute each, and a commit may wait for a standby.
+# SQL statements time out after half a minute each, and a commit may wait for a standby.
 _LONGEST_TRANSACTION: Final = timedelta(minutes=5)
 
-# The bank's word may come before its line, or after it.
+# The bank's confirmation may arrive before or after its statement line.
 _TOLD_BEFORE: Final = timedelta(days=31)
 
-# Seller, account, currency, and of cash the account of the house, where it is shown by that.
+# Seller, account, currency, and the house bank account if cash is broken down by account.
 AccountKey = tuple[str, str, str, str]
 
 
@@ -51,7 +51,7 @@ class AccountStatement:
     """
     One account over a period; `seller_id` is empty for an account of the shop as a whole.
 
-    `lies_on` is of the house's cash: the account of the house as `bank/number`, empty where it names none.
+    `lies_on` applies to house cash: the bank account as `bank/number`, empty if the cash names none.
     """
 
     seller_id: str
@@ -69,9 +69,8 @@ def read_statement(
     """
     Return the accounts of a shop, or of one of its sellers, from `start` (included) to `end` (excluded).
 
-    An account that never moved is left out. Call it in one snapshot. Of what is booked at one instant what
-    comes in stands first, so that no balance looks as if it had been below what it was. Of the house's own
-    books cash is shown by the account on which it lies.
+    Accounts that never moved are omitted. Call this in one snapshot. At equal timestamps inflows come first,
+    so the running balance shows no false dip. House cash is broken down by bank account.
     """
     openings = read_balances_at(connection, shop_id, seller_id, at=start)
     changes: dict[AccountKey, list[tuple[int, Row[Any]]]] = defaultdict(list)
@@ -163,7 +162,7 @@ _CASH_AT: Final = """
 
 
 def _key(shop_id: str, seller_id: str, account: str, currency: str, lies_on: str) -> AccountKey:
-    """A shop's account is one account, whichever seller a posting on it was about, and wherever cash lies."""
+    """Build an account key; a shop-level account is not split by seller or by bank account."""
     is_house_cash = shop_id == HOUSE and account == AccountKind.BANK_CASH
     return (
         seller_id if AccountKind(account) in SELLER_KINDS else "",
@@ -191,7 +190,7 @@ def _find_causes(
     }
     touched = {"shop": shop_id, "since": since - _LONGEST_TRANSACTION}
     for row in connection.execute(text(_REFUND_PARTS), touched):
-        # A part's cause is computed, so the database can't be asked for it the other way round.
+        # A refund part's cause id is derived, so the database cannot look up the part by it.
         cause_id = refund_part_id(row.refund_key, row.hold_id, row.attempt)
         if cause_id in cause_ids:
             causes[cause_id] = (row.order_id, None)

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-# It explains no payment, or it is more than the order that it confirmed.
+# The credit matches no payment, or exceeds the order that it funded.
 IS_OPEN_CREDIT: Final = (
     "(payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL OR surplus_minor > 0)"
 )

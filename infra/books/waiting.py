@@ -1,7 +1,7 @@
 """
-How far orders and withdrawals have come, and for what they wait: the facts, judged by `ledger.waiting`.
+The status of orders and withdrawals, and why they wait; `ledger.waiting` interprets the facts.
 
-For operators and for platforms alike. Reads, locks nothing, a few statements however many are asked for.
+Serves both operators and platforms. Read-only and lock-free, with a few queries for any number of items.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -30,7 +30,7 @@ from ledger.waiting import (
     why_withdrawal_waits,
 )
 
-# After so long the overdue scan has tried several times: what still rests, rests for people.
+# By then the overdue scan has retried several times, so anything still stuck needs an operator.
 _OVERDUE_SECONDS: Final = 900
 # Matching looks once more a second after a credit came.
 _UNMATCHED_SECONDS: Final = 60
@@ -38,7 +38,7 @@ _UNMATCHED_SECONDS: Final = 60
 
 @dataclass(frozen=True, slots=True)
 class HoldStatus:
-    """A hold as it stands; minor units. `why` is for what its money waits."""
+    """A hold as it stands; minor units. `why` is the reason its money waits."""
 
     hold_id: UUID
     seller_id: str
@@ -63,7 +63,7 @@ class OrderStatus:
 
 @dataclass(frozen=True, slots=True)
 class WithdrawalStatus:
-    """A withdrawal as it stands; minor units. `until` where it goes on by itself."""
+    """A withdrawal as it stands; minor units. `until` is set if it proceeds automatically."""
 
     state: str
     seller_id: str

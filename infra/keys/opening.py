@@ -1,8 +1,8 @@
 """
-Whether what rests encrypted still opens, each for the row that it was encrypted for.
+Verify that data encrypted at rest still decrypts in the context of its own row.
 
-Whoever has the database alone can change or exchange a seller's account or password, or a shared secret, and
-can make none that opens.
+An attacker with only database access can alter or swap a seller's account or password, or a shared secret,
+but cannot forge a ciphertext that decrypts.
 """
 
 from collections.abc import Sequence
@@ -17,25 +17,25 @@ from infra.security.encryption import DecryptionFailed, Vault
 from infra.security.witnesses import is_place_witnessed, is_witnessed
 
 _ROWS_AT_ONCE: Final = 1_000
-# Until no release before runs, which writes the place in a list of the bank's and no witness.
+# Bank cursors are checked only once no older release runs: older code writes a cursor without a witness.
 PLACES_ARE_JUDGED: Final = "EXISTS (SELECT FROM deployment WHERE oldest_code >= '0049')"
 _WRITTEN_AT: Final = {"destinations": "added_at", "sender_keys": "created_at"}
 
 
 @dataclass(frozen=True, slots=True)
 class Opened:
-    """How many ciphertexts were tried, and which do not open."""
+    """The number of ciphertexts tried, and those that failed verification."""
 
     tried: int
     broken: tuple[str, ...]
 
 
 def prove_encrypted(connection: Connection, vault: Vault, *, since: datetime | None = None) -> Opened:
-    """Open everything but our own keys, or what was written since a time; in bounded memory."""
+    """Decrypt all but Holdfast's own keys, optionally only rows written since `since`, in bounded memory."""
     tried = 0
     broken: list[str] = []
     for column in ENCRYPTED:
-        # Ours are opened whenever a process signs, and operators may not read them all; passwords follow.
+        # Own keys are decrypted on signing, and operators may not read them all. Passwords are checked below.
         if column is OWN_KEYS or column.table == "sellers":
             continue
         last: Sequence[Any] | None = None
@@ -53,7 +53,7 @@ def prove_encrypted(connection: Connection, vault: Vault, *, since: datetime | N
 
 
 def _prove_places(connection: Connection, vault: Vault) -> tuple[int, Sequence[str]]:
-    """Compare how far lists of the bank were read with what the worker has left beside it."""
+    """Check each bank feed's cursor against the witness that the worker stored with it."""
     rows = connection.execute(
         text(f"SELECT feed, position, witness FROM bank_cursors WHERE {PLACES_ARE_JUDGED}")
     ).all()
@@ -67,7 +67,7 @@ def _prove_places(connection: Connection, vault: Vault) -> tuple[int, Sequence[s
 def _prove_passwords(
     connection: Connection, vault: Vault, since: datetime | None
 ) -> tuple[int, Sequence[str]]:
-    """Compare each password hash with its witness; a release before left none."""
+    """Check each password hash against its witness; older releases wrote no witness."""
     last = ("", "")
     count = 0
     broken: list[str] = []

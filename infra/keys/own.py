@@ -1,4 +1,4 @@
-"""Our own keys in the database: what we sign with, and what others seal for."""
+"""Holdfast's own key pairs in the database: signing keys, and keys that others encrypt to (`SEAL`)."""
 
 import json
 from dataclasses import dataclass
@@ -22,7 +22,7 @@ class NoOwnKey(Exception):
 
 
 def find_own_keys(connection: Connection, vault: Vault, use: KeyUse) -> list[OwnKey]:
-    """Return our key pairs of one use that are still good, newest first; each use has its own readers."""
+    """Return the unexpired key pairs of one use, newest first; each use has its own read permission."""
     return [
         OwnKey.from_bytes(vault.decrypt(bytes(row.private_encrypted), own_context(row.kid)))
         for row in connection.execute(
@@ -47,13 +47,13 @@ def find_own_public_keys(connection: Connection) -> dict[str, Any]:
 
 
 def find_all_public_signing_keys(connection: Connection) -> dict[str, dict[str, str]]:
-    """Return every key that ever signed for us, by `kid`, also those that have ended: signatures stay."""
+    """Return all public signing keys by `kid`, including expired ones: signatures outlive their keys."""
     rows = connection.execute(text("SELECT kid, public_jwk FROM holdfast_keys WHERE use = 'sig'"))
     return {row.kid: row.public_jwk for row in rows}
 
 
 def list_own_keys(connection: Connection) -> list[dict[str, Any]]:
-    """Return what may be shown of all key pairs that we ever had, newest first."""
+    """Return the non-secret metadata of all key pairs, past and present, newest first."""
     return [
         dict(row._mapping)  # noqa: SLF001 - SQLAlchemy's documented name
         for row in connection.execute(
@@ -69,7 +69,7 @@ def list_own_keys(connection: Connection) -> list[dict[str, Any]]:
 def ensure_own_keys(connection: Connection, vault: Vault) -> None:
     """Make our first keys if there are none; the second of two callers finds those of the first."""
     connection.execute(text("SELECT pg_advisory_xact_lock(:key)"), {"key": AdvisoryLock.OWN_KEYS})
-    # Asked of the public keys: who may see that all is there need not read a private one.
+    # Check the public keys, so that the caller needs no access to private ones.
     there = {key["use"] for key in find_own_public_keys(connection)["keys"]}
     for use in KeyUse:
         if use.value not in there:
@@ -78,7 +78,7 @@ def ensure_own_keys(connection: Connection, vault: Vault) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Rotation:
-    """A new key pair of ours, and until when those that it replaces are good."""
+    """The result of a key rotation: the new key, the replaced keys and their expiry."""
 
     new_kid: str
     old_kids: tuple[str, ...]
@@ -89,7 +89,7 @@ def rotate_own_key(connection: Connection, vault: Vault, use: KeyUse, *, overlap
     """
     Make a new key pair of ours and let the others of its use expire, by the database's clock.
 
-    None of them becomes good for longer than it was. Two rotations at once wait for each other.
+    No key's validity is extended. Concurrent rotations are serialized.
     """
     connection.execute(text("SELECT pg_advisory_xact_lock(:key)"), {"key": AdvisoryLock.OWN_KEYS})
     rows = connection.execute(

@@ -17,14 +17,14 @@ _ROWS_AT_ONCE: Final = 500
 
 @dataclass(frozen=True, slots=True)
 class EncryptedColumn:
-    """Where ciphertexts rest; `context` makes of a row's key what they are bound to."""
+    """A column of ciphertexts; `context` maps a row's key to the context that its ciphertext is bound to."""
 
     what: str
     table: str
     column: str
     key: tuple[tuple[str, str], ...]  # name and type
     context: Callable[..., str]
-    # SQL for the beginnings of the ciphertexts, for whoever may not read all of them.
+    # SQL that selects the ciphertexts' prefixes, for roles that may not read the whole column.
     beginnings: str | None = None
 
     @property
@@ -53,7 +53,7 @@ ENCRYPTED: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Moved:
-    """How many rows of a column were moved to the current key, and which ones no key of ours opens."""
+    """The number of rows re-encrypted in a column, and the rows that no known key decrypts."""
 
     what: str
     count: int
@@ -64,10 +64,10 @@ def reencrypt(
     engine: Engine, vault: Vault, columns: Sequence[EncryptedColumn] = ENCRYPTED
 ) -> Iterator[Moved]:
     """
-    Re-encrypt what an old key has encrypted; each few rows are a transaction of their own.
+    Re-encrypt rows that are under an old key, one small batch per transaction.
 
-    It can run beside the workers, be stopped at any time and run again. A row that does not open stays, and
-    what this login may not read is left out: Holdfast's private keys are the owner's to move.
+    Safe to run alongside the workers, to interrupt and to repeat. Rows that fail to decrypt stay unchanged.
+    Columns that this login may not access are skipped: only the owner re-encrypts Holdfast's private keys.
     """
     with engine.connect() as connection:
         columns = [column for column in columns if _may_move(connection, column)]
@@ -106,7 +106,7 @@ def _may_move(connection: Connection, column: EncryptedColumn) -> bool:
 
 
 def count_under_other_keys(connection: Connection, vault: Vault) -> dict[str, int]:
-    """Return how many rows of each kind are not encrypted under the current key; none is left out if 0."""
+    """Count the rows of each kind that are not under the current key, omitting kinds with a count of 0."""
     counted = {
         column.what: int(
             connection.execute(
@@ -124,7 +124,7 @@ def count_under_other_keys(connection: Connection, vault: Vault) -> dict[str, in
 
 
 def _is_under_another_key(column: EncryptedColumn, vault: Vault) -> str:
-    # One that was destroyed is empty.
+    # A destroyed ciphertext is empty.
     return f"{_beginning(column, vault)} <> :prefix AND {column.column} <> ''"
 
 

@@ -1,10 +1,10 @@
 """
 Keys in the database: those of the shops and banks that write to us, and our own.
 
-Whether a key is active is judged by the database's clock. Workers keep what they read for half a second, a
-second at most, so a revocation takes effect everywhere within that time. Names that are not registered are
-asked for a batch at a time, so that a flood of forgeries under invented names costs no flood of queries;
-and what is kept never has the last word on a signature that does not fit.
+The database's clock decides whether a key is active. Workers cache keys for half a second, one second at
+most, so a revocation takes effect everywhere within that time. Unregistered names are looked up once per
+batch, so forgeries under invented names cannot flood the database with queries. A signature is never rejected
+on the strength of cached keys alone.
 """
 
 import hmac
@@ -33,9 +33,9 @@ from ledger.ids import new_id
 SenderKind = Literal["shop", "bank"]
 
 _MAX_CACHED_SENDERS = 10_000
-# It takes longer to judge a batch full of forgeries, so under a flood hardly anybody waits for it.
+# Minimum interval between forced refreshes. Verifying a batch of forgeries takes longer, so waits are rare.
 FRESH_SECONDS = 0.02
-# Every forged message is tried with each of them. Two are enough to rotate, a few more for several systems.
+# Every forged message is tried against each key. Rotation needs two; a few more allow for several systems.
 MAX_USABLE_KEYS = 8
 _SHOP_SCOPES = frozenset({"orders", "sellers"})
 
@@ -55,7 +55,7 @@ class SenderRecord:
 
 
 class _Kept(Generic[ValueT]):
-    """One value, built again when it is too old."""
+    """A single cached value that is rebuilt when it expires."""
 
     def __init__(self, seconds: float) -> None:
         self._seconds = seconds
@@ -80,7 +80,7 @@ class KeyStore:
         self._vault = vault
         self._cache_seconds = cache_seconds
         self._lock = threading.Lock()
-        # When the database was asked, and what it said.
+        # Per sender: the time of the query, and its result.
         self._senders: OrderedDict[tuple[str, str], tuple[float, SenderRecord]] = OrderedDict()
         self._asking_anew = threading.Lock()
         self._ask_anew_at = 0.0
@@ -95,9 +95,9 @@ class KeyStore:
         """
         Return those of these senders that are registered, by kind and id, with their active keys.
 
-        That a name is unknown is never remembered: it is asked for anew in each call, all names of a batch
-        with one query. So a sender is known from the moment that it is registered, whatever was asked before,
-        and a forger who invents names costs a query a batch and no memory.
+        There is no negative caching: each call looks up all unknown names again, in one query. A sender is
+        therefore known as soon as it is registered, and invented names cost one query per batch and no
+        memory.
         """
         found, missing = self._kept(names, since=time.monotonic() - self._cache_seconds)
         return found | self._read(missing) if missing else found
@@ -106,11 +106,11 @@ class KeyStore:
         self, names: Iterable[tuple[str, str]], moment: float
     ) -> dict[tuple[str, str], SenderRecord]:
         """
-        Return the same as the database had them at a moment of this process's monotonic clock, or later.
+        Like `senders`, but return records read after `moment` on this process's monotonic clock.
 
-        For a last word: a key that was registered before a message was sent must be known when the message
-        is refused for good. What others have asked since serves as well. Otherwise it asks at most
-        once in `FRESH_SECONDS`, waiting for its turn, so a flood of forgeries can't make a flood of queries.
+        Call this before a final rejection: a key registered before the message was sent must be seen. Records
+        that other callers have read since `moment` are reused. Queries are limited to one per
+        `FRESH_SECONDS`, and callers wait their turn, so forgeries cannot flood the database.
         """
         with self._asking_anew:
             found, missing = self._kept(names, since=moment)
@@ -124,7 +124,7 @@ class KeyStore:
     def _kept(
         self, names: Iterable[tuple[str, str]], *, since: float
     ) -> tuple[dict[tuple[str, str], SenderRecord], list[tuple[str, str]]]:
-        """Return what is kept of these and was asked for after a moment, and the names of the others."""
+        """Return the cached records that were read after `since`, and the remaining names."""
         wanted = set(names)
         with self._lock:
             kept = {name: self._senders[name] for name in wanted & self._senders.keys()}
@@ -132,7 +132,7 @@ class KeyStore:
         return found, sorted(wanted - found.keys())
 
     def _read(self, missing: Sequence[tuple[str, str]]) -> dict[tuple[str, str], SenderRecord]:
-        # Before the question: a revocation that the answer just missed counts against the time kept.
+        # Timestamp before the query, so that a revocation that it just misses is bounded by the cache time.
         asked_at = time.monotonic()
         # Committed although it only reads: at a rollback psycopg forgets the session's prepared statements.
         with self._engine.begin() as connection:
@@ -146,13 +146,13 @@ class KeyStore:
         return records
 
     def signer(self) -> Signer:
-        """Return what signs our events now, by every key of ours that is still good."""
+        """Return the signer for Holdfast's events, which uses every unexpired signing key."""
         return self._signer.get(
             lambda: Signer.from_jwks([key.private_jwk for key in self._own_keys(KeyUse.SIGN)])
         )
 
     def opener(self) -> Opener:
-        """Return what opens sealed content, by any of our keys that is still good."""
+        """Return the decrypter for encrypted payloads, which accepts any unexpired key."""
         return self._opener.get(lambda: Opener([key.private_jwk for key in self._own_keys(KeyUse.SEAL)]))
 
     def _own_keys(self, use: KeyUse) -> list[OwnKey]:
@@ -166,7 +166,7 @@ class KeyStore:
 def find_senders(
     connection: Connection, vault: Vault, names: Sequence[tuple[str, str]]
 ) -> dict[tuple[str, str], SenderRecord]:
-    """Read those of these senders, kind and id, that are registered, and their keys active by this clock."""
+    """Read the registered senders among `names` (kind, id), with the keys active by the database's clock."""
     rows = connection.execute(
         text("""
             SELECT kind, id, coalesce(s.state, 'active') = 'active' AS active,
@@ -231,11 +231,11 @@ def add_sender_key(
         scheme: how it signs.
         material: the raw public key or secret.
         scopes: what it is good for.
-        not_before: from when on it is good; from now on where none is given.
-        not_after: until when, excluded; for ever where none is given.
+        not_before: start of validity; defaults to now.
+        not_after: end of validity, exclusive; by default the key never expires.
 
     Raises:
-        ValueError: a scope that this kind of sender can't have, or times that leave the key no time.
+        ValueError: a scope that this kind of sender can't have, or an empty validity period.
         TooManyKeys: every forged message is tried with every active key, so their number is bounded.
     """
     if not set(scopes) <= (_SHOP_SCOPES if kind == "shop" else frozenset()):
@@ -294,7 +294,7 @@ def _find_same_key(
     material: bytes,
     scopes: Sequence[str],
 ) -> UUID | None:
-    """Look for this key among those not revoked. Secrets are encrypted, so they are compared opened."""
+    """Find this key among the unrevoked ones; secrets are decrypted for the comparison."""
     rows = connection.execute(
         text("""
             SELECT key_id, public_key, secret_encrypted FROM sender_keys

@@ -1,8 +1,9 @@
 """
-Answers to events that ask what another event has asked before.
+Answers to duplicate requests: events that repeat an earlier event's request.
 
-The first answer comes again as it was, and once more under an id of its own, with `asked_again_by`: whoever
-waits for the answer to an event finds it. An answer that is still to come is noted, and the relay tells it.
+The original answer is re-published unchanged, plus a copy with its own id and `asked_again_by`, so a client
+that waits for the duplicate's answer finds it. If the answer does not exist yet, the request is recorded and
+the relay sends the copy later.
 """
 
 import json
@@ -17,19 +18,19 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import asked_again
 from ledger.ids import derive_id
 
-# Shop, the event that asked again, and the ids of what may have been told to the first.
+# Shop, the duplicate event's id, and the ids of the possible answers to the original.
 Asked = tuple[str, str, tuple[UUID, ...]]
 
 
 def copy_id(answer_id: UUID, event_id: str) -> UUID:
-    """Return the id under which an answer is told to another event that asked the same."""
+    """Return the id of an answer's copy for a duplicate request."""
     return derive_id(f"asked_again:{event_id}", answer_id)
 
 
 def copy_answers(
     connection: Connection, answers: Iterable[StoredEvent], asked: Sequence[Asked], *, now: datetime
 ) -> list[StoredEvent]:
-    """Return answers once more for those who asked again, and note which are still to come."""
+    """Return copies of the answers for duplicate requests, and record the requests still unanswered."""
     known = {answer.event_id: answer for answer in answers}
     copies: dict[UUID, StoredEvent] = {}
     missing: list[dict[str, object]] = []
@@ -51,7 +52,7 @@ def copy_answers(
 
 
 def take_answered(connection: Connection, *, limit: int) -> list[Asked]:
-    """Take what was asked again and has its first answer now; no other is waited for."""
+    """Remove and return the duplicate requests that now have a first answer; later ones are not awaited."""
     answered: dict[tuple[str, str], list[UUID]] = {}
     for row in connection.execute(
         text("""

@@ -1,4 +1,4 @@
-"""What a command is: ids of committed rows, as JSON on one of our own queues."""
+"""Commands: ids of committed rows, sent as JSON on an internal queue."""
 
 from typing import ClassVar, TypeVar
 
@@ -30,7 +30,7 @@ def decode_command(kind: type[CommandT], body: bytes) -> CommandT:
         return kind.model_validate_json(body, strict=True)
     except ValidationError as error:
         first = error.errors(include_input=False, include_url=False)[0]
-        # An extra field's name, and a character of a bad id, are somebody's own: one bounded line of ASCII.
+        # Extra field names and characters of a bad id are untrusted input: emit one bounded line of ASCII.
         where = ".".join(str(part) for part in first["loc"])[:128] or "body"
         shown = ascii(f"{where}: {first['msg']}")[1:-1][:300]
         raise MalformedCommand(f"{kind.NAME}: {shown}") from None

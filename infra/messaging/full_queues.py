@@ -1,9 +1,9 @@
 """
-Shops that do not read: their queues are full, and what waits for them must hold up nobody and not pile up.
+Backpressure for shops with full queues: their backlog must neither block other shops nor grow unbounded.
 
-A queue that refused, or is missing, is tried with one message now and then. Beyond a bound a shop's rows
-leave the outbox and only the span of their events is noted; the events themselves are kept for ever, and the
-span is published from them, page by page, once the queue takes messages again, some of it twice.
+A full or missing queue is probed with one message at intervals. Beyond a limit, the shop's rows leave the
+outbox and only the time range of their events is recorded. The events themselves are kept permanently. Once
+the queue accepts messages again, that range is re-published page by page, with some duplicates.
 """
 
 from collections.abc import Collection
@@ -19,7 +19,7 @@ _FIRST_ID = UUID(int=0)
 
 
 def note_refused(connection: Connection, shop_ids: Collection[str]) -> None:
-    """Note that these shops' queues took no message: probe them later, twice as late each time."""
+    """Record that these shops' queues refused a message; probe them later, with exponential backoff."""
     connection.execute(
         text("""
             INSERT INTO full_queues AS old (shop_id, since, probe_at, probes)
@@ -49,7 +49,7 @@ def note_taken(connection: Connection, shop_ids: Collection[str]) -> list[str]:
 
 
 def set_aside(connection: Connection, shop_id: str, *, most: int, limit: int) -> int:
-    """Take out of the outbox what one shop has beyond `most` rows, the newest; return how many rows."""
+    """Set aside a shop's newest outbox rows beyond the first `most`; return how many rows."""
     return int(
         connection.execute(
             text("""
@@ -88,9 +88,9 @@ def find_full(connection: Connection) -> list[str]:
 
 def bring_back(connection: Connection, *, limit: int) -> int:
     """
-    Put a page of what was set aside into the outbox again, for one shop that reads and has nothing due.
+    Move a page of set-aside events back to the outbox, for one shop that consumes and has no due rows.
 
-    Returns how many events; zero where there is no such shop.
+    Returns the number of events; zero if there is no such shop.
     """
     span = connection.execute(
         text("""

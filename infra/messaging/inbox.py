@@ -1,9 +1,9 @@
 """
-What has arrived before: source, scope and id of every authentic event, remembered for ever.
+The inbox: source, scope and id of every authentic event, kept permanently for deduplication.
 
-An id is unique per source and scope: else whoever has a shop's `sellers` key could use up the ids of its
-orders. The scope stands in the source, as `/shops/acme#sellers`; what releases before took in of sellers has
-the source alone.
+An id is unique per source and scope; otherwise the holder of a shop's `sellers` key could use up the ids of
+its orders. The scope is part of the source, as in `/shops/acme#sellers`. Seller events stored by earlier
+releases have no scope suffix.
 """
 
 from collections.abc import Collection, Sequence
@@ -38,7 +38,7 @@ class Arrival(Struct, frozen=True, gc=False):
 
 
 class Seen(Struct, frozen=True, gc=False):
-    """What the inbox recorded when an id came first."""
+    """The inbox record from the first arrival of an id."""
 
     type: str
     content_hash: bytes
@@ -119,7 +119,7 @@ def _find_known(connection: Connection, keys: Collection[tuple[str, str]]) -> di
 
 
 def _find_known_before(connection: Connection, arrivals: Sequence[Arrival]) -> dict[tuple[str, str], Seen]:
-    """Find what releases before took in of sellers, under the keys of today."""
+    """Find seller events that earlier releases stored without a scope, and return them under current keys."""
     keys = [(one.source.removesuffix(_SELLERS), one.event_id) for one in arrivals if one.type in _OF_SELLERS]
     return {
         (source + _SELLERS, event_id): found

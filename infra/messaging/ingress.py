@@ -1,8 +1,8 @@
 """
-The verification unit: from a raw delivery to authentic events, or to quarantine.
+Verify inbound messages: each raw delivery becomes authentic events or is quarantined.
 
-Nothing here touches the database for a message before its signature is checked, but for the keys of
-a sender that it names, which are cached.
+Before a signature is verified, the only database access for a message is the cached lookup of its claimed
+sender's keys.
 """
 
 import time
@@ -41,12 +41,12 @@ from schemas.one_pass import UsualOrder, read_orders_paid, read_single_orders
 from schemas.order_paid import OrderPaid
 from schemas.reasons import QuarantineReason
 
-# As many senders as have their keys kept; only a fitting signature adds one.
+# As many senders as the key cache holds; only a valid signature adds an entry.
 _MAX_FITTED = 10_000
-# A model's class is slow in telling them.
+# Attribute access on a model class is slow, so read these once.
 _ORDER_PAID, _OF_ORDERS = OrderPaid.TYPE, OrderPaid.SCOPE
 _NOBODY = SenderRecord(active=False, keys=())
-# What another key of the sender might have made good.
+# Refusals that another key of the sender might resolve.
 _OF_KEYS = frozenset({QuarantineReason.BAD_SIGNATURE, QuarantineReason.WRONG_SCOPE})
 
 
@@ -54,8 +54,8 @@ class InboundEvent(Struct, frozen=True, gc=False):
     """
     One authentic event.
 
-    `sender_id` is the shop or bank that signed it; `content_hash` tells same from other content; `message` is
-    what it came in, the same for all events of a batch.
+    `sender_id` is the shop or bank that signed it. `content_hash` distinguishes a duplicate from different
+    content. `message` is the signed message that carried it, shared by all events of a batch.
     """
 
     sender_id: str
@@ -72,16 +72,16 @@ class InboundEvent(Struct, frozen=True, gc=False):
 
     @property
     def key(self) -> tuple[str, str]:
-        """What its id is unique by: see `infra.messaging.inbox`."""
+        """The deduplication key: see `infra.messaging.inbox`."""
         envelope = self.envelope
         return inbox_source(envelope.source, envelope.type), envelope.id
 
 
 class _Read(Struct, frozen=True, gc=False):
     """
-    A message of the right form, whoever sent it.
+    A well-formed message, not yet authenticated.
 
-    `orders` are what its envelopes carry where it was read in one pass, else None.
+    `orders` holds the envelopes' payloads if the one-pass parser read the message, else None.
     """
 
     sender: tuple[str, str]
@@ -92,11 +92,11 @@ class _Read(Struct, frozen=True, gc=False):
 
 class _Intake(Struct, frozen=True):
     """
-    Deliveries that are judged together.
+    A batch of deliveries that are verified together.
 
-    They came before a moment of the monotonic clock, and `now` is when they are judged. `sent` tells of each
-    message that is seen for the first time its queue and the second in which it was signed. `unknown` are
-    the senders that were asked for and are not registered.
+    All arrived before `came_before` (monotonic clock); `now` is the verification time. `sent` holds the queue
+    and signing second of each message on its first attempt. `unknown` holds the senders that were looked up
+    and are not registered.
     """
 
     came_before: float
@@ -106,7 +106,7 @@ class _Intake(Struct, frozen=True):
 
 
 def _read(delivery: Delivery) -> _Read | Refusal:
-    """Read a message as far as that needs no key."""
+    """Parse a message and run the checks that need no key."""
     if delivery.routing_key == _ORDER_PAID and delivery.queue_name == PAYMENT_INTAKE:
         quick = read_orders_paid(delivery.body, delivery.content_type)
         if quick is not None:
@@ -130,7 +130,7 @@ def _read(delivery: Delivery) -> _Read | Refusal:
 
 def _is_misled(delivery: Delivery, type_: str) -> Refusal | None:
     """
-    Tell what is wrong with the way on which an event came, if anything.
+    Return a refusal if the event arrived with the wrong routing key or on the wrong queue.
 
     RabbitMQ copies a message to whatever keys its sender puts into the headers CC and BCC, so that routing
     key and type agree says nothing of the queue.
@@ -144,9 +144,9 @@ def _is_misled(delivery: Delivery, type_: str) -> Refusal | None:
 
 class Ingress:
     """
-    Judges deliveries as docs/message-flow.md says: authentic events out, the rest into quarantine.
+    Verifies deliveries as docs/message-flow.md describes: returns authentic events, quarantines the rest.
 
-    `now` tells the database's time, which time-stamps and keys are judged by: a worker's clock may be wrong.
+    `now` returns the database's time, used to check timestamps and keys: a worker's clock may be wrong.
     """
 
     def __init__(
@@ -165,7 +165,7 @@ class Ingress:
         self._max_ahead_seconds = max_ahead_seconds
         self._publish_timeout_seconds = publish_timeout_seconds
         self._now = now
-        # By sender and scope, the key that fitted last.
+        # The key that last verified a signature, by sender and scope.
         self._fitted: dict[tuple[tuple[str, str], str | None], str] = {}
 
     def admit(self, deliveries: Sequence[Delivery]) -> list[InboundEvent]:
@@ -174,7 +174,7 @@ class Ingress:
 
         Raises:
             QuarantineUnavailable: the broker did not confirm; try the deliveries again.
-            SQLAlchemyError: the database does not tell a sender's keys, or the time.
+            SQLAlchemyError: a sender's keys or the time cannot be read from the database.
         """
         batch = _Intake(time.monotonic(), self._now())
         usual = self._admit_usual_orders(deliveries, batch)
@@ -198,7 +198,7 @@ class Ingress:
         """
         Admit single orders that are certainly valid and signed by one HMAC; return them by position.
 
-        It refuses nothing: `_admit_each` judges the rest, and would admit these alike at twice the cost.
+        This fast path refuses nothing. `_admit_each` checks the rest; it would admit these at twice the cost.
         """
         candidates = [
             position
@@ -252,7 +252,7 @@ class Ingress:
     def _admit_each(self, deliveries: Sequence[Delivery], batch: _Intake) -> list[list[InboundEvent]]:
         """Return the authentic events of each delivery; put the rest into quarantine first."""
         read = [(delivery, _read(delivery)) for delivery in deliveries]
-        # Asked for together: however many names are invented, it is one question.
+        # One batched lookup, so any number of forged sender names costs one query.
         senders = self._keys.senders(
             {one.sender for _, one in read if isinstance(one, _Read)} - batch.unknown
         )
@@ -287,10 +287,10 @@ class Ingress:
         batch: _Intake,
     ) -> "list[list[InboundEvent] | Refusal]":
         """
-        Judge what no kept key fits by the keys there were when it came.
+        Re-verify messages that no cached key matches, against the keys registered when they arrived.
 
-        A key may have been registered since the kept ones were read, and quarantine is a last word. All of a
-        batch is one question, and where the answer is what was known, no signature is tried twice.
+        A key may be newer than the cache, and quarantine is final. The whole batch costs one query, and no
+        signature is verified twice if the sender's keys are unchanged.
         """
         if not any(isinstance(verdict, Refusal) for verdict in verdicts):
             return verdicts
@@ -317,7 +317,7 @@ class Ingress:
         senders: Mapping[tuple[str, str], SenderRecord],
         batch: _Intake,
     ) -> list[InboundEvent] | Refusal:
-        """Return a message's authentic events, and note of which queue it is, and when it was sent."""
+        """Return a message's authentic events, and record its queue and the time it was sent."""
         kind, sender_id = read.sender
         sender = senders.get(read.sender)
         if sender is None:
@@ -348,7 +348,7 @@ class Ingress:
                 f"{kind}s/{sender_id}",
             )
         if delivery.attempt == 0:
-            # A retry's time in a lane is no wait for a worker.
+            # A retry's time in a delay lane does not count as waiting for a worker.
             batch.sent.append((delivery.queue_name, verified.timestamp))
         message = SignedMessage(
             verified.webhook_id, verified.timestamp, verified.header, verified.key.key_id, delivery.body
@@ -363,7 +363,7 @@ class Ingress:
 
 @cache
 def _wait_of(queue_name: str) -> Histogram:
-    """Return the queue's own metric; finding it costs as much as measuring."""
+    """Return the queue's histogram; cached, because the label lookup costs as much as an observation."""
     return INBOUND_WAIT_SECONDS.labels(queue_name)
 
 

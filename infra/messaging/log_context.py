@@ -1,7 +1,7 @@
 """
-Which messages and orders a log line is about: bound once a batch, and so in every line written meanwhile.
+Log context: the ids of a batch's messages and orders, bound once per batch and added to every log line.
 
-A batch of hundreds names the first few and how many there are; single ids stand under their own names.
+A large batch logs its first few ids and a count; a single id is logged under the singular field name.
 """
 
 from collections.abc import Sequence

@@ -1,5 +1,5 @@
 """
-What must be published, written in the transaction that makes it true.
+The transactional outbox: messages are written in the same transaction as the change they report.
 
 A row is either a command for one of our queues or a set of events of one shop and type. The process
 that committed it publishes it at once; the relay takes what is left over. Published rows stay for a
@@ -67,9 +67,9 @@ def write_events(
     connection: Connection, events: Sequence[StoredEvent], *, optimistic: bool = False
 ) -> set[UUID]:
     """
-    Keep events, no id of which stands here twice; return the ids that are known and stay as they are.
+    Store events with distinct ids; return the ids that already exist, whose rows stay unchanged.
 
-    With `optimistic` a known id fails the transaction, see `Steps.carry_out`.
+    With `optimistic` an existing id fails the transaction, see `Steps.carry_out`.
     """
     ordered = sorted_by(events, "event_id.int")
     left_out = insert_unless_known(
@@ -169,9 +169,9 @@ _WRITE_OUTBOX = text("""
 
 def bring_near(connection: Connection, *, longest_seconds: float, limit: int) -> int:
     """
-    Make due what lies further ahead than any back-off: a clock that was ahead wrote it; return how many.
+    Make rows due that a fast clock scheduled beyond the longest backoff; return how many.
 
-    Read from the far ends of the index, so it costs nothing where there is none.
+    Reads from the far end of the index, so it costs nothing if there are no such rows.
     """
     return connection.execute(
         text(f"""
@@ -202,7 +202,7 @@ def mark_published(connection: Connection, outbox_ids: Sequence[int]) -> None:
     """
     Note that the broker confirmed these rows.
 
-    Losing the note only publishes them again, so it does not wait for the disk.
+    Commits asynchronously: if the update is lost, the rows are only re-published.
     """
     connection.execute(text("SET LOCAL synchronous_commit = off"))
     connection.execute(
@@ -218,10 +218,10 @@ def lease_commands(
     connection: Connection, *, limit: int, lease_seconds: float, max_bytes: int
 ) -> list[OutboxRow]:
     """
-    Take the oldest commands that nobody has published, for `lease_seconds`; commit, then publish them.
+    Lease the oldest unpublished commands for `lease_seconds`; commit, then publish them.
 
-    A delay is what is left of it: a row that waited here for hours still arrives when it was meant to.
-    A relay that dies with a lease loses nothing: the rows come up again when it runs out.
+    Each row carries its remaining delay, so a row that waited for hours still arrives on schedule. If a relay
+    crashes, nothing is lost: its rows become due again when the lease expires.
     """
     return _lease(
         connection,
@@ -242,9 +242,9 @@ def lease_events(
     connection: Connection, *, limit: int, limit_per_shop: int, lease_seconds: float, max_bytes: int
 ) -> list[OutboxRow]:
     """
-    Take events that nobody has published, like `lease_commands`: shops in turn, the oldest of each first.
+    Lease unpublished events, like `lease_commands`: round-robin by shop, oldest first within a shop.
 
-    Of a shop whose queue is full one row is tried now and then, however many wait.
+    A shop with a full queue is probed with one row at intervals, regardless of its backlog.
     """
     probed = connection.execute(
         text("""
@@ -292,7 +292,7 @@ def lease_events(
 
 
 _BYTES = "coalesce(length(CAST(arguments AS text)), 600 * cardinality(event_ids))"
-# Each shop's name is one step into the index, however many rows it has.
+# A loose index scan: one index probe per shop, however many rows the shop has.
 _SHOPS_THAT_WAIT = """
     WITH RECURSIVE waiting AS (
         SELECT min(shop_id) AS shop_id FROM outbox WHERE published_at IS NULL AND shop_id IS NOT NULL
@@ -330,7 +330,7 @@ def _lease(connection: Connection, due: str, values: dict[str, Any]) -> list[Out
         for event in find_events(connection, [id_ for row in leased for id_ in row.event_ids or ()])
     }
     rows = [_from_row(row, events) for row in sorted(leased, key=lambda row: row.outbox_id)]
-    # Answers that their shop did not fetch within a week: nobody is told them any more.
+    # Answers that the shop did not fetch within a week have expired and are not published.
     stale = [row.outbox_id for row in rows if isinstance(row, EventsRow) and not row.events]
     if not stale:
         return rows
@@ -339,7 +339,7 @@ def _lease(connection: Connection, due: str, values: dict[str, Any]) -> list[Out
 
 
 def postpone(connection: Connection, outbox_ids: Sequence[int], *, base_seconds: float) -> None:
-    """Let rows that the broker refused wait: twice as long each time, at most a minute."""
+    """Postpone rows that the broker refused, with exponential backoff of at most a minute."""
     connection.execute(
         text("""
             UPDATE outbox
@@ -365,7 +365,7 @@ def delete_published(connection: Connection, *, retention_seconds: int, limit: i
 
 
 def delete_old_answers(connection: Connection, *, older_than_days: int, limit: int) -> int:
-    """Delete answers to questions that are older; returns how many. Every other event stays."""
+    """Delete answers to shops' queries after `older_than_days`; return how many. Other events stay."""
     return connection.execute(
         text(f"""
             DELETE FROM events WHERE event_id IN (

@@ -47,9 +47,9 @@ class Published:
 
 class OutboxPublisher:
     """
-    `signer` is asked at each use, so that a rotated key takes effect without a restart.
+    Publishes outbox rows. `signer` is called on each use, so a rotated key takes effect without a restart.
 
-    `now` tells the database's time, which events are signed with.
+    `now` returns the database's time, which timestamps the signatures.
     """
 
     def __init__(
@@ -73,9 +73,9 @@ class OutboxPublisher:
 
     def publish_committed(self, rows: Sequence[OutboxRow]) -> None:
         """
-        Publish what this process has just committed.
+        Publish the rows that this process has just committed.
 
-        Never raises: the rows are committed, and what does not get through here the relay publishes.
+        Never raises: the rows are committed, and the relay publishes any that fail here.
         """
         try:
             self.publish(rows)
@@ -84,10 +84,10 @@ class OutboxPublisher:
 
     def publish(self, rows: Sequence[OutboxRow]) -> Published:
         """
-        Publish rows, wait for the broker's confirms and note them.
+        Publish rows, wait for the broker's confirms and record them.
 
-        Rows that were refused (a shop's full queue, say), or of which no message can be made, wait a little
-        longer each time and hold up no other.
+        Rows that are refused (a full queue, for example) or cannot be encoded are retried with backoff and do
+        not block other rows.
         """
         if not rows:
             return Published(0, frozenset(), frozenset())
@@ -130,7 +130,7 @@ class OutboxPublisher:
                         base_seconds=_POSTPONE_BASE_SECONDS,
                     )
         except SQLAlchemyError as error:
-            # They are published; without the note they are published once more, which changes nothing.
+            # The rows are published; without the mark they are re-published, which is harmless.
             log.warning("outbox_note_lost", rows=len(confirmed), error=type(error).__name__)
         return Published(
             len(confirmed),
@@ -145,7 +145,7 @@ class OutboxPublisher:
         try:
             return self._compose_or_fail(row, now, header, traceparents)
         except Exception:
-            # Whatever it is, a relay that stumbles over one row for ever would publish nobody's.
+            # Catch everything: one row that always fails must not stop the relay from publishing the others.
             log.exception("outbox_row_unsayable", outbox_id=row.outbox_id)
             return None
 
@@ -167,7 +167,7 @@ class OutboxPublisher:
 def _shops(
     rows: Sequence[OutboxRow], outcomes: Sequence[PublishOutcome], wanted: Collection[PublishOutcome]
 ) -> frozenset[str]:
-    """Return the shops of events of which one of these became."""
+    """Return the shops whose event rows had one of the `wanted` outcomes."""
     return frozenset(
         row.shop_id
         for row, became in zip(rows, outcomes, strict=True)
@@ -189,7 +189,7 @@ def compose_events(
             id=event.event_id,
             type=event.type,
             time=event.occurred_at,
-            # An id's hash is a call in Python, and tracing is seldom on.
+            # Skip the lookup if possible: hashing a UUID is a Python call, and tracing is seldom on.
             traceparent=traces.get(event.event_id, UNSET) if traces else UNSET,
             data=Raw(event.data.encode()),
         )

@@ -1,8 +1,8 @@
 """
-Proving the inbox: each event lies in a message that its sender signed, with a key that was his then.
+Verify the inbox: every event is in a message that its sender signed with a key valid at the time.
 
-The messages are read from the newest on, a few rows at a time, so that the memory is bounded however many
-there are. A signature by a shared secret proves what the secret is worth: whoever has it could have made it.
+Messages are read newest first, a few rows at a time, so memory use is bounded. A shared-secret signature is
+weaker evidence: any holder of the secret could have made it.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -37,7 +37,7 @@ from schemas.one_pass import UsualOrder, read_orders_paid
 from schemas.reasons import QuarantineReason
 
 _ROWS_AT_ONCE: Final = 16
-# Seconds of work, whether a row of messages has one event or thousands.
+# A portion takes seconds to verify, whether a row of messages has one event or thousands.
 _EVENTS_A_PORTION: Final = 20_000
 # Keys are cached for a second, and a message's time is the sender's.
 _OVERLAP: Final = timedelta(minutes=1)
@@ -49,7 +49,7 @@ _Hashed = tuple[Envelope, bytes]
 
 @dataclass(frozen=True, slots=True)
 class KnownKey:
-    """A key of a sender as it is registered, and when it was good; `material` is None of a secret."""
+    """A sender's registered key and its validity period; `material` is None for a shared secret."""
 
     sender: tuple[str, str]
     scheme: Scheme
@@ -62,10 +62,10 @@ class KnownKey:
 @dataclass(frozen=True, slots=True)
 class Proof:
     """
-    What was proven of the inbox.
+    The result of verifying the inbox.
 
-    `by_secret` messages are signed with a shared secret; `unread_rows` of older messages were not looked at.
-    `resumed` messages were proven by a run that broke off, and are what they were.
+    `by_secret` counts messages signed with a shared secret, `unread_rows` the older rows that were skipped,
+    and `resumed` the messages that an interrupted run verified and that are unchanged since.
     """
 
     messages: int
@@ -120,7 +120,7 @@ def prove_inbox(
     return Proof(messages, by_secret, int(unread), tuple(broken))
 
 
-# What a proof rests on, by portions: the messages, their events and all keys, each to the last byte.
+# A digest per portion over every input of the verification: the messages, their events and all keys.
 _PORTIONS: Final = """
     WITH numbered AS MATERIALIZED (
         SELECT proof_id, (sum(greatest(events, 1)) OVER (ORDER BY proof_id) - 1) / CAST(:events AS bigint)
@@ -155,12 +155,12 @@ def prove_inbox_in_portions(
     connection: Connection, known: Proven, keep: Callable[[Proven], None], *, events: int = _EVENTS_A_PORTION
 ) -> Proof:
     """
-    Prove all messages of the caller's snapshot, but for portions that are, to the last byte, what was proven.
+    Verify all messages in the caller's snapshot, skipping verified portions whose digest is unchanged.
 
     Args:
         connection: Of the snapshot.
-        known: What a proof that broke off had kept.
-        keep: Is told after each portion what is proven by now.
+        known: The progress that an interrupted run saved.
+        keep: Called after each verified portion with the progress so far.
         events: About how many events are one portion, counted from the oldest.
     """
     portions = connection.execute(text(_PORTIONS), {"events": events}).all()
@@ -211,7 +211,7 @@ def find_faults(
     kept: Sequence[KeptMessage],
     keys: Mapping[str, KnownKey],
 ) -> Iterator[str]:
-    """Say what is wrong with messages and their events; a body that was dropped was proven before."""
+    """Yield the faults of messages and their events; skip dropped bodies, which were verified earlier."""
     events: list[_Hashed] = []
     for one in kept:
         if one.was_dropped:
@@ -249,7 +249,7 @@ def _find_changed(
     known: Mapping[tuple[str, str], tuple[str, bytes, UUID | None]],
     proof_id: UUID,
 ) -> Iterator[str]:
-    """Name the events of one row of messages that the inbox has otherwise, or not at all."""
+    """Report the events of one row of messages that differ from the inbox or are missing from it."""
     proven: set[tuple[str, str]] = set()
     doubted: dict[tuple[str, str], Envelope] = {}
     for event, signed_hash in events:
@@ -257,7 +257,7 @@ def _find_changed(
         type_, content_hash, taken_by = known.get(key, ("", b"", proof_id))
         if (type_, content_hash) == (event.type, signed_hash):
             proven.add(key)
-        # One that is another message's was repeated here, with whatever content.
+        # An event recorded from another message is a duplicate here, whatever its content.
         elif taken_by == proof_id:
             doubted[key] = event
     for key, event in doubted.items():

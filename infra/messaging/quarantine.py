@@ -33,7 +33,7 @@ class QuarantineUnavailable(WayOutClosed):
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """`signed_by` is whose signature fits, as `shops/acme`; empty where none does."""
+    """The reason for a refusal. `signed_by` is the verified signer, as `shops/acme`, or empty."""
 
     reason: QuarantineReason
     detail: str
@@ -75,7 +75,7 @@ def quarantine_message(delivery: Delivery, reason: str, detail: str, signed_by: 
     """
     Copy a message for quarantine: body and headers as they came, why it is there, and who sent it.
 
-    `signed_by` is the sender of whom a signature fits, as `shops/acme`; empty where none does.
+    `signed_by` is the verified signer, as `shops/acme`; empty if no signature is valid.
     """
     return Outgoing(
         # Where RabbitMQ sends what matches no binding; it leads into quarantine and nowhere else.

@@ -1,9 +1,9 @@
 """
-How much quarantine may hold: a stranger can send what he likes, and must not fill the disk with it.
+Quarantine quotas: unauthenticated senders can send anything and must not fill the disk.
 
-Up to the bounds a message is kept whole; beyond them it is counted by sender and reason. A sender is who is
-proven to have sent it: by a signature that fits, else by the user that RabbitMQ found him to be. Whatever has
-neither is a stranger's, whomever it claims to be from, so nobody can take another's room.
+Within the quotas a message is stored in full; beyond them it is only counted, by sender and reason. The
+sender is identified by a valid signature, or else by the authenticated RabbitMQ user. A message with neither
+is anonymous, whatever sender it claims, so no sender can use up another's quota.
 """
 
 from collections.abc import Sequence
@@ -22,7 +22,7 @@ SENDER = "sender"
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """Most open records, and most bytes of them, in all and for one sender; all strangers are one."""
+    """Limits on open records and their bytes, in total and per sender; anonymous senders count as one."""
 
     records: int
     bytes: int
@@ -53,9 +53,9 @@ class Sorted:
 
 def sort_by_room(connection: Connection, messages: Sequence[RecordedMessage], bounds: Bounds) -> Sorted:
     """
-    Decide in the caller's transaction what of quarantine is kept; other kinds always are.
+    Decide, in the caller's transaction, which quarantined messages to store; other kinds are always stored.
 
-    A message that is on record already takes no more room. What operators have closed counts no more.
+    A message that is already stored uses no further quota. Records that operators have closed do not count.
     """
     bounded = [message for message in messages if message.kind == "quarantine"]
     if not bounded:

@@ -29,17 +29,17 @@ class RecordedMessage:
     content_type: str | None = None
     message_type: str | None = None
     headers: dict[str, Any] = field(default_factory=dict)
-    # Who is proven to have sent it: `shops/acme` by a signature, `users/shop.acme` by RabbitMQ, else ''.
+    # The authenticated sender: `shops/acme` by signature, `users/shop.acme` by RabbitMQ login, else ''.
     sender: str = ""
 
     @property
     def size(self) -> int:
-        """About what it takes to keep it, in bytes."""
+        """The approximate storage size, in bytes."""
         return len(self.body) + len(json.dumps(self.headers))
 
     @property
     def fingerprint(self) -> bytes:
-        """Tell the same message, failing for the same reason, from another one."""
+        """A hash that identifies the same message failing for the same reason."""
         digest = hashlib.sha256()
         signature = str(self.headers.get("webhook-signature", ""))
         for part in (self.kind, self.queue, self.reason, self.routing_key, signature):
@@ -49,7 +49,7 @@ class RecordedMessage:
 
 
 def record_messages(connection: Connection, messages: Sequence[RecordedMessage], *, now: datetime) -> None:
-    """Keep messages in the caller's transaction; one that is known is counted, and opened again."""
+    """Store messages in the caller's transaction; a known one is counted, and reopened unless discarded."""
     unique = {message.fingerprint: message for message in messages}
     times = {
         fingerprint: sum(message.fingerprint == fingerprint for message in messages) for fingerprint in unique
@@ -95,7 +95,7 @@ def record_messages(connection: Connection, messages: Sequence[RecordedMessage],
 def record_refused_event(
     connection: Connection, envelope: Envelope, *, reason: str, detail: str, now: datetime
 ) -> None:
-    """Keep an authentic event that was refused and has nobody to tell (a bank's)."""
+    """Store an authentic event that was refused and cannot be answered (a bank's)."""
     body = json.dumps(
         {
             "specversion": "1.0",

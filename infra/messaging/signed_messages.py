@@ -1,10 +1,10 @@
 """
-What allowed each event: the message as it came, with its signature, kept once for all events in it.
+The evidence for each event: the original signed message, stored once for all its events.
 
-The messages that a worker took in together are one row. Each is a line of JSON, which names the key that
-fitted and repeats the three headers, and behind it the body. So whoever has the senders' public keys can
-prove the inbox. A body with something sealed in it is replaced by its SHA-256 once it was proven: a backup
-must not become a store of passwords.
+Messages that a worker received together share one row. Each is stored as a JSON line, with the verifying key
+and the three headers, followed by the body. The senders' public keys are thus enough to verify the inbox. A
+body with an encrypted payload is replaced by its SHA-256 after verification, so that backups do not store
+passwords.
 """
 
 import hashlib
@@ -34,7 +34,7 @@ class SignedMessage(Struct, frozen=True, gc=False):
 
 
 class _Line(Struct, frozen=True, gc=False, omit_defaults=True):
-    """What stands before a body of so many bytes; `sha256` where that was dropped."""
+    """The header line before a body of `bytes` bytes; `sha256` is set if the body was dropped."""
 
     key: str
     id: str
@@ -56,7 +56,7 @@ def write_signed_messages(
     is_sealed: bool,
     now: datetime,
 ) -> None:
-    """Keep messages in the caller's transaction, which has written `proof_id` beside so many events."""
+    """Store messages in the caller's transaction, which has written `proof_id` on `events` inbox rows."""
     connection.execute(
         text("""
             INSERT INTO signed_messages (proof_id, received_at, events, is_sealed, messages)
@@ -82,7 +82,7 @@ def pack(messages: Iterable[SignedMessage]) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class KeptMessage:
-    """A message as it was kept; `body` is None where it was dropped, and its hash is in `sha256`."""
+    """A stored message; if its body was dropped, the body is empty and its hash is in `sha256`."""
 
     message: SignedMessage
     sha256: str
@@ -97,7 +97,7 @@ def unpack(raw: bytes) -> Iterator[KeptMessage]:
     Read what `pack` wrote.
 
     Raises:
-        ValueError: it was changed; msgspec's errors are ones.
+        ValueError: the data was altered; msgspec's errors are ValueErrors too.
     """
     position = 0
     while position < len(raw):

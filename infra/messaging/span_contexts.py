@@ -1,4 +1,4 @@
-"""What a span is about and in which trace it lies: `traceparent` headers, and the ids that name rows."""
+"""Span context helpers: `traceparent` headers, and the ids that link spans to rows."""
 
 import json
 import re
@@ -18,7 +18,7 @@ _TRACEPARENT = re.compile(r"[0-9a-f]{2}-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{
 def subject_of(one: StoredEvent) -> Subject:
     """Return what an event is about, by which its trace is found."""
     data = json.loads(one.data)
-    # An answer belongs to what it answers, everything else to what it is about.
+    # An answer joins the trace of its request; any other event joins that of its withdrawal or order.
     for name in ("event_id", "withdrawal_id", "order_id"):
         if isinstance(id_ := data.get(name), str):
             return Subject(one.shop_id, **{name: id_})
@@ -34,7 +34,7 @@ def ids_of(command: Command) -> tuple[str, tuple[UUID, ...]]:
 
 
 def ids_in(arguments: str) -> tuple[str, list[UUID]]:
-    """Return the same of a command's arguments as they are stored."""
+    """Return the id field and its row ids from a command's stored arguments."""
     for name, ids in json.loads(arguments).items():
         if isinstance(ids, list):
             return name, [UUID(id_) for id_ in ids]
@@ -66,5 +66,5 @@ def context_under(parent: SpanContext | None) -> Context:
 
 
 def context_of(traceparent: str | None) -> Context:
-    """Return the same for a parent that is named by W3C's header."""
+    """Return the context for a span whose parent is given as a W3C `traceparent` header."""
     return context_under(span_context_of(traceparent))

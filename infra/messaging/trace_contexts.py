@@ -1,9 +1,9 @@
 """
-Under which trace each event came in, so that what follows, in other processes and days later, joins it.
+The trace context of each inbound event, stored so that later work in any process joins the same trace.
 
-The event that began something is named by its rows (`shop_id`, `event_id`); so a command that says nothing
-but ids, a lost one that the sweep sends again, and an outbox row that the relay takes over all find the
-trace. Written and read only where tracing is on.
+Rows reference their originating event (`shop_id`, `event_id`). So the trace can be found for a command that
+carries only ids, a lost command that the overdue scan re-publishes, and an outbox row that the relay takes
+over. Written and read only if tracing is on.
 """
 
 from collections.abc import Iterable, Sequence
@@ -16,7 +16,7 @@ from sqlalchemy import Connection, text
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import trace_contexts
 
-# What a field of a command names: its row, the event that began it, and the id under which a shop knows it.
+# By command field: a query for the row, its originating event, and the shop's own id for it.
 _ROWS = {
     "payment_ids": """
         SELECT payment_id AS row_id, shop_id, event_id, order_id AS known_as FROM payments
@@ -53,7 +53,7 @@ class TracedRow:
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """What an event of ours is about: the first of these that is given names it."""
+    """The subject of an outbound event, identified by the first of these ids that is set."""
 
     shop_id: str
     withdrawal_id: str | None = None
@@ -95,7 +95,7 @@ def find_traces_of_rows(connection: Connection, named_by: str, ids: Sequence[UUI
 
 
 def find_traces_of_subjects(connection: Connection, subjects: Iterable[Subject]) -> dict[Subject, str]:
-    """Find under which trace that began what events of ours are about."""
+    """Find the originating trace of each outbound event's subject."""
     asked = list(set(subjects))
     if not asked:
         return {}
@@ -121,7 +121,7 @@ def find_traces_of_subjects(connection: Connection, subjects: Iterable[Subject])
 
 
 def forget_traces(connection: Connection, *, older_than_days: int, limit: int) -> int:
-    """Delete what no step will ask for any more; return how many."""
+    """Delete trace contexts older than `older_than_days`; return how many."""
     return connection.execute(
         text("""
             DELETE FROM trace_contexts WHERE ctid IN (

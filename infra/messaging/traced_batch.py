@@ -18,7 +18,7 @@ _READS = re.compile(r"\b(FROM|JOIN)\s+(?!unnest\b)(\w+)")
 
 @dataclass(slots=True)
 class Stage:
-    """What a batch did from when to when, in nanoseconds; `inside` is the position of the stage around it."""
+    """A timed stage of a batch, in nanoseconds; `inside` is the index of the enclosing stage."""
 
     name: str
     kind: SpanKind
@@ -58,7 +58,7 @@ current_batch: ContextVar[TracedBatch | None] = ContextVar("holdfast_traced_batc
 
 
 def note_stage(point: str) -> None:
-    """Turn a named place in the code into the beginning or the end of a stage."""
+    """Begin or end a stage at a failpoint."""
     batch = current_batch.get()
     if batch is None:
         return

@@ -9,7 +9,7 @@ of a batch are timed once, and every order of it gets spans of its own, in its o
 event that began it, kept in PostgreSQL beside the rows (`infra/messaging/trace_contexts.py`); the
 `traceparent` of a command says which process sent it, and becomes a link.
 
-The stages are those that the code names anyway, with `reach`; see infra/failpoints.py.
+The stages are delimited by the code's failpoints; see infra/failpoints.py.
 """
 
 import threading
@@ -65,7 +65,7 @@ from infra.rabbitmq.messages import TRACEPARENT_HEADER, Delivery, PublishOutcome
 
 log = structlog.get_logger(__name__)
 
-# A batch may name a hundred thousand rows; whoever traces all of a rush should sample.
+# A batch may name a hundred thousand rows; use sampling to trace under heavy load.
 MAX_TRACED_ITEMS = 1_000
 MAX_LINKS = 32
 FLUSH_SECONDS = 2.0
@@ -84,7 +84,7 @@ def start_tracing(engine: Engine, *, process: str) -> "Tracing":
 
 
 class Tracing:
-    """What workers and publishers call around their work. Nothing here ever makes work fail."""
+    """Tracing hooks that workers and publishers call around their work. They never make the work fail."""
 
     def __init__(self, engine: Engine, provider: TracerProvider) -> None:
         self._engine = engine
@@ -95,7 +95,7 @@ class Tracing:
         event.listen(engine, "after_cursor_execute", statement_ends)
 
     def close(self) -> None:
-        """Send what is left, for at most two seconds: a collector that is away must not keep a worker."""
+        """Flush spans for at most two seconds, so that an unreachable collector cannot block a worker."""
         closing = threading.Thread(target=self._provider.shutdown, name="tracing-close", daemon=True)
         closing.start()
         closing.join(FLUSH_SECONDS)
@@ -197,7 +197,7 @@ class Tracing:
         traces = [
             (one.envelope.source, one.envelope.id, traceparent_of(span.get_span_context()))
             for one, span in zip(events, spans, strict=False)
-            # What a shop traces and we do not is passed on all the same.
+            # Propagate a shop's trace context even if we do not record the span.
             if span.is_recording() or one.envelope.traceparent is not None
         ]
         if not traces:
@@ -257,7 +257,7 @@ class Tracing:
             yield None
             return
         with connection:
-            # What is read here is no part of the work, and not to be seen in its trace.
+            # These queries belong to tracing, so keep them out of the batch's trace.
             token = current_batch.set(None)
             try:
                 yield connection
@@ -267,7 +267,7 @@ class Tracing:
     # --- publishing -----------------------------------------------------------------------------------------
 
     def publishing(self, rows: Sequence[OutboxRow]) -> "Publishing":
-        """Begin to publish: find each row's traces, and what its message is to carry of them."""
+        """Begin to publish: find each row's traces and the trace context for its message."""
         try:
             with self._reading() as connection:
                 if connection is None:

@@ -1,8 +1,8 @@
 """
-What a process says of itself over HTTP: `/livez`, `/readyz` and `/metrics`, on a port of its own.
+A process's HTTP endpoints `/livez`, `/readyz` and `/metrics`, on a port of their own.
 
-Live means that starting it again would not help: nothing in it has died. It does not depend on broker or
-database, whose absence a worker waits out. Ready means that it is at work, or would be if work came.
+Live means that nothing in the process has died, so a restart would not help. Liveness does not depend on the
+broker or the database: a worker waits out their outages. Ready means that the process can take work.
 """
 
 import threading
@@ -18,19 +18,19 @@ READY_PATH = "/readyz"
 METRICS_PATH = "/metrics"
 
 Check = Callable[[], str | None]
-"""Returns what is wrong, in a sentence; None where nothing is."""
+"""Returns a description of the problem, or None if there is none."""
 
 
 def serve_health(address: str, port: int, *, live: Check, ready: Check) -> ThreadingHTTPServer:
     """
-    Answer in a thread of its own until `shutdown` is called on what is returned.
+    Serve in a background thread until `shutdown` is called on the returned server.
 
     Raises:
         OSError: the port is taken.
     """
 
     class Handler(BaseHTTPRequestHandler):
-        # A client that says nothing gives up its thread.
+        # A silent client times out and frees its thread.
         timeout = 10
 
         def do_GET(self) -> None:
@@ -52,7 +52,7 @@ def serve_health(address: str, port: int, *, live: Check, ready: Check) -> Threa
             self.wfile.write(body)
 
         def log_message(self, *_: object) -> None:
-            """Say nothing: somebody asks every few seconds."""
+            """Suppress the access log: requests arrive every few seconds."""
 
     server = ThreadingHTTPServer((address, port), Handler)
     server.daemon_threads = True

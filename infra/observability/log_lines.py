@@ -1,9 +1,9 @@
 """
-Where log lines go: standard error, one write a line, and never an exception.
+Log output: standard error, one write per line, never raising.
 
-A full disk, a closed pipe or a reader that hangs must not end or stop what logs. A line that can't be written
-is counted in `holdfast_log_lines_lost_total`. Before the first one that can be written again comes
-`log_lines_lost`, which says how many there were and why.
+A full disk, a closed pipe or a hung reader must not crash or block the caller. A line that can't be written
+is counted in `holdfast_log_lines_lost_total`. When writing works again, a `log_lines_lost` line first reports
+how many lines were lost and why.
 """
 
 import logging
@@ -15,7 +15,7 @@ import threading
 from collections.abc import Callable
 from typing import TextIO
 
-# So long a line waits for a reader that is slow; while lines are being lost the next ones do not wait.
+# How long a line waits for a slow reader. While lines are being lost, further lines do not wait.
 READER_SECONDS = 1.0
 # A pipe that poll() calls writable takes this much without blocking (PIPE_BUF on Linux).
 _PIECE_BYTES = 4096
@@ -28,8 +28,8 @@ class LineWriter:
     """
     Writes whole lines to a stream's file descriptor, past Python's buffers.
 
-    A buffer would keep what could not be written and put it, half, before a later line. A stream without a
-    descriptor is written to as it is; None, as where standard error is closed, loses every line.
+    A buffer would keep a failed write and emit part of it before a later line. A stream without a descriptor
+    is written to directly. If the stream is None, as when standard error is closed, every line is lost.
     """
 
     def __init__(self, stream: TextIO | None, describe: Describe) -> None:
@@ -37,7 +37,7 @@ class LineWriter:
         self._describe = describe
         self._descriptor = _descriptor_of(stream)
         self._may_block = self._descriptor is not None and _may_block(self._descriptor)
-        # A signal's handler logs, too, perhaps while its own thread writes.
+        # Reentrant: a signal handler may log while its own thread is writing.
         self._lock = threading.RLock()
         self._untold = 0
         self._because = ""
@@ -52,7 +52,7 @@ class LineWriter:
                 self._lose()
 
     def tell_the_rest(self) -> None:
-        """Say what was lost and not told yet, if that can be written now."""
+        """Report lost lines that are still unreported, if writing works now."""
         with self._lock:
             if self._untold:
                 self._tell()
@@ -86,7 +86,7 @@ class LineWriter:
 
     def _put_bytes(self, descriptor: int, data: bytes) -> None:
         if self._torn:
-            # What follows half a line would be taken for its end.
+            # End the partial line first, or this line would be read as its continuation.
             data = b"\n" + data
         rest = memoryview(data)
         while rest:
@@ -105,7 +105,7 @@ class LineWriter:
 
 
 class LineLogger:
-    """What structlog ends in: every level is the same line."""
+    """The final structlog logger: every level writes its line the same way."""
 
     def __init__(self, writer: LineWriter) -> None:
         self._writer = writer
@@ -144,7 +144,7 @@ def _descriptor_of(stream: TextIO | None) -> int | None:
 
 
 def _may_block(descriptor: int) -> bool:
-    """Whether somebody has to read what is written there; a file takes it or refuses."""
+    """Tell whether a write can block on a reader; a write to a regular file succeeds or fails."""
     try:
         return not stat.S_ISREG(os.fstat(descriptor).st_mode)
     except OSError:

@@ -15,17 +15,17 @@ from infra.observability.log_lines import LineHandler, LineLogger, LineWriter
 
 # Longer text in a log line is a body or a mistake.
 _MAX_FIELD = 500
-# What a program says again and again tells nothing new; errors are never left out.
+# The sampling window for repeated lines; errors are never dropped.
 SAMPLE_SECONDS = 10.0
 _LEFT_OUT = "log_lines_left_out"
 _SAMPLED_LEVELS = frozenset({"debug", "info", "warning"})
-# Event names are written in the code; more than there are would be somebody's data.
+# Event names are literals in the code; more distinct names than this would be data used as names.
 _MAX_NAMES = 1_000
 
 
 class Sampler:
     """
-    Lets so many lines of one event name pass in ten seconds, and counts the rest.
+    Passes at most `at_most` lines per event name in ten seconds, and counts the dropped ones.
 
     The count is logged, as `log_lines_left_out`, with the first line of any name after the ten seconds, or
     when the process ends. A structlog processor; 0 lets everything pass.
@@ -64,7 +64,7 @@ class Sampler:
             structlog.get_logger(__name__).warning(_LEFT_OUT, of=name, count=count, seconds=SAMPLE_SECONDS)
 
     def _count(self, name: str) -> tuple[int, dict[str, int]]:
-        """Count a line; return how many of its name there were in this window, and what the last left out."""
+        """Count a line; return its name's count in this window, and the previous window's drop counts."""
         with self._lock:
             left_out: dict[str, int] = {}
             now = self._clock()
@@ -92,15 +92,15 @@ def _bounded(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDic
 
 
 def _escaped(value: str) -> str:
-    """Show what a terminal would act on, or take for the end of a line, as Python writes it."""
+    """Escape control characters and line breaks in Python's notation."""
     return "".join(char if char.isprintable() else char.encode("unicode_escape").decode() for char in value)
 
 
 def _printable(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
-    """Leave nothing in a console's line that could end it, or colour or move what follows."""
+    """Escape values so that none can end a console line, change colours or move the cursor."""
     for name, value in list(event.items()):
         if name == "exception" and isinstance(value, str):
-            # Many lines by nature; indented, none of them can be taken for a line of its own.
+            # A traceback has many lines; indent them so that none can pass for a log line.
             event[name] = "\n".join(f"    {_escaped(line)}" for line in value.splitlines())
         elif isinstance(value, str):
             event[name] = _escaped(value)
@@ -173,5 +173,5 @@ def _configure_standard_library(writer: LineWriter, shared: Sequence[Processor],
     root = logging.getLogger()
     root.handlers = [handler]
     root.setLevel(logging.WARNING)
-    # Pika tells of every connection attempt; our own lines say what matters of them.
+    # Pika logs every connection attempt; Holdfast's own lines report the ones that matter.
     logging.getLogger("pika").setLevel(logging.CRITICAL)

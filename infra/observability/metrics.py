@@ -9,10 +9,10 @@ from prometheus_client import Counter, Gauge, Histogram
 
 def begin_at_zero(counter: Counter, *labels: Iterable[str]) -> None:
     """
-    Show a counter as 0 before anything was counted, for all combinations of these values of its labels.
+    Initialise a counter to 0 for every combination of these label values.
 
-    Prometheus takes no notice of a first value that is not 0: without this the first event of its kind is
-    in no `rate` or `increase`. Call it where the counting is, so that only those processes show it.
+    Prometheus ignores a series' first value, so without this `rate` and `increase` miss the first event. Call
+    it in the module that counts, so that only those processes export the series.
     """
     for values in itertools.product(*labels):
         counter.labels(*values)
@@ -20,9 +20,9 @@ def begin_at_zero(counter: Counter, *labels: Iterable[str]) -> None:
 
 def observe_alike(histogram: Histogram, value: float, *, times: int) -> None:
     """
-    Observe the same value so many times at the cost of once; `histogram` has all its labels.
+    Observe a value `times` times at the cost of one observation; `histogram` must have its labels set.
 
-    The library offers only one at a time. A test compares the two, should its insides change.
+    The library observes only one value at a time. A test compares both ways in case its internals change.
     """
     bucket = bisect_left(histogram._upper_bounds, value)  # noqa: SLF001 - see above
     histogram._sum.inc(value * times)  # noqa: SLF001

@@ -1,8 +1,8 @@
 """
-Looks at what a process needs, in the background, so that `/readyz` answers at once whatever hangs.
+Checks a process's dependencies in the background, so that `/readyz` answers at once even if one hangs.
 
-A look may block for as long as a dead server lets it. Its own thread waits; who asks gets what the last look
-found, or that one has been going on for too long.
+A check may block indefinitely on a dead server, so it runs in its own thread. Callers get the last result, or
+a report that the current check is taking too long.
 """
 
 import threading
@@ -12,13 +12,13 @@ from collections.abc import Callable, Sequence
 from infra.observability.health import Check
 
 LOOK_EVERY_SECONDS = 5.0
-# A look takes milliseconds; one that takes longer than this has met something that hangs.
+# A check takes milliseconds; one that takes longer than this is considered hung.
 PATIENCE_SECONDS = 5.0
 
 
 class Observer:
     """
-    One look that is repeated until the process stops.
+    Repeats one check until the process stops.
 
     Args:
         subject: what is looked at, as in "the database".
@@ -34,7 +34,7 @@ class Observer:
 
     @property
     def problem(self) -> str | None:
-        """What is wrong, in a sentence; None where nothing is. Never waits."""
+        """A description of the problem, or None if there is none. Never blocks."""
         began = self._began
         if began is not None and (hanging := self._clock() - began) > PATIENCE_SECONDS:
             return f"{self._subject} has not answered for {hanging:.0f} s"
@@ -51,7 +51,7 @@ class Observer:
             stopping.wait(LOOK_EVERY_SECONDS)
 
     def look_once(self) -> None:
-        """Look now; whatever the look raises is what is wrong."""
+        """Run the check now; an exception is recorded as the problem."""
         self._began = self._clock()
         try:
             self._problem = self._look()
@@ -62,5 +62,5 @@ class Observer:
 
 
 def first_problem(checks: Sequence[Check]) -> str | None:
-    """Return what the first check that finds something says; put the one that tells the cause first."""
+    """Return the first problem that a check reports; list checks for root causes first."""
     return next((problem for check in checks if (problem := check()) is not None), None)

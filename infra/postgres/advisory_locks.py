@@ -1,8 +1,8 @@
 """
 The numbers of PostgreSQL's advisory locks, in one place so that no two subjects share one.
 
-Processes of two releases meet on the same database during an upgrade: a number never changes.
-Locks of one shop each, say, are of a hashed name instead: see `lock_names`.
+Two releases share the database during an upgrade, so a number never changes. Locks per entity, such as per
+shop, use a hashed name instead: see `lock_names`.
 """
 
 from collections.abc import Iterable
@@ -14,25 +14,25 @@ from sqlalchemy import Connection, text
 class AdvisoryLock(IntEnum):
     """One number each; the comment says who takes it."""
 
-    BANK_CONNECTOR = 2_918_640_553  # the connector to a bank, to be the only one on its journal
-    APPROVALS = 3_302_551_907  # a process `approvals`, to be the only one that carries out
-    HIGH_WATER = 3_907_441_126  # a relay, to be the only one that compares and marks
-    DAYS = 4_105_883_719  # a relay, to be the only one that judges days
-    QUARANTINE_ROOM = 4_410_937_226  # a relay, so that no two fill the same room in quarantine
-    OPERATORS = 4_412_208_563  # whoever registers an operator
-    OWN_KEYS = 4_417_093_265  # whoever makes keys of ours
-    SWEEP = 5_120_883_641  # a relay, to be the only one that sweeps
-    PAYOUT_PAUSES = 6_338_102_957  # shared: whoever hands transfers to the bank; alone: whoever pauses them
+    BANK_CONNECTOR = 2_918_640_553  # the bank connector, for exclusive use of its journal
+    APPROVALS = 3_302_551_907  # an `approvals` process, so that only one executes proposals
+    HIGH_WATER = 3_907_441_126  # a relay, so that only one compares and writes high-water marks
+    DAYS = 4_105_883_719  # a relay, so that only one runs the end-of-day checks
+    QUARANTINE_ROOM = 4_410_937_226  # a relay, so that no two use the same free quarantine capacity
+    OPERATORS = 4_412_208_563  # a process that registers an operator
+    OWN_KEYS = 4_417_093_265  # a process that generates Holdfast's keys
+    SWEEP = 5_120_883_641  # a relay, so that only one runs the overdue scan
+    PAYOUT_PAUSES = 6_338_102_957  # shared: to submit transfers to the bank; exclusive: to pause them
     CHAIN = 6_640_225_917  # a relay, to be the only one that writes the chain
-    WHOSE_MONEY = 6_981_540_233  # whoever registers what tells shops' money apart
-    MIGRATION = 7_203_111_407  # whoever migrates the database
+    WHOSE_MONEY = 6_981_540_233  # a process that registers identifiers of a shop's money
+    MIGRATION = 7_203_111_407  # a process that migrates the database
 
 
 def lock_names(connection: Connection, what: str, names: Iterable[str], *, shared: bool = False) -> None:
     """
-    Lock names until the transaction ends, in one order, so that two who lock several can not deadlock.
+    Lock names until the transaction ends, in a fixed order so that two callers cannot deadlock.
 
-    Read in a later statement: its snapshot sees what whoever held the lock has written.
+    Read in a later statement, whose snapshot includes the previous lock holder's writes.
     """
     mode = "_shared" if shared else ""
     connection.execute(

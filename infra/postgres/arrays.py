@@ -1,10 +1,10 @@
 """
 Columns as PostgreSQL arrays.
 
-A batch travels as one value a column. The driver would dump a list value by value in Python, which costs
-more than everything else that is done for a row; joined here, it is one pass in C. Ids, hashes and JSON go
-as PostgreSQL receives them (see `array_recv` in its arrayfuncs.c for the form), which spares both sides the
-digits and the escaped quotes; everything else goes as text.
+A batch is sent as one value per column. The driver would dump a list value by value in Python, which costs
+more than all other work on a row; joining it here takes one pass in C. Ids, hashes and JSON use PostgreSQL's
+binary format (see `array_recv` in its arrayfuncs.c), which saves both sides hex digits and escaped quotes.
+Everything else is sent as text.
 """
 
 import struct
@@ -21,20 +21,20 @@ from psycopg.adapt import Buffer, Dumper
 from psycopg.pq import Format
 from psycopg.types import TypeInfo
 
-# Stands between values while they are escaped all at once. Where a value holds it, each is escaped alone.
+# Separates values while they are escaped in bulk. If a value contains it, each is escaped separately.
 _SEPARATOR = "\x1f"
 
 
 class UuidArray(bytes):
-    """A `uuid[]` as PostgreSQL receives it."""
+    """A `uuid[]` in PostgreSQL's binary format."""
 
 
 class ByteaArray(bytes):
-    """A `bytea[]` as PostgreSQL receives it."""
+    """A `bytea[]` in PostgreSQL's binary format."""
 
 
 class JsonArray(bytes):
-    """A `json[]` as PostgreSQL receives it."""
+    """A `json[]` in PostgreSQL's binary format."""
 
 
 def _info(name: str) -> TypeInfo:
@@ -79,7 +79,7 @@ def uuid_array(ids: Iterable[UUID | None]) -> UuidArray:
     """Pack ids for `CAST(:ids AS uuid[])`."""
     values = ids if isinstance(ids, list | tuple) else list(ids)
     try:
-        # What UUID's `bytes` does, without the call.
+        # `UUID.bytes`, inlined to save the call.
         packed = [id_.int.to_bytes(_UUID_BYTES) for id_ in values]  # type: ignore[union-attr]  # None raises
     except AttributeError:
         return UuidArray(_array(_UUID_OID, [None if value is None else value.bytes for value in values]))
@@ -104,7 +104,7 @@ def json_array(texts: Sequence[str | None]) -> JsonArray:
 
 
 def _array_of_one_length(oid: int, length: int, values: Sequence[bytes]) -> bytes:
-    # The length before each is what joins them.
+    # All elements have the same length prefix, so it serves as the separator.
     return _LENGTH.pack(length).join([_header(oid, len(values), nulls=False), *values])
 
 
@@ -140,7 +140,7 @@ def array_of(values: Sequence[object]) -> str | UuidArray | ByteaArray:
     Raises:
         TypeError: a type that has no literal here.
     """
-    # These two fail by themselves at a value of another type, so the column need not be read for its types.
+    # These two packers raise on a value of another type, so the column needs no type scan.
     if values and type(values[0]) in {UUID, str}:
         return _PACKERS[type(values[0])](values)
     kinds = set(map(type, values))
@@ -170,7 +170,7 @@ def _time_array(values: Sequence[datetime | None]) -> str:
     except (AttributeError, TypeError):  # a None among them, or a zone that can't be looked up
         in_utc = False
     if in_utc:
-        # In a tenth of what `isoformat` takes. Another zone's offset would lose its seconds in it.
+        # Ten times faster than `isoformat`. UTC only: another zone's offset would lose its seconds.
         return _literal_by_json(values)
     return _array_literal(values, datetime.isoformat)
 

@@ -30,9 +30,9 @@ def insert_rows(
     """
     Insert rows that all have the same columns.
 
-    Rows are written in the order given: sort them by key, so that two transactions which insert the
-    same keys wait for each other instead of deadlocking. With `skip_existing`, rows that meet a unique
-    key are left out; whoever asks for that must compare the existing content, since the statement hides it.
+    Rows are written in the order given: sort them by key, so that two transactions which insert the same keys
+    wait for each other instead of deadlocking. `skip_existing` skips rows that conflict on a unique key; the
+    caller must then compare the existing content, since the statement hides the conflict.
 
     Returns:
         The `returning` columns of the rows that were written.
@@ -55,15 +55,14 @@ def insert_unless_known(
     often_equal: Sequence[str] = (),
 ) -> list[Any]:
     """
-    Insert rows, given column by column, that meet no unique key; return the `key` of those left out.
+    Insert rows given as columns, skipping unique-key conflicts; return the `key` of each skipped row.
 
-    The hot path's way: where everything is new, the usual case, no row comes back. Rows are written in the
-    order given, `key` must tell them apart, and whoever is told of rows left out must compare the existing
-    content.
+    Built for the hot path: usually every row is new and no row is returned. Rows are written in the order
+    given, and `key` must identify them. The caller must compare skipped rows with the existing content.
 
-    With `optimistic` nothing is asked, which costs PostgreSQL a good part less, and a row that meets a key
-    fails the transaction. Columns that are `often_equal` then travel as one value where all their values
-    are the same; each of them may double the number of statements to prepare, so name only those.
+    `optimistic` omits ON CONFLICT, which is much cheaper for PostgreSQL; a conflict then fails the
+    transaction. In this mode an `often_equal` column is sent as one value if all its values are equal. Each
+    such column may double the number of prepared statements, so list only those that often are.
 
     Raises:
         sqlalchemy.exc.IntegrityError: with `optimistic`, a key is known.
@@ -130,10 +129,10 @@ def _insert(
 @lru_cache(maxsize=256)
 def _insert_new(table: Table, names: tuple[str, ...], single: tuple[str, ...]) -> TextClause:
     """
-    Insert rows of which nothing is asked.
+    Build the optimistic insert, without ON CONFLICT or RETURNING.
 
-    Each array is unnested as a value of its own: one row at a time goes straight into the table, where a
-    table of arrays would be written down, sorted and read again. PostgreSQL keeps the order.
+    Each array is unnested in the select list, so rows stream straight into the table. Unnesting in FROM would
+    materialise, sort and re-read them. PostgreSQL keeps the order.
     """
     values = ", ".join(
         f"CAST(:{name} AS {_type(table, name)})" if name in single else _unnested(table, name)

@@ -1,13 +1,14 @@
 """
-A deadline on our side for every wait for the server.
+Client-side deadlines for every wait for the server.
 
-`statement_timeout` is the server's, and keepalives are answered by its kernel: neither ends a wait for a
-server whose processes stand still. So where no answer comes for some seconds more than the server should have
-needed to end a statement, the socket is closed, and the error is an outage.
+The server enforces `statement_timeout` and its kernel answers keepalives, so neither ends a wait for a server
+whose processes are frozen. If no answer arrives within the statement time-out plus a margin, the client
+closes the socket and reports an outage.
 
-A COMMIT may rightly take longer, as it waits for a synchronous standby that is away, and so may a statement
-without a time-out, as an audit's and a migration's. After the same time the server is asked by a new
-connection whether it lives; then a COMMIT is waited for until its own deadline, such a statement to its end.
+A COMMIT may legitimately take longer while it waits for an unreachable synchronous standby, and so may a
+statement without a time-out, as in an audit or migration. For these the client probes the server with a new
+connection after the same delay. While the server is alive, a COMMIT waits until its own deadline and such a
+statement until it ends.
 """
 
 import math
@@ -24,7 +25,7 @@ Result = TypeVar("Result")
 
 # How long the server gets to say that it ended a statement by its own time-out.
 MARGIN_SECONDS = 10.0
-# How long a session at rest, or one that is asked whether it lives, gets for its answer.
+# How long an idle session, or a liveness probe, gets to answer.
 PING_SECONDS = 5.0
 _ALIVE_SECONDS = 5
 # Psycopg looks for interrupts that often while it waits.
@@ -39,7 +40,7 @@ class ServerSilent(psycopg.OperationalError):
 
 
 class BoundedConnection(psycopg.Connection[Any]):
-    """A connection of which no call waits for ever."""
+    """A connection on which no call blocks for ever."""
 
     answer_seconds = PING_SECONDS
     commit_seconds = PING_SECONDS
@@ -95,7 +96,7 @@ class BoundedConnection(psycopg.Connection[Any]):
         try:
             while True:
                 try:
-                    # A generator that was not answered goes on where it was.
+                    # After a time-out the generator resumes where it stopped.
                     return super().wait(gen, _INTERVAL_SECONDS, min(self.answer_seconds, at_most))
                 except errors._WaitTimeout:  # noqa: SLF001 - see above
                     waited = time.monotonic() - began
@@ -108,7 +109,7 @@ class BoundedConnection(psycopg.Connection[Any]):
         """Tell whether the server of this session answers a new connection, be it with a refusal."""
         info = self.info
         try:
-            # What is not a time-out is an answer, or the kernel's word, which this session gets as well.
+            # Any other error comes from the server, or from the kernel and then hits this session too.
             psycopg.connect(
                 info.dsn,
                 host=info.host,
@@ -136,7 +137,7 @@ class BoundedConnection(psycopg.Connection[Any]):
 
 
 def most_overdue_seconds() -> float:
-    """Return the worst of all connections of this process: no wait outlasts its deadline by itself."""
+    """Return the largest `overdue_seconds` of this process's connections; normally 0."""
     with _open_lock:
         connections = list(_open)
     return max((connection.overdue_seconds for connection in connections), default=0.0)

@@ -1,8 +1,8 @@
 """
-The database's clock as a process knows it between two looks, and whether the process's own clock agrees.
+The database's time, extrapolated between readings, and the skew of this machine's clock against it.
 
-The database's clock judges everything that has a time. One clock alone may be wrong, so what must not happen
-early also needs a second one: this machine's, or the monotonic time since the two last agreed.
+The database's clock decides every deadline. A single clock may be wrong, so an action that must not happen
+early also needs a second clock: this machine's, or the monotonic time since the two last agreed.
 """
 
 import time
@@ -15,16 +15,16 @@ from sqlalchemy import Engine, text
 
 log = structlog.get_logger(__name__)
 
-# What NTP keeps is milliseconds; signatures may be minutes ahead, and protection takes days.
+# NTP keeps skew to milliseconds; signatures may be minutes ahead, and protection periods last days.
 CLOCK_MAX_OFFSET_SECONDS = 30.0
-# How long the time of a look is carried on before the database is asked again. Every step is a look.
+# How long a reading is extrapolated before the database is queried again. Every unit of work takes a reading.
 _FRESH_SECONDS = 10.0
-# An answer that took longer says when it was given, not what time it is now.
+# A reading that took longer than this is already stale when it arrives.
 _SLOW_SECONDS = 1.0
 
 
 class _Look(Struct, frozen=True):
-    """What the three clocks said at one moment, in seconds."""
+    """One reading of the three clocks, in seconds."""
 
     database: float
     own: float
@@ -33,7 +33,7 @@ class _Look(Struct, frozen=True):
 
 class DatabaseClock:
     """
-    Carries the database's time on by this process's monotonic clock; any thread may look or ask.
+    Extrapolates the database's time with this process's monotonic clock. Thread-safe.
 
     Args:
         max_offset_seconds: how far apart the database's clock and this machine's may be.
@@ -55,11 +55,11 @@ class DatabaseClock:
         self._agreed: _Look | None = None
 
     def begin_look(self) -> float:
-        """Return what `end_look` takes; the database is asked between the two."""
+        """Start a reading and return the value for `end_look`; query the database between the two."""
         return self._monotonic()
 
     def end_look(self, database_now: datetime, began: float) -> None:
-        """Note what the database has just said."""
+        """Record the time that the database has just returned."""
         look = _Look(database_now.timestamp(), self._own(), self._monotonic())
         before = self._last
         if look.monotonic - began > _SLOW_SECONDS and before is not None:
@@ -87,7 +87,7 @@ class DatabaseClock:
 
     def now(self) -> datetime:
         """
-        Tell the database's time, of the last look where that was a moment ago.
+        Return the database's time, extrapolated from the last reading if that is recent.
 
         Raises:
             SQLAlchemyError: it has to be asked, and does not answer.
@@ -101,7 +101,7 @@ class DatabaseClock:
         return datetime.fromtimestamp(last.database + elapsed, UTC)
 
     def vouched_until(self) -> datetime:
-        """Tell the latest moment that, within the bound, has come by a clock other than the database's."""
+        """Return the latest time that a clock other than the database's confirms, plus the allowed skew."""
         vouched, agreed = self._own(), self._agreed
         if agreed is not None:
             vouched = max(vouched, agreed.own + self._monotonic() - agreed.monotonic)

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-# The connector's own schema: all of it is the connector's; operators look, and decide about files.
+# The connector has full access to its own schema; operators read it and decide about files.
 DECIDED_ABOUT_FILES: Final = (
     "GRANT UPDATE (state) ON connector.received_files TO {role}",
     "GRANT UPDATE (lost_at) ON connector.payment_files TO {role}",
@@ -15,7 +15,7 @@ CONNECTOR: Final = (
     *(statement.format(role="{approvals}") for statement in DECIDED_ABOUT_FILES),
 )
 
-# What docs/database-roles.md says of it.
+# The paragraph about this schema in docs/database-roles.md.
 ABOUT_CONNECTOR: Final = (
     "The schema `connector` is the bank connector's journal: `holdfast_bank` has all rights on its tables,"
     " operators read them and decide about files, nobody else sees them."

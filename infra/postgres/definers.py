@@ -1,9 +1,9 @@
 """
-Functions that run as the tables' owner, whoever calls them: what nobody may slip under them.
+Hardening of SECURITY DEFINER functions, which run as the tables' owner.
 
-PostgreSQL finds the caller's temporary tables before all others, unless a function's search path names
-`pg_temp` last, and a trigger on such a table runs as whoever writes to it. Migrations never change, so that
-is mended here, each time that rights are granted, and with it what a later migration forgets.
+PostgreSQL resolves the caller's temporary tables first unless a function's search path names `pg_temp` last,
+and a trigger on such a table runs as the role that writes to it. Migrations are immutable, so the search path
+is fixed here each time rights are granted. That also covers functions of later migrations.
 """
 
 from typing import Final
@@ -23,7 +23,7 @@ DO $definers$ DECLARE one regprocedure; BEGIN
 END $definers$
 """
 
-# Everybody may call a new function until somebody says otherwise.
+# PostgreSQL grants EXECUTE on a new function to PUBLIC by default.
 TAKE_FROM_EVERYBODY: Final = f"""
 DO $definers$ DECLARE one regprocedure; BEGIN
     FOR one IN {_OF_THE_OWNER} AND has_function_privilege('public', oid, 'EXECUTE')

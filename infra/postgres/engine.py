@@ -21,11 +21,11 @@ def create_database_engine(settings: Settings, *, application_name: str) -> Engi
     """
     Build the process's engine; connects on first use.
 
-    Every session has the settings of `infra.postgres.session`, so that no server default decides what a day
-    is, and time-outs, so that no statement or lock can hold a batch for ever; where the server can't keep
-    them, the client's own deadline ends the session. A session that met a server which can't work, and all
-    that are as old, are thrown away: the next one may find another server. Isolation is READ COMMITTED: every
-    rule that needs more takes its row locks, in key order.
+    Every session gets the settings of `infra.postgres.session`, so no server default decides what a day is.
+    Time-outs keep a statement or lock from blocking a batch for ever; if the server cannot enforce them, a
+    client-side deadline ends the session. When a session finds the server unusable, it and all sessions as
+    old are discarded, so the next one may reach another server. Isolation is READ COMMITTED: every rule that
+    needs more takes its row locks, in key order.
     """
     engine = create_engine(
         "postgresql+psycopg://",
@@ -56,7 +56,7 @@ def create_database_engine(settings: Settings, *, application_name: str) -> Engi
 
 
 def bound_waits(engine: Engine, *, answer_seconds: float, commit_seconds: float) -> None:
-    """Give every wait of an engine's connections a deadline on our side."""
+    """Set a client-side deadline on every wait of an engine's connections."""
     hosts = HostOrder()
 
     def connect(
@@ -76,9 +76,9 @@ def bound_waits(engine: Engine, *, answer_seconds: float, commit_seconds: float)
 
 def lift_time_outs(connection: Connection) -> None:
     """
-    Let the statements of this transaction take their time, as an audit's and a migration's do.
+    Disable the statement time-out for this transaction, as audits and migrations need.
 
-    A server that is dead is given up all the same.
+    The client still gives up on a dead server.
     """
     connection.execute(text("SET LOCAL statement_timeout = 0"))
     driver = connection.connection.driver_connection
@@ -87,13 +87,13 @@ def lift_time_outs(connection: Connection) -> None:
 
 
 def _wait_shortly(driver: BoundedConnection | None, _record: object) -> None:
-    """Before its next use a session at rest is asked for a sign of life, and has this long to give one."""
+    """Set the short deadline for the ping that an idle session gets before its next use."""
     if driver is not None:
         driver.answer_seconds, driver.patient = PING_SECONDS, False
 
 
 def _end_sessions(context: ExceptionContext) -> None:
-    """Have the pool thrown away where the error says that its sessions are of no more use."""
+    """Invalidate the pool if the SQLSTATE means that its sessions are unusable."""
     error = context.original_exception
     if isinstance(error, PostgresError) and error.sqlstate is not None:
         entry = entry_of(error.sqlstate)

@@ -1,4 +1,4 @@
-"""What a server has that no session can change, and that puts the books or the work at risk."""
+"""Checks for server settings that endanger the ledger or availability and that no session can override."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -29,11 +29,11 @@ _SERVER = text(
 
 @dataclass(frozen=True, slots=True)
 class Risk:
-    """One thing of the server or of the way to it, and what mends it."""
+    """One risky setting of the server or the connection, and its remedy."""
 
     detail: str
     remedy: str
-    # Real money is not moved like that.
+    # Too risky for real money.
     forbidden_in_production: bool = False
 
 

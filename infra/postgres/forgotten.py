@@ -1,5 +1,5 @@
 """
-What the database has forgotten: one row for each loss that was found, until it is mended.
+Data lost in a restore: one row for each detected loss, tracked until it is resolved.
 
 While a loss is open or replayed nothing new goes to a bank (the view `stopped_payouts`). `holdfast recover
 replay` takes the open one's `since` as its starting point; payouts go on when it is ended.
@@ -34,7 +34,7 @@ State = Literal["open", "replayed", "ended"]
 @dataclass(frozen=True, slots=True)
 class Loss:
     """
-    A stretch of time of which the database has lost what it once knew.
+    A period for which the database has lost committed data.
 
     Attributes:
         since: the last moment that it still has; None where it has nothing at all.
@@ -78,9 +78,9 @@ class Loss:
 
 def record_loss(connection: Connection, server: Server, identity: Identity, lacking: list[Mark]) -> Loss:
     """
-    Write down that the database lacks these marks, oldest first; part of the open loss if there is one.
+    Record that the database lacks these marks, oldest first; extend the open loss if there is one.
 
-    Without any mark: the broker has none, and this is not the server that wrote the last one.
+    An empty `lacking` means that the broker has no marks and another server wrote the last one.
     """
     newest = lacking[-1] if lacking else None
     kept = find_newest(connection, before=lacking[0].at if lacking else None)
@@ -102,7 +102,7 @@ def record_loss(connection: Connection, server: Server, identity: Identity, lack
         "lsn": newest.lsn if newest is not None and same_system else None,
         "replayed_to": identity.replayed_to,
     }
-    # The first of a loss has its beginning, the last its end.
+    # The first finding of a loss sets its start; later findings extend its end.
     row = connection.execute(
         text("""
             INSERT INTO forgotten (forgotten_id, forgotten_from, forgotten_until, mark, server, messages,
@@ -132,8 +132,8 @@ def _last_moment(kept: Mark | None, identity: Identity, *, same_system: bool) ->
     """
     Return the last moment that the database still has.
 
-    A server that replayed a log knows its last transaction's moment, to the microsecond; else it is that of
-    the last mark, which is earlier by a second or so.
+    A server that replayed WAL knows the time of its last transaction to the microsecond. Otherwise use the
+    time of the last mark, which is about a second earlier.
     """
     if kept is None:
         return None
@@ -154,9 +154,9 @@ def find_losses(connection: Connection) -> list[Loss]:
 
 def is_quiet(connection: Connection, *, seconds: float) -> bool:
     """
-    Whether all that was forgotten was heard again so long ago, and nothing more is missing since.
+    Tell whether every unresolved loss was replayed over `seconds` ago and no new loss has appeared.
 
-    Two servers that both take writes find something missing every second.
+    With two writable servers (split brain), a new loss is detected every second.
     """
     return bool(
         connection.execute(
@@ -177,7 +177,7 @@ def find_open_loss(connection: Connection) -> Loss | None:
 
 
 def mark_replayed(connection: Connection, forgotten_id: UUID, *, by: str) -> None:
-    """Note that what came in since the last moment was published again."""
+    """Record that the messages received since the start of the loss were re-published."""
     connection.execute(
         text("""
             UPDATE forgotten SET state = 'replayed', replayed_at = clock_timestamp(), replayed_by = :by
@@ -190,7 +190,7 @@ def mark_replayed(connection: Connection, forgotten_id: UUID, *, by: str) -> Non
 def end_losses(
     connection: Connection, *, by: str, second: str | None, why: str, only: Collection[UUID] | None = None
 ) -> int:
-    """Let payouts go on; return how many losses that ended: all, or those of `only` that are replayed."""
+    """End all losses, or the replayed ones in `only`, so that payouts resume; return how many ended."""
     return connection.execute(
         text("""
             UPDATE forgotten SET state = 'ended', ended_at = clock_timestamp(), ended_by = :by,

@@ -1,9 +1,9 @@
 """
-High-water marks: what this database has, named outside of it, so that one that forgot is found out.
+High-water marks: records of the database's state, kept outside it to detect data lost in a restore.
 
-A relay writes a mark here, commits it, and only then tells it to the broker (`infra.rabbitmq.mark_stream`).
-So whatever the broker has heard of, the database has, with everything that was committed before. One that
-lacks a mark is an older copy: a standby that lagged and was promoted, a backup, a dump.
+A relay commits a mark here and only then publishes it to the broker (`infra.rabbitmq.mark_stream`). So the
+database has every mark that the broker has, and everything committed before that mark. A database that lacks
+a mark is an older copy: a lagging standby that was promoted, a backup or a dump.
 """
 
 from collections.abc import Collection, Sequence
@@ -23,7 +23,7 @@ from infra.postgres.tables import IS_ANSWER
 
 # The broker keeps marks for less than that; see `infra.rabbitmq.topology`.
 _KEEP_SECONDS = 3_600
-# An action may be committed so long after the moment that it has, so several marks name it.
+# An action may commit this long after its timestamp, so several marks list it.
 _ACTIONS_REACH = timedelta(minutes=2)
 _ACTIONS_AT_MOST = 20
 _SUBJECT_CHARACTERS = 200
@@ -32,7 +32,7 @@ _HEXADECIMAL = 16
 
 @dataclass(frozen=True, slots=True)
 class ToldAction:
-    """What an operator did, as far as one needs to know to do it again."""
+    """An operator's action, with enough detail to repeat it."""
 
     at: datetime
     operator: str
@@ -42,11 +42,11 @@ class ToldAction:
 
 class Mark(Struct, frozen=True):
     """
-    What a database had at a moment of its own clock.
+    A database's position at one moment of its own clock.
 
-    `outbox_id` and `link_id` are 0 where there is none yet. What is None could not be asked of that server.
-    `actions` are what operators did lately, the oldest first; the broker alone keeps them. None: an earlier
-    release wrote the mark.
+    `outbox_id` and `link_id` are 0 if there is no row yet. A field is None if the server did not provide it.
+    `actions` lists recent operator actions, oldest first; only the broker stores them. It is None in marks
+    written by an earlier release.
     """
 
     mark_id: UUID
@@ -74,7 +74,7 @@ class BadMark(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """A database on a server that runs since a moment: `run` is what no other has in common with it."""
+    """A database and its server's start time; `run` identifies the pair uniquely."""
 
     now: datetime
     started_at: datetime
@@ -88,10 +88,10 @@ class Server:
 @dataclass(frozen=True, slots=True)
 class Identity:
     """
-    What else a server says of itself; None where this login may not ask, or the server doesn't tell.
+    Optional server identity; a field is None if the login may not query it or the server has no value.
 
-    `replayed_to` and `replayed_at` are those of a server that was a standby or restored, until it is started
-    again: where its history leaves the primary's, and the commit of its last transaction before that.
+    `replayed_to` and `replayed_at` are set on a former standby or restored server until it restarts: the WAL
+    position where it diverges from the primary, and the commit time of its last transaction before that.
     """
 
     system_identifier: str | None = None
@@ -118,7 +118,7 @@ def decode_mark(body: bytes) -> Mark:
 
 
 def try_mark_lock(connection: Connection) -> bool:
-    """Become the one relay that compares and marks, until the transaction ends."""
+    """Try to take the lock for comparing and writing marks, until the transaction ends."""
     return bool(
         connection.execute(
             text("SELECT pg_try_advisory_xact_lock(:key)"), {"key": AdvisoryLock.HIGH_WATER}
@@ -140,9 +140,9 @@ def find_server(connection: Connection) -> Server:
 
 def find_identity(connection: Connection) -> Identity:
     """
-    Ask what only says more about a loss: finding it needs none of this.
+    Query the server's identity, which describes a loss but is not needed to detect one.
 
-    Once for each run of a server, since what is refused leaves a line in the server's log.
+    Call once per server run: each refused query leaves a line in the server's log.
     """
     segment = _ask_if_allowed(connection, "pg_walfile_name(pg_current_wal_lsn())")
     return Identity(
@@ -164,7 +164,7 @@ def _ask_if_allowed(connection: Connection, expression: str) -> Any:  # noqa: AN
 
 
 def write_mark(connection: Connection, server: Server, identity: Identity) -> Mark:
-    """Write down what the database has now, and delete what the broker has long forgotten."""
+    """Write a mark of the current state, and delete marks that have long expired at the broker."""
     row = connection.execute(
         text(f"""
             SELECT clock_timestamp() AS at,
@@ -220,10 +220,10 @@ def find_forgotten_actions(
     connection: Connection, kept: Mark | None, lacking: Sequence[Mark]
 ) -> list[ToldAction] | None:
     """
-    Return what marks name that operators did, and the database lacks.
+    Return the operator actions that the marks list and the database lacks.
 
-    None where nobody knows: the broker has let go of marks since the last one that the database has, no relay
-    wrote any for a while, or an earlier release did.
+    Return None if they are unknown: the broker has dropped marks since the database's last one, no relay
+    wrote marks for a while, or an earlier release wrote them.
     """
     named: dict[ToldAction, None] = {}
     before = kept
@@ -247,7 +247,7 @@ def find_unknown(connection: Connection, marks: Collection[Mark]) -> list[Mark]:
     """
     Return those marks that this database doesn't have, or whose event or link it doesn't have; oldest first.
 
-    Left out: what was deleted as too old, and what is part of a loss that was found before.
+    Marks that were deleted as too old, or that belong to a known loss, are excluded.
     """
     if not marks:
         return []
@@ -293,7 +293,7 @@ def find_newest(connection: Connection, *, before: datetime | None = None) -> Ma
 
 
 def adopt_marks(connection: Connection, marks: Sequence[Mark], forgotten_id: UUID) -> None:
-    """Take marks as part of a loss, so that it is found once."""
+    """Store marks as part of a loss, so that the loss is detected only once."""
     _insert(connection, marks, forgotten_id=forgotten_id)
 
 

@@ -1,7 +1,7 @@
 """
 The order in which the hosts of a database URL are tried.
 
-The driver tries them as they stand, for every session anew. A frozen host accepts the connection and never
+The driver tries the hosts in URL order for every new session. A frozen host accepts the connection and never
 answers, so each new session would wait for `connect_timeout` before it reaches the promoted standby.
 """
 
@@ -15,12 +15,12 @@ from infra.database_hosts import Host, hosts_of
 
 Session = TypeVar("Session", bound=psycopg.Connection[Any])
 
-# After that the URL's order counts again: it may say which replica is the nearest.
+# After this time the URL's order applies again: it may list the nearest replica first.
 PREFERRED_SECONDS: Final = 60.0
 
 
 class HostOrder:
-    """Tries a host first for a while when the hosts before it cost a time-out; safe in several threads."""
+    """Prefers the host that answered for a while after the hosts before it timed out. Thread-safe."""
 
     def __init__(self) -> None:
         self._preferred: tuple[Host | None, float] = (None, 0.0)

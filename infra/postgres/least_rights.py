@@ -1,9 +1,9 @@
 """
-What the rights of each kind of process come down to once no process of an older release is left.
+Least-privilege rights of each kind of process, applied once no process of an older release is left.
 
-`infra.postgres.roles` says which tables a role works with, which is what the release before needs too. From
-`migrate --contract` on, and in a new database from the beginning, a role writes and reads only the columns
-here, and the database itself refuses the kinds of rows that are another process's business.
+`infra.postgres.roles` grants whole tables, which the previous release needs. After `migrate --contract`, and
+in a new database, a role reads and writes only the columns listed here, and the database rejects kinds of
+rows that belong to another process.
 """
 
 import hashlib
@@ -26,7 +26,7 @@ def _all_but(table: str, *others: str) -> Columns:
     return tuple(column for column in columns if column not in others)
 
 
-# Which transaction a row belongs to is the server's word: the chain and the subtotals go by it.
+# Only the server sets `xact`: the hash chain and the subtotals depend on it.
 _POSTED: Final = _all_but("postings", "xact")
 _TOLD: Final = _all_but("events", "xact")
 _PUBLIC_KEYS: Final = _all_but("holdfast_keys", "private_encrypted")
@@ -37,7 +37,7 @@ _LINE_CONTENT: Final = (
 )
 _CREDIT_STATE: Final = _all_but("bank_credits", "credit_id", "assigned_payment_id", *_LINE_CONTENT)
 _DEBIT_STATE: Final = _all_but("bank_debits", "debit_id", "reason", *_LINE_CONTENT)
-# What was agreed of a hold, which nobody changes, the owner included.
+# The agreed terms of a hold. They are immutable, even for the owner.
 HOLD_TERMS: Final = (
     *("hold_id", "payment_id", "shop_id", "order_id", "seller_id", "amount_minor", "fee_bps", "currency"),
     *("protection_days", "day_seconds", "held_at", "release_at", "funding"),
@@ -65,15 +65,15 @@ _OF_WORKERS: Final[Mapping[str, Mapping[str, Columns]]] = {
     "events": {"i": _TOLD},
 }
 
-# No operator opens what a seller has sealed.
+# Operators cannot decrypt sellers' encrypted payloads.
 _FOR_OPERATORS: Final[Mapping[str, Mapping[str, Columns]]] = {
     "sealing_keys": {"r": ("kid", "encrypted_under")},
     "password_attempts": {"r": _all_but("password_attempts", "sealed")},
 }
 
-# By role, table and letter; a letter without columns goes. What is not named here stays as it is.
+# Columns by role, table and privilege letter. An empty tuple revokes the privilege; unlisted ones stay.
 NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
-    # It may confirm an order by a credit that lies in suspense, and can neither make one nor take one back.
+    # May confirm an order with a credit in suspense, but can neither create nor reverse a credit.
     "payment": {
         **_OF_WORKERS,
         "payments": {"u": _PAYMENT_STATE},
@@ -102,7 +102,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         },
         "claims": {"u": _all_but("claims", "claim_id", "shop_id", "seller_id", "currency", "hold_id")},
     },
-    # What was asked for stays as it was asked for, and no withdrawal is called an operator's.
+    # The requested fields are immutable, and the worker cannot mark a withdrawal as an operator's.
     "payout": {
         **_OF_WORKERS,
         "withdrawals": {
@@ -125,7 +125,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "bank_debits": {"u": ("judged_at", "booked_as")},
         "credit_returns": {"u": _RETURN_STATE},
     },
-    # It looks after everything and decides nothing: it notes when it put something back on its way.
+    # The relay monitors and decides nothing: it records when it rescheduled or re-published something.
     "relay": {
         **_OF_WORKERS,
         "holds": {"u": ("rearmed_at",)},
@@ -152,7 +152,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
     },
 }
 
-# Which kinds of rows are whose: column by table, then by role. Another worker's login is refused them.
+# By table: the column that holds a row's kind, and the kinds of each role. Other workers are refused them.
 _K = PostingKind
 _MATCHED: Final = (_K.CREDIT_CLAIMED, _K.PAYMENT_FUNDED)
 KINDS: Final[Mapping[str, tuple[str, Mapping[str, tuple[str, ...]]]]] = {
@@ -190,14 +190,14 @@ KINDS: Final[Mapping[str, tuple[str, Mapping[str, tuple[str, ...]]]]] = {
                 *(_K.REFUND_RETURNED, _K.FEES_PAYOUT_FAILED, _K.FEES_PAYOUT_RETURNED),
                 *(_K.FEES_PAYOUT_PAID_LATE, _K.RECOVERED_PAYOUT_FAILED, _K.RECOVERED_PAYOUT_RETURNED),
                 *(_K.RECOVERED_PAYOUT_PAID_LATE, _K.SHOP_PAYOUT_SETTLED),
-                # Of lines that prove its instructions.
+                # For statement lines that confirm its bank instructions.
                 *(_K.CREDIT_CLAIMED, _K.DEBIT_EXPLAINED, _K.CASH_ARRIVED, _K.CASH_LEFT),
                 *(_K.CREDIT_SENT_BACK, _K.CREDIT_CAME_AGAIN, _K.RETURN_COST_BORNE, _K.SHORTAGE_REFUNDED),
             ),
         },
     ),
 }
-# What operators alone book, through `holdfast`.
+# Posting kinds that only operators book, through `holdfast`.
 OF_OPERATORS: Final = frozenset(
     {_K.PAYOUT_CANCELLED, _K.PAYOUT_ADVANCED, _K.FEES_PAYOUT_RESERVED, _K.RECOVERED_PAYOUT_RESERVED}
     | {_K.OWN_MONEY_IN, _K.OWN_MONEY_OUT, _K.INCOME_BOOKED, _K.COST_BOOKED}
@@ -207,9 +207,9 @@ OF_OPERATORS: Final = frozenset(
 
 def guard_statements(role_names: Mapping[str, str]) -> list[str]:
     """
-    Return SQL that makes the guards which refuse rows; for the owner, again and again.
+    Return idempotent SQL, run by the owner, that creates the guard triggers.
 
-    A trigger that is there as it should be is left alone: making it anew would lock its table.
+    An up-to-date trigger is left alone: recreating it would lock its table.
 
     Args:
         role_names: the group role of each kind of process.
@@ -233,8 +233,8 @@ def guard_statements(role_names: Mapping[str, str]) -> list[str]:
     ]
 
 
-# What one operator may lower and not raise. The functions that do it look at the old value first, which
-# may be lowered at this moment, or have been since the snapshot at which the caller looks.
+# Limits that a single operator may lower but not raise. The functions that lower them read the old value
+# first, and a concurrent transaction may lower it at that moment or after the caller's snapshot.
 LOWERED_ALONE: Final[Mapping[str, Columns]] = {
     "bounds": ("amount_minor", "per_day_minor"),
     "withdrawal_limits": ("per_withdrawal_minor", "per_day_minor", "per_hour_count"),
@@ -285,7 +285,7 @@ END $guards$
 
 
 def _refuse_foreign_kinds(table: str, role_names: Mapping[str, str]) -> tuple[str, str]:
-    """Return a function and its trigger, which ask once for each kind that a statement has written."""
+    """Return a function and its trigger, which check each kind that a statement wrote, once per kind."""
     column, kinds = KINDS[table]
     function = f"""
 DO $guards$ BEGIN
@@ -311,11 +311,11 @@ def _is_foreign(kinds: Mapping[str, tuple[str, ...]], role_names: Mapping[str, s
     """
     SQL for whether `kind` is one that the user of this session may not write.
 
-    Whoever has no worker's role, or an operator's beside it, writes what the grants let through.
+    A user with no worker role, or with the operator role as well, is limited only by the grants.
     """
 
     def has_role(process: str) -> str:
-        # A role that is not there, as after a dump was read elsewhere, refuses nothing.
+        # A missing role, as after a dump is restored on another server, refuses nothing.
         return f"coalesce(pg_has_role(to_regrole('{role_names[process]}'), 'USAGE'), false)"
 
     owners: dict[str, list[str]] = {}

@@ -12,12 +12,12 @@ from infra.postgres.engine import bound_waits, lift_time_outs
 from infra.postgres.session import connection_arguments, prepare_sessions, time_limits
 
 LOCK_TIMEOUT_MS = 5_000
-# A statement may take hours; so often it is asked whether the server still lives.
+# A statement may take hours; the server's liveness is checked at this interval.
 _ANSWER_SECONDS = 30.0
 
 
 class MisplacedSchema(Exception):
-    """Migrating would begin a second ledger; the sentence says what to do."""
+    """Migrating would create a second ledger; the message says what to do."""
 
 
 def _config(connection: Connection | None = None) -> Config:

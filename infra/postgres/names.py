@@ -1,16 +1,16 @@
 """
-Two people are two, in SQL: what table checks and the audit hold against two names.
+Dual control in SQL: how check constraints and the audit compare the names of maker and checker.
 
-`ledger.names` is the rule, and commands ask it before they write. This is the backstop behind it, in what
-every PostgreSQL can do: whom it calls one person, the rule does too, and a test holds the two together.
+`ledger.names` defines the rule, and commands apply it before they write. This module is the backstop, in SQL
+that every PostgreSQL supports. Names that are equal here are also equal under the rule; a test checks that.
 """
 
 
 def is_same_person(one: str, other: str) -> str:
-    """SQL for `ledger.names.is_same_person` of two SQL expressions, as far as case and space around go."""
+    """Return SQL for `ledger.names.is_same_person`, covering only case and surrounding spaces."""
     return f"lower(trim({one})) = lower(trim({other}))"
 
 
 def are_two_people(one: str, other: str) -> str:
-    """SQL for its opposite; unknown, so no violation of a check, where a name is missing."""
+    """Return SQL for the negation; a missing name yields NULL, which passes a check constraint."""
     return f"lower(trim({one})) <> lower(trim({other}))"

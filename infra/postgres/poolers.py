@@ -1,4 +1,4 @@
-"""Whether a pooler gives one client the server's session for itself, or lends it out by the transaction."""
+"""Detects whether a pooler uses session pooling or shares backends between transactions."""
 
 import select
 import time
@@ -7,16 +7,15 @@ from contextlib import closing
 import psycopg
 from psycopg.pq import ExecStatus
 
-# Behind one address may be several poolers, so that one witness alone may have come to another one.
+# Several poolers may share one address, so a single witness connection may reach a different one.
 _WITNESSES = 3
-# A pool that others use too mixes sessions anew with each statement.
+# A pool that other clients use too reassigns backends with each statement.
 _ROUNDS = 4
-# Whoever is served no session in this time while we keep ours: ours is ours.
+# If a witness gets no backend within this time while we stay connected, our backend is not shared.
 _PATIENCE_SECONDS = 1.0
 _CONNECT_SECONDS = 5
 
-# The server's process behind a session, as two columns. When it began tells it from one before it that had
-# the same number.
+# Identifies a session's backend by pid and start time; the start time guards against pid reuse.
 BACKEND = """
     pg_catalog.pg_backend_pid(), coalesce((
         SELECT CAST(extract(epoch FROM backend_start) * 1000000 AS bigint)
@@ -33,9 +32,9 @@ def shares_its_backend(connection: psycopg.Connection) -> bool:
     """
     Tell whether a pooler lends this session's process to others between two statements.
 
-    Asked with witnesses, second clients of the pooler: an idle pool gives both the same process, a pool that
-    takes turns or is used by others gives us another one than a moment ago. A client that has its own is
-    always answered by that one, and no other ever is.
+    The test opens witnesses: extra clients of the pooler. An idle pool gives both clients the same backend; a
+    round-robin or busy pool changes our backend between statements. With session pooling our backend never
+    changes and serves no other client.
     """
     mine = _backend_of(connection)
     for _ in range(_WITNESSES):

@@ -1,4 +1,4 @@
-"""Whether a database takes writes, asked as a step does: by writing, in the rights of whoever asks."""
+"""Probes whether a database accepts writes by writing a row with the caller's own rights."""
 
 import os
 
@@ -6,8 +6,8 @@ from sqlalchemy import Connection, text
 
 from infra.postgres.client_deadlines import PING_SECONDS, BoundedConnection
 
-# More than fits into a row, and nothing that can be compressed: it takes new pages, as a step does, so a full
-# disk shows.
+# Larger than a row and incompressible: the write needs new pages, as a unit of work does, so a full disk is
+# detected.
 _ROOM_BYTES = 16 * 1024
 _STATEMENT_MS = 3_000
 _STANDBY_ATTRIBUTES = {"standby", "prefer-standby", "read-only"}
@@ -19,14 +19,14 @@ class ReadOnlyServer(Exception):
 
 def must_take_writes(connection: Connection) -> None:
     """
-    Write what a step writes, a row of the outbox, in the caller's transaction, which must be rolled back.
+    Write an outbox row, as a unit of work does. The caller must roll the transaction back.
 
     Raises:
         SQLAlchemyError: it can't be written.
     """
     driver = connection.connection.driver_connection
     if isinstance(driver, BoundedConnection):
-        # Whoever asks wants to know soon. The next use of the session sets its own deadline.
+        # A probe must fail fast. The next use of the session sets its own deadline.
         driver.answer_seconds = PING_SECONDS
     connection.execute(text(f"SET LOCAL statement_timeout = {_STATEMENT_MS}"))
     connection.execute(
@@ -40,7 +40,7 @@ def must_take_writes(connection: Connection) -> None:
 
 def must_be_the_primary(connection: Connection) -> None:
     """
-    Refuse to read on from a server that is read-only, unless the URL asks for such a one by libpq's word.
+    Reject a read-only server, unless the URL's `target_session_attrs` asks for one.
 
     Raises:
         ReadOnlyServer: it is; the session is not used again.

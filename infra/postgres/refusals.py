@@ -1,4 +1,4 @@
-"""Which connections can never come about as things are set: waiting would not help, so nobody waits."""
+"""Detects connection errors caused by configuration, for which retrying cannot help."""
 
 import os
 import re
@@ -9,9 +9,9 @@ from sqlalchemy.exc import DBAPIError
 from infra.database_hosts import conninfo_of
 from infra.postgres.session import UnfitDatabase
 
-# libpq keeps no SQLSTATE of a connection that was refused; these are the words of PostgreSQL, PgBouncer and
-# libpq. What is said in another language is waited for, and logged in that language. A wrong password or
-# user is no such case: it may be the server that is being mended.
+# libpq reports no SQLSTATE for a refused connection, so these patterns match the messages of PostgreSQL,
+# PgBouncer and libpq. A message in another language is logged as it is and retried. A wrong password or user
+# is retried too: the server may be under repair.
 _UNKNOWN_DATABASE = re.compile(r'database "[^"]*" does not exist|no such database')
 _REFUSED_OPTION = re.compile(
     r"unsupported startup parameter|unrecognized configuration parameter|invalid value for parameter"
@@ -21,18 +21,18 @@ _REFUSED_OPTION = re.compile(
 _WRONG_VALUE = re.compile(
     r'invalid [a-z_ ]+value|invalid connection option|(root )?certificate file "|private key file "'
 )
-# How psycopg begins what each of several hosts said.
+# psycopg's prefix for each host's error when there are several hosts.
 _EACH_HOST = re.compile(r"^- host", re.MULTILINE)
 
 
 def why_waiting_is_vain(error: BaseException, database_url: str) -> str | None:
-    """Say what must be mended before a session can come about; None where one may with time."""
+    """Return the configuration error that prevents connecting; None if a retry may succeed."""
     cause = error.orig if isinstance(error, DBAPIError) else None
     if isinstance(cause, UnfitDatabase):
         return str(cause)
     if cause is None or getattr(cause, "sqlstate", None) is not None:
         return None
-    # A fault on our side holds for every host, also where another one was not reached, as on IPv6.
+    # A client-side error applies to every host, even if another host was unreachable, as on IPv6.
     if _WRONG_VALUE.search(str(cause)):
         return f"libpq can't work with HOLDFAST_DATABASE_URL ({_reason(str(cause))}): mend it"
     _, *by_host = _EACH_HOST.split(str(cause))
@@ -53,7 +53,7 @@ def _why(said: str, fields: Mapping[str, str]) -> str | None:
 
 
 def _reason(said: str) -> str:
-    """Return the last part of the line that says why, which names no place and no user."""
+    """Return the end of the error line: the reason, without host or user."""
     line = next(
         line
         for line in said.splitlines()

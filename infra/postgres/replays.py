@@ -1,4 +1,4 @@
-"""What is heard again after the database forgot: asked for once, done by one relay at a time."""
+"""Replays of inbound messages after data loss: requested once, run by one relay at a time."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -14,9 +14,9 @@ class ReplayState(StrEnum):
 
     ASKED = "asked"
     IN_ORDER = "in_order"
-    """What came in is published again, in the order in which it came."""
+    """Inbound messages are re-published in their original order."""
     DEFERRED = "deferred"
-    """What had to wait for money that is held anew."""
+    """Second pass, for messages that had to wait until money was held again."""
     FINISHED = "finished"
 
 
@@ -41,7 +41,7 @@ class Replay:
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """What one window adds."""
+    """The progress made in one window of the stream."""
 
     next_offset: int | None = None
     reached_at: datetime | None = None
@@ -55,7 +55,7 @@ _COLUMNS = """replay_id, since, asked_by, asked_at, state, first_offset, last_of
 
 
 def ask_for_replay(connection: Connection, *, since: datetime, asked_by: str, why: str) -> bool:
-    """Ask the relay to have heard again what came since; False where one is under way already."""
+    """Request a replay of messages received since `since`; return False if one is already under way."""
     return bool(
         connection.execute(
             text("""
@@ -68,7 +68,7 @@ def ask_for_replay(connection: Connection, *, since: datetime, asked_by: str, wh
 
 
 def find_newest_replay(connection: Connection) -> Replay | None:
-    """Return the one that is under way, or else the last."""
+    """Return the replay that is under way, or else the most recent one."""
     row = connection.execute(
         text(f"SELECT {_COLUMNS} FROM replays ORDER BY replay_id DESC LIMIT 1")
     ).one_or_none()
@@ -91,7 +91,7 @@ def is_replay_open(connection: Connection) -> bool:
 
 
 def lease_replay(connection: Connection, *, lease_seconds: float) -> Replay | None:
-    """Become the one relay that does what is asked for; None where nothing is, or another relay is at it."""
+    """Take the lease on the open replay; return None if there is none or another relay holds it."""
     row = connection.execute(
         text(f"""
             UPDATE replays SET leased_until = clock_timestamp() + make_interval(secs => :lease)
@@ -120,7 +120,7 @@ def extend_lease(connection: Connection, replay_id: int, *, lease_seconds: float
 def begin_replay(
     connection: Connection, replay_id: int, *, first_offset: int, last_offset: int, is_complete: bool
 ) -> None:
-    """Note what of the stream is to be heard again; what comes later has come to this database."""
+    """Record the offset range to replay; later messages have reached this database."""
     connection.execute(
         text("""
             UPDATE replays SET state = 'in_order', first_offset = :first, next_offset = :first,
@@ -132,7 +132,7 @@ def begin_replay(
 
 
 def advance_replay(connection: Connection, replay_id: int, progress: Progress) -> None:
-    """Note what has been heard again. The time that is reached never goes back, nor ahead of the asking."""
+    """Record progress. `reached_at` never decreases and never passes `asked_at`."""
     connection.execute(
         text("""
             UPDATE replays SET next_offset = coalesce(:next, next_offset), published = published + :published,
@@ -152,7 +152,7 @@ def advance_replay(connection: Connection, replay_id: int, progress: Progress) -
 
 
 def begin_deferred(connection: Connection, replay_id: int) -> None:
-    """Go over the stream once more, for what had to wait; releases are free again."""
+    """Start the second pass, for deferred messages; releases are no longer limited."""
     connection.execute(
         text("""
             UPDATE replays SET state = 'deferred', next_offset = first_offset
@@ -173,7 +173,7 @@ def finish_replay(connection: Connection, replay_id: int) -> None:
 
 
 def give_up_replay(connection: Connection) -> int | None:
-    """End the one that is under way, wherever it is; return its id, None where there is none."""
+    """Abort the replay that is under way; return its id, or None if there is none."""
     return connection.execute(
         text("""
             UPDATE replays SET state = 'finished', finished_at = clock_timestamp(), is_complete = false
@@ -184,17 +184,17 @@ def give_up_replay(connection: Connection) -> int | None:
 
 def find_release_limit(connection: Connection) -> datetime | None:
     """
-    Return until when a hold may have been due to be released now; None where nothing limits it.
+    Return the latest due time of holds that may be released now; None if there is no limit.
 
-    A dispute or a refund that the database forgot must find the hold that it found the first time. So while
-    a replay goes on in order, time goes on for releases as far as the replay has come.
+    A dispute or refund lost in a restore must find the same hold as it did the first time. So during the
+    in-order pass, releases advance only as far as the replay has.
     """
     return connection.execute(
         text("SELECT reached_at FROM replays WHERE state IN ('asked', 'in_order')")
     ).scalar_one_or_none()
 
 
-# Of what releases before took in, the source lacks the scope.
+# Inbox rows written by earlier releases have a source without the scope.
 _IS_THAT: Final = "i.source IN (g.source, split_part(g.source, '#', 1)) AND i.event_id = g.id"
 
 

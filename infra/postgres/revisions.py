@@ -1,11 +1,11 @@
 """
-The revisions of the schema, and whether this code can work on the one that a database is at.
+Schema revisions, and whether this code is compatible with a database's revision.
 
 Migrations come in two kinds, told apart by their file names. Most *expand*: they add, and the release before
 keeps running on what they leave. A `NNNN_contract_….py` takes away what no running code uses any more, and is
 carried out apart, when every process of older releases has ended. See docs/changing.md.
 
-Every process asks at its start, so only the names are read: loading Alembic and the migrations is slow.
+Every process checks at startup, so only file names are read: loading Alembic and the migrations is slow.
 """
 
 from functools import cache
@@ -36,7 +36,7 @@ def _scripts_in(folder: Path) -> tuple[Script, ...]:
 
 
 def misplaced_schema(connection: Connection) -> str | None:
-    """Say so where our tables lie in another schema than the one in which every session looks."""
+    """Return an error message if Holdfast's tables are outside the sessions' search path."""
     found = connection.execute(
         text(
             """
@@ -77,7 +77,7 @@ def head_revision() -> str:
 
 
 def needed_revision() -> str:
-    """Return the oldest revision that this code can work on: all that expands must have been carried out."""
+    """Return the oldest revision that this code can run on: the last expand migration."""
     return next(script.revision for script in reversed(_scripts()) if not script.contracts)
 
 
@@ -92,8 +92,8 @@ def schema_problem(connection: Connection) -> str | None:
     """
     Say why this code cannot work on the database's schema, and what to do; None if it can.
 
-    A schema that is newer than this code is fine, as long as it has only expanded: that is how a new release
-    is rolled out. What contracts names the oldest code that it leaves running.
+    A newer schema is compatible as long as it has only expanded; rolling upgrades rely on that. A contract
+    migration records the oldest code that it still supports.
     """
     current = current_revision(connection)
     known = [script.revision for script in _scripts()]

@@ -18,7 +18,7 @@ def find_missing_rights(connection: Connection) -> list[str]:
     roles, tables, rights, columns = zip(*wanted, strict=True)
     return list(
         connection.execute(
-            # A role that is not there is somebody's decision: then logins have rights of their own.
+            # A missing group role is taken as deliberate: logins then have their own rights.
             text("""
                 SELECT DISTINCT g.role || ': ' || g.wanted || ' on ' || g.name
                 FROM unnest(CAST(:roles AS text[]), CAST(:tables AS text[]), CAST(:rights AS text[]),
@@ -39,7 +39,8 @@ def may_everybody_create(connection: Connection) -> bool:
     """
     Whether any login may make tables and functions beside ours, as in databases of PostgreSQL 14 and before.
 
-    An update of the server keeps that right. One of theirs could then be taken for ours, by the owner too.
+    A server upgrade keeps that right. Any session, even the owner's, could then resolve such an object in
+    place of Holdfast's.
     """
     return bool(
         connection.execute(text("SELECT has_schema_privilege('public', 'public', 'CREATE')")).scalar_one()

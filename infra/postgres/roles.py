@@ -1,5 +1,5 @@
 """
-Who may do what in the database: one group role for each kind of process, with only what it needs.
+Database privileges: one least-privilege group role for each kind of process.
 
 `holdfast migrate` grants it, docs/database-roles.md shows it, and tests compare both with the database and
 try what each role must not do. Nobody, not even the owner, may change or delete what was posted or chained.
@@ -21,7 +21,7 @@ _PREFIX: Final = "holdfast_"
 LETTERS: Final = {"r": "SELECT", "i": "INSERT", "u": "UPDATE", "d": "DELETE"}
 _INSERT_ONLY: Final = ("postings", "chain_links", "chain_heads")
 
-# What every process needs to start, to know who speaks, and to pass on what follows.
+# Tables that every process needs to start, authenticate senders and publish its results.
 _ALL_WORKERS: Final = {
     "alembic_version": "r",
     "deployment": "r",
@@ -97,7 +97,7 @@ _WRITTEN_FOR_OPERATORS: Final = {
     "operator_actions": "ri",
     "forgotten": "ru",
 }
-# What is written of operators themselves: no login of theirs ever could.
+# Tables about operators themselves, which an operator's login could never write.
 WRITTEN_ABOUT_OPERATORS: Final = {
     "deployment": "ru",
     "operators": "riu",
@@ -105,7 +105,7 @@ WRITTEN_ABOUT_OPERATORS: Final = {
     "bounds": "riud",
     "bound_uses": "riu",
 }
-# By these an operator's login writes; each asks or notes whose login it is.
+# An operator's login writes through these functions; each checks or records whose login it is.
 _FUNCTIONS_OF_OPERATORS: Final = (
     "give_instruction",
     "approve_proposal",
@@ -129,7 +129,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         **_ALL_WORKERS,
         **_EVENTS_IN,
         **_BANK_LINES,
-        # What a shop can bear of a shortage.
+        # To compute how much of a shortage a shop can bear.
         "balance_lines": "r",
         "taken_parts": "r",
         "claims": "r",
@@ -163,7 +163,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "withdrawals": "riu",
         "withdrawal_limits": "r",
         "withdrawal_reviews": "r",
-        # The release before reads the pauses themselves.
+        # The previous release reads this table directly.
         "payout_pauses": "r",
         "stopped_payouts": "r",
         "seller_freezes": "r",
@@ -181,14 +181,14 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "bank_accounts": "r",
         "bank_cursors": "riu",
         "receivables": "riu",
-        # What was forgotten is compared with all that the bank was ever told.
+        # Data lost in a restore is reconciled with every instruction ever sent to the bank.
         "forgotten": "ru",
         "shop_payouts": "r",
         "operator_actions": "r",
         "seal": "r",
         "chain_progress": "r",
     },
-    # Reads the books, and writes only which questions came and what was answered.
+    # Reads the books, and writes only the requests it received and their answers.
     "query": {
         **_ALL_WORKERS,
         **_EVENTS_IN,
@@ -244,7 +244,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "password_attempts": "r",
         "withdrawals": "r",
         "withdrawal_reviews": "r",
-        # It pauses them when money is missing; only people resume.
+        # The relay pauses payouts when money is missing; only operators resume them.
         "payout_pauses": "ri",
         "stopped_payouts": "r",
         "seller_freezes": "r",
@@ -272,7 +272,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
     # The `holdfast` command, except `migrate` and `recover`, which belong to the owner. It writes through
     # functions alone.
     "operator": {**_EVERYTHING_READ, **_KEYS},
-    # Whoever only looks, as an exporter of figures or an accountant: no secrets, not even encrypted ones.
+    # Read-only users, such as a metrics exporter or an accountant: no secrets, not even encrypted ones.
     "viewer": {
         **{
             table: "r"
@@ -293,11 +293,11 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
 
 
 class NotGranted(Exception):
-    """Who asks may not grant rights, and nothing was granted; the sentence says what to do."""
+    """The current user may not grant rights, and nothing was granted; the message says what to do."""
 
 
 class RolesMissing(NotGranted):
-    """The group roles do not exist, and who migrates may not create them."""
+    """The group roles do not exist, and the migrating user may not create them."""
 
 
 class NotTheOwner(NotGranted):
@@ -310,7 +310,7 @@ def role_name(process: str) -> str:
 
 
 def role_statements() -> list[str]:
-    """Return SQL that creates the group roles where they are missing; for whoever may create roles."""
+    """Return SQL that creates the missing group roles; it needs a user who may create roles."""
     return [
         # Roles belong to the whole server, where two databases may be set up at once.
         f"DO $$ BEGIN CREATE ROLE {role_name(process)} NOLOGIN;"
@@ -320,7 +320,7 @@ def role_statements() -> list[str]:
 
 
 def rights_of(process: str, *, narrowed: bool) -> dict[str, dict[str, Columns | None]]:
-    """Return the columns of each letter of each table that a role has; None is the whole table."""
+    """Return a role's columns by table and privilege letter; None means the whole table."""
     of_process = NARROWED.get(process, {}) if narrowed else {}
     rights: dict[str, dict[str, Columns | None]] = {
         table: {letter: of_process.get(table, {}).get(letter) for letter in letters}
@@ -343,7 +343,7 @@ def grant_statements(*, narrowed: bool) -> list[str]:
     names = {process: role_name(process) for process in GRANTS}
     statements = [
         f"REVOKE UPDATE, DELETE, TRUNCATE ON {', '.join(_INSERT_ONLY)} FROM CURRENT_USER, PUBLIC",
-        # What was granted on a table's columns goes with it, so this visits each column: once for all roles.
+        # This also revokes column grants, so it visits every column: run it once for all roles.
         f"REVOKE ALL ON ALL TABLES IN SCHEMA public FROM {', '.join(names.values())}",
         f"GRANT USAGE ON SCHEMA public TO {', '.join(names.values())}",
     ]
@@ -369,7 +369,7 @@ def grant_statements(*, narrowed: bool) -> list[str]:
 
 
 def _until_proven() -> str:
-    """Return SQL that lets operators write by themselves as long as a name is only said."""
+    """Return SQL that lets operators write directly while their names are still self-declared."""
     grants = "; ".join(
         f"GRANT {', '.join(LETTERS[letter] for letter in letters)} ON {table} TO {role_name('operator')}"
         for table, letters in _WRITTEN_FOR_OPERATORS.items()
@@ -411,7 +411,7 @@ def grant_roles(connection: Connection) -> None:
         text("SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = 'postings'::regclass")
     ).scalar_one():
         raise NotTheOwner("rights stay as they were granted: the tables belong to another database user")
-    # Also where there are no group roles: it is about every login.
+    # Runs even without group roles: it applies to every login.
     connection.execute(text(LOOK_AT_TEMPORARY_TABLES_LAST))
     missing = connection.execute(
         text("SELECT count(*) FROM unnest(CAST(:names AS text[])) AS name WHERE to_regrole(name) IS NULL"),

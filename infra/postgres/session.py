@@ -1,8 +1,8 @@
 """
-What every session is given, whatever the server, its database, our role or a pooler would give it.
+Settings for every session, overriding the defaults of the server, database, role and pooler.
 
-Settings go in one statement after connecting, not in the start parameter `options`: a pooler refuses that, or
-drops it in silence. Then the session is asked for what it has, and refused where that is something else.
+Settings are applied in one statement after connecting, not in the startup parameter `options`, which a pooler
+rejects or silently drops. They are then read back, and the session is rejected if they differ.
 """
 
 import threading
@@ -18,8 +18,8 @@ from infra.postgres.poolers import BACKEND, Backend, shares_its_backend
 
 OLDEST_VERSION = 150_000
 
-# What the code relies on, in PostgreSQL's own words. `default_transaction_read_only` is not among them: who
-# sets it fences a server off or keeps a full disk from filling, and that is no default to talk over.
+# Settings that the code relies on. `default_transaction_read_only` is deliberately absent: administrators set
+# it to fence a server or protect a full disk, and sessions must not override that.
 _ALWAYS: Mapping[str, str] = {
     "timezone": "UTC",
     # `infra.postgres.arrays` packs text itself.
@@ -41,7 +41,8 @@ _ALWAYS: Mapping[str, str] = {
     # Compiling a statement takes longer than any of ours does, and estimates decide when.
     "jit": "off",
 }
-# A commit that is acknowledged is on disk, here and on a synchronous standby. What waits for more may.
+# An acknowledged commit is on disk, locally and on a synchronous standby. The stricter `remote_apply` is
+# kept.
 _DURABLE = """
     pg_catalog.set_config('synchronous_commit', CASE pg_catalog.current_setting('synchronous_commit')
         WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, false)
@@ -56,11 +57,11 @@ _IS_UNBOUNDED = "coalesce(pg_catalog.current_setting('transaction_timeout', true
 
 
 class UnfitDatabase(psycopg.OperationalError):
-    """A session came about, and it is none to work with; the sentence says why and what to do."""
+    """The connection succeeded but the session is unusable; the message says why and what to do."""
 
 
 def connection_arguments(database_url: str, application_name: str) -> dict[str, Any]:
-    """Return what a connection is opened with: where the URL leads, our name, how long to wait."""
+    """Return the connection arguments: the URL's fields, the application name and time-outs."""
     return {
         **conninfo_of(database_url),
         "application_name": application_name,
@@ -76,7 +77,7 @@ def connection_arguments(database_url: str, application_name: str) -> dict[str, 
 
 
 def time_limits(*, statement_ms: int, lock_ms: int, idle_in_transaction_ms: int) -> dict[str, str]:
-    """Return the settings that end what takes too long; 0 is never."""
+    """Return the time-out settings; 0 disables a time-out."""
     return {
         "statement_timeout": str(statement_ms),
         "lock_timeout": str(lock_ms),
@@ -86,19 +87,19 @@ def time_limits(*, statement_ms: int, lock_ms: int, idle_in_transaction_ms: int)
 
 def prepare_sessions(engine: Engine, limits: Mapping[str, str]) -> None:
     """
-    Have every new session of an engine set up and looked at before anybody uses it.
+    Configure and verify every new session of an engine before its first use.
 
-    What is unfit raises `UnfitDatabase`, which callers of the engine get as SQLAlchemy's OperationalError.
+    An unusable session raises `UnfitDatabase`, which callers get as SQLAlchemy's OperationalError.
     """
     keeper = _SessionKeeper({**_ALWAYS, **limits})
-    # First of all: SQLAlchemy's own first questions already need text that is text.
+    # Runs first: SQLAlchemy's own initial queries already need text to be decoded.
     event.listen(engine, "connect", keeper.prepare, insert=True)
 
 
 class _SessionKeeper:
     def __init__(self, settings: Mapping[str, str]) -> None:
-        # The last is only looked at: in another role foreign keys and triggers are off, and who may set it
-        # is no role of ours.
+        # `session_replication_role` is only checked: another value disables foreign keys and triggers, and no
+        # Holdfast role may set it.
         self._names = (*settings, "synchronous_commit", "session_replication_role")
         self._told_names = (*self._names, "transaction_timeout")
         asked = ", ".join("pg_catalog.set_config(%s, %s, false)" for _ in settings)
@@ -136,7 +137,7 @@ class _SessionKeeper:
 
     def _set_up(self, connection: psycopg.Connection) -> None:
         given = self._ask(connection, self._give, self._values)
-        # Where somebody stands between, the number that the client was told is not the server's.
+        # Behind a pooler, the process id reported to the client differs from the backend's.
         pooled = given[0] != connection.info.backend_pid
         if pooled:
             # If sessions are shared after all, another client's prepared statement of that name would answer.
@@ -167,7 +168,7 @@ class _SessionKeeper:
         return row
 
     def _is_shared(self, connection: psycopg.Connection, backend: Backend) -> bool:
-        """Look closely at a pooler's first session, and where another of ours seems to be the same one."""
+        """Test for a shared backend on a pooler's first session, or if two sessions report the same one."""
         with self._lock:
             known = [other for session, other in self._backends.items() if not session.closed]
             self._backends[connection] = backend

@@ -1,4 +1,4 @@
-"""Several connections that see one snapshot, so that long reading is spread over them."""
+"""Parallel reads over several connections that share one snapshot."""
 
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -20,11 +20,11 @@ _WAIT_FOR_OTHERS: Final = text("SET LOCAL idle_in_transaction_session_timeout = 
 
 
 class Spread:
-    """Gives each task a connection of its own, as they get free."""
+    """Runs each task on the next free connection."""
 
     def __init__(self, connections: Sequence[Connection], pool: ThreadPoolExecutor) -> None:
         self._pool = pool
-        # Asked for now: of a session that was lost nobody tells it.
+        # Fetched up front: a lost connection no longer exposes its driver connection.
         self._drivers = [connection.connection.driver_connection for connection in connections]
         self._free: SimpleQueue[Connection] = SimpleQueue()
         for connection in connections:
@@ -37,11 +37,11 @@ class Spread:
         return future
 
     def map(self, tasks: Iterable[Callable[[Connection], Read]]) -> list[Read]:
-        """Carry out tasks, the first ones first, and return what each of them has read."""
+        """Submit the tasks in order and return their results."""
         return [future.result() for future in [self.submit(task) for task in tasks]]
 
     def end(self) -> None:
-        """Begin nothing more, and end statements that run; a task between two of them has another soon."""
+        """Drop pending tasks and cancel running statements until every task has ended."""
         self._pool.shutdown(wait=False, cancel_futures=True)
         while not all(future.done() for future in self._begun):
             for driver in self._drivers:
@@ -62,7 +62,7 @@ class Spread:
 @contextmanager
 def spread_over(connection: Connection, count: int) -> Iterator[Spread]:
     """
-    Open so many connections that see what this one sees, whose transaction must be REPEATABLE READ.
+    Open `count` connections that share the snapshot of `connection`, which must be in REPEATABLE READ.
 
     Where the block or a task fails, whatever still runs is ended.
     """
@@ -73,10 +73,10 @@ def spread_over(connection: Connection, count: int) -> Iterator[Spread]:
         connections = []
         for _ in range(count):
             other = leaving.enter_context(connection.engine.connect())
-            # Closed without a word: it has only read, and after an error the server may have ended it.
+            # Closed without a rollback: it only reads, and after an error the server may have ended it.
             leaving.callback(other.invalidate)
             other.execution_options(isolation_level="REPEATABLE READ", postgresql_readonly=True)
-            # The text is the server's own word; this statement takes no parameter.
+            # The snapshot id comes from the server; this statement takes no bind parameter.
             other.exec_driver_sql(f"SET TRANSACTION SNAPSHOT '{snapshot}'")
             other.execute(_WAIT_FOR_OTHERS)
             lift_time_outs(other)

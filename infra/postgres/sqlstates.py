@@ -1,7 +1,7 @@
 """
-What each SQLSTATE of PostgreSQL calls for, in one table: by code, else by class, its first two characters.
+Classification of PostgreSQL's SQLSTATEs: by code, else by class (the first two characters).
 
-A test holds the table against all error classes that psycopg knows.
+A test checks the table against all error classes that psycopg knows.
 """
 
 from enum import Enum
@@ -11,14 +11,14 @@ from psycopg import errors
 
 
 class Place(Enum):
-    """Who can't: the server, this transaction, or this message."""
+    """The scope of a failure: the server, this transaction, or this message."""
 
     SERVER = "server"
-    """The server can't now, whatever is asked of it: an outage."""
+    """The server cannot serve any request now: an outage."""
     TRANSACTION = "transaction"
-    """The server works, and another try of the same may pass."""
+    """The server works, and a retry may succeed."""
     MESSAGE = "message"
-    """The statement asked for something that can't be; so will the next try."""
+    """The statement is invalid; a retry fails the same way."""
 
 
 class Entry(NamedTuple):
@@ -41,7 +41,7 @@ _SCHEMA: Final = _server("what every step needs is missing in the schema", ends_
 _DAMAGED: Final = _server("data or an index is damaged", ends_sessions=False)
 
 _ENTRIES: Final[dict[str, Entry]] = {
-    # The server can't now.
+    # Outages of the server.
     "08": _server("the connection is lost or was refused"),
     "25006": _server("the server is read-only"),
     "25P03": _server("the server ended a session whose transaction rested for too long"),
@@ -65,7 +65,7 @@ _ENTRIES: Final[dict[str, Entry]] = {
     "F0": _server("the server's configuration is wrong"),
     "XX001": _DAMAGED,
     "XX002": _DAMAGED,
-    # This transaction can't.
+    # Transient failures of a transaction.
     "0A": _TRANSACTION,  # a plan that was prepared before a migration
     "25": _TRANSACTION,
     "26": _SPOILED_SESSION,
@@ -76,7 +76,7 @@ _ENTRIES: Final[dict[str, Entry]] = {
     "57014": _TRANSACTION,
     "72": _TRANSACTION,
     "XX": _TRANSACTION,
-    # This message can't.
+    # Permanent failures of a message.
     **dict.fromkeys(
         (
             *("02", "03", "09", "0B", "0F", "0L", "0P", "0Z", "10", "20", "21", "22", "23", "24", "27"),
@@ -88,7 +88,7 @@ _ENTRIES: Final[dict[str, Entry]] = {
 
 
 def entry_of(sqlstate: str) -> Entry | None:
-    """Return what a SQLSTATE calls for; None where it is outside of the table."""
+    """Return the classification of a SQLSTATE; None if the table lacks it."""
     return _ENTRIES.get(sqlstate) or _ENTRIES.get(sqlstate[:2])
 
 

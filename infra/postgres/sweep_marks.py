@@ -1,4 +1,4 @@
-"""What the sweep notes between its rounds: how far it has read, and which queues it may not look at."""
+"""State of the overdue scan between rounds: how far it has read, and which queues it may not inspect."""
 
 from datetime import datetime
 from typing import Final
@@ -9,7 +9,7 @@ _REFUSED: Final = "refused "
 
 
 def set_mark(connection: Connection, what: str, moment: datetime) -> None:
-    """Keep a moment under a name, in place of the one before."""
+    """Store a timestamp under a name, replacing the previous one."""
     connection.execute(
         text("""
             INSERT INTO sweep_marks (what, settled_until) VALUES (:what, :moment)
@@ -20,12 +20,12 @@ def set_mark(connection: Connection, what: str, moment: datetime) -> None:
 
 
 def note_refused(connection: Connection, queue: str, *, now: datetime) -> None:
-    """Note it for `doctor`, which can't ask the broker as the relay's user."""
+    """Record a refused queue inspection for `doctor`, which can't ask the broker as the relay's user."""
     set_mark(connection, _REFUSED + queue, now)
 
 
 def find_refused(connection: Connection, *, within_seconds: float) -> list[str]:
-    """Return the queues of which the broker has lately refused to tell a relay."""
+    """Return the queues that the broker has recently refused to let a relay inspect."""
     marks = connection.scalars(
         text("""
             SELECT what FROM sweep_marks

@@ -68,12 +68,12 @@ def _moment(name: str, *, nullable: bool = False, default_now: bool = False) -> 
 
 
 def _written_by() -> Column[int]:
-    """The transaction that wrote a row, by which the hash chain goes; null of before there was one."""
+    """Return the column for the writing transaction, which the hash chain follows; null in older rows."""
     return Column("xact", Xid8, nullable=True, server_default=text("pg_current_xact_id()"))
 
 
 def _two_words() -> Sequence[Column[object]]:
-    """What one operator proposes and, under another name, another one decides, each with a reason."""
+    """Return the dual-control columns: the maker's proposal and the checker's decision, with reasons."""
     return (
         Column("proposed_by", Text, nullable=False),
         Column("proposed_why", Text, nullable=False),
@@ -90,7 +90,7 @@ def _minor(name: str) -> Column[int]:
 
 
 def _in_the_books() -> Sequence[Column[object]]:
-    """What is known of a line besides what its bank tells."""
+    """Return the columns of a statement line that do not come from the bank."""
     return (
         # The registered account of the house whose cash it moved.
         Column("cash_account", Text, nullable=True),
@@ -102,7 +102,7 @@ def _in_the_books() -> Sequence[Column[object]]:
 
 
 def _told_later() -> Sequence[Column[object]]:
-    """What a bank may tell of a line in addition to what it must; texts as they came."""
+    """Return the optional columns of a statement line; texts are stored as received."""
     return (
         Column("account", Text, nullable=True),
         Column("text", Text, nullable=True),
@@ -121,7 +121,7 @@ def _is_one_of(column: str, states: Iterable[StrEnum]) -> str:
 
 
 def _bank_words() -> Sequence[Column[object]]:
-    """What the bank said of an instruction besides its word."""
+    """Return the columns for the bank's responses to an instruction, besides its status."""
     return (
         # It refused what was handed over, clearly; and has said since, late enough, that it knows no such id.
         _moment("refused_at", nullable=True),
@@ -145,7 +145,7 @@ deployment = Table(
     Column("deployment_id", SmallInteger, primary_key=True, autoincrement=False),
     Column("protection_day_seconds", Integer, nullable=False),
     _moment("created_at", default_now=True),
-    # The revision that code must know to work on this schema; set by what contracts.
+    # The revision that code must know to work on this schema; set by contract migrations.
     Column("oldest_code", Text),
     # Since when no process takes an event in without keeping its signed message.
     _moment("signed_since", nullable=True),
@@ -234,8 +234,7 @@ bank_accounts = Table(
     Index("bank_accounts_pays_out_key", "currency", unique=True, postgresql_where=text("pays_out")),
 )
 
-# Whose money a credit is: accounts and prefixes of shops. One that has ended goes on telling so: it is never
-# another shop's.
+# Accounts and prefixes attribute a credit to a shop. An ended one still does: it is never reassigned.
 collection_accounts = Table(
     "collection_accounts",
     metadata,
@@ -338,7 +337,7 @@ signed_messages = Table(
     Column("messages", LargeBinary, nullable=False),
     # When what is sealed in them was proven and dropped.
     _moment("proven_at", nullable=True),
-    # What the relay has to prove and drop.
+    # Messages whose encrypted payloads the relay still has to prove and drop.
     Index(
         "signed_messages_unproven_idx",
         "proof_id",
@@ -346,7 +345,7 @@ signed_messages = Table(
     ),
 )
 
-# What another event asks again before its answer is there; the relay tells it then.
+# Requests repeated by another event before the answer exists; the relay sends the answer later.
 asked_again = Table(
     "asked_again",
     metadata,
@@ -366,7 +365,7 @@ events = Table(
     # JSON, not JSONB: published again it must be the same text.
     Column("data", JSON, nullable=False),
     _written_by(),
-    Index(None, "xact"),  # what the hash chain lacks
+    Index(None, "xact"),  # finds rows that are not yet chained
     Index(None, "shop_id", "occurred_at"),  # `holdfast events replay --shop --since`
     # Answers to questions, which are deleted after a week.
     Index("events_answers_idx", "occurred_at", postgresql_where=text(IS_ANSWER)),
@@ -413,9 +412,9 @@ outbox = Table(
     CheckConstraint("delay_ms >= 0", name="delay"),
     # What the relay has to publish: commands, which are no shop's, and each shop's events, oldest first.
     Index("outbox_waiting_idx", "shop_id", "next_attempt_at", postgresql_where=text("published_at IS NULL")),
-    # By which the release before takes it; goes with the next contraction.
+    # Used by the previous release; dropped by the next contract migration.
     Index("outbox_unpublished_idx", "next_attempt_at", postgresql_where=text("published_at IS NULL")),
-    # What the sweep may delete after the retention.
+    # Rows that the reconciler may delete after the retention period.
     Index("outbox_published_idx", "published_at", postgresql_using="brin"),
 )
 
@@ -468,7 +467,8 @@ recorded_messages = Table(
     Index(None, "state", "reason"),  # `holdfast quarantine list`, in bulk by reason
 )
 
-# What came when quarantine was full: counted, not kept. Senders are proven ones or '', so rows are few.
+# Messages that arrived while quarantine was full: counted, not kept. Senders are proven or '', so rows are
+# few.
 quarantine_overflow = Table(
     "quarantine_overflow",
     metadata,
@@ -491,7 +491,7 @@ operator_actions = Table(
     Column("subject", Text, nullable=False),
     Column("reason", Text, nullable=False),
     Column("details", JSONB, nullable=False),
-    # The name is only said until operators are known by their logins; this is proven.
+    # The name is self-declared until operators are known by their logins; the login is authenticated.
     Column("database_login", Text, nullable=True),
     # What it was carried out for; null for what works at once, and for the owner's own commands.
     Column("proposal_id", BigInteger, nullable=True),
@@ -503,7 +503,7 @@ operator_actions = Table(
 
 # --- operators ------------------------------------------------------------------------------------
 
-# A row is a time in which a login was somebody's, with these roles; who is removed keeps the row.
+# Each row is a period in which a login belonged to a person, with these roles; removal keeps the row.
 operators = Table(
     "operators",
     metadata,
@@ -523,7 +523,7 @@ operators = Table(
     Index("operators_person_key", "person", unique=True, postgresql_where=text("removed_at IS NULL")),
 )
 
-# What operators want done: carried out by the process `approvals`, where it takes two after an approval.
+# Operators' requests. The process `approvals` executes them, after approval where dual control applies.
 proposals = Table(
     "proposals",
     metadata,
@@ -542,7 +542,7 @@ proposals = Table(
     _moment("expires_at"),
     # One of these roles approves it.
     Column("takes_role", ARRAY(Text), nullable=True),
-    # What it is about, where another command says the second word.
+    # The proposal's subject, where the checker approves through another command.
     Column("topic", Text, nullable=True),
     # The actions that a trial has shown: amounts, old and new values.
     Column("effect", JSONB, nullable=True),
@@ -648,7 +648,7 @@ payments = Table(
     ),
     # Orders that were confirmed by less: every audit adds them up.
     Index("payments_short_idx", "shop_id", postgresql_where=text("short_minor <> 0")),
-    # Payments received but not held: the sweep reads the recent end of the table.
+    # Payments received but not held: the overdue scan reads the recent end of the table.
     Index("payments_arrival_idx", "received_at"),
     Index("payments_rejected_idx", "shop_id", postgresql_where=text("state = 'rejected'")),  # `order list`
 )
@@ -689,7 +689,7 @@ bank_credits = Table(
     Index("bank_credits_surplus_idx", "received_at", postgresql_where=text("surplus_minor > 0")),
     # Credits that people have freed of an order.
     Index("bank_credits_freed_idx", "credit_id", postgresql_where=text("freed_from <> '{}'")),
-    Index(None, "xact"),  # what the hash chain lacks
+    Index(None, "xact"),  # finds rows that are not yet chained
     CheckConstraint("amount_minor BETWEEN 1 AND 1000000000000000", name="amount"),
     CheckConstraint("(payment_id IS NULL) = (matched_at IS NULL)", name="matched"),
     CheckConstraint("taken_back_at IS NULL OR payment_id IS NULL", name="taken_back"),
@@ -752,7 +752,7 @@ holds = Table(
     _moment("release_at"),
     _moment("released_at", nullable=True),
     _moment("rearmed_at", nullable=True),
-    # Due, and its shop has as much released without a credit as it may.
+    # Due, but the shop has reached its limit on releases without a credit.
     Column("awaits_room", Boolean, nullable=True),
     # Released, and no credit stood behind it then or since; the payment says whether one does now.
     Column("is_unbacked", Boolean, nullable=True),
@@ -953,7 +953,7 @@ bank_debits = Table(
     # When its credit was found, or people said what it takes back.
     _moment("decided_at", nullable=True),
     _written_by(),
-    Index(None, "xact"),  # what the hash chain lacks
+    Index(None, "xact"),  # finds rows that are not yet chained
     CheckConstraint("amount_minor BETWEEN 1 AND 1000000000000000", name="amount"),
     UniqueConstraint("bank_id", "statement_line"),  # the business key
     # Debits whose credit has not come yet, as releases before find them, until a contraction.
@@ -1093,7 +1093,7 @@ claims = Table(
     Index("claims_of_order_idx", "shop_id", "order_id", postgresql_where=text("order_id IS NOT NULL")),
 )
 
-# What sellers owe after claims; later releases pay it off first, so it is kept and locked.
+# Sellers' debts after clawbacks; later releases pay them off first, so the balance is stored and locked.
 receivables = Table(
     "receivables",
     metadata,
@@ -1112,7 +1112,7 @@ sellers = Table(
     Column("shop_id", Text, primary_key=True),
     Column("seller_id", Text, primary_key=True),
     Column("password_hash", Text, nullable=False),
-    # That the hash is ours: see infra/security/witnesses.py. Null of a release before.
+    # Authenticates the hash: see infra/security/witnesses.py. Null in rows of an earlier release.
     Column("password_witness", LargeBinary, nullable=True),
     Column("failed_attempts", Integer, nullable=False, server_default="0"),
     _moment("locked_until", nullable=True),
@@ -1126,7 +1126,7 @@ sellers = Table(
     CheckConstraint("failed_attempts >= 0", name="failed_attempts"),
 )
 
-# Sellers to whom nothing leaves, and were: one that stands has no end.
+# Current and past freezes of sellers' payouts; an active freeze has no end time.
 seller_freezes = Table(
     "seller_freezes",
     metadata,
@@ -1200,7 +1200,7 @@ password_attempts = Table(
     CheckConstraint("(purpose = 'withdrawal') = (payout_id IS NOT NULL)", name="payout"),
     CheckConstraint("state IN ('waiting', 'counted', 'accepted', 'refused')", name="state"),
     CheckConstraint("(state IN ('waiting', 'counted')) = (sealed IS NOT NULL)", name="sealed"),
-    # Attempts still to be decided: the sweep, and the turn of each seller.
+    # Undecided attempts: for the overdue scan, and for each seller's turn.
     Index(
         "password_attempts_open_idx",
         "shop_id",
@@ -1255,11 +1255,11 @@ withdrawals = Table(
         "reserved_at",
         postgresql_where=text("reserved_at IS NOT NULL"),
     ),
-    # Those that wait: the sweep, and the operators' list.
+    # Pending withdrawals: for the overdue scan and the operators' list.
     Index("withdrawals_pending_idx", "pending_until", postgresql_where=text("state = 'pending'")),
 )
 
-# What may leave without review, for a shop as a whole, for each of its sellers, or for one of them.
+# Limits on withdrawals without review: for a shop as a whole, for each of its sellers, or for one seller.
 withdrawal_limits = Table(
     "withdrawal_limits",
     metadata,
@@ -1278,7 +1278,7 @@ withdrawal_limits = Table(
     ),
 )
 
-# What operators say about a withdrawal that waits: one proposes, another one decides.
+# Dual-control reviews of pending withdrawals: the maker proposes, the checker decides.
 withdrawal_reviews = Table(
     "withdrawal_reviews",
     metadata,
@@ -1290,8 +1290,8 @@ withdrawal_reviews = Table(
     CheckConstraint(_TWO_NAMES, name="two_names"),
 )
 
-# A shop's own money that operators pay out to it. With `withdrawals` it is the view `payouts`: what a
-# transfer pays. The destination is one in `destinations` with no seller.
+# Payouts of a shop's platform balance, made by operators. With `withdrawals` they form the view `payouts`,
+# which transfers pay. The destination is a row of `destinations` with no seller.
 shop_payouts = Table(
     "shop_payouts",
     metadata,
@@ -1343,7 +1343,7 @@ seller_payouts = Table(
     ),
 )
 
-# Whose payouts are not handed to the bank for now; '*' stands for everybody's.
+# Pauses on submitting payouts to the bank; '*' pauses all payouts.
 payout_pauses = Table(
     "payout_pauses",
     metadata,
@@ -1376,7 +1376,7 @@ transfers = Table(
     Column("cash_account", Text, nullable=True),
     CheckConstraint(_is_one_of("state", TransferState), name="state"),
     UniqueConstraint("end_to_end_id"),  # what the bank calls it
-    # Instructions that still wait for the bank's last word: the sweep.
+    # Instructions that still await the bank's final status: for the overdue scan.
     Index(
         "transfers_open_idx",
         "touched_at",
@@ -1384,8 +1384,8 @@ transfers = Table(
     ),
 )
 
-# Payouts, refunds and returns of credits that two operators ended because the bank did not say what became of
-# them. It is asked further: what it says then is booked too.
+# Payouts, refunds and returns of credits that two operators ended because the bank reported no outcome. The
+# bank is still polled, and a late outcome is booked too.
 ended_instructions = Table(
     "ended_instructions",
     metadata,
@@ -1402,7 +1402,7 @@ ended_instructions = Table(
     Index(None, "asked_at"),  # whose turn it is to be asked about
 )
 
-# How far back the sweep has seen everything in order, so that it never reads all of history.
+# The overdue scan's watermarks, so that it never reads all of history.
 sweep_marks = Table(
     "sweep_marks",
     metadata,
@@ -1415,7 +1415,7 @@ bank_cursors = Table(
     metadata,
     Column("feed", Text, primary_key=True),
     Column("position", BigInteger, nullable=False),
-    # That we have read up to there: see infra/security/witnesses.py. Null of a release before.
+    # Authenticates the cursor: see infra/security/witnesses.py. Null in rows of an earlier release.
     Column("witness", LargeBinary, nullable=True),
 )
 
@@ -1445,7 +1445,7 @@ postings = Table(
         " OR credit IN ('held', 'available', 'in_payout', 'refundable', 'receivable'))",
         name="seller",
     ),
-    # The tail behind the sealed subtotals, by transaction, since a sequence is not commit order.
+    # The postings not yet rolled up into subtotals; by transaction, since a sequence is not commit order.
     Index("postings_xact_idx", "xact"),
     # A seller's statement: what changes what can be withdrawn, or is owed.
     Index(
@@ -1563,7 +1563,7 @@ chain_progress = Table(
     CheckConstraint("chain_id = 1", name="one_row"),
 )
 
-# What audits have proven, signed: the next one need not read it again.
+# Signed audit checkpoints: the next audit need not re-read the data that they cover.
 proven_marks = Table(
     "proven_marks",
     metadata,
@@ -1600,7 +1600,7 @@ day_records = Table(
     _written_by(),
     # Of an account: what the next day goes on from.
     Column("carried", JSON, nullable=True),
-    Index(None, "xact"),  # what the hash chain lacks
+    Index(None, "xact"),  # finds rows that are not yet chained
     CheckConstraint("kind IN ('reconciliation', 'safeguarding')", name="kind"),
     CheckConstraint("verdict IN ('ok', 'unexplained', 'shortfall', 'no_account')", name="verdict"),
     UniqueConstraint("kind", "subject", "currency", "day", "number"),  # what was found last of each
@@ -1608,7 +1608,8 @@ day_records = Table(
 
 # --- after a loss ---------------------------------------------------------------------------------
 
-# What came in is heard again from `since` on; until all is, holds are released as far as `reached_at` only.
+# Replays of inbound messages from `since` on. Until all are replayed, holds are released only up to
+# `reached_at`.
 replays = Table(
     "replays",
     metadata,
@@ -1618,7 +1619,7 @@ replays = Table(
     Column("why", Text, nullable=False),
     _moment("asked_at", default_now=True),
     Column("state", Text, nullable=False, server_default="asked"),
-    # Of the relay that is at it.
+    # The lease of the relay that runs the replay.
     _moment("leased_until", nullable=True),
     # Of the stream: where it begins, where it ends, where it is; null until a relay has looked.
     Column("first_offset", BigInteger, nullable=True),
@@ -1639,8 +1640,8 @@ replays = Table(
 
 # --- what the database has forgotten ---------------------------------------------------------------
 
-# Moments at which a relay told the broker what this database has. The broker keeps the newest of them; a
-# database that lacks one of those has forgotten. `forgotten_id` is set on those that it lacked.
+# High-water marks that a relay published to the broker. The broker keeps the newest; a database that lacks
+# one of those has lost data. `forgotten_id` is set on the marks that it lacked.
 high_water_marks = Table(
     "high_water_marks",
     metadata,
@@ -1661,7 +1662,7 @@ high_water_marks = Table(
     Index("high_water_marks_at_idx", "at"),
 )
 
-# Stretches of time of which the database has lost what it once knew.
+# Periods for which the database has lost committed data.
 forgotten = Table(
     "forgotten",
     metadata,
@@ -1692,6 +1693,6 @@ forgotten = Table(
         "(state = 'ended') = (ended_at IS NOT NULL) AND (ended_at IS NULL) = (ended_by IS NULL)", name="ended"
     ),
     CheckConstraint(are_two_people("ended_by_second", "ended_by"), name="two_names"),
-    # What is found while another loss is open belongs to it.
+    # At most one loss is open; later findings are merged into it.
     Index("forgotten_open_idx", "state", unique=True, postgresql_where=text("state = 'open'")),
 )

@@ -1,10 +1,10 @@
 """
-The broker's own gate: one user for each process and each party outside, and what RabbitMQ lets them do.
+Broker access control: one RabbitMQ user per process and per external party, with its permissions.
 
-As a definitions file that RabbitMQ imports. A worker reads its own queues and writes what its commands and
-answers need; a shop writes its kinds of events to `holdfast.inbound` and reads its own queue; nobody but the
-operators declares anything, and only they may write to the exchange without a name, behind which lies every
-queue. A signature is still needed for everything that moves money: this gate is the one before it.
+The output is a definitions file that RabbitMQ imports. A worker reads its own queues and writes what its
+commands and answers need. A shop writes its event types to `holdfast.inbound` and reads its own queue. Only
+operators declare objects or write to the default exchange, which reaches every queue. These permissions are
+the first check: every message that moves money still needs a signature.
 """
 
 import base64
@@ -54,7 +54,7 @@ OPERATOR = "holdfast-operator"
 APPROVALS = "holdfast-approvals"
 KEEPER = "relay"
 
-# Which queues each worker consumes, and which of others' its commands go to.
+# Per worker: the queues that it consumes, and the other queues that it sends commands to.
 WORKER_QUEUES: Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     "payment": ((PAYMENT_INTAKE,), (ESCROW_HOLD, ESCROW_RELEASE, PAYMENT_MATCH, PAYOUT_BANK)),
     "bank-events": ((PAYMENT_BANK, PAYMENT_MATCH), (ESCROW_RELEASE, PAYOUT_BANK)),
@@ -64,7 +64,7 @@ WORKER_QUEUES: Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
         (ESCROW_RELEASE, PAYMENT_MATCH),
     ),
     "query": ((QUERY_QUESTION,), ()),
-    # Takes what is left over to wherever it was going, and puts what fell off its way back.
+    # The relay publishes leftover messages to their targets and re-publishes stray ones.
     "relay": (RECORDED_QUEUES, tuple(WORK_QUEUES)),
 }
 # Which streams a worker reads, and the exchanges by which it writes to them.
@@ -82,7 +82,7 @@ class BrokerUser:
     read: str
     configure: str = NOTHING
     routing_keys: Mapping[str, str] = field(default_factory=dict)
-    # What the management API lets it see, if anything.
+    # The user's management API tags, if any.
     tags: str = ""
 
 
@@ -103,8 +103,8 @@ def worker_user(worker: str) -> BrokerUser:
     read = _one_of([*own, *streams])
     inbound_again: dict[str, str] = {}
     if worker == KEEPER:
-        # It alone reads what was kept, and publishes it once more, past the stream that keeps it.
-        # RabbitMQ 4.3 tells a queue's depth only to who has a right on it; to write to its name is enough.
+        # Only the relay reads the inbound stream; it re-publishes by an exchange that bypasses the stream.
+        # RabbitMQ 4.3 reports a queue's depth only to users with a permission on it; write is enough.
         writable += [ROUTING_EXCHANGE, *WORK_QUEUES]
         read = rf"({read}|{re.escape(KEPT_PREFIX)}.+)"
         inbound_again = {ROUTING_EXCHANGE: f"^{_one_of([*INBOUND, FENCE_KEY])}$"}
@@ -171,7 +171,7 @@ def user_definitions(
 
     Args:
         users: whom to describe.
-        vhost: where they may do what they may.
+        vhost: the virtual host that the permissions apply to.
         passwords: by user name; only salted hashes of them get into the result.
     """
     return {
@@ -253,7 +253,7 @@ def _types_of(scopes: Collection[str | None]) -> str:
     types = [
         name
         for name, model in INBOUND.items()
-        # Of some any scope will do.
+        # Some event types accept any scope.
         if model.SCOPE in scopes or (model.SCOPE == ANY_SCOPE and set(ANY_SCOPE.split(" or ")) & set(scopes))
     ]
     if not types:

@@ -1,4 +1,4 @@
-"""The one place where pika is set up: connection parameters, and message properties that cannot hurt us."""
+"""All pika setup: connection parameters, and safe decoding of untrusted message properties."""
 
 import logging
 import socket
@@ -22,9 +22,9 @@ NOT_FOUND = 404
 MAX_HEADER_BYTES = 64 << 10
 UNDECODABLE_PROPERTIES_HEADER = "holdfast-undecodable-properties"
 
-# What a broken connection, a refused channel or a dead socket looks like from here. The blocking adapter also
-# asserts its own state, and the assertions fail while a connection breaks; and a broker that accepts and does
-# not answer it tells by an exception of its insides, which is no AMQPError.
+# The exceptions for a broken connection, a refused channel or a dead socket. The blocking adapter's own
+# assertions also fail while a connection breaks. If a broker accepts the connection but never answers, pika
+# raises an internal exception that is not an AMQPError.
 CONNECTION_ERRORS: tuple[type[BaseException], ...] = (
     pika.exceptions.AMQPError,
     AMQPConnectorException,
@@ -57,8 +57,8 @@ def can_be_written(headers: Mapping[str, object]) -> bool:
     """
     Whether these headers fit into one frame with room to spare.
 
-    They need not, though they were read: a frame holds 128 KiB, a stranger may have filled it to the last
-    byte, and one byte more makes the broker close the connection with everything that is in flight on it.
+    Received headers may be too large to re-publish: a frame holds 128 KiB, and a sender may have filled it.
+    One more byte makes the broker close the connection, with everything in flight on it.
     """
     try:
         encoded: list[bytes] = pika.BasicProperties(headers=dict(headers)).encode()
@@ -78,7 +78,7 @@ def connection_parameters(broker_url: str, *, name: str) -> Any:  # noqa: ANN401
     Raises:
         ValueError: a URL that can't be used, or a `cacertfile` that can't be read.
     """
-    # A lost connection is a dozen of pika's error lines; ours is one, when the state changes.
+    # pika logs a dozen errors per lost connection; Holdfast logs one line per state change.
     logging.getLogger("pika").setLevel(logging.CRITICAL)
     # pika looks the class up by number for every content header that it reads.
     pika.spec.props[pika.spec.BasicProperties.INDEX] = GuardedProperties
@@ -89,7 +89,7 @@ def connection_parameters(broker_url: str, *, name: str) -> Any:  # noqa: ANN401
     parameters.heartbeat = HEARTBEAT_SECONDS
     parameters.socket_timeout = SOCKET_TIMEOUT_SECONDS
     parameters.stack_timeout = SOCKET_TIMEOUT_SECONDS * 2
-    # Reconnecting is ours: pika's own retries would hold a thread that has to stop.
+    # Holdfast does its own reconnecting: pika's retries would block a thread that has to stop.
     parameters.connection_attempts = 1
     parameters.blocked_connection_timeout = None
     parameters.client_properties = {"connection_name": f"holdfast {name} on {socket.gethostname()}"}

@@ -12,7 +12,7 @@ log = structlog.get_logger(__name__)
 
 class Availability:
     """
-    Closed while any worker thread waits for a database or broker that is away.
+    A gate that is closed while any worker thread waits for an unreachable database or broker.
 
     While it is closed, consumers hand out nothing new: a second batch would only wait beside the first.
     """
@@ -28,13 +28,13 @@ class Availability:
 
     @property
     def closed_seconds(self) -> float:
-        """How long nothing has been possible; 0 while open."""
+        """Seconds since the gate closed; 0 while open."""
         closed_at = self._closed_at
         return 0.0 if closed_at is None else time.monotonic() - closed_at
 
     @contextmanager
     def suspended(self, cause: str) -> Iterator[None]:
-        """Around one wait. One line when the first begins and one when the last ends, not one an attempt."""
+        """Close the gate during one wait. Log only when the first wait begins and the last one ends."""
         with self._lock:
             self._waiting += 1
             if self._closed_at is None:

@@ -1,4 +1,4 @@
-"""Messages that one channel delivered for one actor, and the form in which Dramatiq carries them around."""
+"""A batch of deliveries from one channel for one actor, and its wrapper for Dramatiq."""
 
 from collections.abc import Iterable, Sequence
 from typing import Protocol
@@ -20,7 +20,7 @@ class Batch:
         self._session = session
         self._tags = tags
         self.deliveries = deliveries
-        # What the runner has left to do, where the batch waits for a way out.
+        # The runner's remaining work while the batch is paused by a rejected publish.
         self.rest: object = None
         self.closed: WayOutClosed | None = None
         self.rounds = 0
@@ -28,7 +28,7 @@ class Batch:
 
     @property
     def abandoned(self) -> bool:
-        """The channel is gone: the broker has these messages back, and somebody else gets them."""
+        """Whether the channel is closed, so that the broker has requeued these messages."""
         return self._session.closed
 
     def settle(self, positions: Iterable[int]) -> None:

@@ -1,9 +1,8 @@
 """
-Carrying out a batch: all at once, then one by one, and a way out for each message that cannot be done.
+Run a batch: first as a whole, then message by message, retrying or dead-lettering each failure.
 
-A message is acknowledged only when its work is committed, or when a confirmed copy of it rests in a retry
-lane or in the dead-letter queue. Whatever else happens it stays unacknowledged, and the broker gives it to
-somebody again.
+A message is acknowledged only when its work is committed, or when the broker has confirmed a copy in a retry
+lane or the dead-letter queue. Otherwise the message stays unacknowledged and is redelivered.
 """
 
 import random
@@ -37,20 +36,20 @@ from infra.rabbitmq.way_out import WayOutClosed
 log = structlog.get_logger(__name__)
 
 BatchHandler = Callable[[Sequence[Delivery]], None]
-"""Takes deliveries; when it returns they are done and acknowledged, when it raises none of them is."""
+"""Handles deliveries. All are acknowledged if it returns, and none if it raises."""
 
 FIRST_BACK_OFF_SECONDS = 0.2
 MAX_BACK_OFF_SECONDS = 15.0
 MAX_RETRY_SECONDS = 600
-# A message with which the session breaks so often takes the database away itself.
+# After this many broken database sessions, the message itself is treated as the cause.
 RECOVERIES_BEFORE_BLAME = 10
-# The database takes writes and not these: after so many tries they make room for others, and come again.
+# If the database is writable but these messages still fail this often, they are postponed so that others run.
 RECOVERIES_BEFORE_OTHERS = 3
 POSTPONED_SECONDS = 15
 
 _OUTAGES = frozenset({Failure.UNAVAILABLE, Failure.BROKEN})
 
-# What becomes of a message, as the metric calls it.
+# Message outcomes, as labelled in the metric.
 _DONE, _RETRIED, _DEAD_LETTER = BECOMES = ("done", "retried", "dead_letter")
 
 
@@ -59,7 +58,7 @@ class UnknownCommand(Exception):
 
 
 class _GivenUp(Exception):
-    """Stopping, or the channel is gone: leave what is left unacknowledged."""
+    """The process is stopping or the channel is closed; the remaining messages stay unacknowledged."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +70,7 @@ class _Failed:
 
 @dataclass(slots=True)
 class _Rest:
-    """What is left to do of a batch: positions to try together, and messages that have to go elsewhere."""
+    """The remaining work of a batch: groups of positions to try, and retries or dead letters to publish."""
 
     to_try: list[Sequence[int]]
     to_send: list[tuple[int, Outgoing]]
@@ -83,9 +82,10 @@ class BatchRunner:
 
     Args:
         publisher: takes retries and dead letters.
-        classify: what an exception calls for.
-        await_recovery: blocks until the database takes writes, or the event is set; tells if it was away.
-        describe: says in a line what an outage is, for the log.
+        classify: maps an exception to a `Failure`.
+        await_recovery: blocks until the database is writable or the event is set; returns whether the
+            database was unavailable.
+        describe: summarizes an outage in one line for the log.
         max_attempts: how often a message is tried in all.
     """
 
@@ -112,10 +112,10 @@ class BatchRunner:
 
     def run(self, handle: BatchHandler, batch: Batch) -> None:
         """
-        Bring every message of the batch to its end, or leave it unacknowledged when that has to wait.
+        Settle every message of the batch, or leave it unacknowledged if it has to wait.
 
-        Where the broker refuses a message's way out, `batch.closed` says what it waits for, and the batch is
-        to be run again after `batch.wait_until`; no thread is kept meanwhile.
+        If the broker rejects a publish that a message needs, `batch.closed` names the target, and the batch
+        must be run again after `batch.wait_until`. No thread is blocked meanwhile.
         """
         rest = batch.rest
         if not isinstance(rest, _Rest):
@@ -137,7 +137,7 @@ class BatchRunner:
             batch.rounds += 1
 
     def _carry_on(self, handle: BatchHandler, batch: Batch, rest: _Rest) -> WayOutClosed | None:
-        """Do all that can be done; return for what the rest has to wait, if there is one."""
+        """Process as much as possible; return the rejected publish that blocks the rest, if any."""
         closed: WayOutClosed | None = None
         groups, rest.to_try = deque(rest.to_try), []
         postponed: list[_Failed] = []
@@ -161,7 +161,7 @@ class BatchRunner:
                     continue
                 self._tell_of_one_by_one(batch, positions, failed)
                 if patient and failed.failure is Failure.UNAVAILABLE:
-                    # What the database did not take from all, it is asked for once of each, others kept out.
+                    # The database refused the whole batch: try each message once, with new batches suspended.
                     patient = False
                     leaving.enter_context(self._availability.suspended(self._describe(failed.error)))
                 groups.extend([position] for position in positions)
@@ -224,7 +224,7 @@ class BatchRunner:
             return Failure.RETRY
 
     def _recover(self, rounds: int | None, error: Exception) -> bool:
-        """Wait, if `rounds` says how long, and until the database takes writes; tell whether it did not."""
+        """Back off unless `rounds` is None, await a writable database, and return whether it was down."""
         with self._availability.suspended(self._describe(error)):
             if rounds is not None:
                 self._back_off(rounds)
@@ -239,10 +239,10 @@ class BatchRunner:
 
     def _send_away(self, batch: Batch, rest: _Rest) -> WayOutClosed | None:
         """
-        To a retry lane or the dead-letter queue: confirmed first, acknowledged then.
+        Publish retries and dead letters, and acknowledge each original after its copy is confirmed.
 
-        Where the broker does not take all of it, return for what the rest has to wait. Where the broker is
-        away, no queue's messages have a way out, and this waits.
+        If the broker rejects a publish, return the rejection that the rest must wait for. If the broker is
+        unreachable, no queue can publish, so block and retry.
         """
         rounds = 0
         while rest.to_send:
@@ -306,7 +306,7 @@ def _back_off_seconds(rounds: int) -> float:
 
 
 def _retry_delay_ms(attempt: int) -> int:
-    """1-2 s, 2-4 s, ... up to 10-20 min, spread: what failed together should not return together."""
+    """Return 1-2 s, 2-4 s, ... up to 10-20 min; jitter keeps joint failures from retrying together."""
     return _spread_ms(min(2 ** min(attempt, 10), MAX_RETRY_SECONDS) * 1000)
 
 
@@ -315,7 +315,7 @@ def _spread_ms(base_ms: int) -> int:
 
 
 def _reason(failed: _Failed, delivery: Delivery) -> str:
-    # Never the error's own text: a database error quotes the values that it stumbled on.
+    # Omit the error's text: a database error quotes the offending values.
     what = f"{type(failed.error).__name__} at {_where(failed.error)}"
     if failed.failure is Failure.POISON:
         return f"poison: {what}"
@@ -323,6 +323,6 @@ def _reason(failed: _Failed, delivery: Delivery) -> str:
 
 
 def _where(error: BaseException) -> str:
-    """File and line where it was raised; says enough to find it, and nothing of what it was about."""
+    """Return the file and line that raised the error, without any of its data."""
     frames = traceback.extract_tb(error.__traceback__)
     return f"{Path(frames[-1].filename).name}:{frames[-1].lineno}" if frames else "unknown"

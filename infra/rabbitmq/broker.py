@@ -1,10 +1,9 @@
 """
 Dramatiq on RabbitMQ, hardened in one place.
 
-What stays of Dramatiq: its actors, its worker threads and its middleware. What is ours: nothing of its
-envelope is read from the wire or written to it, queues come from the topology and are never declared in
-passing, delays are lanes in the broker, and acknowledgement follows the work, not the absence of an
-exception.
+Holdfast keeps Dramatiq's actors, worker threads and middleware, and replaces the rest. Dramatiq's envelope is
+never read from or written to the wire. Only the topology declares queues. Delays are lanes in the broker. A
+message is acknowledged when its work is done, not merely because no exception was raised.
 """
 
 import json
@@ -36,12 +35,12 @@ __all__ = ["BatchHandler", "CommandNotPublished", "Failure", "HoldfastBroker", "
 
 log = structlog.get_logger(__name__)
 
-# A consumer's thread comes by every second, and whatever it waits for has a time-out far below this.
+# A consumer thread polls every second, and all of its timeouts are far below this limit.
 SILENT_CONSUMER_SECONDS = 120.0
-# A batch's statements and calls of the bank have time-outs of seconds; hundreds of them may come together.
+# Each SQL statement and bank call times out within seconds, but a batch may make hundreds of them.
 STUCK_BATCH_SECONDS = 900.0
-# Of a queue that gives way. A command names hundreds of holds, and a storm has to stay in the queue: there
-# further processes find it, and sweep and autoscaler see it.
+# Prefetch of a low-priority (`gives_way`) queue. A command names hundreds of holds, and a burst must stay in
+# the queue, where other processes can consume it and the reconciler and the autoscaler can see it.
 SHORT_PREFETCH = 64
 
 
@@ -64,14 +63,14 @@ class HoldfastBroker(Broker):
     Args:
         broker_url: AMQP URL, for the consumers; each queue has a connection of its own.
         publisher: takes retries, dead letters and commands.
-        classify: what a handler's exception calls for.
-        await_recovery: blocks until the database takes writes, or the event is set; tells if it was away.
-        describe: says in a line what an outage is, for the log.
+        classify: maps a handler's exception to a `Failure`.
+        await_recovery: blocks until the database is writable or the event is set; returns whether the
+            database was unavailable.
+        describe: summarizes an outage in one line for the log.
         batch_bound: most messages that a handler gets at once.
-        prefetch_batches: how many bounds a channel holds unacknowledged.
-        batches_ahead: how many batches of a queue may be in the workers' hands; one more than there are
-            worker threads keeps them busy, and more would only make the batches smaller. The supervisor
-            sets it.
+        prefetch_batches: the channel's prefetch, in multiples of `batch_bound`.
+        batches_ahead: how many batches of a queue may be in progress. One more than the number of worker
+            threads keeps them busy; more would only make the batches smaller. The supervisor sets it.
         max_attempts: how often a message is tried in all.
         day_seconds: the length of a day, to find the lanes of the protection periods.
         middleware: all the middleware there is; Dramatiq's own defaults are not wanted here.
@@ -136,18 +135,18 @@ class HoldfastBroker(Broker):
         gives_way: bool = False,
     ) -> Actor[..., Any]:
         """
-        Have a handler called with batches of a queue.
+        Register a handler for batches of a queue.
 
         Args:
             queue_name: a queue of the topology.
-            actor_name: for commands it is the AMQP type that leads here.
+            actor_name: for commands, the AMQP type that selects this actor.
             handle: called in a worker thread.
             external: True when the queue is fed from outside: every message of it goes to this one actor,
                 whatever it claims to be. False for commands: the actor is the one that the AMQP type names,
                 and a type without an actor goes to the dead-letter queue.
-            gives_way: True when a million messages of the queue may come at once, and nobody waits for them
-                as for those of the process's other queues. Its batches are short, and none is put in line
-                for a thread before one is free.
+            gives_way: True for a low-priority queue: a million messages may arrive at once, and they are less
+                urgent than those of the process's other queues. Its batches are short, and are dispatched
+                only when a thread is free.
         """
         if queue_name in self._external or (external and queue_name in self._commands):
             raise ValueError(f"{queue_name} is fed from outside and has one actor only")
@@ -171,9 +170,8 @@ class HoldfastBroker(Broker):
             try:
                 self._runner.run(handle, batch)
             except BaseException as error:
-                # The runner deals with every failure of a handler. What still comes through is a mistake
-                # in it or the end of the thread; the messages stay unacknowledged, and the process must
-                # not go on as if nothing were the matter.
+                # The runner handles every handler failure, so this is a bug in the runner or the end of the
+                # thread. The messages stay unacknowledged, and the process must not continue.
                 self.fail(f"{actor_name}: {error!r}")
                 raise
             seconds.observe(time.perf_counter() - began)
@@ -182,15 +180,15 @@ class HoldfastBroker(Broker):
         return Actor(run, broker=self, actor_name=actor_name, queue_name=queue_name, priority=0, options={})
 
     def gather(self, queue_name: str, seconds: float) -> None:
-        """Begin a queue's batches so far apart, unless one is full; a message after a lull does not wait."""
+        """Start a queue's batches `seconds` apart unless full; a message after a lull does not wait."""
         self._gather_seconds[queue_name] = seconds
 
     def borrow(self, queue_names: Collection[str]) -> None:
-        """Read queues that are another process's in the end: where RabbitMQ does not let us, it has them."""
+        """Mark queues as another process's: if RabbitMQ denies access, leave them to that process."""
         self._borrowed.update(queue_names)
 
     def leave(self, queue_names: Collection[str]) -> None:
-        """Take nothing more from these queues; what is unacknowledged goes back to them."""
+        """Stop consuming these queues; unacknowledged messages are requeued."""
         for queue_name in queue_names:
             self.queues.discard(queue_name)
             if (consumer := self._consumers.pop(queue_name, None)) is not None:
@@ -198,7 +196,7 @@ class HoldfastBroker(Broker):
                 CONSUMER_CONNECTED.remove(queue_name)
 
     def choose_actor(self, delivery: Delivery) -> str:
-        """The actor for a delivery, by where it arrived; its own word counts among our own commands only."""
+        """Choose the actor by the delivery's queue; the AMQP type counts only on command queues."""
         external = self._external.get(delivery.queue_name)
         if external is not None:
             return external
@@ -218,7 +216,7 @@ class HoldfastBroker(Broker):
         return self.queues.copy()
 
     def consume(self, queue_name: str, prefetch: int = 1, timeout: int = 1000) -> QueueConsumer:
-        """A consumer of one queue; the prefetch is ours to decide, not the worker's."""
+        """Create a consumer of one queue, ignoring the worker's `prefetch`."""
         prefetch = min(self._prefetch, SHORT_PREFETCH) if queue_name in self._giving_way else self._prefetch
         consumer = QueueConsumer(
             self._broker_url,
@@ -276,23 +274,23 @@ class HoldfastBroker(Broker):
         return message
 
     def close(self) -> None:
-        """The consumers are closed by the worker; the publisher belongs to who made it."""
+        """Do nothing: the worker closes the consumers, and the publisher's creator closes the publisher."""
 
     # --- state ----------------------------------------------------------------
 
     @property
     def gives_way(self) -> bool:
-        """Whether one of its queues gives way to the others."""
+        """Whether any queue is low-priority."""
         return bool(self._giving_way)
 
     @property
     def ready(self) -> bool:
-        """Whether every queue is being consumed and nothing that work needs is away."""
+        """Whether every queue is being consumed and all dependencies are reachable."""
         return self.unready_because is None
 
     @property
     def unready_because(self) -> str | None:
-        """What keeps this process from its work or a part of it, in a sentence; else None."""
+        """The reason why this process cannot do all of its work; None if it is ready."""
         if self.fatal_error is not None:
             return self.fatal_error
         if self.stopping.is_set():
@@ -307,7 +305,7 @@ class HoldfastBroker(Broker):
 
     @property
     def stalled(self) -> str | None:
-        """What makes no progress although nothing is away, in a sentence; None where all is well."""
+        """A description of a consumer or batch that is stuck without an outage; None if there is none."""
         if self.stopping.is_set() or not self.availability.open:
             return None
         for queue_name, consumer in self._consumers.items():
@@ -318,17 +316,17 @@ class HoldfastBroker(Broker):
         return None
 
     def stop(self) -> None:
-        """Take nothing new and stop waiting; from any thread, also from a signal handler."""
+        """Stop consuming and interrupt waits. Safe from any thread and from a signal handler."""
         self.stopping.set()
 
     def fail(self, reason: str) -> None:
-        """This process cannot be trusted any more; the supervisor ends it."""
+        """Record a fatal error; the supervisor then ends the process."""
         if self.fatal_error is None:
             self.fatal_error = reason
             log.critical("worker_failed", reason=reason)
 
     def await_recovery(self) -> None:
-        """Wait until the database takes writes; every message taken before that would be handed back."""
+        """Wait until the database is writable; messages consumed earlier would only be requeued."""
         self._await_recovery(self.stopping)
 
 

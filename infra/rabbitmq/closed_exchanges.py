@@ -1,8 +1,8 @@
 """
-Exchanges that the broker has refused for themselves: they are missing, or this user may not write there.
+A negative cache of exchanges that are missing or that this user may not write to.
 
-Each such publish costs a channel, so one that is known is answered here for some seconds before the broker is
-asked again.
+Each publish to such an exchange closes a channel, so the cached outcome is returned for a few seconds before
+the broker is tried again.
 """
 
 import re
@@ -18,9 +18,9 @@ from infra.rabbitmq.messages import Outgoing, PublishOutcome
 
 log = structlog.get_logger(__name__)
 
-# So long an answer of the broker is taken for its answer to the next message, too.
+# How long a refusal is cached.
 RECHECK_SECONDS = 5.0
-# Strangers choose no routing key here, but a retry's has its delay in it: only so many are remembered.
+# Bounds the cache. External senders choose no routing key here, but a retry's key contains its delay.
 MAX_CLOSED = 1_000
 
 # AMQP's reply codes are HTTP's.
@@ -32,7 +32,7 @@ _REMEDIES = {
     PublishOutcome.MISSING: "run `holdfast topology apply`",
     PublishOutcome.FORBIDDEN: "give the worker's user its rights again: `holdfast topology definitions`",
 }
-# Where the right to one routing key is missing and not the right to the exchange.
+# Matches the reply when permission is missing for one routing key, not for the whole exchange.
 _OF_ONE_KEY = re.compile(r"access to topic '(?P<key>[^']*)' in exchange")
 
 Place = tuple[str, str | None]
@@ -47,7 +47,7 @@ class _Closed:
 
 
 def refusal_of(reason: BaseException) -> tuple[PublishOutcome, str] | None:
-    """Return why the broker refused a publish by closing its channel, and its words; None for other ends."""
+    """Return the outcome and reply text if the broker closed the channel to refuse a publish."""
     if isinstance(reason, pika.exceptions.ChannelClosedByBroker):
         outcome = _OUTCOMES.get(reason.reply_code)
         return None if outcome is None else (outcome, reason.reply_text)
@@ -55,7 +55,7 @@ def refusal_of(reason: BaseException) -> tuple[PublishOutcome, str] | None:
 
 
 class ClosedExchanges:
-    """Used by one thread, the publisher's; it outlives the publisher's connections."""
+    """The cache of refusals. Only the publisher's thread uses it; it outlives connections."""
 
     def __init__(self, publisher: str, *, clock: Callable[[], float] = time.monotonic) -> None:
         self._publisher = publisher
@@ -63,19 +63,19 @@ class ClosedExchanges:
         self._closed: dict[Place, _Closed] = {}
 
     def outcome_of(self, message: Outgoing) -> PublishOutcome | None:
-        """Return what the broker would say to this message; None where it has to be asked."""
+        """Return the cached refusal for this message; None if the broker has to be tried."""
         if not self._closed:
             return None
         closed = self._closed.get(self.place_of(message))
         return closed.outcome if closed is not None and self._clock() < closed.until else None
 
     def is_missing(self, place: Place) -> bool:
-        """Return whether the broker's last word was that there is no such exchange."""
+        """Return whether the broker last reported the exchange as missing."""
         closed = self._closed.get(place)
         return closed is not None and closed.outcome is PublishOutcome.MISSING
 
     def place_of(self, message: Outgoing) -> Place:
-        """Return what a message has in common with those whose channel it may share."""
+        """Return the message's channel key: messages with the same key may share a channel."""
         of_one_key = (message.exchange, message.routing_key)
         return of_one_key if of_one_key in self._closed else (message.exchange, None)
 
@@ -85,7 +85,7 @@ class ClosedExchanges:
         place = (exchange, of_one_key["key"] if of_one_key else None)
         now = self._clock()
         known = self._closed.get(place)
-        # A line when the state changes, not one a message.
+        # Log once per state change, not once per message.
         if known is None or known.outcome is not outcome:
             log.error(
                 "exchange_refuses",

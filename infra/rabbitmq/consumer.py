@@ -1,11 +1,11 @@
 """
-From a queue to batches.
+Consume one queue and group its deliveries into batches (adaptive batching).
 
-A consumer owns one connection at a time. What the connection has delivered waits in a buffer; a batch takes
-what is there, up to a bound, as soon as nothing of the queue is being worked on. Else it grows: until nothing
-is being worked on, until it is full, or, where a worker thread is free for it, until `GROW_SECONDS` after the
-last batch began or ended. So batches are small when little comes in and grow by themselves when much does.
-Messages of several kinds make no larger batch by waiting, so they don't.
+A consumer owns one connection at a time and buffers its deliveries. When no batch of the queue is in
+progress, the next batch takes the buffered messages, up to a bound. Otherwise the batch grows until no batch
+is in progress, until it is full, or, if a worker thread is free, until `GROW_SECONDS` after the last batch
+began or ended. Batch size therefore follows the load. A buffer with messages for several actors does not
+wait, because waiting would not enlarge the batch.
 
 A batch belongs to the channel that delivered it. After a reconnect the same delivery tags mean other
 messages, so an acknowledgement that comes late is dropped with its channel.
@@ -33,36 +33,36 @@ from infra.rabbitmq.session import LOST_SESSION, SUSPECT_DELIVERY_COUNT, Buffere
 
 log = structlog.get_logger(__name__)
 
-# So long are messages kept in hand while the database is away; then they go back, because RabbitMQ closes a
+# How long to hold unacknowledged messages during a database outage before requeuing them. RabbitMQ closes a
 # channel whose messages stay unacknowledged for half an hour (`consumer_timeout`).
 HOLD_SECONDS = 60.0
-# So long they are kept while the queue waits for a message's way out. The broker counts how often they go
-# back, and after `topology.WORK_QUEUE_DELIVERY_LIMIT` times it makes dead letters of them.
+# How long to hold them while the queue is paused by a rejected publish (`WayOutClosed`). The broker counts
+# requeues and dead-letters a message after `topology.WORK_QUEUE_DELIVERY_LIMIT` of them.
 WAIT_SECONDS = 900.0
 FIRST_RECONNECT_SECONDS = 0.2
 MAX_RECONNECT_SECONDS = 10.0
-# A batch is one transaction, and a message may name hundreds of orders or holds, so its size counts too. This
-# much is some two thousand orders in full, or four thousand that a command names: enough to share what a
-# transaction costs, and few enough to keep it short.
+# A batch is one transaction, and a message may name hundreds of orders or holds, so bytes are limited too.
+# The limits fit about 2,000 full orders, or 4,000 named in commands: enough to amortize the cost of a
+# transaction, and few enough to keep it short.
 EVENT_BATCH_BYTES, COMMAND_BATCH_BYTES = 1536 << 10, 160 << 10
-# Some two thousand holds that a command names: what a new order may have to wait for while a storm is on.
+# About 2,000 holds named in commands: the work that a new order may have to wait for during a burst.
 SHORT_BATCH_BYTES = 80 << 10
-# A batch costs as much as some hundreds of orders before it has done anything, so one batch of what has come
-# is quicker than two. But one that waits, for a lock or a bank, must not keep the other threads idle.
+# A batch's fixed cost equals that of several hundred orders, so one large batch is faster than two small
+# ones. But a batch that is blocked on a lock or a bank must not keep the other threads idle.
 GROW_SECONDS = 0.1
-# The broker bounds what it delivers ahead by number alone, and a message may have a MiB. With this much in
-# hand a queue is read on slowly: it is thousands of single events, or a score of the largest messages.
+# Prefetch limits only the number of messages, and a message may be 1 MiB. Above this many buffered bytes
+# (thousands of single events, or about twenty of the largest messages) reading is throttled.
 BUFFERED_BYTES = 16 << 20
-# So often is read before a batch is made; a read takes a hundred KiB or so.
+# Maximum number of reads before a batch is built; one read returns about 100 KiB.
 _MOST_READS = 16
-# After this long a steady connection has earned a quick first reconnect again.
+# A connection that lasted this long resets the reconnect backoff.
 STEADY_SECONDS = 10.0
 
 ChooseActor = Callable[[Delivery], str]
 
 
 class _Waiting:
-    """What has come for one actor, in order, and how many bytes its bodies have."""
+    """The buffered deliveries of one actor, in order, and the total size of their bodies."""
 
     __slots__ = ("buffered", "size")
 
@@ -82,12 +82,12 @@ class QueueConsumer(Consumer):
         queue_name: must exist; workers declare nothing.
         choose_actor: which actor a delivery is for.
         batch_bound: most messages in one batch.
-        batch_bytes: most bytes of their bodies, unless it is one alone.
+        batch_bytes: most body bytes in one batch; a single message may exceed the limit.
         prefetch: how many unacknowledged messages the channel may hold.
         batches_ahead: how many batches may be handed out and unfinished at once.
         idle_seconds: how long one call waits for messages.
-        gather_seconds: a batch that could still grow begins no sooner after the one before.
-        on_refused: called where RabbitMQ does not let this user read the queue; else that is tried again.
+        gather_seconds: minimum interval between batch starts while the next batch can still grow.
+        on_refused: called when RabbitMQ denies access to the queue; if None, the consumer retries.
     """
 
     def __init__(
@@ -133,12 +133,12 @@ class QueueConsumer(Consumer):
 
     @property
     def silent_seconds(self) -> float:
-        """How long ago the consumer's thread last came by."""
+        """Seconds since the consumer thread last polled."""
         return time.monotonic() - self._asked_at
 
     @property
     def stuck_seconds(self) -> float:
-        """For how long batches have been in the workers' hands without one of them ending."""
+        """Seconds for which batches have been in progress without any of them finishing."""
         return time.monotonic() - self._progress_at if self._unfinished_batches else 0.0
 
     @property
@@ -148,14 +148,14 @@ class QueueConsumer(Consumer):
 
     @property
     def waits_for(self) -> str | None:
-        """For which way out the queue waits, in a sentence; None where it does not."""
+        """The publish target that the queue is paused for, as a sentence; None if not paused."""
         return self._wait.sentence
 
     def __iter__(self) -> Self:
         return self
 
     def __next__(self) -> BatchMessage | None:
-        """The next batch, or None when there was nothing to hand out for a while. No outage raises."""
+        """Return the next batch, or None if none became ready in time. An outage never raises."""
         self._asked_at = time.monotonic()
         deadline = self._asked_at + self._idle_seconds
         if self._left.is_set():
@@ -186,20 +186,20 @@ class QueueConsumer(Consumer):
 
     def ack(self, message: MessageProxy) -> None:
         """
-        The worker is through with a batch, for now where it waits. What it settled is acknowledged already.
+        Release a finished or paused batch. Its settled messages are already acknowledged.
 
-        Dramatiq calls this for a batch whose handler failed, too; that is why this acknowledges nothing.
+        Dramatiq also calls this method when the handler failed, so it acknowledges nothing.
         """
         if isinstance(message, BatchMessage):
             message.consumer.release(message)
 
     def nack(self, message: MessageProxy) -> None:
-        """Nothing of ours rejects a message; whatever did is a mistake that must not lose it."""
+        """Report a bug and release the batch without losing it: Holdfast never rejects a message."""
         self._on_nack(f"a batch of {self._queue_name} was rejected by {message!r}")
         self.ack(message)
 
     def release(self, message: BatchMessage) -> None:
-        """Take back a batch from the workers' hands, to its end or to wait for its way out."""
+        """Take a batch back from a worker: it is either finished or paused by a rejected publish."""
         batch = message.batch
         with self._lock:
             if batch.closed is None or batch.abandoned:
@@ -213,7 +213,7 @@ class QueueConsumer(Consumer):
             session.wake()
 
     def leave(self) -> None:
-        """Take nothing more, for good; from any thread."""
+        """Stop consuming permanently. Thread-safe."""
         self._left.set()
 
     def close(self) -> None:
@@ -225,7 +225,7 @@ class QueueConsumer(Consumer):
             waits_until = min(deadline, self._connect_at) if self._connect_at > now else deadline
             self._stopping.wait(max(0.0, waits_until - now))
             if self._stopping.is_set():
-                # The flag no longer makes anybody wait; without a pause this would spin until the end.
+                # `wait` returns at once when the flag is set; sleep to avoid a busy loop.
                 time.sleep(0.01)
             return None
         session = self._open_session()
@@ -239,9 +239,9 @@ class QueueConsumer(Consumer):
         session = self._session
         if session is not None and time.monotonic() - session.opened_at > STEADY_SECONDS:
             self._failures = 0
-        # A line when the state changes, not one an attempt.
+        # Log once per state change, not once per attempt.
         if isinstance(error, pika.exceptions.ChannelClosedByBroker) and error.reply_code == NOT_FOUND:
-            # A broker that came back empty. We wait: what it should hold is for the topology to say.
+            # The broker came back empty. Wait: only the topology declares queues.
             if not self._queue_missing:
                 log.error("queue_missing", queue=self._queue_name, do="run `holdfast topology apply`")
             self._queue_missing = True
@@ -287,7 +287,7 @@ class QueueConsumer(Consumer):
         return self._buffered_bytes > BUFFERED_BYTES
 
     def _gains_by_waiting(self) -> bool:
-        """Whether the next batch may still grow, and keeps none of another kind from its turn."""
+        """Return whether the next batch can still grow without delaying another actor's messages."""
         waiting = next(iter(self._buffers.values()))
         return (
             len(self._buffers) == 1
@@ -297,19 +297,19 @@ class QueueConsumer(Consumer):
         )
 
     def _growing_seconds(self, now: float) -> float:
-        """How much longer the next batch may grow at most."""
+        """Return how many more seconds the next batch may grow."""
         if not self._unfinished_batches:
             return self._taken_at + self._gather_seconds - now
         if self._unfinished_batches >= self._batches_ahead - 1:
-            # Nobody is free, at least until one of those at work ends.
+            # No worker thread is free until a running batch ends.
             return math.inf
-        # Counted from the end of a batch, too: only its acknowledgement lets the broker deliver more of a
-        # backlog, and the first few of those would be a transaction of their own.
+        # Also measured from the end of a batch: the broker delivers more of a backlog only after the
+        # acknowledgement, and the first few of those messages would otherwise get their own transaction.
         grown_at = max(self._taken_at, self._progress_at) + GROW_SECONDS
         return max(grown_at, self._taken_at + self._gather_seconds) - now
 
     def _pause_seconds(self, deadline: float) -> float:
-        """How long to wait for what comes; a batch that ends wakes us before that."""
+        """Return how long to wait for deliveries; a finishing batch ends the wait early."""
         now = time.monotonic()
         if not self._takes_batches:
             return max(0.0, deadline - now)
@@ -324,7 +324,7 @@ class QueueConsumer(Consumer):
         return self._availability.open and not self._stopping.is_set()
 
     def _read_what_came(self, session: Session) -> None:
-        """Read until nothing more lies there, or enough is in hand."""
+        """Read until no more deliveries are pending or the buffer is full."""
         for _ in range(_MOST_READS):
             if self._has_enough:
                 return
@@ -350,7 +350,7 @@ class QueueConsumer(Consumer):
         actor_name, waiting = self._buffers.popitem(last=False)
         taken = self._cut(waiting)
         if waiting.buffered:
-            # To the end: the actors of one queue take turns.
+            # Move the actor to the back: the actors of one queue are served round-robin.
             self._buffers[actor_name] = waiting
         batch = Batch(session, [one.tag for one in taken], [one.delivery for one in taken])
         return BatchMessage(self._queue_name, actor_name, batch, self)
@@ -363,11 +363,11 @@ class QueueConsumer(Consumer):
 
     def _cut(self, waiting: _Waiting) -> list[Buffered]:
         """
-        Take the next batch from what waits, one message at least.
+        Take the next batch, of at least one message, from the buffer.
 
-        A redelivered message may be what broke its worker, so each redelivery halves the batch that it may
-        be in, and a suspect goes alone. Taking every one alone would turn one restart into thousands of
-        transactions, behind which new messages pile up until the next restart.
+        A redelivered message may be a poison message, so each redelivery halves the size limit of its batch,
+        and from `SUSPECT_DELIVERY_COUNT` on it runs alone. Isolating every redelivery would turn one restart
+        into thousands of transactions, and new messages would pile up until the next restart.
         """
         buffered = waiting.buffered
         taken: list[Buffered] = []

@@ -1,8 +1,8 @@
 """
 Declares the topology, and compares a broker with it, over plain AMQP.
 
-Workers never declare anything: a queue declared by whoever comes first has whatever arguments that version
-had. `apply` is run once a deployment, `verify` says how the broker differs from `infra.rabbitmq.topology`.
+Workers never declare anything; otherwise the first version to start would fix a queue's arguments. `apply`
+runs once per deployment. `verify` reports how the broker differs from `infra.rabbitmq.topology`.
 """
 
 import re
@@ -48,7 +48,7 @@ def apply(connection_url: str, day_seconds: int, kept: KeptInbound | None = KEPT
     new = _missing_exchanges(connection_url, wanted.exchanges)
     declare(connection_url, wanted)
     with _channel(connection_url) as channel:
-        # What is bound twice gets a message once, so that none goes astray or comes twice meanwhile.
+        # A queue that is bound twice gets a message once, so this migration loses and duplicates nothing.
         for binding in earlier_bindings():
             channel.queue_unbind(binding.destination, binding.source, routing_key=binding.routing_key)
     return new
@@ -68,8 +68,8 @@ def declare(connection_url: str, wanted: Topology) -> None:
             for queue in wanted.queues:
                 if (queue.name in streams) is are_streams:
                     _declare_queue(channel, queue)
-            # Each exchange with its bindings at once: what is published in between goes astray. What an
-            # exchange is bound to stands before it.
+            # Bind each exchange right after declaring it: messages published in between are misrouted. An
+            # exchange's destinations come before it in the list.
             for exchange in wanted.exchanges:
                 _declare_exchange(channel, exchange)
                 for binding in wanted.bindings:
@@ -129,10 +129,10 @@ def _version_findings(connection: Any) -> Iterator[Finding]:  # noqa: ANN401 - p
 
 
 def _feature_flag_findings(connection_url: str) -> Iterator[Finding]:
-    """Without `stream_queue` RabbitMQ quietly dead-letters at most once; only a stream shows if it is on."""
+    """Declare a stream to probe `stream_queue`; without it, dead-lettering is silently at-most-once."""
     name = f"holdfast.probe.{uuid.uuid4()}"
     try:
-        # Of its own: where the flag is off, the broker answers by closing the connection.
+        # Use a separate connection: if the flag is off, the broker closes the connection.
         with _channel(connection_url) as channel:
             channel.queue_declare(name, durable=True, arguments={"x-queue-type": "stream"})
             channel.queue_delete(name)
@@ -170,7 +170,7 @@ def _queue_findings(connection: Any, queue: Queue) -> Iterator[Finding]:  # noqa
 
 
 def _differs(drift: Drift, name: str, problem: tuple[int, str]) -> Finding:
-    """Tell an object that differs from one of which this user may not know."""
+    """Distinguish an object that differs from one that this user may not inspect."""
     code, said = problem
     return (
         Finding(Drift.NOT_ALLOWED, name, _ASK_AS_OPERATOR)
@@ -180,7 +180,7 @@ def _differs(drift: Drift, name: str, problem: tuple[int, str]) -> Finding:
 
 
 def _problem(connection: Any, act: Any) -> tuple[int, str] | None:  # noqa: ANN401 - pika is untyped
-    """What the broker objected to, if anything; an objection costs the channel, so each act has its own."""
+    """Run `act` on its own channel, which an error closes; return the broker's error, if any."""
     channel = connection.channel()
     try:
         act(channel)

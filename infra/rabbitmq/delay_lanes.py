@@ -13,9 +13,9 @@ hops, uses each rung once at most, and nothing but the broker's clock decides.
 **Protection periods** (3 to 7 days) have a lane each, because nearly every long delay is one of them: one hop
 instead of a dozen.
 
-A delivery that has waited names the exchange that it was last published or dead-lettered to. That is
-`holdfast.deliver` only where the lowest digit is not 0; else it is a rung's exchange, from which bindings
-pass it on. So `is_way_back` asks for all of them, and `target_of` reads the queue out of any routing key.
+A delayed delivery names the exchange that it was last published or dead-lettered to. That is
+`holdfast.deliver` only if the lowest digit is not 0; otherwise it is a rung's exchange, whose bindings
+forward it. So `is_way_back` accepts all of these exchanges, and `target_of` extracts the queue name.
 
 A lane's name carries its milliseconds: the time to live of a queue cannot be changed, so another
 length is another queue, and the old one drains by itself.
@@ -33,7 +33,7 @@ BASE = 3
 MAX_DELAY_MS = 30 * 86_400 * 1000
 PROTECTION_PERIOD_DAYS = range(3, 8)
 _MS = 1000
-# The lane of a protection period, of whatever length of a day; the ladder's lanes are called otherwise.
+# Matches a protection period's lane for any day length, but none of the ladder's lanes.
 PERIOD_LANE = re.compile(r"delay\.([0-9]+)")
 _DIGITS = frozenset(map(str, range(BASE)))
 
@@ -116,7 +116,7 @@ def period_lanes(day_seconds: int) -> list[Lane]:
 
 
 def delivery_binding_keys(queue_name: str) -> tuple[str, str]:
-    """What a queue that is consumed is bound with: its name, and its name behind the digits of a delay."""
+    """Return a consumed queue's binding keys: its name, alone and after the digits of a delay."""
     return queue_name, ".".join(["*"] * RUNGS + [queue_name])
 
 
@@ -124,8 +124,8 @@ def route(queue_name: str, delay_ms: int, *, day_seconds: int | None = None) -> 
     """
     Exchange and routing key that bring a message to a queue after a delay.
 
-    Rounded up to whole seconds. A delay that ends less than a second before a protection period's does goes
-    into that period's lane, which is as late as rounding up would make it.
+    The delay is rounded up to whole seconds. A delay less than a second short of a protection period uses
+    that period's lane, which is no later than rounding up.
 
     Raises:
         DelayTooLong: above 30 days.

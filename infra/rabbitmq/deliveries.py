@@ -1,15 +1,14 @@
 """
-Reading deliveries where they lie.
+A fast path that parses deliveries directly from the receive buffer.
 
-A delivery is three frames. pika makes a dozen objects of them and looks its callbacks up by name for each,
-which costs more than checking the message's signature does. Here the usual delivery is read straight from
-the bytes: to the one consumer of a channel, its body in one frame, its properties and headers plain text.
-All else is left to pika, byte by byte as it came, so what this does not know it cannot get wrong. A test
-holds the two together.
+A delivery is three frames. pika builds a dozen objects from them and looks up callbacks by name for each,
+which costs more than verifying the message's signature. This module parses the common case itself: a delivery
+to the channel's only consumer, with a single body frame and plain-text properties and headers. All other
+bytes go to pika unchanged. A test checks that both parsers agree.
 
-Neighbours in a queue are alike: same exchange, same names of headers, values of the same lengths. So the
-first of its kind is taken apart field by field, and what is learned is its shape: which bytes say the same
-in all of them, and where those lie that do not. Whatever has this shape is then read in one go.
+Consecutive messages usually have the same exchange, header names and value lengths. The first one is parsed
+field by field to learn its shape: which bytes are constant and where the variable fields lie. Later
+deliveries of that shape are unpacked in one call.
 
 The forms are those of AMQP 0-9-1, sections 4.2.3 (frames), 4.2.5.5 (tables) and 4.2.6.1 (properties), with
 RabbitMQ's errata.
@@ -57,11 +56,11 @@ Take = Callable[[int, Delivery], None]
 
 class _Shape(NamedTuple):
     """
-    What deliveries have in common, from the first byte to where the body begins.
+    The byte layout that similar deliveries share, up to the start of the body.
 
-    `cut` takes them apart, what is alike and what is not in turn. Alike is `constants`; not alike are the
-    delivery tag, the body's size, a text for each of `names`, the message id and the timestamp where there
-    are such, and the size of the body's frame.
+    `cut` splits a delivery into alternating constant and variable parts. The constant parts equal
+    `constants`. The variable parts are the delivery tag, the body size, one value for each of `names`, the
+    message id and timestamp if present, and the size of the body frame.
     """
 
     cut: Callable[[bytes, int], tuple[Any, ...]]
@@ -81,7 +80,7 @@ class DeliveryReader:
     Reads the usual deliveries to one consumer of one channel and hands each to `take`.
 
     Args:
-        queue_name: what the deliveries are said to come from.
+        queue_name: the queue name to put on each delivery.
         frame_max: the largest frame that was agreed on, in bytes.
     """
 
@@ -102,11 +101,10 @@ class DeliveryReader:
 
     def read(self, data: bytes) -> tuple[int, bool]:
         """
-        Take every usual delivery from the start of what came.
+        Consume all fast-path deliveries at the start of `data`.
 
         Returns:
-            How many bytes they were, and whether what is left is the beginning of one more, to be read when
-            the rest of it is here.
+            The number of bytes consumed, and whether the remainder starts an incomplete delivery.
         """
         position = 0
         while True:
@@ -120,7 +118,7 @@ class DeliveryReader:
             self._last = found
 
     def _read_alike(self, data: bytes, position: int, shape: _Shape) -> tuple[int, bool | None]:
-        """Take deliveries of this shape; the answer is None where the next is not, or not here as a whole."""
+        """Consume deliveries of this shape; the flag is None if the next one differs or is incomplete."""
         end = len(data)
         queue_name, take, body_max = self._queue_name, self._take, self._body_max
         cut, size, constants, exchange, routing_key, content_type, type_, names, has_id, redelivered = shape
@@ -160,11 +158,10 @@ class DeliveryReader:
 
     def _shape_of(self, data: bytes, position: int) -> _Shape | bool:  # noqa: PLR0911 - ways to be unusual
         """
-        Return the shape of the delivery that begins here, all of it up to its body being here.
+        Return the shape of the delivery at `position`, once all bytes before its body have arrived.
 
         Returns:
-            Else whether this is the beginning of a delivery; where it is none, or not a usual one, False, and
-            pika says what it is.
+            The shape; or True for an incomplete delivery; or False for bytes that pika must parse.
         """
         end = len(data)
         # Where this is not a whole method frame, pika waits for the rest itself.
@@ -246,12 +243,12 @@ def _learn(data: bytes, position: int, tag: int, content: int, body_frame: int) 
         return None
 
 
-# Where values lie that differ by message: start and length of each.
+# Offset and length of each value that varies between messages.
 _Varying = list[tuple[int, int]]
 
 
 class _Properties(NamedTuple):
-    """All of a message's properties that anything here asks for."""
+    """The message properties that Holdfast uses."""
 
     content_type: str | None
     type: str | None
@@ -310,26 +307,26 @@ def _short_text(data: bytes, start: int) -> tuple[str, int]:
 
 
 class ReadingConnection(pika.SelectConnection):  # type: ignore[misc]  # the base is untyped
-    """pika's connection, where `reader`, once it is set, sees what comes first."""
+    """A pika connection that passes incoming bytes to `reader` first, once `reader` is set."""
 
     reader: DeliveryReader | None = None
     _has_read_again = False
 
     def read_much_at_once(self) -> None:
         """
-        Ask the socket for more than pika's 4 KiB, which are half a dozen orders.
+        Raise pika's read size of 4 KiB, which holds only about six orders.
 
-        Each asking gives the interpreter away, and whoever works has it until it has waited long enough.
+        Each socket read releases the GIL, and a busy thread then holds it until the next forced switch.
         """
         self._transport._MAX_RECV_BYTES = _RECEIVE_BYTES  # noqa: SLF001 - pika has no setting for it
         if isinstance(self._transport, _AsyncSSLTransport):
-            # Over TLS each read asks for another, and each time the socket is ready one more chain begins.
-            # Until nothing is left, every turn of the loop reads more than the last one. One is enough.
+            # Over TLS each read schedules another, and each readiness event starts one more such chain. Every
+            # loop iteration would then read more than the last, until the socket is empty. Allow one chain.
             self._read_again = self._transport._on_socket_readable  # noqa: SLF001 - the same
             self._transport._on_socket_readable = self._read_again_once_a_turn  # noqa: SLF001 - the same
 
     def begin_turn(self) -> None:
-        """Say that the loop turns anew."""
+        """Mark the start of an I/O loop iteration."""
         self._has_read_again = False
 
     def _read_again_once_a_turn(self) -> None:
@@ -339,9 +336,9 @@ class ReadingConnection(pika.SelectConnection):  # type: ignore[misc]  # the bas
 
     def cut(self) -> None:
         """
-        End the connection without the broker's word, where it did not come.
+        Abort the connection if the broker has not confirmed the close.
 
-        Left alone it would stay open until Python finds it, and the broker would wait for what it delivered.
+        Otherwise the socket stays open until garbage collection, and the broker keeps waiting for acks.
         """
         if self._transport is not None and not self.is_closed:
             self._transport.abort()

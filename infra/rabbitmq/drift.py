@@ -1,7 +1,7 @@
 """
-How a broker differs from the topology, as the management API shows it: all that plain AMQP cannot see.
+Detect topology drift that only the management API shows, not plain AMQP.
 
-Pure: what the broker holds comes in, findings go out.
+The functions are pure: they take the broker's state and return findings.
 """
 
 import re
@@ -39,7 +39,7 @@ def findings_of(held: Holdings, wanted: Topology, shop_ids: Collection[str] = ()
     """
     Compare what a vhost holds with what it should hold.
 
-    Shops' event queues belong to it too: of these shops, and of those whose queue is there.
+    The expected state includes the event queues of `shop_ids` and of every shop whose queue exists.
     """
     shop_queues, shop_bindings = _shops(held.queues, shop_ids)
     queues = {queue.name: queue for queue in (*wanted.queues, *shop_queues)}
@@ -59,7 +59,7 @@ def findings_of(held: Holdings, wanted: Topology, shop_ids: Collection[str] = ()
 
 
 def not_checked(held: Holdings) -> list[str]:
-    """Say what this user may not read."""
+    """List the checks that were skipped for lack of permission."""
     missing = []
     if held.policies is None or held.operator_policies is None:
         missing.append("policies: the user of HOLDFAST_BROKER_MANAGEMENT_URL needs the tag `monitoring`")
@@ -122,7 +122,7 @@ def _foreign_queue(name: str) -> str:
 
 
 def _differences(found: dict[str, Any], arguments: Mapping[str, object], **facts: object) -> str:
-    """Say how an object differs; a durable one that outlives its users is wanted everywhere."""
+    """Describe how an object differs; every object must be durable and not auto-delete."""
     facts = {"durable": True, "auto_delete": False, **facts}
     told = [
         f"{name} is {found[name]}, wanted {value}" for name, value in facts.items() if found[name] != value

@@ -1,10 +1,10 @@
 """
 One channel for the messages to one exchange.
 
-RabbitMQ answers a publish to a missing exchange, or one without the right to it, by closing the channel.
-With a channel for each exchange that hits no message to another. A new channel sends one message and
-asks whether the channel lives before it sends more, so what is refused is known without doubt. An exchange
-that was missing is looked for without a message, and left alone until its bindings are there as well.
+RabbitMQ closes the channel on a publish to a missing or forbidden exchange. One channel per exchange keeps
+that from affecting other exchanges. A new channel sends one message and checks that it is still open before
+sending more, so a refusal is attributed to the right message. An exchange that was missing is probed with a
+passive declare, and then given `SETTLE_SECONDS` to get its bindings.
 """
 
 import itertools
@@ -20,20 +20,20 @@ from infra.rabbitmq.closed_exchanges import ClosedExchanges, Place, refusal_of
 from infra.rabbitmq.messages import PublishOutcome
 from infra.rabbitmq.publish_jobs import Entry
 
-# Whoever declares an exchange again binds it after that; a message in between would go astray.
+# A re-declared exchange gets its bindings afterwards; a message published in between would be misrouted.
 SETTLE_SECONDS = 1.0
 
 
 class ExchangeChannel:
     """
-    A channel's life; its delivery tags mean nothing on the next one, so they end with it.
+    The state of one channel. Delivery tags are per channel, so they are discarded with it.
 
     Args:
         connection: an open connection.
-        place: what its messages have in common.
-        closed: learns what the broker refuses and what it takes again.
+        place: the exchange, and optionally the routing key, that the channel serves.
+        closed: the cache of refusals, which this channel updates.
         may_send: whether the broker reads now.
-        on_room: called when messages came to an end, so that others may follow.
+        on_room: called when messages are resolved, so that more can be sent.
         on_end: called once, with this channel and why it ended.
     """
 
@@ -63,7 +63,7 @@ class ExchangeChannel:
         self._tags = itertools.count(1)
 
     def __len__(self) -> int:
-        """Return how many messages it has in hand."""
+        """Return the number of unsent and unconfirmed messages."""
         return len(self._backlog) + len(self._unconfirmed)
 
     def add(self, entry: Entry) -> None:
@@ -75,7 +75,7 @@ class ExchangeChannel:
         self.flush()
 
     def flush(self) -> None:
-        """Send what waits, as far as that may be now."""
+        """Send as much of the backlog as is currently allowed."""
         while self._backlog and self._confirms and self._may_send():
             if not self._proven and self._unconfirmed:
                 return
@@ -85,12 +85,12 @@ class ExchangeChannel:
             self._send(entry)
 
     def forget_expired(self) -> None:
-        """Let go of messages whose callers wait no more; an answer to them is ignored."""
+        """Drop messages whose callers have timed out; late confirms for them are ignored."""
         self._unconfirmed = {tag: one for tag, one in self._unconfirmed.items() if not one.job.expired}
         self._backlog = deque(one for one in self._backlog if not one.job.expired)
 
     def end(self, outcome: PublishOutcome) -> Iterator[Entry]:
-        """Give what was sent this outcome, and hand back what was not."""
+        """Resolve the unconfirmed messages with `outcome`, and yield the unsent ones."""
         self._confirms = False
         for entry in self._unconfirmed.values():
             entry.resolve(outcome)
@@ -99,7 +99,7 @@ class ExchangeChannel:
             yield self._backlog.popleft()
 
     def close(self) -> None:
-        """Close a channel that has nothing in hand."""
+        """Close a channel that has no pending messages."""
         self._confirms = False
         if self._channel is not None and self._channel.is_open:
             self._channel.close()
@@ -130,7 +130,7 @@ class ExchangeChannel:
             outcome, reply = refusal
             self._closed.close(self.place[0], outcome, reply)
             if not self._proven:
-                # The only one that was sent: it is the one that was refused.
+                # Only one message was sent, so that message was refused.
                 for entry in self._unconfirmed.values():
                     entry.resolve(outcome)
             if outcome is PublishOutcome.MISSING:
@@ -163,8 +163,8 @@ class ExchangeChannel:
         else:
             self._unconfirmed[next(self._tags)] = entry
             if not self._proven:
-                # A channel's methods are carried out in order: this is answered only if it outlives the
-                # publish. The confirm proves it, too, but waits for queues, which may not answer at all.
+                # A channel's methods run in order, so this call is answered only if the channel survives the
+                # publish. A confirm proves the same, but waits for queues, which may never answer.
                 self._channel.basic_qos(callback=self._on_alive)
 
     def _on_alive(self, _frame: Any) -> None:  # noqa: ANN401 - pika is untyped
@@ -175,8 +175,8 @@ class ExchangeChannel:
             self._on_room(self)
 
     def _on_returned(self, _channel: Any, method: Any, properties: Any, body: bytes) -> None:  # noqa: ANN401
-        # The return precedes its confirm but does not say which message it is. The oldest that looks the
-        # same is it: messages that look the same are the same, and have the same fate.
+        # A return precedes its confirm but does not identify the message. Mark the oldest match: identical
+        # messages are interchangeable and have the same outcome.
         for entry in self._unconfirmed.values():
             message = entry.message
             if (

@@ -1,8 +1,7 @@
 """
-The stream that keeps what came in, read over AMQP.
+Read the stream of retained inbound messages over AMQP.
 
-It is read in pieces, each over a connection of its own: what is done between two of them may take its time,
-and no heartbeat is missed.
+Each chunk is read on its own connection, so slow work between chunks misses no heartbeat.
 """
 
 import uuid
@@ -25,12 +24,12 @@ _ANSWER_SECONDS = 15.0
 
 
 class StreamSilent(TimeoutError):
-    """The stream does not deliver what certainly is in it."""
+    """The stream failed to deliver a message that it is known to contain."""
 
 
 @dataclass(frozen=True, slots=True)
 class KeptMessage:
-    """One message as it came in; its place in the stream is its alone for ever."""
+    """A retained message and its offset in the stream, which is never reused."""
 
     offset: int
     delivery: Delivery
@@ -47,11 +46,11 @@ class KeptReader:
     """
     Reads one stream.
 
-    A stream never says that it has no more: a slow one and an empty one look alike. So whoever looks for an
-    end writes a fence first, and reads up to it.
+    A stream does not signal its end: a slow stream looks like an empty one. To find the end, the reader
+    writes a fence message and reads up to it.
 
-    Every method raises one of `infra.rabbitmq.amqp.CONNECTION_ERRORS` where the broker is away, has no such
-    stream or does not deliver.
+    Every method raises one of `infra.rabbitmq.amqp.CONNECTION_ERRORS` if the broker is unreachable, has no
+    such stream or does not deliver.
     """
 
     def __init__(self, broker_url: str, stream: str) -> None:
@@ -74,19 +73,19 @@ class KeptReader:
         raise StreamSilent(self._stream)
 
     def find_end(self) -> int:
-        """Return the offset before which everything stands that was written before this call."""
+        """Return an offset that is past every message written before this call."""
         with self._channel() as channel:
             fences = {_write_fence(channel)}
             for _, properties, _ in self._deliver(channel, "last"):
                 if properties.message_id in fences:
                     return int(properties.headers[_OFFSET])
                 if len(fences) == 1:
-                    # Where messages go on coming, "last" may begin behind the first. This one is delivered.
+                    # Under traffic, "last" may start after the first fence. A second fence is delivered.
                     fences.add(_write_fence(channel))
         raise StreamSilent(self._stream)
 
     def read(self, offset: int, *, end: int, most: int, most_bytes: int) -> list[KeptMessage]:
-        """Return what came from one offset on and before an end that was found, as much as is asked for."""
+        """Return messages from `offset` to `end` (exclusive), stopping at `most` or `most_bytes`."""
         messages: list[KeptMessage] = []
         size = 0
         with self._channel() as channel:
@@ -115,7 +114,7 @@ class KeptReader:
         raise StreamSilent(self._stream)
 
     def _deliver(self, channel: Any, start: "int | str | datetime") -> Iterator[tuple[Any, Any, bytes]]:  # noqa: ANN401 - pika
-        """Yield what is delivered from a place on; end where nothing comes for longer than it may take."""
+        """Yield deliveries from `start` on; stop after `_ANSWER_SECONDS` without one."""
         channel.basic_qos(prefetch_count=_PREFETCH)
         for method, properties, body in channel.consume(
             self._stream, inactivity_timeout=_ANSWER_SECONDS, arguments={_OFFSET: start}
@@ -142,7 +141,7 @@ class KeptReader:
 
 
 def _write_fence(channel: Any) -> str:  # noqa: ANN401 - pika
-    """Write a message behind everything that is in the stream; return its id."""
+    """Append a fence message to the stream and return its id."""
     fence = str(uuid.uuid4())
     properties = pika.BasicProperties(message_id=fence, delivery_mode=PERSISTENT)
     channel.basic_publish(ROUTING_EXCHANGE, FENCE_KEY, b"", properties, mandatory=True)
@@ -150,5 +149,5 @@ def _write_fence(channel: Any) -> str:  # noqa: ANN401 - pika
 
 
 def _is_fence(method: Any) -> bool:  # noqa: ANN401 - pika
-    """Only a relay may write to that exchange; a shop's message names the one that it came by."""
+    """Recognize a fence. Only a relay may write to its exchange; a shop's message names another one."""
     return (method.exchange, method.routing_key) == (ROUTING_EXCHANGE, FENCE_KEY)

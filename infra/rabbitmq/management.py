@@ -1,5 +1,5 @@
 """
-What plain AMQP cannot see of a broker: its bindings, what else is in the vhost, policies, feature flags.
+Read broker state that AMQP does not expose: bindings, other objects in the vhost, policies, feature flags.
 
 Read from the HTTP API of RabbitMQ's management plugin. Nothing is ever changed through it, so a user with
 the tag `monitoring` is enough for all but feature flags, which need `administrator`.
@@ -51,7 +51,7 @@ class ManagementApi:
             broker_url: the AMQP URL that names the vhost.
         """
         parts = urlsplit(management_url)
-        # The user and password go into a header; what is left can stand in an error.
+        # Credentials go into a header, so the rest of the URL is safe to show in errors.
         host = f"[{parts.hostname}]" if ":" in (parts.hostname or "") else parts.hostname
         self.place = f"{host}:{parts.port or (443 if parts.scheme == 'https' else 80)}"
         self._client = httpx.Client(
@@ -94,7 +94,7 @@ class ManagementApi:
 
     def alarms(self) -> list[dict[str, Any]] | None:
         """
-        Read which alarms are on in the cluster, each a `node` and a `resource`; None where nobody tells.
+        Read the cluster's resource alarms, each a `node` and a `resource`; None if not reported.
 
         `/api/nodes` has them, too, but not where `management_agent.disable_metrics_collector` is set.
 

@@ -1,8 +1,8 @@
 """
 The database's high-water marks, kept by the broker: a short stream that the relays write and read.
 
-A stream and not a queue of length 1: whoever reads takes nothing away, so there is no moment at which the
-newest mark is in nobody's but one relay's hands, and two relays see each other's.
+A stream is used instead of a queue of length 1 because reads are non-destructive: the newest mark is never
+held by one relay alone, and relays see each other's marks.
 """
 
 import time
@@ -18,16 +18,16 @@ from infra.rabbitmq.topology import MARKS_EXCHANGE, MARKS_STREAM
 
 _ANSWER_SECONDS = 10.0
 _PREFETCH = 200
-# The messages by which a reader knows that it has read everything.
+# The type of the fence message that tells a reader that it has reached the end.
 _LOOK = "look"
 
 
 class MarksUnavailable(Exception):
-    """The broker is away, or has no stream of marks; the sentence says which."""
+    """The broker is unreachable or has no stream of marks; the message says which."""
 
 
 class MarkStream:
-    """One connection, opened where it is missing; of one thread."""
+    """A client of the marks stream with one lazily opened connection. Not thread-safe."""
 
     def __init__(self, broker_url: str) -> None:
         self._parameters = connection_parameters(broker_url, name="marks")
@@ -38,12 +38,12 @@ class MarkStream:
 
     def read(self) -> list[bytes]:
         """
-        Return what was written since the last time, on a new connection all that the broker still has.
+        Return the marks written since the last read; on a new connection, all retained marks.
 
-        Everything that was written before this call is among it.
+        No mark written before this call is missed.
 
         Raises:
-            MarksUnavailable: nothing can be said.
+            MarksUnavailable: the stream could not be read.
         """
         try:
             self._open()
@@ -59,7 +59,7 @@ class MarkStream:
         Have the broker keep a mark.
 
         Raises:
-            MarksUnavailable: it may or may not.
+            MarksUnavailable: the mark may or may not have been stored.
         """
         try:
             self._open()

@@ -1,4 +1,4 @@
-"""What goes over the wire, in plain data: a delivery as it came, a message to send, what became of it."""
+"""Plain data types for the wire: incoming deliveries, outgoing messages and publish outcomes."""
 
 import re
 from collections.abc import Mapping
@@ -23,13 +23,13 @@ ATTEMPT_HEADER = "holdfast-attempt"
 QUEUE_HEADER = "holdfast-queue"
 REASON_HEADER = "holdfast-reason"
 DETAIL_HEADER = "holdfast-detail"
-# A retry travels through our own exchanges; where it first came from is judged again on the next try.
+# A retry passes through internal exchanges; these headers keep its original route, which is checked again.
 FIRST_EXCHANGE_HEADER = "holdfast-exchange"
 FIRST_ROUTING_KEY_HEADER = "holdfast-routing-key"
-# The broker's user that RabbitMQ found the sender to be, and the sender of whom a signature fits.
+# The sender's broker user as verified by RabbitMQ, and the sender whose signature is valid.
 USER_HEADER = "holdfast-user"
 SIGNED_BY_HEADER = "holdfast-signed-by"
-# W3C Trace Context: who sent a command. On events of strangers it stands in the signed body and nowhere else.
+# W3C Trace Context of a command's sender. External events carry it only in the signed body.
 TRACEPARENT_HEADER = "traceparent"
 # RabbitMQ's shortstr; a longer routing key cannot be sent.
 MAX_SHORT_STRING_BYTES = 255
@@ -44,18 +44,18 @@ _BROKER_HEADER = re.compile(
     r"^(CC|BCC|x-death|x-(first|last)-death-.*|x-delivery-count|x-acquired-count|x-delay|x-opt-.*)$"
 )
 OWN_HEADER_PREFIX = "holdfast-"
-# What a dead letter or a quarantined message says of itself travels under this while it is a retry.
+# During a retry, the `holdfast-` headers of a dead letter or quarantined message use this prefix.
 _KEPT_HEADER_PREFIX = "holdfast-kept-"
-# Shops and banks can't write here, so what our own headers say on a delivery that names one of these is ours.
-# The exchanges of a way back belong to them as well.
+# Shops and banks cannot write to these exchanges, so `holdfast-` headers on their deliveries are trusted. The
+# same holds for the exchanges that `delay_lanes.is_way_back` accepts.
 _OWN_EXCHANGES = frozenset({UNROUTED_EXCHANGE, DEAD_LETTER_EXCHANGE})
 
 
 class Failure(Enum):
-    """What a failed handler calls for."""
+    """The class of a handler failure, which decides how the message is treated."""
 
     UNAVAILABLE = "unavailable"
-    """Database or broker can't now: keep the messages, wait, try again; no attempt is ever counted."""
+    """The database or broker is unavailable: keep the messages, wait and retry; no attempt is counted."""
     BROKEN = "broken"
     """The session ended in the middle of the work: an outage, unless the message is what ends it."""
     RETRY = "retry"
@@ -79,16 +79,16 @@ class PublishOutcome(StrEnum):
     UNKNOWN = "unknown"
     """Connection lost or time out: it may have arrived or not."""
     UNSAYABLE = "unsayable"
-    """No message can be made of it, and the broker was not asked."""
+    """No message could be built, so nothing was sent to the broker."""
 
 
 class Delivery(Struct, frozen=True, gc=False):
     """
     One AMQP message as it came; everything in it is untrusted.
 
-    A retry differs in `attempt`, and in headers of RabbitMQ's, from the delivery that it repeats, however it
-    travelled: `exchange`, `routing_key` and `headers` are those of its first arrival at this queue. `attempt`
-    is 0 at first and only ever counted by us. Headers with our own prefix are there only where we wrote them.
+    A retry differs from the original delivery only in `attempt` and in RabbitMQ's headers: `exchange`,
+    `routing_key` and `headers` are those of the first arrival at this queue. `attempt` starts at 0, and only
+    Holdfast increments it. Headers with the `holdfast-` prefix are present only if Holdfast wrote them.
     """
 
     queue_name: str
@@ -101,7 +101,7 @@ class Delivery(Struct, frozen=True, gc=False):
     message_id: str | None = None
     redelivered: bool = False
     attempt: int = 0
-    # Where its sender set it, RabbitMQ took the message only because that is the sender's user.
+    # If the sender set this property, RabbitMQ has verified that it is the sender's user.
     user_id: str | None = None
 
 
@@ -145,7 +145,7 @@ def command_message(
 
 
 def retry_message(delivery: Delivery, *, delay_ms: int, counted: bool = True) -> Outgoing:
-    """The same message once more, after a delay and, where it is counted, with one attempt more."""
+    """Build a delayed copy of the delivery, incrementing its attempt if `counted`."""
     exchange, routing_key = delay_lanes.route(delivery.queue_name, delay_ms)
     headers = foreign_headers(delivery.headers)
     for name, value in delivery.headers.items():
@@ -160,7 +160,7 @@ def retry_message(delivery: Delivery, *, delay_ms: int, counted: bool = True) ->
 
 
 def dead_letter_message(delivery: Delivery, *, reason: str) -> Outgoing:
-    """The same message for the dead-letter queue of its queue: raw bytes, its headers, and why."""
+    """Build a copy for the queue's dead-letter queue, with the raw body, the headers and the reason."""
     headers = foreign_headers(delivery.headers)
     headers[ATTEMPT_HEADER] = delivery.attempt
     headers[QUEUE_HEADER] = delivery.queue_name
@@ -169,7 +169,7 @@ def dead_letter_message(delivery: Delivery, *, reason: str) -> Outgoing:
     headers[FIRST_ROUTING_KEY_HEADER] = delivery.routing_key
     return _copy(
         delivery,
-        # Not the default exchange: whoever may write there may write into every queue.
+        # Not the default exchange: write permission on it would allow writing to every queue.
         exchange=DEAD_LETTER_EXCHANGE,
         routing_key=dead_letter_queue(delivery.queue_name),
         headers=headers,
@@ -197,8 +197,8 @@ def delivery_from_wire(
     """
     Build a delivery from what the client library decoded.
 
-    Our own headers mean something only on a message that came through our own exchanges, where nobody
-    else may publish; from anywhere else they are as foreign as the body, and left out.
+    `holdfast-` headers are trusted only on messages from internal exchanges, where no outsider may publish.
+    On any other message they are dropped.
     """
     # The client library leaves a name that is not UTF-8 as bytes.
     named = {
@@ -221,7 +221,7 @@ def delivery_from_wire(
     if not own:
         return delivery
     if delay_lanes.is_way_back(exchange):
-        # Elsewhere lie orphans: what was on its way to another queue.
+        # If the routing key names another queue, the message is an orphan.
         returns = delivery.routing_key == queue_name
         return _as_first_delivered(delivery, own) if returns else _with(delivery, own)
     return _with(delivery, own) if exchange in _OWN_EXCHANGES else delivery
@@ -254,7 +254,7 @@ def _as_first_delivered(delivery: Delivery, own: dict[str, object]) -> Delivery:
 
 
 def kept_headers(own: Mapping[str, object]) -> dict[str, object]:
-    """What a message that waits for another try said of itself before it became a retry."""
+    """Restore the header names that a message had before it became a retry."""
     return {
         OWN_HEADER_PREFIX + name.removeprefix(_KEPT_HEADER_PREFIX)
         if name.startswith(_KEPT_HEADER_PREFIX)
@@ -274,9 +274,9 @@ def _text(value: object) -> str | None:
 
 def foreign_headers(headers: Mapping[str, object]) -> dict[str, object]:
     """
-    A stranger's headers as they may be sent on: without what the broker acts upon and without our own names.
+    Return the headers that are safe to re-publish: all but the broker's and Holdfast's own.
 
-    Headers that cannot be written again become their text, cut to what fits.
+    Headers that cannot be re-encoded are replaced by their truncated `repr`.
     """
     foreign = {
         name: value

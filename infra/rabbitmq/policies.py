@@ -1,9 +1,9 @@
 """
 The policies in effect on exchanges and queues, and which of them can lose, reorder or divert messages.
 
-RabbitMQ applies one policy to each object, that of the highest priority, and beside it one operator policy to
-each queue. Where both set a number, the lower one counts. An object's own argument then wins over both, but
-of limits the lowest counts again. Pure: what the broker holds comes in, findings go out.
+RabbitMQ applies the highest-priority policy to each object, plus one operator policy to each queue. If both
+set a number, the lower one wins. An object's own argument overrides both, except for limits, where the lowest
+wins again. The functions are pure: they take the broker's state and return findings.
 """
 
 import re
@@ -101,7 +101,7 @@ def _in_effect(
     users: Sequence[Mapping[str, Any]],
     operators: Sequence[Mapping[str, Any]],
 ) -> dict[str, _Set]:
-    """Merge the policies that apply to an object; of several with the highest priority any may be the one."""
+    """Merge the policies that apply to an object, including all that tie for the highest priority."""
     merged: dict[str, _Set] = {}
     for policy in _applied(name, takes, users):
         for key, value in policy["definition"].items():
@@ -124,7 +124,7 @@ def _matches(pattern: str, name: str) -> bool:
     try:
         return re.search(pattern, name) is not None
     except re.error:
-        # Erlang knows patterns that Python does not. One too many is named rather than one too few.
+        # Erlang accepts patterns that Python rejects. Prefer a false positive to a missed policy.
         return True
 
 

@@ -1,8 +1,8 @@
 """
 Deletes delay lanes of protection periods that this length of a day does not have.
 
-A lane is deleted when it is empty, after the exchange that leads into it. Were a message lost all the same,
-the reconciler would find its hold: the row decides, the message only makes somebody look.
+A lane's exchange is deleted first, and the lane once it is empty. If a timer is lost anyway, the reconciler
+finds its hold: the row is the source of truth, and the message only triggers a check.
 """
 
 from collections.abc import Sequence
@@ -26,16 +26,16 @@ class Pruned:
 
 def prune(connection_url: str, held: Holdings, wanted: Topology) -> Pruned:
     """
-    Delete what can be deleted of the lanes that a vhost holds and the topology does not name.
+    Delete the empty lanes that exist in the vhost but not in the topology.
 
     Raises:
-        pika.exceptions.AMQPError, OSError: the broker is away, or refuses this user.
+        pika.exceptions.AMQPError, OSError: the broker is unreachable or refuses this user.
     """
     named = {queue.name for queue in wanted.queues}
     exchanges = {str(exchange["name"]) for exchange in held.exchanges}
     messages = {str(queue["name"]): int(queue.get("messages") or 0) for queue in held.queues}
     lanes = {lane for lane in messages if PERIOD_LANE.fullmatch(lane)}
-    # Of a declaration that was cut short there may be an exchange without its queue.
+    # An interrupted declaration may have left an exchange without its queue.
     lanes |= {lane for exchange in exchanges if (lane := lane_of_exchange(exchange)) is not None}
     deleted, waiting = [], []
     connection = pika.BlockingConnection(connection_parameters(connection_url, name="topology"))

@@ -30,10 +30,10 @@ log = structlog.get_logger(__name__)
 FIRST_RECONNECT_SECONDS = 0.1
 MAX_RECONNECT_SECONDS = 5.0
 CLOSE_SECONDS = 5.0
-# How often a full window is searched for messages whose callers wait no more.
+# How often a full window is scanned for messages whose callers have timed out.
 MAKE_ROOM_SECONDS = 1.0
 
-# Those of delays come with their first message.
+# The metric labels of delay exchanges are created on their first message.
 _EVERYBODYS_EXCHANGES = (DELIVER_EXCHANGE, DEAD_LETTER_EXCHANGE, UNROUTED_EXCHANGE, EVENTS_EXCHANGE)
 _NOT_TAKEN = (
     PublishOutcome.REFUSED,
@@ -82,7 +82,7 @@ class Publisher:
 
     @property
     def blocked_because(self) -> str | None:
-        """Why the broker takes nothing from publishers, in its own words: short of memory or disk."""
+        """The broker's reason for blocking publishers (low memory or disk); None if not blocked."""
         session = self._session
         return session.blocked_because if session is not None else None
 
@@ -92,8 +92,8 @@ class Publisher:
         """
         Send messages and say what the broker answered to each, in the order given.
 
-        Returns within the time-out: what is unanswered by then is UNKNOWN, and is not sent any more if it was
-        still waiting here. What nobody needs to know of, such as a probe that no queue takes, is not counted.
+        Returns within the timeout. A message without an answer by then is UNKNOWN, and is dropped if still
+        unsent. `counted=False` keeps failures out of the metric, for example for an unroutable probe.
 
         Raises:
             UnencodableMessage: a message that AMQP cannot carry. The others may have been sent.
@@ -151,7 +151,7 @@ class Publisher:
                 session.abandon()
             if self._closing.is_set():
                 break
-            # A line when the state changes, not one an attempt.
+            # Log once per state change, not once per attempt.
             if session.was_ready or failures == 0:
                 log.warning(
                     "publisher_connection_lost", publisher=self._name, error=repr(session.lost_because)
@@ -164,7 +164,7 @@ class Publisher:
             self._waiting.popleft().resolve(PublishOutcome.UNKNOWN)
 
     def _drop_expired(self) -> None:
-        """With the broker away nothing else takes messages out whose callers have given up."""
+        """Drop messages whose callers have timed out; nothing else does while the broker is unreachable."""
         for _ in range(len(self._waiting)):
             entry = self._waiting.popleft()
             if not entry.job.expired:
@@ -172,7 +172,7 @@ class Publisher:
 
 
 class _PublishingSession:
-    """One connection's life. Everything but `wake` runs in the publisher's own thread."""
+    """The state of one connection. Every method except `wake` runs in the publisher's thread."""
 
     def __init__(
         self,
@@ -215,7 +215,7 @@ class _PublishingSession:
         self._connection.ioloop.add_callback_threadsafe(self._pump)
 
     def abandon(self) -> None:
-        """The connection is gone: nobody will ever answer for what was in flight."""
+        """Clean up after a lost connection: messages in flight will never be confirmed."""
         self._stopped = True
         self.ready = False
         for channel in self._channels.values():
@@ -236,7 +236,7 @@ class _PublishingSession:
         if self._connection.is_closing or self._connection.is_closed:
             return
         if refusal_of(reason) is None:
-            # Nothing that we know a channel to be closed for.
+            # The channel closed for an unknown reason, so reconnect.
             self.lost_because = reason
             self.ready = False
             self._connection.close()
@@ -244,7 +244,7 @@ class _PublishingSession:
             self._pump()
 
     def _put_back(self, channel: ExchangeChannel) -> None:
-        """Let what a channel did not send go by another one."""
+        """Requeue a channel's unsent messages for another channel."""
         self._waiting.extendleft(reversed(list(channel.end(PublishOutcome.UNKNOWN))))
 
     def _on_lost(self, _connection: Any, reason: BaseException) -> None:  # noqa: ANN401 - pika is untyped
@@ -293,7 +293,7 @@ class _PublishingSession:
         now = time.monotonic()
         if room > 0 or not self._waiting or now < self._makes_room_at:
             return room
-        # A queue that never answers, without a majority say, must not keep the window from the others.
+        # A queue that never confirms, for example without a quorum, must not fill the shared window.
         self._makes_room_at = now + MAKE_ROOM_SECONDS
         for channel in self._channels.values():
             channel.forget_expired()
@@ -316,7 +316,7 @@ class _PublishingSession:
 
     def _on_room(self, channel: ExchangeChannel) -> None:
         if channel.place[1] is not None and not channel:
-            # It was there to try one routing key, whose messages go with the exchange's others again.
+            # This channel only probed one routing key, which now uses the exchange's channel again.
             self._channels.pop(channel.place, None)
             channel.close()
         self._pump()

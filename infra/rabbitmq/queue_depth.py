@@ -1,4 +1,4 @@
-"""What waits in queues and who consumes them, asked over plain AMQP."""
+"""Read queue depths and consumer counts over plain AMQP."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ UNKNOWN_DEPTH = 2**31
 
 
 class DepthRefused(PermissionError):
-    """The broker refuses to tell this user; no later question of the same user is answered otherwise."""
+    """The broker denies this user the queue's depth; retrying as the same user does not help."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ class Missing:
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """This user may not know, which RabbitMQ 4.3 asks a right for; the queue may be there or not."""
+    """This user lacks the permission that RabbitMQ 4.3 requires; the queue may or may not exist."""
 
     queue: str
     said: str
@@ -47,7 +47,7 @@ def look_at_queues(connection: Any, names: Iterable[str]) -> Iterator[Seen | Mis
     Good for work queues and shops'. What `queue.declare` says of a delay lane is not to be trusted.
 
     Raises:
-        pika.exceptions.AMQPError, OSError: the broker is away, or refuses for another reason.
+        pika.exceptions.AMQPError, OSError: the broker is unreachable or refuses for another reason.
     """
     channel = connection.channel()
     for name in names:
@@ -56,7 +56,7 @@ def look_at_queues(connection: Any, names: Iterable[str]) -> Iterator[Seen | Mis
         except pika.exceptions.ChannelClosedByBroker as error:
             if error.reply_code not in {NOT_FOUND, ACCESS_REFUSED}:
                 raise
-            # A refusal costs the channel.
+            # A refusal closes the channel.
             channel = connection.channel()
             yield Missing(name) if error.reply_code == NOT_FOUND else Refused(name, error.reply_text)
         else:
@@ -64,14 +64,14 @@ def look_at_queues(connection: Any, names: Iterable[str]) -> Iterator[Seen | Mis
 
 
 class QueueDepth:
-    """Asks the broker, one short connection a question; asked a few times in seconds at most."""
+    """Reads queue depths with one short connection per request; meant for infrequent calls."""
 
     def __init__(self, broker_url: str) -> None:
         self._broker_url = broker_url
 
     def __call__(self, queue_name: str) -> int:
         """
-        Return the number of ready messages; `UNKNOWN_DEPTH` where the broker or the queue is away.
+        Return the number of ready messages; `UNKNOWN_DEPTH` for an unreachable broker or missing queue.
 
         Raises:
             DepthRefused: this user has no right on the queue.
@@ -79,9 +79,9 @@ class QueueDepth:
         return _depth(self._look([queue_name]).get(queue_name))
 
     def of_all(self, queue_names: Collection[str]) -> Callable[[str], int]:
-        """Ask for several queues on one connection; return what answers for each of them as a call does."""
+        """Query several queues on one connection; return a lookup that behaves like `__call__`."""
         looks = self._look(queue_names)
-        # A queue that costs the connection must not hide the others.
+        # A queue that breaks the connection must not hide the others.
         for queue_name in set(queue_names) - set(looks):
             looks |= self._look([queue_name])
         return lambda queue_name: _depth(looks.get(queue_name))

@@ -1,4 +1,4 @@
-"""A queue that waits because a message of it has no way out."""
+"""Pause a queue while the broker rejects a publish that one of its messages needs."""
 
 import threading
 import time
@@ -14,15 +14,15 @@ log = structlog.get_logger(__name__)
 
 class QueueWait:
     """
-    The batches of one queue that wait for their way out; until they have it, the queue hands out no other.
+    The batches of one queue that are blocked by a rejected publish. No new batch starts until they finish.
 
-    The messages stay unacknowledged where they are. No thread waits with them: other queues need it.
+    The messages stay unacknowledged. They hold no worker thread, because other queues need the threads.
     """
 
     def __init__(self, queue_name: str) -> None:
         self._queue_name = queue_name
         self._lock = threading.Lock()
-        # By when each is to be tried again; None while it is.
+        # Each batch's retry time; None while the retry is running.
         self._batches: dict[Batch, tuple[BatchMessage, float | None]] = {}
         self._waits_for: tuple[str, str] | None = None
         self._since = 0.0
@@ -34,12 +34,12 @@ class QueueWait:
 
     @property
     def seconds(self) -> float:
-        """For how long it has been waiting."""
+        """Seconds since the queue was paused."""
         return time.monotonic() - self._since if self._batches else 0.0
 
     @property
     def sentence(self) -> str | None:
-        """For what the queue waits, and why; None where it does not."""
+        """The target that the queue waits for, and the reason; None if not paused."""
         waits_for = self._waits_for
         return None if waits_for is None else f"{self._queue_name} waits for {waits_for[0]} ({waits_for[1]})"
 
@@ -68,13 +68,13 @@ class QueueWait:
                 self._say(None)
 
     def forget(self) -> None:
-        """Wait for nothing more: the broker has the messages back."""
+        """Drop all waiting batches: the broker has requeued their messages."""
         with self._lock:
             self._batches.clear()
             self._say(None)
 
     def _say(self, waits_for: tuple[str, str] | None) -> None:
-        """Tell of a change, once each."""
+        """Update the metric and log once per state change."""
         before, self._waits_for = self._waits_for, waits_for
         if waits_for == before:
             return

@@ -23,14 +23,14 @@ from infra.rabbitmq.messages import Delivery, delivery_from_wire
 
 log = structlog.get_logger(__name__)
 
-# A message that came back this often may be what killed its workers. Until one below it is seen, a consumer
-# takes one at a time, so that a crash counts against that one and not against hundreds beside it.
-# Every lost connection counts, too: a few of them in a row must not make a whole backlog go one by one.
+# A message redelivered this often may be a poison message. A consumer takes one message at a time until it
+# sees a lower count, so that a crash counts against that message and not against hundreds of others. Lost
+# connections also count, so a few in a row must not force a whole backlog to run one by one.
 SUSPECT_DELIVERY_COUNT = 8
-# So long a finished batch waits for an earlier one, so that one frame can acknowledge both.
+# How long a finished batch waits for an earlier one, so that one frame can acknowledge both.
 ACK_PATIENCE_SECONDS = 0.1
-# How often a consumer with enough in hand still reads a little. Far below the 15 seconds for which RabbitMQ
-# waits for a reader before it ends the connection, and heartbeats need it, too.
+# The read interval of a consumer whose buffer is full. Far below the 15 seconds that RabbitMQ waits for a
+# reader before closing the connection; heartbeats also need these reads.
 SLOW_READ_SECONDS = 1.0
 _OPEN_SECONDS = 4 * SOCKET_TIMEOUT_SECONDS
 _CLOSE_SECONDS = SOCKET_TIMEOUT_SECONDS
@@ -68,7 +68,7 @@ class TagTracker:
 
     def __init__(self) -> None:
         self._lowest_unfinished = 1
-        # Above it: finished and not said yet, and said one by one.
+        # Tags above it: finished but unacknowledged, and acknowledged individually.
         self._finished: set[int] = set()
         self._acknowledged: set[int] = set()
 
@@ -82,7 +82,7 @@ class TagTracker:
         self._finished.update(tags)
 
     def acks(self, *, patient: bool) -> list[Ack]:
-        """Return what to send, in order; the patient leave out what cannot share a frame yet."""
+        """Return the acks to send, in order. With `patient`, hold back tags that cannot share a frame."""
         finished, acknowledged = self._finished, self._acknowledged
         tag, last, count = self._lowest_unfinished, 0, 0
         while True:
@@ -116,7 +116,7 @@ class Session:
     One connection, channel and subscription. Only `settle`, `wake` and `closed` cross threads.
 
     Raises:
-        pika.exceptions.AMQPError, OSError: there is no such subscription to be had.
+        pika.exceptions.AMQPError, OSError: the subscription could not be opened.
     """
 
     def __init__(self, broker_url: str, queue_name: str, prefetch: int) -> None:
@@ -128,7 +128,7 @@ class Session:
         self._patience: object | None = None
         self._lost_because: BaseException | None = None
         self._woken = False
-        # Set by whoever wants the loop to turn, for when it rests.
+        # Set by other threads to wake the loop from a throttled wait.
         self._called = threading.Event()
         self._careful = True
         self._widen = False
@@ -165,8 +165,8 @@ class Session:
         """
         Exchange frames with the broker until something happens, or for this long.
 
-        `slowly` leaves most of what comes in the sockets, so that the broker keeps it: a hundred KiB or so is
-        read a second, and whenever somebody settles or wakes.
+        `slowly` applies backpressure by leaving most data in the sockets, so that the broker keeps it. About
+        100 KiB is read once a second, and on each `settle` or `wake`.
 
         Raises:
             ConsumerCancelled: the broker ended the subscription.
@@ -185,9 +185,9 @@ class Session:
 
     def stop_deliveries(self) -> None:
         """
-        Let nothing more come in; what is unacknowledged stays so until settled or the session ends.
+        Stop deliveries. Unacknowledged messages stay so until they are settled or the session ends.
 
-        What pika reads of what was on its way goes back at once.
+        In-flight deliveries that pika parses are requeued at once.
         """
         if not self._stopped:
             self._stopped = True
@@ -228,7 +228,7 @@ class Session:
             self._loop.close()
 
     def _turn(self, seconds: float, enough: Callable[[], bool]) -> None:
-        """Run the loop until it is enough, or for this long."""
+        """Run the I/O loop until `enough()` is true or `seconds` have passed."""
         late = False
 
         def end() -> None:
@@ -340,7 +340,7 @@ class Session:
             self._channel.basic_cancel(consumer_tag, callback=(lambda _frame: then()) if then else None)
 
     def _on_delivery(self, _channel: Any, method: Any, properties: Any, body: bytes) -> None:  # noqa: ANN401
-        """Take what the reader left to pika."""
+        """Accept a delivery that the fast path left to pika."""
         headers = properties.headers or {}
         self._take(
             method.delivery_tag,
@@ -357,12 +357,12 @@ class Session:
                 user_id=properties.user_id,
             ),
         )
-        # On a first delivery the header is the sender's word.
+        # On a first delivery the count header comes from the sender and is not trusted.
         if method.redelivered and delivery_count(headers) >= SUSPECT_DELIVERY_COUNT:
             self._widen = False
 
     def _take(self, tag: int, delivery: Delivery) -> None:
-        # A count of deliveries would be a number, which the reader leaves to pika.
+        # A delivery count is a numeric header, so the fast path leaves such messages to pika.
         if self._careful:
             self._widen = True
         if not self._stopped:

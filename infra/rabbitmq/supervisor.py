@@ -19,13 +19,13 @@ WORKER_IDLE_MS = 200
 WATCH_SECONDS = 0.5
 # Beyond the drain itself: closing connections to a broker that may not answer.
 CLOSE_SECONDS = 3.0
-# Python's own is 5 ms.
+# The GIL switch interval; Python's default is 5 ms.
 _SWITCH_SECONDS = 0.001
 
 
 def run(broker: HoldfastBroker, *, threads: int, drain_seconds: float) -> int:
     """
-    Work until SIGTERM or SIGINT, then finish what is in hand, hand back the rest, and return 0.
+    Work until SIGTERM or SIGINT, then finish the running batches, requeue the rest, and return 0.
 
     Returns 1 when a thread has died or the broker class met what it cannot deal with: a process with a dead
     part looks alive and does nothing, so it has to end and be started again. Never takes longer to stop than
@@ -42,7 +42,7 @@ def run(broker: HoldfastBroker, *, threads: int, drain_seconds: float) -> int:
     try:
         broker.batches_ahead = threads + 1
         if broker.gives_way:
-            # A storm takes all the others. After each statement this one has to wait for the interpreter.
+            # Add a thread, as a burst occupies all the others. It must regain the GIL after each statement.
             threads += 1
             sys.setswitchinterval(_SWITCH_SECONDS)
         broker.await_recovery()
@@ -66,7 +66,7 @@ def run(broker: HoldfastBroker, *, threads: int, drain_seconds: float) -> int:
 
 
 def _watch(broker: HoldfastBroker, worker: Worker, asked_to_stop: threading.Event) -> str | None:
-    """Until asked to stop; or what has died."""
+    """Block until asked to stop and return None, or return a description of a fatal failure."""
     while not asked_to_stop.wait(WATCH_SECONDS):
         if broker.fatal_error is not None:
             return broker.fatal_error
@@ -80,7 +80,7 @@ def _watch(broker: HoldfastBroker, worker: Worker, asked_to_stop: threading.Even
 
 
 def _drain(worker: Worker, drain_seconds: float) -> None:
-    """In a thread that can be left behind: a hanging handler or a silent broker must not keep us."""
+    """Stop the worker from a daemon thread, so that a hung handler or broker cannot block the exit."""
     if not worker.workers:
         return
     drained = threading.Event()

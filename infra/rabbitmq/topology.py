@@ -55,8 +55,8 @@ WORK_QUEUES: Mapping[str, tuple[str, ...]] = {
         "events.requested",
     ),
 }
-# What could not be processed lies here until the relay has recorded it. A message of these that fails is
-# tried again for as long as it takes: there is no further place for it.
+# Unprocessable messages wait in these queues until the relay records them. A message that fails here is
+# retried indefinitely: these queues have no dead-letter queue.
 RECORDED_QUEUES = (QUARANTINE_QUEUE, ORPHANS_QUEUE, *map(dead_letter_queue, WORK_QUEUES))
 
 # Set explicitly because RabbitMQ 4 defaults to 20, counts messages that were merely prefetched by a worker
@@ -67,15 +67,15 @@ WORK_QUEUE_DELIVERY_LIMIT = 100
 NO_DELIVERY_LIMIT = 2_000_000_000
 SHOP_QUEUE_MAX_LENGTH = 1_000_000
 SHOP_QUEUE_MAX_BYTES = 1 << 30
-# Two small messages a second: what is kept of them is some twenty minutes.
+# At two small messages a second, the stream retains about twenty minutes.
 MARKS_MAX_BYTES = 1_000_000
 MARKS_SEGMENT_BYTES = 250_000
 
-# What keeps every message that came in; the rest of its name are its bounds, which can't be changed.
+# Name prefix of the stream that retains inbound messages. The suffix encodes its limits, which are immutable.
 KEPT_PREFIX = "inbound.kept."
-# By this key a reader of the stream writes into it the message up to which it reads.
+# The routing key of the fence message that a reader writes to mark the end of the stream.
 FENCE_KEY = "holdfast.fence"
-# A segment is what is deleted at once. Of a small stream it is smaller, or its bounds would mean nothing.
+# Retention deletes whole segments, so a small stream needs smaller segments for its limits to work.
 _MOST_SEGMENT_BYTES = 64 << 20
 _SEGMENTS = 16
 
@@ -102,7 +102,7 @@ class Queue:
 
 @dataclass(frozen=True, slots=True)
 class KeptInbound:
-    """For how long, and up to how many bytes, RabbitMQ keeps what came in, beside the queues that take it."""
+    """Age and size limits of the stream that retains a copy of inbound messages."""
 
     age_seconds: int = 86_400
     max_bytes: int = 4 << 30
@@ -157,7 +157,7 @@ class Drift(StrEnum):
     POLICY = "policy"
     DIFFERENT_RIGHTS = "different_rights"
     NOT_ALLOWED = "not_allowed"
-    """Nobody could look: the broker refuses this user."""
+    """The object was not checked: the broker denies this user access."""
     BROKER_TOO_OLD = "broker_too_old"
     FEATURE_FLAG_OFF = "feature_flag_off"
 
@@ -184,7 +184,7 @@ def topology(day_seconds: int, kept: KeptInbound | None = KEPT_FOR_A_DAY) -> Top
 
 
 def _outside(kept: KeptInbound | None) -> Topology:
-    # A question changes nothing, so nobody has to hear it again.
+    # Queries change nothing, so they are not retained for replay.
     known = [
         event_type
         for queue, event_types in WORK_QUEUES.items()
@@ -194,8 +194,8 @@ def _outside(kept: KeptInbound | None) -> Topology:
     return Topology(
         exchanges=(
             Exchange(UNROUTED_EXCHANGE, "fanout"),
-            # An alternate exchange takes what matches no binding, and the stream's would match. So the work
-            # queues hang on an exchange of their own, to which it makes no difference what is kept.
+            # An alternate exchange gets only messages that match no binding, and the stream's would match. So
+            # the work queues are bound to a separate exchange, whose routing is independent of retention.
             Exchange(ROUTING_EXCHANGE, "topic", {"alternate-exchange": UNROUTED_EXCHANGE}),
             Exchange(INBOUND_EXCHANGE, "topic", {"alternate-exchange": UNROUTED_EXCHANGE}),
             Exchange(EVENTS_EXCHANGE, "topic"),
@@ -244,7 +244,7 @@ def _work() -> Topology:
 
 
 def _marks() -> Topology:
-    """What the database had, outside of it. A stream, so that reading takes nothing away."""
+    """Define the stream of the database's high-water marks; a stream's reads are non-destructive."""
     arguments = {
         "x-queue-type": "stream",
         "x-max-length-bytes": MARKS_MAX_BYTES,
@@ -285,7 +285,7 @@ def _periods(day_seconds: int) -> Topology:
 
 
 def work_queue_arguments(name: str) -> Mapping[str, object]:
-    """Replicated, and nothing that leaves it unhandled is lost."""
+    """Return a work queue's arguments: replicated, with at-least-once dead-lettering."""
     return {
         "x-queue-type": "quorum",
         "x-delivery-limit": WORK_QUEUE_DELIVERY_LIMIT,
@@ -303,7 +303,7 @@ def _kept_for_people() -> Mapping[str, object]:
 
 def shop_queue(shop_id: str) -> tuple[Queue, Binding]:
     """
-    Where one shop reads its events: bounded, so that a shop that stops reading delays itself only.
+    Define a shop's event queue. It is bounded, so a shop that stops reading delays only itself.
 
     Raises:
         ValueError: not a shop id; a dot in it would widen the binding to other shops.

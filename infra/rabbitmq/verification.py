@@ -1,4 +1,4 @@
-"""Whether the broker is as this version needs it, by everything that can be seen of it."""
+"""Verify the broker against this version's topology, over AMQP and the management API."""
 
 from collections.abc import Collection
 from dataclasses import dataclass
@@ -20,7 +20,7 @@ _RIGHTS = (
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """What differs, and in a sentence each what nobody could look at."""
+    """The differences found, and one sentence for each check that could not run."""
 
     findings: tuple[Finding, ...]
     not_checked: tuple[str, ...]
@@ -46,14 +46,14 @@ def judge_broker(
 
     Raises:
         ManagementUnavailable: a management URL is given and does not answer.
-        pika.exceptions.AMQPError, OSError: the broker is away.
+        pika.exceptions.AMQPError, OSError: the broker is unreachable.
     """
     findings = verify(broker_url, day_seconds, kept)
     if management_url is None:
         return Verdict(tuple(findings), (_NOT_OVER_AMQP,))
     with ManagementApi(management_url, broker_url) as api:
         held, rights = api.read(), api.rights()
-    # What the broker refuses to compare for this user, the API shows all the same.
+    # The API covers the objects that this user may not compare over AMQP.
     findings = [
         finding
         for finding in findings

@@ -1,15 +1,15 @@
-"""Where a message goes that its handler is not done with, and what is raised when that way is closed."""
+"""The error for a rejected publish to the next destination of an unfinished message (its "way out")."""
 
 from infra.rabbitmq.messages import DEAD_LETTER_EXCHANGE, Outgoing, PublishOutcome
 from infra.rabbitmq.topology import UNROUTED_EXCHANGE
 
-# What is published there is for the queue that the routing key names.
+# On these exchanges the routing key names the target queue.
 _OF_ONE_QUEUE = frozenset({DEAD_LETTER_EXCHANGE, UNROUTED_EXCHANGE})
 _OF_THE_EXCHANGE = frozenset({PublishOutcome.MISSING, PublishOutcome.FORBIDDEN})
 
 
 class WayOutClosed(Exception):
-    """The broker answers, and does not take a message where it has to go; its own queue waits."""
+    """The broker is reachable but rejects a required publish; the source queue pauses."""
 
     def __init__(self, message: Outgoing, outcome: PublishOutcome) -> None:
         of_one_queue = message.exchange in _OF_ONE_QUEUE and outcome not in _OF_THE_EXCHANGE

@@ -1,8 +1,8 @@
 """
-Signed heads of the ledger's hash chain, and the files in which they leave the database.
+Signed heads (anchors) of the ledger's hash chain, and the files to which they are exported.
 
-One JSON object a line. Whoever keeps the files can prove that a database, also one whose owner is not to be
-trusted, still has the past that Holdfast signed.
+One JSON object per line. The files prove that a database still has the history that Holdfast signed, even if
+the database's owner is untrusted.
 """
 
 import base64
@@ -45,7 +45,7 @@ class SignedHead:
 
 
 class BadHeadFile(ValueError):
-    """A line of a file of heads is not one; the sentence says which and why."""
+    """A line of a heads file is malformed; the message says which and why."""
 
 
 def sign_head(key: OwnKey, head: Head, now: datetime) -> SignedHead:
@@ -59,14 +59,14 @@ def is_signed_by(signed: SignedHead, public_jwks: Mapping[str, Mapping[str, str]
 
 
 def sign(key: OwnKey, content: bytes) -> bytes:
-    """Sign with a key of ours; the first words of the content must say what it is."""
+    """Sign with one of Holdfast's keys; the content must start with a domain-separation prefix."""
     return Ed25519PrivateKey.from_private_bytes(decode_base64url(key.private_jwk["d"])).sign(content)
 
 
 def verifies(
     content: bytes, signature: bytes, kid: str, public_jwks: Mapping[str, Mapping[str, str]]
 ) -> bool:
-    """Whether that key has signed it. A key is what its name says: its thumbprint is computed again."""
+    """Verify a signature by the key `kid`; the key's thumbprint is recomputed and must equal `kid`."""
     jwk = public_jwks.get(kid)
     if jwk is None or thumbprint({"kty": "OKP", "crv": "Ed25519", "x": jwk["x"]}) != kid:
         return False
@@ -78,7 +78,7 @@ def verifies(
 
 
 def _signed_content(head: Head, now: datetime) -> bytes:
-    # The first words keep this signature apart from those over events.
+    # The prefix separates this signature's domain from that of event signatures.
     parts = ("holdfast-chain-head-1", head.link_id, head.hash.hex(), head.total_postings, now.isoformat())
     return "|".join(map(str, parts)).encode()
 
@@ -133,7 +133,7 @@ def export_heads(folder: Path, find_above: Callable[[SignedHead | None], Sequenc
     with (folder / EXPORT_FILE).open("a+b") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         file.seek(0)
-        # A process may have died in the middle of a line; whole lines end.
+        # A process may have died mid-line; keep only lines that end in a newline.
         whole = b"".join(line for line in file if line.endswith(b"\n"))
         kept = read_lines(whole.decode("utf-8").splitlines())
         heads = find_above(kept[-1] if kept else None)

@@ -1,7 +1,7 @@
 """
-How a payout destination is shown to people: enough to recognise it, too little to use it.
+Masking of payout destinations: enough to recognise an account, too little to use it.
 
-The whole of it exists only encrypted; this form may stand in tables, logs and answers.
+The full destination is stored only encrypted; the masked form may appear in tables, logs and answers.
 """
 
 import json

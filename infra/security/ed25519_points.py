@@ -1,5 +1,5 @@
 """
-Which 32 bytes may stand for somebody's Ed25519 public key.
+Validation of Ed25519 public keys.
 
 OpenSSL takes any 32 bytes as a public key. For a point of low order anybody can make
 signatures that verify for many messages, so such a key would be no key at all. The check
@@ -20,12 +20,12 @@ _NEUTRAL: _Point = (0, 1)
 
 
 class BadPublicKey(ValueError):
-    """These bytes are no usable Ed25519 public key; the sentence says why."""
+    """The bytes are not a usable Ed25519 public key; the message says why."""
 
 
 def check_public_key(raw: bytes) -> None:
     """
-    Accept the one encoding of a point whose order is not small.
+    Accept only the canonical encoding of a point that is not of low order.
 
     Raises:
         BadPublicKey: wrong length, not a point, not its canonical encoding, or of low order.

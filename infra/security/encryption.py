@@ -1,8 +1,8 @@
 """
 Encryption at rest: AES-256-GCM under a key from the environment.
 
-What the vault returns names the key that it needs and is bound to the row that it belongs to, so a
-ciphertext copied to another row does not open there, and keys can be changed one row at a time.
+Each ciphertext carries its key id and is bound to its row. A ciphertext copied to another row fails to
+decrypt, and keys can be rotated one row at a time.
 """
 
 import base64
@@ -28,12 +28,12 @@ _HEAD_BYTES: Final = _PREFIX_BYTES + _NONCE_BYTES
 
 
 class BadEncryptionKey(ValueError):
-    """What was given is no key for the vault. The sentence never repeats it."""
+    """The value is not a valid vault key. The message never includes it."""
 
 
 class DecryptionFailed(Exception):
     """
-    A stored ciphertext does not open.
+    A stored ciphertext cannot be decrypted.
 
     It was changed, moved to another row, or its key is not among those in the environment.
     """
@@ -94,7 +94,7 @@ class Vault:
 
     @property
     def current_prefix(self) -> bytes:
-        """How every envelope under the current key begins; what begins otherwise is to be encrypted anew."""
+        """The prefix of envelopes under the current key; any other envelope needs re-encryption."""
         return _VERSION + self._current_id
 
     def needs_reencryption(self, envelope: bytes) -> bool:
@@ -119,5 +119,5 @@ def _decode_key(text: str) -> bytes:
 
 
 def _key_id(key: bytes) -> bytes:
-    """Name a key without telling anything about it."""
+    """Derive a key id that reveals nothing about the key."""
     return hmac.digest(key, b"holdfast vault key id", hashlib.sha256)[:_KEY_ID_BYTES]

@@ -1,5 +1,5 @@
 """
-Holdfast's own key pairs: Ed25519 to sign events, X25519 to open what is sealed to us.
+Holdfast's own key pairs: Ed25519 to sign events, X25519 to decrypt payloads encrypted to Holdfast.
 
 A key's `kid` is its RFC 7638 thumbprint, so a key names itself and two keys never share a name.
 """
@@ -19,7 +19,7 @@ _PUBLIC_MEMBERS: Final = ("kty", "crv", "x", "kid", "use", "alg")
 
 
 class KeyUse(StrEnum):
-    """What a key pair of ours is for; the value is the JWK's `use`."""
+    """The purpose of a key pair; the value is the JWK's `use`."""
 
     SIGN = "sig"
     SEAL = "enc"
@@ -30,7 +30,7 @@ _ALGORITHM: Final = {KeyUse.SIGN: "EdDSA", KeyUse.SEAL: "ECDH-ES"}
 
 
 class BadOwnKey(ValueError):
-    """A stored key pair is not what it should be. The sentence holds nothing of the key."""
+    """A stored key pair is invalid. The message contains no key material."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class OwnKey:
 
     @property
     def public_jwk(self) -> dict[str, str]:
-        """What anybody may know: chosen by name, so that no private member can slip out."""
+        """The public JWK, built from an allowlist of members so that no private member can leak."""
         return {name: self.private_jwk[name] for name in _PUBLIC_MEMBERS}
 
     def to_bytes(self) -> bytes:
@@ -98,7 +98,7 @@ def encode_base64url(raw: bytes) -> str:
 
 
 def _from_private(use: KeyUse, private: bytes) -> OwnKey:
-    """Everything but the private part is computed, so whatever was stored beside it must agree."""
+    """Derive the whole JWK from the private key, so that stored members can be checked against it."""
     key_class = Ed25519PrivateKey if use is KeyUse.SIGN else X25519PrivateKey
     public = key_class.from_private_bytes(private).public_key().public_bytes_raw()
     named = {"kty": "OKP", "crv": _CURVE[use], "x": encode_base64url(public)}

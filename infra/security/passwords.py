@@ -1,7 +1,7 @@
 """
 Withdrawal passwords at rest: argon2id, with room for a pepper from the environment.
 
-A check costs memory and time on purpose, so only so many run at once; the others wait their turn.
+A check is deliberately expensive in memory and time, so concurrency is bounded and other checks wait.
 """
 
 import hmac
@@ -18,9 +18,9 @@ from infra.security.peppers import Peppers
 from schemas.fields import MAX_PASSWORD_LENGTH, MIN_PASSWORD_LENGTH
 from schemas.unicode_text import nfc
 
-# Normalising is linear, but there is no reason to normalise a megabyte; composing shortens at most so much.
+# Bounds the input before normalising; NFC composition shortens text by at most this factor.
 _MAX_CHARS_BEFORE_NFC: Final = 8 * MAX_PASSWORD_LENGTH
-# No hash of ours needs more; a row written by somebody else could ask for all of the machine.
+# Upper bounds on a stored hash's cost: a tampered row could otherwise exhaust the machine.
 _MAX_MEMORY_KIB: Final = 1_048_576
 _MAX_ITERATIONS: Final = 100
 _MAX_PARALLELISM: Final = 64
@@ -31,11 +31,11 @@ _PEPPER_PREFIX: Final = "$hp$"
 
 
 class PasswordRefused(ValueError):
-    """This text can't be a withdrawal password; the sentence never repeats it."""
+    """The text is not a valid withdrawal password; the message never includes it."""
 
 
 class StoredHashUnusable(Exception):
-    """A stored hash is none of ours, or needs a pepper that we do not have; nobody mistyped anything."""
+    """A stored hash is invalid or needs a pepper that is not configured; this is not a wrong password."""
 
 
 class PasswordsBusy(Exception):
@@ -80,7 +80,7 @@ class Passwords:
         self._turns = threading.BoundedSemaphore(concurrency)
         self._wait_seconds = wait_seconds
         self._peppers = peppers
-        # Checked against where there is no seller, so that an unknown one takes the same time.
+        # A dummy hash, verified for an unknown seller so that the check takes the same time.
         self._nobodys_hash = self._hasher.hash("nobody has this password")
 
     def hash(self, password: str) -> str:
@@ -100,7 +100,7 @@ class Passwords:
 
     def verify(self, stored: str | None, password: str) -> PasswordCheck:
         """
-        Check a password against a stored hash; None (no such seller) is wrong after the same time.
+        Check a password against a stored hash; with None (unknown seller) it fails in the same time.
 
         Raises:
             StoredHashUnusable: see there; must not count as a wrong password.

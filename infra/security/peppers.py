@@ -15,7 +15,7 @@ _MAX_VERSION_DIGITS: Final = 6
 
 
 class BadPeppers(ValueError):
-    """What was given is no list of peppers. The sentence never repeats one."""
+    """The value is not a valid list of peppers. The message never includes a pepper."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ def parse_peppers(text: str) -> Peppers:
     """
     Read `version:base64`, several separated by commas; the highest version is the current one.
 
-    A version is a whole number from 1 on, so that no order of writing decides which one is new.
+    Versions are integers from 1, so the order of the list does not decide which one is current.
 
     Raises:
         BadPeppers: another form, a version twice, or fewer than 32 bytes.

@@ -1,9 +1,8 @@
 """
-Sealed content: what only Holdfast may read, as compact JWE (RFC 7516).
+Encrypted payloads ("sealed" content) that only Holdfast can read, as compact JWE (RFC 7516).
 
-One algorithm (`ECDH-ES`), one encryption (`A256GCM`), one curve (X25519). The protected header is
-read and judged here before any cryptography sees the token, so no other algorithm, compression or
-extension can be talked into being used.
+One algorithm (`ECDH-ES`), one encryption (`A256GCM`), one curve (X25519). The protected header is validated
+before any cryptography runs, so a token cannot select another algorithm, compression or extension.
 """
 
 import json
@@ -28,15 +27,15 @@ _TAG_BYTES: Final = 16
 _X25519_BYTES: Final = 32
 _MAX_KID_CHARS: Final = 128
 
-# What else a header may say changes nothing about how the token is opened; all others are refused:
-# zip, crit, p2c, jku, jwk, x5u and whatever comes next.
+# The optional members do not change how the token is opened. All others are refused: zip, crit, p2c, jku,
+# jwk, x5u and any future member.
 _REQUIRED_MEMBERS: Final = frozenset({"alg", "enc", "kid", "epk"})
 _OPTIONAL_MEMBERS: Final = frozenset({"apu", "apv", "typ", "cty"})
 _EPK_MEMBERS: Final = frozenset({"kty", "crv", "x"})
 
 
 class SealedRefused(Exception):
-    """The token does not open. `detail` says why and holds nothing of its content."""
+    """The token cannot be decrypted. `detail` says why and contains none of its content."""
 
     def __init__(self, detail: str) -> None:
         super().__init__(detail)
@@ -44,7 +43,7 @@ class SealedRefused(Exception):
 
 
 class Opener:
-    """Opens what was sealed to one of our private keys, chosen by `kid`."""
+    """Decrypts tokens with the private key that their `kid` names."""
 
     def __init__(self, private_jwks: Sequence[Mapping[str, str]]) -> None:
         """
@@ -68,7 +67,7 @@ class Opener:
             raise SealedRefused("sealed to a key that is not, or no longer, ours")
         try:
             opened = jwe.decrypt_compact(token, key, algorithms=[ALGORITHM, ENCRYPTION])
-        # What a hostile token raises depends on how deep it gets: joserfc asserts, OpenSSL raises ValueError.
+        # The exception depends on where a hostile token fails: joserfc asserts, OpenSSL raises ValueError.
         except (JoseError, ValueError, TypeError, KeyError, AssertionError):
             raise SealedRefused("does not open with the key that it names") from None
         if opened.plaintext is None:

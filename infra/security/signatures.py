@@ -33,21 +33,21 @@ _HEADERS: Final = (ID_HEADER, TIMESTAMP_HEADER, SIGNATURE_HEADER)
 _SECRET_PREFIX = "whsec_"  # noqa: S105 - the standard's prefix, not a secret
 _MIN_SECRET_BYTES, _MAX_SECRET_BYTES = 24, 64  # Standard Webhooks, 'Symmetric keys'
 _MAX_SIGNATURES = 10
-# Two signatures under any two of a sender's eight keys are found within it.
+# Enough to try two signatures against each of a sender's eight keys.
 MAX_CHECKS: Final = 16
 _MAX_HEADER_CHARACTERS = 4096
 _MAX_TIMESTAMP_DIGITS = 12
 
 
 class InvalidKey(ValueError):
-    """Key material that can't be used; the sentence never repeats it."""
+    """Unusable key material; the message never includes it."""
 
 
 class SignatureRefused(Exception):
     """
     A message is not authentic; it goes to quarantine with this reason.
 
-    `signed` is whether a signature of its sender fits all the same.
+    `signed` is True if the sender's signature is valid and the message is refused for another reason.
     """
 
     def __init__(self, reason: QuarantineReason, detail: str, *, signed: bool = False) -> None:
@@ -60,7 +60,7 @@ class Scheme(StrEnum):
     HMAC_SHA256 = "v1"
 
 
-# Only what can be a signature counts against the bound on how many are tried.
+# Only values of the right length count towards the limit on signatures tried.
 _SIGNATURE_BYTES: Final = {Scheme.ED25519: 64, Scheme.HMAC_SHA256: 32}
 HMAC_MARK: Final = f"{Scheme.HMAC_SHA256},"
 _SCHEMES: Final = {scheme.value: scheme for scheme in Scheme}
@@ -74,7 +74,7 @@ class VerifyingKey:
     scheme: Scheme
     scopes: frozenset[str]
     material: bytes
-    # What stands before each of its signatures.
+    # The scheme prefix of this key's signatures in the header.
     mark: str = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -159,7 +159,7 @@ def verify(
     if not (timestamp.isdecimal() and len(timestamp) <= _MAX_TIMESTAMP_DIGITS):
         raise SignatureRefused(QuarantineReason.BAD_SIGNATURE, f"{TIMESTAMP_HEADER} is not Unix seconds")
     signed = f"{webhook_id}.{timestamp}.".encode() + body
-    # An honest message ends at its first right key; the others are not tried.
+    # Stop at the first matching key that has the scope.
     right_key = wrong_key = None
     signatures = _Signatures(signature)
     for key in signatures.fitting(keys, signed, first_key):
@@ -191,7 +191,7 @@ def verify_hmac(key: VerifyingKey, webhook_id: str, headers: Mapping[str, object
     """
     Return a message's timestamp if it has this id and exactly one signature, by this HMAC key; else None.
 
-    The usual case of `verify`, which judges all others. The caller checks the key's scope and `is_fresh`.
+    This is the fast path; `verify` handles all other cases. The caller checks the key's scope and `is_fresh`.
     """
     timestamp, signature = headers.get(TIMESTAMP_HEADER), headers.get(SIGNATURE_HEADER)
     if (
@@ -269,7 +269,7 @@ def _headers(message_id: str, timestamp: int, scheme: Scheme, signature: bytes) 
 
 
 def _text(headers: Mapping[str, object], name: str) -> str:
-    """Read a header of a stranger: AMQP lets it be anything."""
+    """Read an untrusted header, which AMQP allows to be of any type."""
     value = headers.get(name)
     if not isinstance(value, str):
         if isinstance(value, bytes | bytearray):
@@ -285,7 +285,7 @@ def _text(headers: Mapping[str, object], name: str) -> str:
 
 
 class _Signatures:
-    """What a header says."""
+    """The signatures in a `webhook-signature` header."""
 
     def __init__(self, header: str) -> None:
         self._header = header
@@ -308,7 +308,7 @@ class _Signatures:
     def fitting(
         self, keys: Sequence[VerifyingKey], signed: bytes, first_key: str | None
     ) -> Iterator[VerifyingKey]:
-        """Yield the keys that one of them is of, the first key first; stop when enough was checked."""
+        """Yield the keys that match a signature, `first_key` first; stop after `MAX_CHECKS` attempts."""
         for key, raw in islice(self._attempts(keys, first_key), MAX_CHECKS):
             is_hmac = key.scheme is Scheme.HMAC_SHA256
             if self._is_hmac(key, signed) if is_hmac else _is_signed(key, raw, signed):
@@ -357,7 +357,7 @@ def _hmac(secret: bytes, signed: bytes) -> bytes:
 
 @lru_cache(maxsize=16_384)
 def _begun_hmac(secret: bytes) -> HMAC:
-    """Take a secret in once: that costs more than a message does."""
+    """Cache the keyed HMAC state: key setup costs more than hashing a message."""
     return HMAC(secret, SHA256())
 
 
@@ -383,7 +383,7 @@ def _public_key(raw: bytes) -> Ed25519PublicKey | None:
 
 
 def _decode(text: str) -> bytes | None:
-    """Read standard base64 in its one spelling: unused bits must be zero, or a changed byte might pass."""
+    """Decode canonical base64 only: unused bits must be zero, or a changed byte might pass."""
     try:
         raw = binascii.a2b_base64(text, strict_mode=True)
     except ValueError:  # binascii.Error is one

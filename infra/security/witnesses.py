@@ -1,8 +1,8 @@
 """
-Witnesses beside what whoever has the database must not change unseen, since he can't make them.
+Witnesses: authentication tags that reveal tampering, since database access alone cannot forge them.
 
-Else he could put the hash of a password that he knows in place of a seller's, or have the returns of payouts
-read on from behind those that he wants to hide, and nothing would tell.
+Without them an attacker could, undetected, replace a seller's password hash with the hash of a known
+password, or advance a bank feed's cursor past returned payouts to hide them.
 """
 
 import hashlib
@@ -17,7 +17,7 @@ def password_context(shop_id: str, seller_id: str) -> str:
 
 
 def witness_password(vault: Vault, shop_id: str, seller_id: str, password_hash: str) -> bytes:
-    """Make what is stored beside a password hash."""
+    """Create the witness that is stored beside a password hash."""
     return vault.encrypt(_digest(password_hash), password_context(shop_id, seller_id))
 
 
@@ -34,12 +34,12 @@ def _digest(password_hash: str) -> bytes:
 
 
 def witness_place(vault: Vault, feed: str, position: int) -> bytes:
-    """Make what is stored beside the place up to which a list of the bank's was read."""
+    """Create the witness that is stored beside the cursor of a bank feed."""
     return vault.encrypt(str(position).encode(), _place_context(feed))
 
 
 def is_place_witnessed(vault: Vault, feed: str, position: int, witness: bytes | None) -> bool:
-    """Whether somebody who had our key has read the list up to there."""
+    """Tell whether a holder of the vault's key recorded this cursor position."""
     try:
         return witness is not None and vault.decrypt(witness, _place_context(feed)) == str(position).encode()
     except DecryptionFailed:

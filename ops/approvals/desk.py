@@ -1,9 +1,9 @@
 """
-One instruction at a time: who may have it done, whether it takes two, and the command itself.
+Processes one instruction at a time: checks roles, applies dual control, and runs the command.
 
-The command, its output and the end of the instruction are one transaction, so a crash anywhere leaves all of
-it or nothing. What takes two is tried first and undone, so that who approves sees amounts, old and new
-values. A command that works in several transactions (`Need.pages`) is one that may be run again.
+The command, its output and the instruction's final state commit in one transaction, so a crash leaves all or
+nothing. A command under dual control first gets a dry run that is rolled back, so the checker sees amounts
+and old and new values. A command that spans several transactions (`Need.pages`) is safe to run again.
 """
 
 import json
@@ -34,13 +34,13 @@ from workers.failures import is_away
 
 log = structlog.get_logger(__name__)
 
-# Stands for the second operator while a command is only tried, and where there is nobody else at all.
+# Placeholders for the checker: during a dry run, and in a team of one.
 WHOEVER_APPROVES: Final = Actor("(whoever approves)", "")
 NOBODY_ELSE: Final = Actor("(nobody else: a team of one)", "")
 
 
 class _Overtaken(Exception):
-    """Somebody has decided otherwise, or it has expired."""
+    """The proposal was decided in the meantime, or has expired."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,20 +51,20 @@ class _Ran:
 
 
 class Desk:
-    """Judges and carries out what operators have asked for."""
+    """Authorises and executes operators' instructions."""
 
     def __init__(self, engine: Engine, settings: Settings) -> None:
-        """`engine` belongs to a login that may write what commands write."""
+        """`engine` must use a login with the write privileges that the commands need."""
         self._engine = engine
         self._settings = settings
         self._vault: Vault = open_vault(settings)
 
     def take(self, proposal: Proposal) -> None:
         """
-        Judge one that was given, or carry out one that was approved.
+        Evaluate a new instruction, or execute an approved one.
 
         Raises:
-            SQLAlchemyError: the database is away; it is taken again.
+            SQLAlchemyError: the database is unreachable; the instruction is retried.
         """
         try:
             self._take(proposal)
@@ -97,7 +97,7 @@ class Desk:
             self._carry_out(proposal, need, rules, second=None)
 
     def _propose(self, proposal: Proposal, need: Need, rules: Rules) -> None:
-        """Try it, undo it, and have it wait for somebody else with what the trial has shown."""
+        """Dry-run the command, roll it back, and store its effect as a proposal for a checker."""
         if rules.one_operator:
             self._carry_out(proposal, need, rules, second=NOBODY_ELSE)
             return
@@ -113,7 +113,7 @@ class Desk:
             finally:
                 carrying.close()
             if ran.outcome.exit_code or not ran.actions:
-                # It can't be done, or there is nothing to do.
+                # The dry run failed or changed nothing.
                 self._conclude(None, proposal, ran)
                 return
             tried = ran.actions
@@ -127,7 +127,7 @@ class Desk:
             )
 
     def _carry_out(self, proposal: Proposal, need: Need, rules: Rules, *, second: Actor | None) -> None:
-        # Where each of the two gives the command, the second word is a command of its own.
+        # If maker and checker each run a command, the approval runs as the checker's own command.
         speaks = second if need.second_call and second else proposal.proposer
         carrying = self._carrying(proposal, speaks, None if need.second_call else second)
         try:
@@ -136,7 +136,7 @@ class Desk:
                 carrying.close()
                 self._propose(proposal, need, rules)
                 return
-            # Of what is approved by its number the database has asked for it.
+            # For an approval by proposal id, the database has already checked the role.
             if (
                 second is None
                 and _is_second_word(need, ran)
@@ -151,7 +151,7 @@ class Desk:
         except SQLAlchemyError as error:
             if is_away(error):
                 raise
-            # A rule that the database holds at the commit.
+            # A constraint that the database enforces at commit.
             raise CommandFailed(describe_database_error(error, self._settings)) from error
         finally:
             carrying.close()
@@ -238,16 +238,16 @@ def _lacks_role(command: str, need: Need, actor: Actor) -> CommandFailed:
 
 
 def _is_second_word(need: Need, ran: _Ran) -> bool:
-    """Whether a command that is given by each of two has just been given by the second, and has done it."""
+    """Tell whether this run was the checker's call of a two-call command, and took effect."""
     call = need.second_call
     return call is not None and bool(ran.actions) and ran.actions[0]["action"] != call.first_word
 
 
 def _refuse_what_nobody_typed(proposal: Proposal) -> None:
     """
-    Refuse options in another shape than typing gives them: whether it takes two is judged by what was typed.
+    Reject option values that no command line can produce: dual control is decided from the typed options.
 
-    An operator's login can give an instruction without the command that makes it.
+    An operator's login can submit an instruction directly, bypassing the CLI.
     """
     several = {one.name for one in find_command(proposal.command).params if one.multiple or one.nargs != 1}
     for name, value in proposal.content.items():
@@ -259,7 +259,7 @@ def _refuse_what_nobody_typed(proposal: Proposal) -> None:
 
 
 def _command_line(proposal: Proposal, speaks: Actor, second: Actor | None) -> list[str]:
-    """Return the command as somebody types it, so that it is checked like any other."""
+    """Rebuild the command line, so that the instruction is validated like any typed command."""
     command, content, why = proposal.command, dict(proposal.content), proposal.why
     call = NEEDS[command].second_call
     if call is not None and proposal.approver is not None:

@@ -1,4 +1,4 @@
-"""Where each command passes: who acts, and whether the command writes itself or says what is to be done."""
+"""The gate for every command: identifies the operator, then runs the command or submits it to `approvals`."""
 
 import json
 import sys
@@ -22,21 +22,21 @@ from ops.failures import BadUsage, CommandFailed
 from ops.options import STANDARD_INPUT, read_text_file
 from ops.output import Printed, complain, print_json
 
-# How long a command waits for what it asked for.
+# How long a command waits for the outcome of its instruction.
 WAIT_SECONDS: Final = 10.0
 _POLL_SECONDS: Final = 0.05
 _GIVEN: Final = "holdfast.given"
-# Who acts and why is kept apart from what is to be done.
+# Options that are kept out of an instruction's content: operators, reason and output format.
 _APART: Final = frozenset({"operator", "second_operator", "why", "json"})
-# Whoever owns the database or the broker needs nobody's leave there.
+# Commands run as the database's owner or a broker user need no approval.
 _AS_THEY_ARE: Final = (Need(Takes.OWNER), Need(Takes.BROKER))
 
 
 class GuardedCommand(HoldfastCommand):
-    """A command of `holdfast` that changes something only as `ops.approvals.needs` says."""
+    """A `holdfast` command that writes only as `ops.approvals.needs` permits."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401 - as in `invoke`
-        """Keep what was typed beside what typer makes of it."""
+        """Keep the raw typed options alongside typer's parsed values."""
         line = list(args)
         rest = super().parse_args(ctx, args)
         if not ctx.resilient_parsing:
@@ -45,7 +45,7 @@ class GuardedCommand(HoldfastCommand):
         return rest
 
     def invoke(self, ctx: Any) -> Any:  # noqa: ANN401 - typer does not publish the type
-        """Run it here, or have it carried out."""
+        """Run the command locally, or submit it to the `approvals` process."""
         command = ctx.command_path.partition(" ")[2]
         need = NEEDS.get(command)
         if carried_out_now() is not None or need in _AS_THEY_ARE:
@@ -60,7 +60,7 @@ class GuardedCommand(HoldfastCommand):
                 return _have_carried_out(command, need, ctx.meta[_GIVEN])
             ctx.params["operator"] = login.name or login.login
         try:
-            # Of a database that did not answer, the command itself will say why.
+            # If the database did not answer, the command itself reports why.
             with may_only_stop(command):
                 return super().invoke(ctx)
         except MustBeCarriedOut:
@@ -72,7 +72,7 @@ class GuardedCommand(HoldfastCommand):
 
 
 def guard(app: typer.Typer) -> None:
-    """Have each command of an app, and of the apps in it, pass here."""
+    """Route every command of an app and its sub-apps through `GuardedCommand`."""
     for command in app.registered_commands:
         command.cls = GuardedCommand
     for group in app.registered_groups:
@@ -81,7 +81,7 @@ def guard(app: typer.Typer) -> None:
 
 
 def _find_login() -> Login | None:
-    """Ask whose login this is; None where nobody answers."""
+    """Look up the session's login; None if the database cannot be queried."""
     try:
         with Environment(Uses.DATABASE).reading() as connection:
             found = store.find_login(connection)
@@ -99,7 +99,7 @@ def _say_what_is_missing(login: Login) -> None:
 
 
 def _tell_people(sentence: str) -> None:
-    """Say it to who sits there, and not to programs that read what commands say."""
+    """Print a hint only if stderr is a terminal, so that scripts do not see it."""
     if sys.stderr is not None and sys.stderr.isatty():
         complain(sentence)
 
@@ -122,7 +122,7 @@ def _refuse_other_names(ctx: typer.Context, login: Login) -> None:
 def _have_carried_out(command: str, need: Need, given: Mapping[str, Any]) -> int:
     content = {name: value for name, value in given.items() if name not in _APART}
     if content.get("ed25519") == STANDARD_INPUT:
-        # A public key is no secret, and who approves wants to see it.
+        # A public key is not secret, and the checker needs to see it.
         content["ed25519"] = read_text_file(STANDARD_INPUT).strip()
     texts = {str(content[name]): read_text_file(str(content[name])) for name in need.files if name in content}
     environment = Environment(Uses.DATABASE | Uses.VAULT if texts else Uses.DATABASE)
@@ -140,7 +140,7 @@ def _have_carried_out(command: str, need: Need, given: Mapping[str, Any]) -> int
 
 
 def seal_context(command: str) -> str:
-    """Bind what an instruction carries encrypted to its command."""
+    """Return the encryption context that binds an instruction's encrypted payload to its command."""
     return f"instruction {command}"
 
 
@@ -149,7 +149,7 @@ def tell_outcome(environment: Environment, proposal_id: int) -> int:
     Wait until an instruction is carried out or proposed, and print what the command would have printed.
 
     Raises:
-        CommandFailed: nobody has carried it out.
+        CommandFailed: the instruction was not processed within `WAIT_SECONDS`.
     """
     deadline = time.monotonic() + WAIT_SECONDS
     with environment.engine() as engine, engine.connect() as session:

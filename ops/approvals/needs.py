@@ -1,13 +1,13 @@
 """
-What each command that changes something needs: one operator or two, and of which role.
+The authorisation policy: how many operators each writing command needs, and with which role.
 
-The one place where that stands. The process `approvals` judges by it, docs/commands.md shows it, and a
-command that is not listed can't write.
+This is the only definition of the policy. The `approvals` process enforces it and docs/commands.md shows it.
+A command that is not listed cannot write.
 
 **A new command** gets a line in `NEEDS`. It is a plain function in `ops/commands` that takes `operator`, and
 `second_operator` where two may be needed, and writes its effect with `record_actions` in one transaction
-(`environment.changing()` or `environment.step(…)`). Where only its own rules can tell that it takes two, it
-raises `ops.dual_control.SecondPersonNeeded` while `second_operator` is None.
+(`environment.changing()` or `environment.step(…)`). If only the command's own rules can tell that it needs a
+checker, it raises `ops.dual_control.SecondPersonNeeded` while `second_operator` is None.
 """
 
 from collections.abc import Callable, Mapping
@@ -20,14 +20,14 @@ Content = Mapping[str, Any]
 
 
 class Role(StrEnum):
-    """What an operator may do."""
+    """An operator's role."""
 
     SUPPORT = "support"
-    """Looks, stops and proposes."""
+    """May read, stop and propose."""
     FINANCE = "finance"
-    """Proposes and approves what moves money."""
+    """May propose and approve money movements."""
     ADMIN = "admin"
-    """Proposes and approves what configures."""
+    """May propose and approve configuration changes."""
 
 
 class Takes(StrEnum):
@@ -38,35 +38,35 @@ class Takes(StrEnum):
     TWO_IN_PRODUCTION = "two in production"
     TWO_ABOVE_BOUND = "two above its bound"
     STOP = "one, at once"
-    """It only stops or narrows: it works without the process `approvals`."""
+    """The command only stops or restricts, and works without the `approvals` process."""
     SECOND = "the second operator"
     TWO_CALLS = "two, a call each"
-    """The command is given by each of the two, and keeps the first one's word itself."""
+    """Maker and checker each run a command; the command itself stores the maker's proposal."""
     OWNER = "the database's owner"
     BROKER = "a user of the broker"
 
     @property
     def is_at_once(self) -> bool:
-        """Whether an operator's login does it by itself."""
+        """Whether the operator's own login executes the command directly."""
         return self in {Takes.STOP, Takes.SECOND}
 
 
 class Area(Enum):
-    """Whose work it is: the roles that do it alone, or approve it."""
+    """An area of responsibility: the roles that may run its commands alone, or approve them."""
 
     MONEY = (Role.FINANCE,)
     SETTINGS = (Role.ADMIN,)
     SENDERS = (Role.SUPPORT, Role.FINANCE, Role.ADMIN)
-    """What is done for shops and sellers who ask."""
+    """Support requests of shops and sellers."""
 
 
 @dataclass(frozen=True, slots=True)
 class SecondCall:
     """
-    How a command that keeps the first word itself goes on.
+    The checker's step of a command that stores the maker's proposal itself.
 
-    `about` are the parameters that name what both words are about, `first_word` is the action that records
-    the first.
+    `about` lists the parameters that identify the subject of both calls. `first_word` is the action that
+    records the maker's call.
     """
 
     topic: str
@@ -78,35 +78,35 @@ class SecondCall:
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """`files`: parameters that name a file, whose text travels encrypted. `pages`: not one transaction."""
+    """`files`: parameters that name a file, whose text is sent encrypted. `pages`: several transactions."""
 
     takes: Takes
     area: Area = Area.MONEY
     files: tuple[str, ...] = ()
     pages: bool = False
     second_call: SecondCall | None = None
-    # Where it can also be used to stop or narrow, its function does that by itself.
+    # The command can also stop or restrict; its function then does so directly.
     may_stop: bool = False
-    # With which options it takes two in production, and with which it does everywhere.
+    # Options that require dual control: in production (`only_if`), and everywhere (`always_if`).
     only_if: Callable[[Content], bool] = lambda _content: True
     always_if: Callable[[Content], bool] = lambda _content: False
-    # What docs/commands.md says of that.
+    # The note on these conditions in docs/commands.md.
     remark: str = ""
 
     @property
     def is_carried_out(self) -> bool:
-        """Whether the process `approvals` does it."""
+        """Whether the `approvals` process executes the command."""
         return not self.takes.is_at_once and self.takes not in {Takes.OWNER, Takes.BROKER}
 
     def takes_two(self, content: Content, *, production: bool) -> bool:
-        """Whether it takes two whatever its own rules say."""
+        """Tell whether dual control applies regardless of the command's own rules."""
         if self.takes is Takes.TWO or self.always_if(content):
             return True
         return self.takes is Takes.TWO_IN_PRODUCTION and production and self.only_if(content)
 
     @property
     def words(self) -> str:
-        """What docs/commands.md says of it."""
+        """The requirement as docs/commands.md prints it."""
         return f"{self.takes.value}{self.remark}"
 
 
@@ -115,7 +115,7 @@ def _in_production(**more: Any) -> Need:  # noqa: ANN401 - as `Need` takes them
 
 
 def _is_zero(typed: object) -> bool:
-    """Whether a number is 0 in any way in which it can be typed, such as `00`."""
+    """Tell whether a typed number is zero in any spelling, such as `00`."""
     try:
         return int(str(typed)) == 0
     except ValueError:
@@ -198,7 +198,7 @@ NEEDS: Final[Mapping[str, Need]] = {
     "seller reset-password": Need(Takes.TWO_CALLS, Area.SENDERS, second_call=_RESET),
     "seller freeze": Need(Takes.ONE, Area.SENDERS),
     "seller unfreeze": _TWO,
-    # Of shops that are gone.
+    # On behalf of shops that are gone.
     "seller payout propose": Need(Takes.TWO_CALLS, second_call=_SELLER_PAYOUT),
     "seller payout approve": Need(Takes.TWO_CALLS, second_call=_SELLER_PAYOUT),
     "seller payout reject": Need(Takes.ONE, second_call=_SELLER_PAYOUT),
@@ -232,7 +232,7 @@ NEEDS: Final[Mapping[str, Need]] = {
     "bank account assign": _TWO,
     "recover adopt payout": _BOUNDED,
     "recover adopt refund": _BOUNDED,
-    # What went wrong.
+    # Recovery.
     "recover resume": _OWNER,
     "recover replay": _OWNER,
     "recover reseal": _OWNER,

@@ -1,4 +1,4 @@
-"""SQL about operators and what they propose; who acts is always what the database says, `session_user`."""
+"""SQL for operators and their proposals. The acting operator is always identified by `session_user`."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -20,7 +20,7 @@ _COLUMNS: Final = """
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """The login of this session: whose it is, and whether that is proven by now."""
+    """The session's login and its operator; `is_proven` if operators are identified by their logins."""
 
     login: str
     is_proven: bool
@@ -30,7 +30,7 @@ class Login:
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """What this database says of itself: whether terms take two, and whether anybody else is there."""
+    """Deployment flags: whether settings need dual control, and whether one operator works alone."""
 
     production: bool
     one_operator: bool
@@ -38,7 +38,7 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """What an operator wants done, and what became of it."""
+    """An operator's instruction and its outcome."""
 
     proposal_id: int
     command: str
@@ -71,7 +71,7 @@ class Proposal:
 
 
 def find_login(connection: Connection) -> Login | None:
-    """Return whose login this is; None where the schema knows no operators yet."""
+    """Return the session's login and operator; None if the schema has no `operators` table yet."""
     if connection.execute(text("SELECT to_regclass('public.operators') IS NULL")).scalar_one():
         return None
     row = connection.execute(
@@ -98,7 +98,7 @@ def find_rules(connection: Connection) -> Rules:
 def give_instruction(
     connection: Connection, command: str, content: Content, *, sealed: bytes | None, why: str, as_json: bool
 ) -> int:
-    """Say what is to be done; return the instruction's number."""
+    """Submit an instruction and return its id."""
     return int(
         call(
             connection,
@@ -122,7 +122,7 @@ def find_proposal(connection: Connection, proposal_id: int) -> Proposal | None:
 
 
 def find_next(connection: Connection, passed_over: Sequence[int]) -> Proposal | None:
-    """Return the oldest that is to be judged or carried out now."""
+    """Return the oldest unexpired proposal that awaits evaluation or execution."""
     row = connection.execute(
         text(f"""
             SELECT {_COLUMNS} FROM proposals
@@ -136,7 +136,7 @@ def find_next(connection: Connection, passed_over: Sequence[int]) -> Proposal | 
 
 
 def lock_to_carry_out(connection: Connection, proposal: Proposal) -> bool:
-    """Lock a proposal; False where somebody has decided otherwise, or it has expired."""
+    """Lock a proposal; False if its state has changed or it has expired."""
     return (
         connection.execute(
             text("""
@@ -150,7 +150,7 @@ def lock_to_carry_out(connection: Connection, proposal: Proposal) -> bool:
 
 
 def find_roles(connection: Connection, actor: Actor) -> frozenset[Role]:
-    """Return an operator's roles, empty for who is none any more; a removal waits for this transaction."""
+    """Return an operator's roles, empty if removed; a concurrent removal waits for this transaction."""
     roles = connection.execute(
         text("""
             SELECT roles FROM operators WHERE (name, login) = (:name, :login) AND removed_at IS NULL FOR SHARE
@@ -163,7 +163,7 @@ def find_roles(connection: Connection, actor: Actor) -> frozenset[Role]:
 def write_outcome(
     connection: Connection, proposal: Proposal, *, state: str, exit_code: int, printed: str, complained: str
 ) -> None:
-    """Note what became of it; what was encrypted for it is not needed any more."""
+    """Record a proposal's outcome and drop its encrypted payload."""
     connection.execute(
         text("""
             UPDATE proposals SET state = :new, exit_code = :exit_code, printed = :printed,
@@ -191,7 +191,7 @@ def write_proposed(
     topic: str | None = None,
     printed: str | None = None,
 ) -> None:
-    """Have it wait for another operator, of one of these roles; `printed` where one word is kept already."""
+    """Queue a proposal for a checker with one of `roles`; pass `printed` if the maker's call has run."""
     connection.execute(
         text("""
             UPDATE proposals
@@ -211,7 +211,7 @@ def write_proposed(
 
 
 def find_same(connection: Connection, proposal: Proposal) -> list[Proposal]:
-    """Return what the same login has proposed in the same words and still waits; files are not compared."""
+    """Return the same login's earlier, identical proposals that are still open; files are not compared."""
     return [
         Proposal(**row._mapping)  # noqa: SLF001 - see above
         for row in connection.execute(
@@ -242,7 +242,7 @@ def write_repeated(connection: Connection, proposal: Proposal, repeats: int) -> 
 
 
 def close_topic(connection: Connection, proposal: Proposal, topic: str, *, state: str, by: Actor) -> None:
-    """End what else was proposed about the same: a later word was the second one, or the opposite."""
+    """Close the other open proposals on a topic: a later call has confirmed or contradicted them."""
     connection.execute(
         text("""
             UPDATE proposals SET state = :state, decided_by = :name, decided_login = :login,
@@ -255,7 +255,7 @@ def close_topic(connection: Connection, proposal: Proposal, topic: str, *, state
 
 def approve(connection: Connection, proposal_id: int, *, why: str, as_json: bool) -> None:
     """
-    Agree to a proposal as this session's operator.
+    Approve a proposal as this session's operator.
 
     Raises:
         CommandFailed: it is this operator's own, has expired, or takes another role.
@@ -269,7 +269,7 @@ def approve(connection: Connection, proposal_id: int, *, why: str, as_json: bool
 
 def reject(connection: Connection, proposal_id: int, *, why: str) -> None:
     """
-    Give a proposal up as this session's operator.
+    Reject a proposal as this session's operator.
 
     Raises:
         CommandFailed: it is decided already.
@@ -287,7 +287,7 @@ _SHOWN: Final = """
 
 
 def find_proposals(connection: Connection, *, waiting_only: bool, limit: int) -> list[dict[str, Any]]:
-    """Return what waits for another operator, or everything, the latest first."""
+    """Return the proposals that await a checker, or all proposals, the latest first."""
     return [
         dict(row)
         for row in connection.execute(
@@ -303,7 +303,7 @@ def find_proposals(connection: Connection, *, waiting_only: bool, limit: int) ->
 
 
 def find_one(connection: Connection, proposal_id: int) -> dict[str, Any] | None:
-    """Return all that may be shown of a proposal."""
+    """Return a proposal's displayable fields."""
     row = (
         connection.execute(
             text(f"SELECT {_SHOWN} FROM proposals WHERE proposal_id = :id"), {"id": proposal_id}

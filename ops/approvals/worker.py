@@ -1,7 +1,7 @@
 """
-`python -m ops.approvals.worker`: carries out what operators have asked for and, where it takes two, approved.
+`python -m ops.approvals.worker`: executes operators' instructions, after approval where dual control applies.
 
-One process at a time works, for as long as its session holds a lock; another one that runs takes over.
+Only the process that holds the advisory lock works; a standby takes over when that session ends.
 """
 
 import signal
@@ -29,13 +29,13 @@ from workers.process import WrongDeployment, announce_ready_file, await_deployme
 log = structlog.get_logger(__name__)
 
 _NAME: Final = "approvals"
-# Somebody waits for the outcome of most.
+# Short, because an operator is waiting for the outcome of most instructions.
 _POLL_SECONDS: Final = 0.1
 _TAKE_OVER_SECONDS: Final = 2.0
 
 
 def main() -> int:
-    """Carry out until told to stop; return the exit code."""
+    """Execute instructions until told to stop; return the exit code."""
     try:
         settings = load_settings()
     except SettingsError as error:
@@ -66,7 +66,7 @@ def main() -> int:
 
 
 def carry_out_all(engine: Engine, settings: Settings, stopping: threading.Event) -> None:
-    """Take one instruction after the other, and wait for more; a database that is away is waited for."""
+    """Process instructions one at a time and poll for more; wait while the database is unreachable."""
     desk = Desk(engine, settings)
     while not stopping.is_set():
         try:
@@ -83,7 +83,7 @@ def _work(engine: Engine, desk: Desk, stopping: threading.Event) -> None:
     with engine.connect() as session:
         session = session.execution_options(isolation_level="AUTOCOMMIT")  # noqa: PLW2901 - the same connection
         while not stopping.is_set():
-            # The lock is the session's own, and asked for again costs nothing.
+            # A session-level advisory lock; retrying it is cheap.
             if not session.execute(
                 text("SELECT pg_try_advisory_lock(:key)"), {"key": AdvisoryLock.APPROVALS}
             ).scalar_one():
@@ -101,7 +101,7 @@ def _work(engine: Engine, desk: Desk, stopping: threading.Event) -> None:
                 except Exception as error:
                     if isinstance(error, SQLAlchemyError) and is_away(error):
                         raise
-                    # Nobody else should wait for what this process can't do.
+                    # Skip the failed instruction so that it does not block the others.
                     log.exception("instruction_failed", proposal=proposal.proposal_id)
                     passed_over.append(proposal.proposal_id)
         finally:

@@ -1,4 +1,4 @@
-"""Who did what and why: one row for everything that an operator changes, in the same transaction."""
+"""The operator audit log: one row per change, written in the same transaction as the change."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -28,7 +28,7 @@ def record_actions(connection: Connection, actions: Sequence[Action]) -> None:
     """
     Write down actions in the caller's transaction, each with the login that the database has verified.
 
-    Of what is carried out for an operator it is the operator's login, and the second operator's name is kept.
+    If `approvals` runs the command, log the operator's login and add the checker's name to the details.
     """
     carrying = carried_out_now()
     login: str

@@ -4,7 +4,7 @@ from typing import Any
 
 from sqlalchemy import Connection, text
 
-# Both kinds in one list. What is decided and has no byte yet is no file.
+# Incoming and outgoing files in one list. Payment files in stage `decided` have no bytes yet and are omitted.
 _FILES = """
     SELECT file, 'in' AS direction, CASE state WHEN 'read' THEN 'read' ELSE 'refused' END AS state,
            CASE state WHEN 'retry' THEN 'waits to be read again' ELSE coalesce(sentence, '') END AS sentence,
@@ -21,7 +21,7 @@ _FILES = """
 
 
 def find_bank_files(connection: Connection, *, limit: int) -> list[dict[str, Any]]:
-    """Return the newest files, payments out and what banks sent."""
+    """Return the newest files, outgoing and incoming."""
     rows = connection.execute(
         text(f"SELECT * FROM ({_FILES}) AS files ORDER BY at DESC, file LIMIT :limit"), {"limit": limit}
     )
@@ -29,7 +29,7 @@ def find_bank_files(connection: Connection, *, limit: int) -> list[dict[str, Any
 
 
 def find_bank_file(connection: Connection, file: str) -> dict[str, Any] | None:
-    """Return one file with what it paid, or the statements that it told."""
+    """Return one file with its payments (outgoing) or its statements (incoming)."""
     rows = connection.execute(
         text(f"SELECT * FROM ({_FILES}) AS files WHERE file = :file"), {"file": file}
     ).mappings()

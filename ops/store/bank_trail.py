@@ -1,4 +1,4 @@
-"""SQL for `holdfast trace`: from lines of statements and instructions to what they are about, by files."""
+"""SQL for `holdfast trace`: links statement lines and bank instructions to their orders and files."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -24,14 +24,14 @@ _SENT: Final = "t.state, t.reason, t.created_at, t.sent_at, t.ended_at"
 
 
 def find_line(connection: Connection, bank: str, line: str) -> list[Row]:
-    """Return a line of a bank's statement; none where the bank has told no such line."""
+    """Return a bank's statement line; empty if the bank has not reported it."""
     chosen = "(bank_id, statement_line) = (:bank, :line)"
     return read_rows(connection, _LINES.format(chosen=chosen), {"bank": bank, "line": line})
 
 
 def find_lines_of(connection: Connection, instruction: Row) -> list[Row]:
-    """Return the lines that name an instruction: its debit, and what came back."""
-    # By the index of lines that prove instructions; what was not compared yet lies in suspense.
+    """Return the statement lines that refer to an instruction: its debit and any returns."""
+    # Uses the index of lines that prove instructions; lines not yet reconciled are in suspense.
     chosen = """
         end_to_end_id = :id AND booked_at > CAST(:since AS timestamptz) - interval '7 days'
         AND (booked_as IN ('transfer', 'transfer_return') OR booked_as IS NULL)
@@ -41,7 +41,7 @@ def find_lines_of(connection: Connection, instruction: Row) -> list[Row]:
 
 
 def find_instruction(connection: Connection, end_to_end_id: str) -> Row | None:
-    """Return a payout, a refund or a credit sent back by what the bank calls it, or an attempt of it."""
+    """Return a payout, refund or credit return by its end-to-end id, or by that of one of its attempts."""
     found = read_rows(
         connection,
         f"""
@@ -63,7 +63,7 @@ def find_instruction(connection: Connection, end_to_end_id: str) -> Row | None:
 
 
 def _find_refund(connection: Connection, end_to_end_id: str) -> Row | None:
-    """Return a refund by the id of any of its attempts: they begin as its key does."""
+    """Return a refund by the id of any of its attempts; those ids share a prefix with the refund's key."""
     try:
         lowest = UUID(end_to_end_id).hex[:12]
     except ValueError:
@@ -119,7 +119,7 @@ def find_statements_of(connection: Connection, lines: Sequence[Row]) -> list[Row
 
 
 def find_files(connection: Connection, end_to_end_ids: Sequence[str], lines: Sequence[str]) -> list[Row]:
-    """Return the files that have paid these instructions, and those that have told these lines."""
+    """Return the payment files that carried these instructions, and the files that reported these lines."""
     return read_rows(
         connection,
         """

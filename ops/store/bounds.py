@@ -1,4 +1,4 @@
-"""SQL about how much one operator may do without another: a bound for each kind and currency."""
+"""SQL for single-operator limits (`bounds`), by kind and currency; above them dual control applies."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -9,7 +9,7 @@ from sqlalchemy import Connection, text
 
 
 class BoundKind(StrEnum):
-    """What one operator may do up to a bound."""
+    """The kinds of action that one operator may take alone, up to a limit."""
 
     CLAIMS = "claims"
     REFUNDS = "refunds"
@@ -19,7 +19,7 @@ class BoundKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Bound:
-    """In minor units: of one deed, and of all of a kind for one seller on a day of UTC."""
+    """Limits in minor units: per action, and per kind, seller and UTC day."""
 
     amount_minor: int = 0
     per_day_minor: int = 0
@@ -69,9 +69,9 @@ def use_bound(
     connection: Connection, kind: BoundKind, shop_id: str, parts: Mapping[str, int], currency: str
 ) -> int:
     """
-    Count what one operator does for each seller; return the most that one has had today, this included.
+    Add single-operator amounts to each seller's daily total; return the highest total, these included.
 
-    A seller's row is locked until the end, so two at once are counted one after the other.
+    Each seller's `bound_uses` row stays locked until the transaction ends, which serialises concurrent calls.
     """
     return max(
         int(

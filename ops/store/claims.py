@@ -1,4 +1,4 @@
-"""SQL for operators: what sellers owe, and the claims that it comes from."""
+"""SQL for operators: sellers' debts, and the clawbacks (`claims`) that cause them."""
 
 from typing import Any
 
@@ -8,7 +8,7 @@ from sqlalchemy import Connection, text
 def find_claims(
     connection: Connection, shop_id: str, seller_id: str | None, *, standing_only: bool, limit: int
 ) -> list[dict[str, Any]]:
-    """Return claims against sellers of a shop, the latest first; minor units."""
+    """Return clawbacks against a shop's sellers, the latest first; minor units."""
     return [
         dict(row)
         for row in connection.execute(

@@ -1,10 +1,10 @@
-"""SQL about shops that close and what they have released without a credit, for operators."""
+"""SQL for operators: closing shops, and exposure (money released without a bank credit)."""
 
 from typing import Any
 
 from sqlalchemy import Connection, text
 
-# What is still somebody's: money that is at the bank, not what only a shop's word stands for.
+# Remaining balances. Counts money that is at the bank, not orders that the shop has only announced.
 _REST = """
     SELECT h.seller_id, 'held' AS what, h.currency, sum(h.amount_minor - h.refunded_minor) AS amount
     FROM holds AS h JOIN payments AS p ON p.payment_id = h.payment_id AND p.funded_at IS NOT NULL
@@ -38,7 +38,7 @@ def find_rest(connection: Connection, shop_id: str) -> list[dict[str, Any]]:
 
 
 def find_open_disputes(connection: Connection, shop_id: str) -> list[str]:
-    """Return the disputes that nobody has resolved: what they froze rests until somebody does."""
+    """Return the open disputes; their holds stay frozen until they are resolved."""
     return list(
         connection.execute(
             text("""
@@ -50,7 +50,7 @@ def find_open_disputes(connection: Connection, shop_id: str) -> list[str]:
 
 
 def find_proposed_payouts(connection: Connection, shop_id: str) -> list[dict[str, Any]]:
-    """Return what operators have proposed to pay to a shop's sellers, and from when on it can be approved."""
+    """Return the proposed payouts to a shop's sellers, each with its earliest approval time."""
     return [
         dict(row)
         for row in connection.execute(
@@ -75,9 +75,9 @@ def find_closing_shops(connection: Connection) -> list[str]:
 
 def set_exposure(connection: Connection, shop_id: str, currency: str, bound_minor: int) -> int | None:
     """
-    Bound what a shop may have released without a credit; return the bound before, if any.
+    Set a shop's exposure limit (releases without a credit); return the previous limit, if any.
 
-    What it released before there was a bound is marked now, so that it counts.
+    The first limit also marks earlier unfunded releases as `is_unbacked`, so that they count against it.
     """
     before: int | None = connection.execute(
         text("""
@@ -109,7 +109,7 @@ def set_exposure(connection: Connection, shop_id: str, currency: str, bound_mino
 
 
 def has_exposure(connection: Connection, shop_id: str) -> bool:
-    """Tell whether what a shop may release without a credit has a bound."""
+    """Tell whether a shop has an exposure limit."""
     return bool(
         connection.execute(
             text("SELECT EXISTS (SELECT FROM exposure_bounds WHERE shop_id = :shop)"), {"shop": shop_id}
@@ -118,7 +118,7 @@ def has_exposure(connection: Connection, shop_id: str) -> bool:
 
 
 def find_exposure(connection: Connection, shop_id: str) -> list[dict[str, Any]]:
-    """Return a shop's bounds, and what waits for room, by currency; minor units."""
+    """Return a shop's exposure limits and the held amounts waiting for headroom, by currency; minor units."""
     return [
         dict(row)
         for row in connection.execute(
@@ -138,7 +138,7 @@ def find_exposure(connection: Connection, shop_id: str) -> list[dict[str, Any]]:
 
 
 def find_unbacked_holds(connection: Connection, shop_id: str, *, limit: int) -> list[dict[str, Any]]:
-    """Return what was released of a shop and has no credit, the longest ago first; minor units."""
+    """Return a shop's released holds that have no credit, oldest first; minor units."""
     return [
         dict(row)
         for row in connection.execute(

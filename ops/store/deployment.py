@@ -1,4 +1,4 @@
-"""What this database was created for: one row, written once."""
+"""SQL for the single `deployment` row, which holds this database's deployment-wide settings."""
 
 from sqlalchemy import Connection, text
 
@@ -13,7 +13,7 @@ def ensure_day_length(connection: Connection, day_seconds: int) -> int:
     """
     stored = find_day_length(connection)
     if stored is not None:
-        # Nothing is written, so that who may only look finds everything as it should be.
+        # Write nothing, so that a read-only login succeeds here too.
         return stored
     connection.execute(
         text("""
@@ -32,16 +32,16 @@ def find_day_length(connection: Connection) -> int | None:
 
 
 def begin_production(connection: Connection) -> None:
-    """Prove who acts from the first moment on, and let terms take two; for a new database."""
+    """Identify operators by login and put settings under dual control from the start; for a new database."""
     connection.execute(text("UPDATE deployment SET production = true, proven_since = clock_timestamp()"))
 
 
 def prove_operators(connection: Connection, *, production: bool, alone: bool, bound_minor: int) -> bool:
     """
-    Know operators by their logins alone from now on; False where that was so before.
+    Identify operators only by their logins from now on; False if that was already so.
 
-    What one may do alone is taken over from the setting, in whatever currency. That terms take two is
-    switched on here and never off.
+    `bound_minor` becomes the single-operator limit in every currency. Dual control for settings can be
+    switched on here, never off.
     """
     connection.execute(
         text("UPDATE deployment SET production = :production WHERE production IS DISTINCT FROM true"),
@@ -68,7 +68,7 @@ def prove_operators(connection: Connection, *, production: bool, alone: bool, bo
 
 
 def guard_terms(connection: Connection, *, production: bool) -> bool:
-    """Have terms, keys, accounts and limits take two operators, or one; False where that was so before."""
+    """Switch dual control for terms, keys, accounts and limits on or off; False if nothing changed."""
     return bool(
         connection.execute(
             text("UPDATE deployment SET production = :value WHERE production IS DISTINCT FROM :value"),
@@ -78,7 +78,7 @@ def guard_terms(connection: Connection, *, production: bool) -> bool:
 
 
 def are_operators_proven(connection: Connection) -> bool:
-    """Whether who acts is whose login it is."""
+    """Tell whether operators are identified by their database logins."""
     return bool(
         connection.execute(
             text("SELECT EXISTS (SELECT FROM deployment WHERE proven_since IS NOT NULL)")
@@ -87,7 +87,7 @@ def are_operators_proven(connection: Connection) -> bool:
 
 
 def require_this_code(connection: Connection) -> None:
-    """Note that no process of an older release is left; none starts any more."""
+    """Record that no process of an older release remains, so that none can start again."""
     connection.execute(
         text("""
             UPDATE deployment

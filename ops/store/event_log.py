@@ -22,7 +22,7 @@ class Span:
 
 
 def begin_span(connection: Connection, shop_id: str, since: datetime) -> Span:
-    """Close the span now, by the database's clock: what happens from here on is published anyway."""
+    """End the span at the database's current time; later events are published anyway."""
     now: datetime = connection.execute(text("SELECT clock_timestamp()")).scalar_one()
     return Span(shop_id, since, now)
 

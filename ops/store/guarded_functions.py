@@ -1,4 +1,4 @@
-"""Functions of the database by which an operator's login writes; each asks whose login it is."""
+"""Calls the database functions through which an operator's login writes; each function checks the login."""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -9,7 +9,7 @@ from sqlalchemy.exc import DBAPIError
 
 from ops.failures import CommandFailed
 
-# What these functions raise where they refuse; the sentence is for the operator.
+# The SQLSTATE that these functions raise to refuse; the message is meant for the operator.
 REFUSED: Final = "HF001"
 
 

@@ -1,8 +1,8 @@
 """
-SQL for `holdfast trace`: what is on record besides the rows of an order or a withdrawal themselves.
+SQL for `holdfast trace`: the records related to an order or a withdrawal, beyond its own rows.
 
-Ids are derived, so nearly all of it is found by primary key. Only refusals of later messages about an
-order, and what is in the outbox and among the dead letters, are looked for by their content.
+Ids are derived, so nearly every lookup is by primary key. Only rejections of later messages about an order,
+outbox rows and dead letters are searched by content.
 """
 
 from collections.abc import Iterable, Sequence
@@ -15,7 +15,7 @@ from ledger.ids import derive_id
 from ledger.postings import PostingKind
 from ops.store.timeline import History, Row
 
-# How long after the last thing that happened a message about it may have been published.
+# How long after the last recorded change to search for published messages.
 _PUBLISHED_WITHIN = timedelta(days=1)
 
 
@@ -72,7 +72,7 @@ def find_events(
     type_: str,
     value: str,
 ) -> list[Row]:
-    """Read events by id, and the refusals that name the same thing: those are few and of one type."""
+    """Read events by id, plus the rejections of `type_` for the same order or withdrawal, which are few."""
     return read_rows(
         connection,
         """
@@ -145,7 +145,7 @@ def _find_published(
 
 
 def _find_dead_letters(connection: Connection, named: Sequence[UUID]) -> list[Row]:
-    """Find commands that failed; quarantine names no rows of ours."""
+    """Find failed commands; quarantined messages are skipped because they refer to no Holdfast rows."""
     return read_rows(
         connection,
         """

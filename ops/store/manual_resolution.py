@@ -1,4 +1,4 @@
-"""SQL for what operators look at before they remedy it: credits in suspense, refunds that failed."""
+"""SQL for manual resolution: statement lines in suspense, and failed refunds."""
 
 from datetime import timedelta
 from typing import Any, Final
@@ -25,7 +25,7 @@ _OPEN_LINES: Final = f"""
     WHERE kind = coalesce(CAST(:kind AS text), kind) AND bank_id = coalesce(CAST(:bank AS text), bank_id)
 """
 
-# An order and its credit come within this time of each other, else only the reference tells.
+# Match by amount only within this window between order and credit; outside it, only by reference.
 _APART: Final = timedelta(days=60)
 # Another line with the same reference, day, bank and amount as one of `open_`.
 _TWIN: Final = f"""
@@ -70,12 +70,12 @@ def find_suspense(
     offset: int = 0,
 ) -> list[dict[str, Any]]:
     """
-    Return credits that confirm nothing, and debits without their credit, the oldest first.
+    Return unmatched credits, and debits without a matching credit, the oldest first.
 
-    `shop_id` is whose money a credit is, where its account or reference tells. `near` are orders of about
-    that time that wait for a credit of the same amount, or that have the same reference: those of `shop_id`
-    where it is known. `twin_of` is another line of the same day, bank, reference and amount: one of them may
-    have been told under two ids.
+    `shop_id` is the credit's owner, if its account or reference identifies one. `near` lists candidate
+    orders: unfunded ones of about that time with the same amount, or ones with the same reference, limited to
+    `shop_id` if known. `twin_of` is another line with the same day, bank, reference and amount: the bank may
+    have reported one line under two ids.
     """
     return [
         dict(row)
@@ -113,7 +113,7 @@ def find_suspense(
 
 
 def count_suspense(connection: Connection, *, kind: str | None = None, bank_id: str | None = None) -> int:
-    """Count the same lines, all of them."""
+    """Count all lines that `find_suspense` can return."""
     return int(
         connection.execute(
             text(f"SELECT count(*) FROM ({_OPEN_LINES}) AS open_"), {"kind": kind, "bank": bank_id}
@@ -122,7 +122,7 @@ def count_suspense(connection: Connection, *, kind: str | None = None, bank_id: 
 
 
 def count_unremedied(connection: Connection) -> tuple[int, int]:
-    """Return how many failed refunds have something to go back still, and how many lines lie in suspense."""
+    """Return the number of failed refunds with an amount outstanding, and the number of lines in suspense."""
     row = connection.execute(
         text(f"""
             SELECT (SELECT count(*) FROM refunds
@@ -157,7 +157,7 @@ def find_refunds(
 
 
 def find_refund_sellers(connection: Connection, refund_key: UUID) -> dict[str, int]:
-    """Return of whose parts a refund is, in minor units."""
+    """Return a refund's amount per seller, in minor units."""
     return {
         row.seller_id: int(row.amount_minor)
         for row in connection.execute(
@@ -171,7 +171,7 @@ def find_refund_sellers(connection: Connection, refund_key: UUID) -> dict[str, i
 
 
 def find_order_sellers(connection: Connection, shop_id: str, order_id: str) -> dict[str, int]:
-    """Return whose an order's money is, in minor units."""
+    """Return an order's amount per seller, in minor units."""
     return {
         row.seller_id: int(row.amount_minor)
         for row in connection.execute(

@@ -1,4 +1,4 @@
-"""The marks of audits: found and judged before one, made and signed behind it, and how far one has come."""
+"""Audit checkpoints (marks): verified before an audit, signed after it; also an audit's saved progress."""
 
 import json
 import time
@@ -29,17 +29,17 @@ from infra.security.own_keys import KeyUse, OwnKey
 from ops.environment import Environment
 
 _HEADS_AT_ONCE: Final = 1_000
-# What a run that breaks off loses of its signatures, and the longest portion more.
+# An interrupted run loses at most this much signature checking, plus its longest portion.
 KEEP_SECONDS: Final = 10.0
 
 
 class NoMark(Exception):
-    """An audit leaves nothing that the next one could go on from; the sentence says why."""
+    """The audit cannot leave a checkpoint for the next one; the message says why."""
 
 
 @dataclass(frozen=True, slots=True)
 class HeadsProof:
-    """How many heads of the chain there were, which no key of ours has signed, and the newest good one."""
+    """The result of verifying chain heads: their count, the invalid ones, and the newest valid one."""
 
     heads: int
     broken: tuple[str, ...]
@@ -47,7 +47,7 @@ class HeadsProof:
 
 
 def find_fitting_mark(connection: Connection) -> Mark | None:
-    """Return what was proven before; None where nothing was, or this database is not the one any more."""
+    """Return the newest checkpoint; None if there is none, or it does not verify or fit this database."""
     kept = find_newest_mark(connection)
     if kept is None or not may_copy(connection):
         return None
@@ -78,7 +78,7 @@ def sign_mark(
     connection: Connection, environment: Environment, heads: HeadsProof, before: Mark | None
 ) -> SignedMark:
     """
-    Say what this audit has proven, in its own snapshot, and sign it.
+    Build and sign a checkpoint of this audit, in the audit's own snapshot.
 
     Raises:
         NoMark: the chain has no signed head, or there is no key to sign with.
@@ -111,10 +111,10 @@ def _find_signing_key(connection: Connection, environment: Environment) -> OwnKe
 
 def find_progress(connection: Connection, environment: Environment) -> Proven:
     """
-    Return what an audit of everything had proven of messages before it broke off, by the same checks.
+    Return the message checks that an interrupted full audit completed, if the checks are unchanged.
 
-    Only the key that would sign it now counts, opened by the encryption key: who owns the database can put
-    public keys of their own beside ours.
+    Only the current signing key, decrypted with the encryption key, is trusted: the database's owner could
+    insert other public keys.
     """
     kept = find_newest_mark(connection, is_progress=True)
     try:
@@ -132,7 +132,7 @@ def find_progress(connection: Connection, environment: Environment) -> Proven:
 
 
 def progress_keeper(connection: Connection, environment: Environment) -> Callable[[Proven], None]:
-    """Return what signs and keeps what is proven by now, every few seconds; nothing where nobody can sign."""
+    """Return a callback that signs and saves progress every few seconds; a no-op without a signing key."""
     try:
         key = _find_signing_key(connection, environment)
     except NoMark:
@@ -153,10 +153,10 @@ def progress_keeper(connection: Connection, environment: Environment) -> Callabl
 
 
 def _signed_content(content: str) -> bytes:
-    # The first words keep this signature apart from those over heads and events.
+    # Domain separation: the prefix distinguishes this signature from those over heads and events.
     return b"holdfast-proven-1|" + content.encode()
 
 
 def _signed_progress(content: str) -> bytes:
-    # Another number once messages are judged by more than they were: what was proven by less is void then.
+    # Increment the version when messages get stricter checks; that invalidates progress saved before.
     return b"holdfast-progress-1|" + content.encode()

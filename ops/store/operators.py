@@ -1,4 +1,4 @@
-"""SQL about operators: whose login is whose, with which roles, and since when."""
+"""SQL for operators: their logins, roles and registration dates."""
 
 from collections.abc import Sequence
 from typing import Any, Final
@@ -9,7 +9,7 @@ from infra.postgres.advisory_locks import AdvisoryLock
 from infra.postgres.arrays import text_array
 from ledger.names import person
 
-# The reason of whoever registers accounts by themselves, beside the connector in a private installation.
+# The reason logged when a private installation registers an account automatically, alongside the connector.
 BY_FIRST_STATEMENT: Final = "by its first statement"
 
 
@@ -36,7 +36,7 @@ def find_operator(connection: Connection, name: str, login: str) -> dict[str, An
 
 
 def may_register_alone(connection: Connection) -> bool:
-    """Whether there are too few operators to ask, and who asks owns the tables."""
+    """Tell whether fewer than two operators exist and the session's user owns the tables."""
     return bool(
         connection.execute(
             text("""
@@ -58,7 +58,7 @@ def is_login(connection: Connection, login: str) -> bool:
 
 
 def insert_operator(connection: Connection, name: str, login: str, roles: Sequence[str], *, by: str) -> None:
-    """Register an operator; with the second one a team of one is none any more."""
+    """Register an operator; the second operator ends single-operator mode."""
     connection.execute(
         text("""
             INSERT INTO operators (name, person, login, roles, added_by)
@@ -75,7 +75,7 @@ def insert_operator(connection: Connection, name: str, login: str, roles: Sequen
 
 
 def end_operator(connection: Connection, login: str, *, by: str) -> None:
-    """End the time in which a login had its roles."""
+    """Mark a login's operator as removed."""
     connection.execute(
         text("""
             UPDATE operators SET removed_at = clock_timestamp(), removed_by = :by
@@ -86,7 +86,7 @@ def end_operator(connection: Connection, login: str, *, by: str) -> None:
 
 
 def find_weak_points(connection: Connection) -> list[str]:
-    """Return what the audit says of who watches whom, where that is less than two operators."""
+    """Return the audit's findings on gaps in dual control."""
     rows = connection.execute(
         text("""
             SELECT 'one operator works alone, and nothing takes two' AS said FROM deployment
@@ -108,9 +108,9 @@ def find_weak_points(connection: Connection) -> list[str]:
 
 def has_word(connection: Connection, name: str) -> bool:
     """
-    Whether the word of somebody counts who was named before.
+    Tell whether a decision recorded earlier under this name still counts.
 
-    Once who acts is proven, only a registered operator's does.
+    Once operators are identified by login, only a registered operator's decision counts.
     """
     return bool(
         connection.execute(
@@ -124,20 +124,20 @@ def has_word(connection: Connection, name: str) -> bool:
 
 
 def count_operators(connection: Connection) -> int:
-    """Return how many may act."""
+    """Return the number of active operators."""
     return int(
         connection.execute(text("SELECT count(*) FROM operators WHERE removed_at IS NULL")).scalar_one()
     )
 
 
 def register_this_login(connection: Connection) -> None:
-    """Let who has made this database do everything in it."""
+    """Register the session's login, which created this database, as an operator with every role."""
     login: str = connection.execute(text("SELECT session_user")).scalar_one()
     insert_operator(connection, login, login, ["admin", "finance", "support"], by=login)
 
 
 def find_operators(connection: Connection, *, standing_only: bool) -> list[dict[str, Any]]:
-    """Return who may act, or also who was removed, the longest there first."""
+    """Return the active operators, or also the removed ones, in order of registration."""
     return [
         dict(row)
         for row in connection.execute(

@@ -75,10 +75,10 @@ def find_order(connection: Connection, shop_id: str, order_id: str) -> History:
 
 class _Matches:
     """
-    By what it was booked that credits confirmed these orders, and by what that was undone; and the postings.
+    The cause ids under which credits were matched to these orders and unmatched again, and their postings.
 
-    Each time that people free a credit its postings and events go by another id: what undid one match is also
-    what the next one goes by, which may be another order's.
+    Each time operators unmatch a credit, its postings and events get a new cause id. The id that undid one
+    match also identifies the next match, which may be another order's.
     """
 
     def __init__(self, credits_: Sequence[Row], payment_ids: Sequence[UUID]) -> None:
@@ -88,7 +88,7 @@ class _Matches:
         for row in credits_:
             freed = row["freed_from"]
             causes = [row["credit_id"], *(match_undone_id(row["credit_id"], n) for n in range(len(freed)))]
-            # One that confirms nothing now has lain in suspense, or was this order's until it was taken back.
+            # A credit that is unmatched now was in suspense, or was this order's until it was taken back.
             last = row["payment_id"] or row["taken_from"] or (None if freed else payment_ids[0])
             for cause, next_cause, to in zip(causes, [*causes[1:], None], [*freed, last], strict=True):
                 if to in payment_ids:
@@ -97,7 +97,7 @@ class _Matches:
 
     @property
     def postings(self) -> list[UUID]:
-        """Of a cause that undid another order's match only what follows it."""
+        """The posting ids; for a cause that undid another order's match, only those of the new match."""
         booked = [
             derive_id(kind, cause)
             for cause in self.booked
@@ -108,7 +108,7 @@ class _Matches:
 
 
 def _instructions(connection: Connection, refunds: Sequence[Row]) -> list[str]:
-    """Name what the bank was told to return: a refund as a whole, or credit by credit."""
+    """Return the end-to-end ids of the refund instructions: for a whole refund, or one per credit."""
     by_credit = read_rows(
         connection,
         "SELECT end_to_end_id FROM credit_returns WHERE refund_key = ANY(CAST(:keys AS uuid[]))",
@@ -167,10 +167,10 @@ def _find_credits(
     connection: Connection, shop_id: str, references: Sequence[str], payment_ids: Sequence[UUID]
 ) -> list[Row]:
     """
-    Read the credits that confirm these payments, or did until the bank took them back or people freed them.
+    Read the credits matched to these payments, including those since taken back or unmatched by operators.
 
-    With them those in suspense that carry their reference and are no other shop's: a credit that does not
-    fit is what an operator looks for.
+    Also read credits in suspense that carry the payments' reference and belong to no other shop: an operator
+    is looking for the credit that did not match.
     """
     return read_rows(
         connection,
@@ -245,7 +245,7 @@ def _find_refunds(connection: Connection, shop_id: str, order_id: str) -> list[R
 
 
 def _find_returns(connection: Connection, shop_id: str, order_id: str, credits_: Iterable[Row]) -> list[Row]:
-    """Read what went back by credits: parts of the order's refunds, and credits that operators sent back."""
+    """Read the credit returns: parts of the order's refunds, and credits that operators sent back."""
     return read_rows(
         connection,
         """
@@ -263,7 +263,7 @@ def _find_returns(connection: Connection, shop_id: str, order_id: str, credits_:
 
 
 def _find_parts(connection: Connection, hold_ids: Sequence[UUID]) -> list[Row]:
-    """Read what the bank took back of the order while the rest stood."""
+    """Read the order's partial chargebacks."""
     return read_rows(
         connection,
         """
@@ -291,7 +291,7 @@ def _find_claims(connection: Connection, shop_id: str, order_id: str, hold_ids: 
 
 
 def _find_debts(connection: Connection, shop_id: str, holds: Sequence[Row]) -> list[Row]:
-    """Return what the order's sellers owe now, whatever for: it is paid before anything is withdrawable."""
+    """Return the sellers' current debts from any cause; debts are paid before anything is withdrawable."""
     rows = read_rows(
         connection,
         """

@@ -27,7 +27,7 @@ _UNHELD: Final = _of_shop(
 _UNDER_WAY: Final = " UNION ALL ".join(
     [_OPEN, _UNHELD, _of_shop("refunds", "state NOT IN ('settled', 'rejected')")]
 )
-# The orders among which a filter finds its own, by indexes that leave out the shop's past. Narrowest first.
+# Candidate orders per filter, found by indexes that exclude the shop's history. Narrowest first.
 _AMONG: Final[Mapping[OrderState | Why, str]] = {
     Why.DISPUTED: _FROZEN,
     Why.EXPOSURE: _of_shop("holds", "awaits_room AND state = 'held'"),
@@ -44,7 +44,7 @@ _LACKS_CREDIT: Final = "p.funded_at IS NULL AND NOT " + _has_hold(f"{FUNDING} = 
 _CREDIT_LIES: Final = f"""EXISTS (
     SELECT FROM bank_credits AS c WHERE c.payment_id IS NULL
         AND {comparable_sql("c.bank_reference")} = {comparable_sql("p.bank_reference")})"""
-# What else an order must have to be so far, or to wait for that; `ledger.waiting` judges those that have it.
+# Further necessary conditions per state or wait reason; `ledger.waiting` makes the final decision.
 _NEEDS: Final[Mapping[OrderState | Why, str]] = {
     OrderState.PARTLY_RELEASED: _IS_RELEASED,
     OrderState.RELEASED: _IS_RELEASED,
@@ -72,7 +72,7 @@ def find_order_ids(
     after: str,
     limit: int,
 ) -> list[str]:
-    """Return the ids of a shop's orders behind one, and of one seller, that may fit `state` and `why`."""
+    """Return a shop's order ids after `after`, optionally of one seller, that may fit `state` and `why`."""
     conditions = ["p.shop_id = :shop", *(_NEEDS[wanted] for wanted in _NEEDS if wanted in {state, why})]
     if seller_id is not None:
         conditions.append(_has_hold("h.seller_id = :seller"))
@@ -90,7 +90,7 @@ def find_order_ids(
                 SELECT FROM payments AS p WHERE p.order_id = among.order_id AND {fits} LIMIT 1
             ) AS fitting
         """
-    # The sweep has seen all earlier payments held. As a value, so that the planner knows how few are left.
+    # The reconciler has seen all earlier payments held. Passed as a value so the planner sees how few remain.
     swept = connection.scalar(
         text("SELECT coalesce(max(settled_until), 'epoch') FROM sweep_marks WHERE what = 'payments'")
     )

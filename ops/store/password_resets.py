@@ -1,4 +1,4 @@
-"""SQL about forgotten passwords: which event of the platform asked, and what operators have said."""
+"""SQL for password resets: the platform's requesting event, and the operators' decisions."""
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -11,7 +11,7 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import password_resets
 from ledger.ids import new_id
 
-# After so long nobody remembers who asked; the platform asks again.
+# An older request is stale; the platform must send a new one.
 ASKED_WITHIN = timedelta(days=7)
 # Long enough for a seller to choose a password, short enough not to be forgotten.
 OPEN_FOR = timedelta(hours=72)
@@ -19,7 +19,7 @@ OPEN_FOR = timedelta(hours=72)
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """An event of the platform, as far as it may have asked for a reset."""
+    """A platform event that may be a reset request."""
 
     type: str
     received_at: datetime
@@ -29,7 +29,7 @@ class Asked:
 
 @dataclass(frozen=True, slots=True)
 class Reset:
-    """What was said about one event; nothing decided while `valid_until` is None."""
+    """The reset for one event; not approved while `valid_until` is None."""
 
     reset_id: UUID
     seller_id: str
@@ -57,7 +57,7 @@ def find_asked(connection: Connection, shop_id: str, event_id: str) -> Asked | N
 
 
 def find_reset(connection: Connection, shop_id: str, event_id: str) -> Reset | None:
-    """Return what was said about an event; lock the seller before."""
+    """Return the reset for an event; lock the seller's row first."""
     row = connection.execute(
         text("""
             SELECT reset_id, seller_id, proposed_by, valid_until, cancelled_at FROM password_resets
@@ -102,7 +102,7 @@ def open_reset(
     why: str,
     now: datetime,
 ) -> datetime:
-    """Let a locked seller enrol anew, and lift what wrong passwords have locked; return until when."""
+    """Let a seller (row locked) enrol again and clear the password lockout; return the deadline."""
     until = now + OPEN_FOR
     connection.execute(
         text("""
@@ -125,7 +125,7 @@ def open_reset(
 
 def cancel_resets(connection: Connection, shop_id: str, seller_id: str, *, now: datetime) -> int:
     """
-    End what was proposed or is open for a locked seller, so that the old password is good again.
+    Cancel the proposed or open resets of a seller (row locked), so that the old password is valid again.
 
     Returns how many were ended.
     """
@@ -148,7 +148,7 @@ def cancel_resets(connection: Connection, shop_id: str, seller_id: str, *, now: 
 
 
 def find_proposals(connection: Connection, shop_id: str, seller_id: str) -> list[dict[str, Any]]:
-    """Return what one operator has proposed and no second one has decided, the latest first."""
+    """Return the proposed resets that await a checker, the latest first."""
     return [
         dict(row)
         for row in connection.execute(
@@ -164,7 +164,7 @@ def find_proposals(connection: Connection, shop_id: str, seller_id: str) -> list
 
 
 def count_waiting(connection: Connection, shop_id: str, seller_id: str) -> int:
-    """Return how many withdrawals of a seller wait with their money set aside."""
+    """Return the number of a seller's pending withdrawals, whose funds are reserved."""
     count: int = connection.execute(
         text("""
             SELECT count(*) FROM withdrawals

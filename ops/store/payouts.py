@@ -1,4 +1,4 @@
-"""SQL about withdrawals that wait and payouts that are paused, for operators."""
+"""SQL for operators: pending withdrawals and payout pauses."""
 
 from collections.abc import Mapping
 from datetime import datetime
@@ -12,7 +12,7 @@ from workers.payout.pauses import ALL_SHOPS
 
 
 def find_pending(connection: Connection, shop_id: str | None = None) -> list[dict[str, Any]]:
-    """Return withdrawals that wait, oldest first, with destinations as they may be shown."""
+    """Return pending withdrawals, oldest first, with masked destinations."""
     return [
         dict(row)
         for row in connection.execute(
@@ -48,7 +48,7 @@ def find_withdrawal_state(
 
 
 def count_in_review(connection: Connection) -> tuple[int, datetime | None]:
-    """Return how many withdrawals wait for people, and since when the oldest does."""
+    """Return the number of withdrawals in manual review, and the reservation time of the oldest."""
     row = connection.execute(
         text("""
             SELECT count(*) AS waiting, min(w.reserved_at) AS oldest FROM withdrawals AS w
@@ -62,7 +62,7 @@ def count_in_review(connection: Connection) -> tuple[int, datetime | None]:
 
 
 def find_pauses(connection: Connection) -> list[dict[str, Any]]:
-    """Return what is paused; `shop` is None where it is everybody."""
+    """Return the payout pauses; `shop` is None for a pause of all shops."""
     return [
         dict(row)
         for row in connection.execute(
@@ -87,10 +87,10 @@ def delete_pause(connection: Connection, shop_id: str | None) -> bool:
 
 def touch_waiting(connection: Connection, shop_id: str | None, *, now: datetime) -> Mapping[str, list[UUID]]:
     """
-    Return what may be handed to the bank after a pause, marked as being on its way from now on.
+    Set `touched_at` on the transfers and refunds that may go to the bank after a pause; return their ids.
 
-    Transfers and refunds that were never sent, and those of which it is not known whether they were. A
-    shop that is still paused on its own account is left out.
+    Covers those never sent and those whose submission is in doubt. Skips a shop whose payouts are still
+    stopped.
     """
     return {
         "ready_transfers": _touch(connection, _TRANSFERS, "'ready'", shop_id, now),

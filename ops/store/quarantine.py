@@ -42,7 +42,7 @@ class Record:
 
     @property
     def details(self) -> dict[str, object]:
-        """What a record of an action says of it."""
+        """The details to log with an operator action on this record."""
         return {"kind": self.kind, "queue": self.queue, "reason": self.reason, "bytes": len(self.body)}
 
 
@@ -54,7 +54,7 @@ _SELECTED = """
 
 
 def find_overflow(connection: Connection) -> list[dict[str, Any]]:
-    """Return what was counted and not kept, the latest first."""
+    """Return the counters of messages that overflowed quarantine and were not stored, latest first."""
     return [
         dict(row._mapping)  # noqa: SLF001 - SQLAlchemy's documented name
         for row in connection.execute(
@@ -69,7 +69,7 @@ def find_overflow(connection: Connection) -> list[dict[str, Any]]:
 def find_records(
     connection: Connection, selection: Selection, *, state: str | None, limit: int
 ) -> list[dict[str, Any]]:
-    """Return what a list shows of records, the latest first."""
+    """Return record summaries, the latest first."""
     return [
         dict(row)
         for row in connection.execute(
@@ -122,8 +122,8 @@ def lock_open(
     """
     Lock open records in id order until the transaction ends.
 
-    The recorder, which would count the same message once more, waits for that, and then opens the
-    record again: what comes back after a replay is never hidden by the replay.
+    If the same message fails again, the recorder waits for the lock and then reopens the record. So a replay
+    never hides a message that comes back.
     """
     return [
         Record(

@@ -1,4 +1,4 @@
-"""SQL about a database that was restored: whom it heard, and how a dump becomes this server's own."""
+"""SQL for a restored database: when each sender was last heard, and adapting a dump to this server."""
 
 from datetime import datetime
 
@@ -12,15 +12,15 @@ from infra.postgres.engine import lift_time_outs
 
 def reseal(connection: Connection) -> tuple[int, int]:
     """
-    Make the ledger this server's own, in the caller's transaction: nobody else may be connected.
+    Adapt a restored ledger to this server, in the caller's transaction. No other session may be connected.
 
-    What was posted stays as it is, to the last column that anybody reads; only the transaction id, which says
-    when a server may count on a posting, becomes this transaction's. Then all subtotals are summed anew, and
-    the relay's next round looks by id for what the hash chain lacks.
+    Postings keep their content. Only the transaction id, which tells a server when it can rely on a posting,
+    is set to this transaction's. All subtotals are then rolled up again, and the relay's next round searches
+    by id for entries missing from the hash chain.
 
-    Returns: how many postings named transactions of another server, and how many are sealed now.
+    Returns: how many postings had another server's transaction id, and how many are now rolled up.
     """
-    # Not even the owner may lock or change postings, unless he lets himself: see infra/postgres/roles.py.
+    # Even the owner needs a grant to lock or update postings: see infra/postgres/roles.py.
     connection.execute(text("GRANT UPDATE ON postings TO CURRENT_USER"))
     connection.execute(
         text("LOCK TABLE postings, subtotals, cash_subtotals, seal, chain_progress IN ACCESS EXCLUSIVE MODE")
@@ -37,12 +37,12 @@ def reseal(connection: Connection) -> tuple[int, int]:
     connection.execute(text("DELETE FROM cash_subtotals"))
     connection.execute(text("UPDATE seal SET horizon = '0'"))
     look_by_id_next(connection)
-    # This transaction's own rows stay in the tail; the relay's next seal folds them in.
+    # This transaction's own rows stay in the tail; the relay's next rollup includes them.
     return changed, roll_up_postings(connection)
 
 
 def find_last_heard(connection: Connection, until: datetime | None) -> dict[str, datetime]:
-    """Return when each shop and bank was heard last, of what came in until a moment, if one is given."""
+    """Return the time of the last message from each shop and bank, up to `until` if given."""
     return {
         row.source: row.last_heard
         for row in connection.execute(

@@ -1,4 +1,4 @@
-"""SQL about sellers, for operators: locks, destinations as they may be shown, and limits."""
+"""SQL for operators on sellers: lockouts, masked destinations and limits."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ from workers.payout.withdrawals.decisions import Limits
 
 @dataclass(frozen=True, slots=True)
 class Lock:
-    """How often in a row a seller's password was wrong, and what that has locked; since when it stands."""
+    """A seller's lockout state: consecutive wrong passwords, the lockout, and the last password change."""
 
     failed_attempts: int
     locked_until: object
@@ -32,7 +32,7 @@ class Lock:
 
 
 def lock_seller(connection: Connection, shop_id: str, seller_id: str) -> Lock | None:
-    """Lock a seller's row and return what locks the seller; None if there is no such seller."""
+    """Lock a seller's row and return the lockout state; None if there is no such seller."""
     row = connection.execute(
         text("""
             SELECT failed_attempts, locked_until, locked_by_failures, password_changed_at FROM sellers
@@ -46,7 +46,7 @@ def lock_seller(connection: Connection, shop_id: str, seller_id: str) -> Lock | 
 
 
 def unlock_seller(connection: Connection, shop_id: str, seller_id: str) -> None:
-    """Set the count of wrong passwords back and lift what it has locked."""
+    """Reset the failed-attempt counter and lift the lockout."""
     connection.execute(
         text("""
             UPDATE sellers SET failed_attempts = 0, locked_until = NULL, locked_by_failures = false
@@ -59,7 +59,7 @@ def unlock_seller(connection: Connection, shop_id: str, seller_id: str) -> None:
 def find_frozen_sellers(
     connection: Connection, shop_id: str | None, seller_id: str | None = None
 ) -> list[dict[str, Any]]:
-    """Return the freezes that stand, of one shop or seller or of all, the latest first."""
+    """Return active freezes, optionally of one shop or seller, the latest first."""
     return [
         dict(row)
         for row in connection.execute(
@@ -107,7 +107,7 @@ def find_seller(connection: Connection, shop_id: str, seller_id: str) -> dict[st
 
 @dataclass(frozen=True, slots=True)
 class LimitKey:
-    """Whose limits: of the shop as a whole, of each of its sellers, or of one of them."""
+    """The scope of a limit: the whole shop, each of its sellers, or one seller."""
 
     shop_id: str
     scope: str
@@ -129,7 +129,7 @@ def find_limits(connection: Connection, key: LimitKey) -> dict[str, Limits]:
 
 
 def write_limits(connection: Connection, key: LimitKey, currency: str, limits: Limits) -> None:
-    """Set the limits of one currency; the next withdrawal that is decided counts by them."""
+    """Set the limits of one currency; they apply from the next withdrawal decision."""
     connection.execute(
         text("""
             INSERT INTO withdrawal_limits (shop_id, scope, seller_id, currency, per_withdrawal_minor,

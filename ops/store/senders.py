@@ -1,4 +1,4 @@
-"""SQL about who may write to us: shops with their terms, banks."""
+"""SQL for senders: shops with their terms, and banks."""
 
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
@@ -11,7 +11,7 @@ from infra.books.shops import SHOP_STATE
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """What was agreed with a shop."""
+    """The terms agreed with a shop."""
 
     protection_days: int
     funding: str
@@ -31,7 +31,7 @@ def lock_terms(connection: Connection, shop_id: str) -> Terms | None:
 
 
 def insert_shop(connection: Connection, shop_id: str, terms: Terms) -> bool:
-    """Register a shop; False if somebody else has done so at this moment."""
+    """Register a shop; False if a concurrent transaction has just registered it."""
     return (
         connection.execute(
             text("""
@@ -45,7 +45,7 @@ def insert_shop(connection: Connection, shop_id: str, terms: Terms) -> bool:
 
 
 def change_terms(connection: Connection, shop_id: str, terms: Terms) -> None:
-    """Agree on other terms; holds that are booked keep theirs."""
+    """Change a shop's terms; existing holds keep theirs."""
     connection.execute(
         text("""
             UPDATE shops SET protection_days = :days, funding = :funding, fee_bps = :fee
@@ -59,7 +59,7 @@ def change_state(connection: Connection, shop_id: str, state: str) -> str | None
     """
     Set a shop's state; return the one before, None if the shop is not registered.
 
-    One that closes stays so while it is suspended, and takes orders again when it is resumed from closing.
+    Suspending a closing shop keeps `closing_since`. Resuming from `closing` lets the shop take orders again.
     """
     before: str | None = connection.execute(
         text(f"SELECT {SHOP_STATE} FROM shops WHERE shop_id = :shop FOR UPDATE"), {"shop": shop_id}

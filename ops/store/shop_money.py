@@ -1,4 +1,4 @@
-"""SQL about whose money a credit is: accounts of the house, collection accounts and prefixes of shops."""
+"""SQL for attributing credits: house accounts, and shops' collection accounts and reference prefixes."""
 
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta
@@ -13,14 +13,14 @@ from ledger.references import comparable
 
 @dataclass(frozen=True, slots=True)
 class Owned:
-    """What tells a shop's money: a prefix, or an account of a bank."""
+    """The owner of a reference prefix or a collection account."""
 
     shop_id: str
     ended: bool
 
 
 def lock_ownership(connection: Connection) -> None:
-    """Be the only one who registers what tells shops' money apart, until the transaction ends."""
+    """Serialise the registration of accounts and prefixes until the transaction ends."""
     connection.execute(text("SELECT pg_advisory_xact_lock(:key)"), {"key": AdvisoryLock.WHOSE_MONEY})
 
 
@@ -42,7 +42,7 @@ def find_shops_with_neither(connection: Connection) -> list[str]:
 
 
 def find_overlapping_prefix(connection: Connection, prefix: str, *, but_of: str) -> tuple[str, str] | None:
-    """Return a prefix of another shop that begins this one or that this one begins, and its shop."""
+    """Return another shop's prefix that overlaps this one (either starts with the other), and that shop."""
     row = connection.execute(
         text("""
             SELECT prefix, shop_id FROM reference_prefixes
@@ -55,7 +55,7 @@ def find_overlapping_prefix(connection: Connection, prefix: str, *, but_of: str)
 
 
 def find_open_orders_of_others(connection: Connection, prefix: str, *, but_of: str) -> tuple[int, str]:
-    """Count other shops' orders that wait for a credit and begin with a prefix; name one of them."""
+    """Count other shops' unfunded orders whose reference starts with `prefix`; also return one example."""
     reference = f"coalesce(reference_key, {comparable_sql('bank_reference')})"
     row = connection.execute(
         text(f"""
@@ -78,7 +78,7 @@ def find_prefix(connection: Connection, prefix: str) -> Owned | None:
 
 
 def put_prefix(connection: Connection, prefix: str, shop_id: str) -> None:
-    """Give a shop a prefix; one that it had before is its own again."""
+    """Assign a prefix to a shop, or reactivate one that it had before."""
     connection.execute(
         text("""
             INSERT INTO reference_prefixes (prefix, shop_id) VALUES (:prefix, :shop)
@@ -127,7 +127,7 @@ def find_other_bank_of_iban(connection: Connection, bank_id: str, account_key: s
 def put_collection_account(
     connection: Connection, bank_id: str, account_key: str, *, account: str, is_iban: bool, shop_id: str
 ) -> None:
-    """Give a shop an account on which its buyers pay; one that it had before is its own again."""
+    """Assign a collection account to a shop, or reactivate one that it had before."""
     connection.execute(
         text("""
             INSERT INTO collection_accounts (bank_id, account_key, account, is_iban, shop_id)
@@ -165,7 +165,7 @@ def count_standing(connection: Connection, shop_id: str) -> int:
 
 
 def mark_identified(connection: Connection, shop_id: str, *, grace: timedelta) -> None:
-    """Note that a shop has something of its own from now on, if it had nothing."""
+    """Record when a shop gets its first prefix or collection account, and start the grace period."""
     connection.execute(
         text("""
             UPDATE shops SET identified_since = clock_timestamp(), grace_until = clock_timestamp() + :grace
@@ -176,7 +176,7 @@ def mark_identified(connection: Connection, shop_id: str, *, grace: timedelta) -
 
 
 def change_grace(connection: Connection, shop_id: str, *, grace: timedelta) -> None:
-    """Let both ways hold for so long after the shop got something of its own."""
+    """Set the length of the grace period, counted from the shop's first prefix or collection account."""
     connection.execute(
         text("""
             UPDATE shops SET grace_until = identified_since + :grace
@@ -194,7 +194,7 @@ def mark_unidentified(connection: Connection, shop_id: str) -> None:
 
 
 def find_ownership(connection: Connection, shop_id: str) -> dict[str, Any]:
-    """Return what a shop has and had, the oldest first."""
+    """Return a shop's current and ended prefixes and collection accounts, oldest first."""
     prefixes = connection.execute(
         text("""
             SELECT prefix, since, ended_at FROM reference_prefixes WHERE shop_id = :shop
@@ -254,7 +254,7 @@ def find_bank_accounts(connection: Connection) -> list[dict[str, Any]]:
 
 def find_accounts_with_cash(connection: Connection, as_of: datetime | None) -> list[dict[str, Any]]:
     """
-    Return the accounts with the cash that the ledger has on each, now or by what was booked before a moment.
+    Return the bank accounts with their ledger cash balances, now or from postings before `as_of`.
 
     Cash that names no account comes last, by currency, with neither bank nor account.
     """
@@ -330,8 +330,8 @@ def end_bank_account(connection: Connection, bank_id: str, account_key: str) -> 
 
 
 def pay_out_from(connection: Connection, bank_id: str, account_key: str, *, currency: str) -> None:
-    """Let payouts of a currency leave from this account and no other."""
-    # One statement would meet the unique index row by row.
+    """Make this account the only payout account for a currency."""
+    # Two statements, because the unique index is checked row by row.
     connection.execute(
         text("UPDATE bank_accounts SET pays_out = false WHERE currency = :currency AND pays_out"),
         {"currency": currency},

@@ -1,4 +1,4 @@
-"""SQL about a shop's own money, for operators: its destinations, its payouts, its currencies."""
+"""SQL for operators on a shop's platform balance: destinations, payouts and currencies."""
 
 from typing import Any
 
@@ -47,7 +47,7 @@ def find_encrypted_destination(connection: Connection, shop_id: str, destination
 
 
 def find_shop_destinations(connection: Connection, shop_id: str) -> list[dict[str, Any]]:
-    """Return the shop's own accounts as they may be shown."""
+    """Return the shop's own accounts, masked."""
     return [
         dict(row)
         for row in connection.execute(
@@ -61,7 +61,7 @@ def find_shop_destinations(connection: Connection, shop_id: str) -> list[dict[st
 
 
 def find_own_currencies(connection: Connection, shop_id: str) -> list[str]:
-    """Return the currencies in which a shop has ever had money of its own."""
+    """Return the currencies in which a shop has ever had a platform balance."""
     return list(
         connection.execute(
             text("""
@@ -74,7 +74,7 @@ def find_own_currencies(connection: Connection, shop_id: str) -> list[str]:
 
 
 def find_shop_payouts(connection: Connection, shop_id: str) -> list[dict[str, Any]]:
-    """Return the payouts of a shop's own money with what the bank has said, the latest first."""
+    """Return a shop's platform balance payouts with their transfer status, the latest first."""
     return [
         dict(row)
         for row in connection.execute(

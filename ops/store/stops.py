@@ -1,7 +1,7 @@
 """
-What an operator's login may write by itself: stops, by functions of the database that ask `session_user`.
+Stops and restrictions that an operator's login writes directly, through functions that check `session_user`.
 
-Each writes its own action. `said` is who acts as long as logins are not proven; afterwards it does not count.
+Each function logs its own action. The supplied name (`said`) counts only until logins identify operators.
 """
 
 from datetime import datetime
@@ -28,7 +28,7 @@ def pause_payouts(connection: Connection, shop_id: str | None, *, by: str, why: 
 
 
 def suspend_shop(connection: Connection, shop_id: str, *, by: str, why: str) -> bool:
-    """Take nothing more from a shop; False if it is suspended already, or unknown."""
+    """Suspend a shop; False if it is already suspended, or unknown."""
     return bool(
         call(
             connection,
@@ -61,7 +61,7 @@ def end_sender_key(
 def lower_limits(
     connection: Connection, key: LimitKey, currency: str, limits: Limits, *, by: str, why: str
 ) -> bool:
-    """Let less leave without review than now; False, and nothing is changed, where any of it is more."""
+    """Lower withdrawal limits; return False and change nothing if any limit would rise."""
     return bool(
         call(
             connection,
@@ -85,7 +85,7 @@ def lower_limits(
 
 
 def lower_bound(connection: Connection, kind: BoundKind, currency: str, bound: Bound, *, why: str) -> bool:
-    """Let one operator do less alone than now; False, and nothing is changed, where any of it is more."""
+    """Lower a single-operator limit; return False and change nothing if either amount would rise."""
     return bool(
         call(
             connection,

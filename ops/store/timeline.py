@@ -1,4 +1,4 @@
-"""What `holdfast trace` shows of one order or one withdrawal, and the order in which it happened."""
+"""The history and timeline that `holdfast trace` shows for one order or withdrawal."""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -21,7 +21,7 @@ class Happening:
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """What is known; `states` are rows as they stand now, by table."""
+    """All records found; `states` holds the current rows, by table."""
 
     states: dict[str, list[Row]]
     messages: list[Row]
@@ -73,7 +73,7 @@ class History:
             Happening(row["acted_at"], f"{row['operator']} did {row['action']}", row["reason"])
             for row in self.actions
         ]
-        # Sorting keeps the order of equal times: what arrived, what became of it, what was said.
+        # The sort is stable, so ties keep this order: incoming messages, their effects, outgoing events.
         return sorted(happenings, key=lambda happening: happening.at)
 
 
@@ -83,14 +83,14 @@ def _shown(amount_minor: int, currency: str | None) -> str:
     return f"{format_minor(amount_minor, CURRENCY_DIGITS.get(currency, 0))} {currency}"
 
 
-# What a bank said besides its word about a payout or a refund.
+# Bank responses about a payout or refund other than its outcome.
 _BANK_WORDS = (
     ("refused_at", "bank refused the instruction"),
     ("doubted_at", "bank spoke of other money, or denied what it had accepted: people decide"),
     ("bank_said_at", "bank said last: {bank_said}"),
 )
 
-# Which times of which table mean that something happened, and what.
+# Per table: the timestamp columns that mark an occurrence, each with its description.
 _CHANGES: dict[str, tuple[tuple[str, str], ...]] = {
     "payments": (("received_at", "payment {state}"), ("charged_back_at", "payment charged back")),
     "bank_credits": (
@@ -131,7 +131,7 @@ _CHANGES: dict[str, tuple[tuple[str, str], ...]] = {
         ("returned_at", "that part came again"),
     ),
     "bank_files": (("at", "{what} file {file}"),),
-    # As they stand now, with no moment of their own.
+    # Current balances, which have no timestamp.
     "debts": (),
     "withdrawals": (
         ("requested_at", "withdrawal requested"),

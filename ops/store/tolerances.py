@@ -1,4 +1,4 @@
-"""SQL of how much a credit may lack of an order's amount, by shop and currency."""
+"""SQL for underpayment tolerances: how far a credit may fall short of its order, by shop and currency."""
 
 from sqlalchemy import Connection, text
 

@@ -1,4 +1,4 @@
-"""SQL for `holdfast trace`: all that is on record about a withdrawal, or a payout of a shop's own money."""
+"""SQL for `holdfast trace`: all records of a withdrawal or a platform balance payout."""
 
 from collections.abc import Sequence
 from uuid import UUID
@@ -14,7 +14,7 @@ from workers.payout.withdrawals.ids import other_event_ids, withdrawal_answer_id
 
 
 def find_withdrawal(connection: Connection, shop_id: str, withdrawal_id: str) -> History:
-    """Collect what is known about a withdrawal; of its destination only what may be shown."""
+    """Collect the history of a withdrawal, with its destination masked."""
     withdrawals = _find_withdrawals(connection, shop_id, withdrawal_id)
     payout_ids = [row["payout_id"] for row in withdrawals]
     attempt_ids = [derive_id("password_attempt", payout_id) for payout_id in payout_ids]
@@ -44,7 +44,7 @@ def find_withdrawal(connection: Connection, shop_id: str, withdrawal_id: str) ->
 
 
 def find_shop_payout(connection: Connection, shop_id: str, reference: str) -> History:
-    """Collect what is known about a payout of a shop's own money."""
+    """Collect the history of a platform balance payout."""
     payouts = read_rows(
         connection,
         """

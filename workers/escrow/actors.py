@@ -29,7 +29,7 @@ def declare_actors(process: WorkerProcess) -> None:
 
     declare_event_actor(process, queue=ESCROW_DISPUTE, name="recourse_asked", handle=recourse_asked)
     declare_command_actor(process, queue=ESCROW_HOLD, command=HoldFunds, handle=hold_funds)
-    # A day's holds may come due within a minute, and new orders don't wait for them.
+    # A day's holds may come due within a minute, and must not delay new orders.
     declare_command_actor(
         process, queue=ESCROW_RELEASE, command=ReleaseHold, handle=release_hold, gives_way=True
     )

@@ -1,7 +1,7 @@
 """
-What the exporter reads of the books, as metrics.
+The gauges that the exporter reads from the books.
 
-Every query reads sealed subtotals or a small partial index, so it stays cheap however large the ledger is.
+Every query reads rolled-up subtotals or a small partial index, so it stays cheap however large the ledger is.
 """
 
 from collections.abc import Callable, Iterator
@@ -15,7 +15,7 @@ from infra.books.release import IS_BACKED
 from infra.books.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from infra.postgres.references import comparable_sql
 
-# Counting further would read more than a gauge is worth; what is above shows as this much.
+# Counts are capped here to keep the queries cheap; a larger count shows as this value.
 COUNT_AT_MOST = 1_000_000
 
 
@@ -254,13 +254,13 @@ GAUGES = (
 
 
 def read_gauges(connection: Connection) -> list[GaugeMetricFamily]:
-    """Read all of them, in one transaction and so of one moment."""
+    """Read all gauges from one consistent snapshot."""
     connection.execute(text("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ READ ONLY"))
     return [gauge.read(connection) for gauge in GAUGES]
 
 
 class Snapshot:
-    """The last reading, and how old it is; answers a scrape at once, whatever the database does."""
+    """The last reading and its age; serves scrapes without waiting for the database."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
@@ -272,7 +272,7 @@ class Snapshot:
         self._families, self._read_at = families, self._clock()
 
     def fail(self) -> None:
-        """Keep the old reading; its age tells that it is old."""
+        """Count a failure and keep the previous reading; its age shows that it is stale."""
         self._failures += 1
 
     @property

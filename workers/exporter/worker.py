@@ -27,7 +27,7 @@ from workers.process import WrongDeployment, announce_ready_file
 
 log = structlog.get_logger(__name__)
 
-# A reading that is this many rounds old is not shown as ready any more.
+# The exporter is not ready once its last reading is older than this many intervals.
 _OLD_ROUNDS = 4
 _NAME = "exporter"
 
@@ -96,7 +96,7 @@ def _read_on(engine: Engine, snapshot: Snapshot, stopping: threading.Event, sett
             problem = None if has_read else why_waiting_is_vain(error, settings.database_url)
             if problem is not None:
                 raise WrongDeployment(problem) from error
-            # A line when the state changes, not one a reading.
+            # Log once per change of state, not once per reading.
             if not failing:
                 log.warning("books_not_read", error=type(error).__name__, because=describe_failure(error))
             failing = True

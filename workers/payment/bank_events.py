@@ -1,4 +1,4 @@
-"""`python -m workers.payment.bank_events`: books what banks tell, the only login that makes credits."""
+"""`python -m workers.payment.bank_events`: books bank events. Only its login can create credits."""
 
 import sys
 

@@ -1,8 +1,8 @@
 """
 `python -m workers.payment.worker`: books payments.
 
-What banks tell has a process and a login of its own, `workers.payment.bank_events`. After an update nobody
-may have started that yet, so until `migrate --contract` this one reads those queues as well.
+Bank events have their own process and login, `workers.payment.bank_events`. That process may not be running
+yet after an upgrade, so this worker also consumes the bank queues until `migrate --contract`.
 """
 
 import sys
@@ -23,7 +23,7 @@ _LOOK_SECONDS = 1.0
 
 
 def read_for_banks_meanwhile(process: WorkerProcess, stopping: threading.Event) -> Sequence[threading.Thread]:
-    """Read the banks' queues until this login loses its rights to book what they say, if it has them."""
+    """Consume the bank queues for as long as this login has the privileges to book bank events."""
     if _is_switched(process, stopping):
         return ()
     declare_bank_actors(process)

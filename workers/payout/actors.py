@@ -36,14 +36,14 @@ from workers.payout.withdrawals import handlers as withdrawal_handlers
 from workers.payout.withdrawals.judging import WithdrawalRequests
 from workers.process import WorkerProcess, declare_command_actor, declare_event_actor
 
-# Password checks cost memory by design, bank calls cost waiting; both are bounded apart from each other.
+# Password checks are memory-hard and bank calls block on I/O, so each has its own bounded thread pool.
 _BANK_THREADS = 8
-# What was handed over may rest on its way to the bank for so long.
+# How long a submitted instruction may stay in transit to the bank.
 _ARRIVAL_SECONDS = 60.0
 
 
 def requests_by_purpose(vault: Vault, *, cooling_off_seconds: int) -> dict[Purpose, Requests]:
-    """Return who acts on a password that was checked, by what it was given for."""
+    """Return the handler that acts on a checked password, for each purpose."""
     of_sellers = SellerRequests(vault)
     return {
         Purpose.WITHDRAWAL: WithdrawalRequests(cooling_off_seconds=cooling_off_seconds),
@@ -65,7 +65,7 @@ def declare_actors(process: WorkerProcess, *, passwords_: Passwords, bank: Bank)
         bank,
         process.vault,
         ThreadPoolExecutor(_BANK_THREADS, "bank"),
-        # Asking and handing over take twice the time-out each, at most.
+        # The status query and the submission each take at most twice the timeout.
         arrival_seconds=_ARRIVAL_SECONDS + 4 * settings.bank_timeout_seconds,
     )
 

@@ -1,8 +1,8 @@
 """
-The bank: what we ask of it, and how it is asked over HTTP.
+The bank interface and its HTTP client.
 
-Only the bank's own readable word is an answer. Time-outs, broken connections, errors and answers that
-can't be read are UNKNOWN: the transfer may have been made, so it is asked for and never called failed.
+Only a readable response from the bank itself counts as an answer. Timeouts, broken connections, errors and
+unreadable responses are UNKNOWN: the transfer may have been made, so it is queried, never marked failed.
 """
 
 import json
@@ -33,7 +33,7 @@ _CONNECTIONS = 32
 # Shorter than the bank keeps an idle connection, so that no request is written into one just closed.
 _KEEP_IDLE_SECONDS = 20.0
 
-# These say that the request was not judged, or not now: nothing about the transfer.
+# These statuses mean that the request was not evaluated, or not yet. They say nothing about the transfer.
 _SAYS_NOTHING = frozenset(
     {
         HTTPStatus.REQUEST_TIMEOUT,
@@ -52,7 +52,7 @@ _LEFT_OUT = "…"
 _ACCOUNT = re.compile(
     r"\b[A-Z]{2}\d{2}(?:[ -]?[A-Z0-9]{4}){2,7}(?:[ -]?[A-Z0-9]{1,3})?\b|\d(?:[ -]?\d){5,}", re.IGNORECASE
 )
-# Of what is longer nobody needs the end, and it is cleaned before it is cut.
+# Text is redacted before its final truncation; this bounds the input to the redaction.
 _MAX_CLEANED_CHARACTERS = 10 * _MAX_SAID_CHARACTERS
 
 
@@ -171,7 +171,7 @@ class HttpBank:
         )
 
     def submit(self, instruction: TransferInstruction) -> TransferAnswer:
-        """Hand over a transfer; UNKNOWN unless the bank said clearly what it did."""
+        """Submit a transfer; return UNKNOWN unless the bank's response is unambiguous."""
         content: dict[str, object] = {
             "end_to_end_id": instruction.end_to_end_id,
             "amount": instruction.amount_minor,
@@ -210,7 +210,7 @@ class HttpBank:
         except _NoAnswer as error:
             return _unknown("find", end_to_end_id, error.why)
         if response.status == HTTPStatus.NOT_FOUND:
-            # A 404 from anything in between says nothing about the transfer.
+            # A 404 from an intermediary says nothing about the transfer.
             answer = _parse(_NeverSeen, response.body)
             if answer is not None and answer.end_to_end_id == end_to_end_id:
                 return TransferAnswer(BankWord.NEVER_SEEN)
@@ -303,10 +303,10 @@ def _read_transfer(asked: str, end_to_end_id: str, response: _Response) -> Trans
 
 def _read_refusal(end_to_end_id: str, response: _Response) -> _Refusal | None:
     """
-    Read a clear no to an instruction; None where the answer is no such thing.
+    Parse a definite refusal of an instruction; return None for any other response.
 
-    It is 400 `invalid_request`, or another refusal of a client that the bank itself makes of this very
-    instruction. That the id is taken by another transfer is none: then there is a transfer.
+    A refusal is 400 `invalid_request`, or another 4xx in which the bank names this instruction.
+    `conflicting_duplicate` is not a refusal: a transfer with that id exists.
     """
     if not HTTPStatus.BAD_REQUEST <= response.status < HTTPStatus.INTERNAL_SERVER_ERROR:
         return None
@@ -322,7 +322,7 @@ def _read_refusal(end_to_end_id: str, response: _Response) -> _Refusal | None:
 
 
 def _clean(text: str, *, without: Iterable[str] = ()) -> str:
-    """Return what the bank said in one bounded line, without these values and without account numbers."""
+    """Return the bank's text as one bounded line, redacting `without` and account numbers."""
     text = text[:_MAX_CLEANED_CHARACTERS]
     for value in sorted(without, key=len, reverse=True):
         if len(value) >= _MIN_SECRET_CHARACTERS:

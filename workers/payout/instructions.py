@@ -1,4 +1,4 @@
-"""What is said between us and a bank about one transfer: plain values, no I/O."""
+"""Requests to a bank and its responses about one transfer: plain values, no I/O."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -6,14 +6,14 @@ from enum import StrEnum
 
 
 class BankWord(StrEnum):
-    """What the bank says of a transfer, or that it said nothing."""
+    """The status that the bank reports for a transfer, or UNKNOWN if there was no answer."""
 
     PENDING = "pending"  # accepted, not settled yet
     SETTLED = "settled"
     REJECTED = "rejected"  # final: the money never left
     RETURNED = "returned"  # settled once, and came back
     NEVER_SEEN = "never_seen"  # asked for; the bank knows no such id
-    REFUSED = "refused"  # a clear no to what was handed over: nothing was done, if it then knows no such id
+    REFUSED = "refused"  # submission refused; nothing was paid if the bank later knows no such id
     UNKNOWN = "unknown"  # time-out, broken connection, unreadable answer: never a failure
 
 
@@ -27,18 +27,18 @@ class TransferInstruction:
     destination_id: str
     # Readable bank details: never logged, never in `repr`.
     destination: Mapping[str, str | int] = field(repr=False)
-    # The account of the house that it leaves, where accounts are registered.
+    # The house account to debit, if accounts are registered.
     from_account: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class TransferAnswer:
     """
-    The bank's word; minor units.
+    The bank's response; amounts are in minor units.
 
-    `reason` is its own code for a rejection, refusal or return. `amount_minor` and `currency` are what it
-    says that it is about, where it says so; `returned_minor` is what came back, where that is not all. `said`
-    is in its own words what is no answer, bounded and without the account.
+    `reason` is the bank's code for a rejection, refusal or return. `amount_minor` and `currency` are the
+    values that the bank reports, if any. `returned_minor` is the amount of a partial return. `said` describes
+    a refusal or an unusable response, truncated and with account details redacted.
     """
 
     word: BankWord
@@ -47,7 +47,7 @@ class TransferAnswer:
     currency: str | None = None
     returned_minor: int | None = None
     said: str | None = field(default=None, compare=False)
-    # Of an instruction that was handed over just now, not asked for.
+    # True if this answers a submission rather than a status query.
     posted: bool = field(default=False, compare=False)
 
 
@@ -58,7 +58,7 @@ class ReturnedTransfer:
     position: int
     end_to_end_id: str
     reason: str
-    # What came back, where that is less than what had left; minor units.
+    # The amount of a partial return, in minor units.
     returned_minor: int | None = None
 
 

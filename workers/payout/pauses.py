@@ -1,4 +1,4 @@
-"""What is not handed to the bank for now: of shops that are paused, and to sellers who are frozen."""
+"""Payout pauses and seller freezes, which block submissions to the bank."""
 
 from collections.abc import Collection, Iterable
 from typing import Final, Protocol
@@ -14,7 +14,7 @@ ALL_SHOPS: Final = "*"
 
 
 class Leaving(Protocol):
-    """An instruction to the bank; `seller_id` is whose account it goes to, empty where it is no seller's."""
+    """A bank instruction; `seller_id` is the payee, or empty if the payee is not a seller."""
 
     @property
     def key(self) -> UUID: ...
@@ -26,11 +26,11 @@ class Leaving(Protocol):
 
 def find_stopped(connection: Connection, rows: Collection[Leaving]) -> set[UUID]:
     """
-    Return the keys of those that must not be handed over: see docs/adr/0013.
+    Return the keys of the instructions that must not be submitted; see docs/adr/0013.
 
-    Their shop's payouts are stopped, by an operator or since the database forgot, or they go to a seller who
-    is frozen. Nobody can pause or freeze between this and the end of the transaction: once such a command
-    has returned, no worker begins to hand over anything new.
+    An instruction is blocked if its seller is frozen or its shop's payouts are stopped, by an operator or
+    after data was lost in a restore. A shared lock blocks pauses and freezes until the transaction ends, so
+    no worker starts a new submission once such a command has returned.
     """
     _share_pauses(connection)
     shops = {row.shop_id for row in connection.execute(text("SELECT shop_id FROM stopped_payouts"))}
@@ -44,10 +44,10 @@ def find_stopped(connection: Connection, rows: Collection[Leaving]) -> set[UUID]
 
 def find_frozen(connection: Connection, sellers: Iterable[tuple[str, str]]) -> dict[tuple[str, str], Freeze]:
     """
-    Return those of these (shop, seller) who are frozen.
+    Return the frozen sellers among these (shop, seller) keys.
 
-    Nobody freezes or unfreezes between this and the end of the transaction, so that what waits for the end
-    of a freeze is seen by whoever ends it.
+    A shared lock blocks freezing and unfreezing until the transaction ends, so an unfreeze sees everything
+    that is waiting for it.
     """
     keys = sorted(set(sellers))
     if not keys:
@@ -73,8 +73,8 @@ def _share_pauses(connection: Connection) -> None:
 
 def lock_pauses(connection: Connection) -> None:
     """
-    Wait until no worker is about to hand over anything that it has not marked.
+    Take the pause lock exclusively, waiting for workers that are still marking instructions to submit.
 
-    Whoever holds this locks no row that a worker locks: those wait for it with rows in hand.
+    The holder must not lock any row that workers lock: workers wait for this lock while holding row locks.
     """
     connection.execute(text("SELECT pg_advisory_xact_lock(:key)"), {"key": AdvisoryLock.PAYOUT_PAUSES})

@@ -35,7 +35,7 @@ def _loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[thread
     settings = process.settings
     if not settings.resume_by_itself:
         return []
-    # Apart from the one that pays: its answers are long.
+    # A separate client from the one that pays, because these responses are large.
     bank = HttpBank(str(settings.bank_url), timeout_s=settings.bank_timeout_seconds)
     arguments = (process.engine, bank, stopping)
     return [threading.Thread(target=go_on_by_itself, args=arguments, name="resume", daemon=True)]

@@ -9,7 +9,7 @@ from workers.process import WorkerProcess, declare_event_actor
 from workers.query import handlers
 from workers.query.snapshots import Snapshots
 
-# However small, a batch costs three transactions on the primary and a confirm, which orders need too.
+# Even a small batch costs three transactions on the primary and a confirm, and so competes with orders.
 _GATHER_SECONDS = 0.2
 
 

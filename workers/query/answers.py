@@ -1,4 +1,4 @@
-"""What is answered to each kind of question, read from one snapshot."""
+"""Build the answer to each kind of request from one snapshot."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -58,7 +58,7 @@ _FIRST_KEY: Final = ("", "")
 
 @dataclass(frozen=True, slots=True)
 class Answered:
-    """The answer, and the events that are published again before it."""
+    """The answer, and the events that are re-published before it."""
 
     data: Answer
     again: Sequence[StoredEvent] = field(default=())
@@ -72,7 +72,7 @@ class _Head(TypedDict):
 
 
 def answer(snapshot: Snapshot, questions: Sequence[Asked]) -> list[Answered]:
-    """Answer each question, or say why not; in their order."""
+    """Answer or reject each request, in order."""
     lookups = look_up(snapshot.connection, questions)
     return [
         reject(snapshot, asked, found) if isinstance(found, Refused) else found
@@ -82,7 +82,7 @@ def answer(snapshot: Snapshot, questions: Sequence[Asked]) -> list[Answered]:
 
 
 def reject(snapshot: Snapshot, asked: Asked, refused: Refused) -> Answered:
-    """Say why there is no answer."""
+    """Build the rejection of a request."""
     head = _head(snapshot, asked, snapshot.as_of)
     return Answered(QuestionRejected(**head, reason=refused.reason, detail=refused.detail))
 
@@ -153,7 +153,7 @@ def _report_balances(
         for balance in found
     ]
     if question.currency is not None and seller is not None and not balances:
-        # Known, and never had any of it.
+        # The seller is known but never had money in this currency.
         nothing = dict.fromkeys(("held", "available", "in_payout", "paid_out", "owed"), 0)
         balances = [ReportedBalance(seller_id=seller, currency=question.currency, **nothing)]
     fitting = count_fitting([(balance,) for balance in balances])
@@ -178,7 +178,7 @@ def _report_statement(snapshot: Snapshot, asked: Asked, question: StatementReque
     connection, shop, seller = snapshot.connection, asked.shop_id, question.seller_id
     if not is_known(connection, shop, seller):
         return _UNKNOWN_SELLER
-    # What is booked while a shop reads page after page is on none of them.
+    # Postings booked while a shop is paging appear on no page.
     start, end = question.from_, max(question.from_, min(question.to, as_of))
     periods = read_periods(connection, shop, seller, start=start, end=end, after=reached)
     period, following = _choose_period(periods, currency, is_one=question.currency is not None)
@@ -217,7 +217,7 @@ def _report_statement(snapshot: Snapshot, asked: Asked, question: StatementReque
 def _tell_movements(
     lines: Sequence[SellerMovement], balance: int
 ) -> tuple[list[tuple[datetime, UUID]], list[list[Movement]]]:
-    """Return the movements of each cause with the balance after each, and where each cause stands."""
+    """Return each cause's sort key, and each cause's movements with the running balance."""
     keys: list[tuple[datetime, UUID]] = []
     movements: list[list[Movement]] = []
     for key, of_one_cause in groupby(lines, lambda line: (line.at, line.cause_id)):

@@ -1,4 +1,4 @@
-"""How many questions a shop may ask, what fits on a page, and where the next one begins: pure rules."""
+"""Pure rules for shops' requests (`Question`): rate limits, page sizes and cursors."""
 
 import base64
 import binascii
@@ -14,21 +14,21 @@ from schemas.reasons import Reason
 from workers.refusals import Refused
 
 MAX_ITEMS: Final = 256
-# Of 48 KiB; the rest is for what stands around the items.
+# Out of 48 KiB; the rest is for the fields around the items.
 _MAX_ITEM_BYTES: Final = 45 * 1024
-# Repeating so many events is as much work as answering one question.
+# Re-publishing this many events costs as much as answering one request.
 _EVENTS_A_QUESTION: Final = 256
 
 
 class Allowance(Struct, frozen=True):
-    """What a shop may still ask at a time; below nothing where one question was much work."""
+    """A shop's token bucket: the requests left at time `at`; negative after an expensive request."""
 
     questions: float
     at: datetime
 
 
 def allow(before: Allowance | None, *, per_minute: int, asked: int, now: datetime) -> tuple[int, Allowance]:
-    """Return how many of the questions asked now may be answered, and what is left; it fills in a minute."""
+    """Return how many requests may be answered now, and the new allowance; it refills in a minute."""
     left = float(per_minute)
     if before is not None:
         seconds = max(0.0, (now - before.at).total_seconds())
@@ -38,7 +38,7 @@ def allow(before: Allowance | None, *, per_minute: int, asked: int, now: datetim
 
 
 def cost_of_repeating(events: int) -> int:
-    """Return for how many questions more than one it counts to have so many events again."""
+    """Return the extra cost, in requests, of re-publishing this many events."""
     return events // _EVENTS_A_QUESTION
 
 
@@ -54,19 +54,19 @@ def count_fitting(groups: Sequence[Sequence[BaseModel]]) -> int:
 
 
 class Cursor(Struct, frozen=True, array_like=True):
-    """Where a page ended: as of when all pages are, and the key of its last item."""
+    """The end of a page: the `as_of` time shared by all pages, and the key of the last item."""
 
     as_of: datetime
     after: tuple[str, ...]
 
 
 def write_cursor(as_of: datetime, after: Iterable[str]) -> str:
-    """Write what a shop gives back for the next page."""
+    """Encode the cursor that a shop sends back for the next page."""
     return base64.urlsafe_b64encode(encode(Cursor(as_of, tuple(after)))).decode().rstrip("=")
 
 
 def read_cursor(text: str, *, parts: int, now: datetime) -> Cursor | Refused:
-    """Read it again. Nothing is secret in it, and it says nothing that its shop may not ask."""
+    """Decode a cursor. A cursor holds no secret and grants no access that its shop lacks."""
     try:
         cursor = decode(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)), type=Cursor)
     except (binascii.Error, DecodeError, UnicodeDecodeError):
@@ -81,7 +81,7 @@ TOO_MANY: Final = Refused(Reason.TOO_MANY, "the shop asks too much at once; ask 
 
 
 def judge_moment(field: str, moment: datetime, now: datetime) -> Refused | None:
-    """Refuse to tell of the future."""
+    """Refuse a time in the future."""
     return Refused(Reason.INVALID_DATA, f"{field}: is in the future") if moment > now else None
 
 
@@ -89,9 +89,10 @@ def newest_settled(
     samples: Iterable[tuple[datetime, frozenset[str]]], running: frozenset[str]
 ) -> datetime | None:
     """
-    Return the latest moment of which all transactions that had begun by then have ended.
+    Return the latest sample time whose running transactions have all ended.
 
-    `samples` are moments, oldest first, each with what ran right after it; `running` is what runs now.
+    `samples` holds times, oldest first, each with the transactions running right after that time. `running`
+    holds the transactions running now.
     """
     return max((at for at, ran in samples if ran.isdisjoint(running)), default=None)
 

@@ -1,8 +1,8 @@
 """
-Questions: counted, answered from a snapshot, and the answers kept and published.
+Handle shops' requests: rate-limit them, answer from a snapshot, then store and publish the answers.
 
-What is written, the primary has: the events that came, their answers, and how much each shop asks. A question
-that fails half-way is read again; nothing but its count stands twice.
+All writes go to the primary: inbound events, their answers and each shop's allowance. A request that fails
+halfway is read again; the only duplicate effect is that it counts twice against the allowance.
 """
 
 from collections import Counter
@@ -31,7 +31,7 @@ from workers.query.lookups import Asked
 from workers.query.snapshots import Snapshot, Snapshots
 from workers.rounds import in_rounds
 
-# Answers that are held in memory, and committed, together: 3 MiB at most, but for events that are repeated.
+# Answers held in memory and committed together: at most 3 MiB, not counting re-published events.
 _AT_ONCE: Final = 64
 
 RESULTS: Final = ("answered", "rejected", "too_many")
@@ -41,7 +41,7 @@ _Key = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class QueryTools:
-    """What questions are answered with: `engine` is the primary's."""
+    """The handlers' dependencies; `engine` connects to the primary."""
 
     engine: Engine
     steps: Steps
@@ -51,7 +51,7 @@ class QueryTools:
 
 def answer_questions(tools: QueryTools, events: Sequence[InboundEvent]) -> None:
     """Answer questions, each in its shop's own queue; suspended shops may ask, too."""
-    # The same event over and over is one question, and whoever sends it gets one answer for all.
+    # Identical events in a batch count as one request and get one answer.
     each_once = {(event.key, event.content_hash): event for event in events}
     asked = [replace(event, sender_active=True) for event in each_once.values()]
     for round_ in in_rounds(asked, lambda event: (event.key,)):
@@ -65,9 +65,9 @@ def answer_questions(tools: QueryTools, events: Sequence[InboundEvent]) -> None:
 
 
 def _count(tools: QueryTools, events: Sequence[InboundEvent]) -> set[_Key]:
-    """Return which questions may be answered now: new ones, as many as their shop may ask."""
+    """Return the keys of the new requests that fit within their shop's rate limit."""
     with tools.engine.begin() as connection:
-        # Losing a count costs an answer more at most.
+        # A lost count allows at most one extra answer.
         connection.execute(text("SET LOCAL synchronous_commit = off"))
         known = store.find_known(connection, [event.key for event in events])
         new = [event for event in events if event.key not in known and isinstance(event.data, Question)]
@@ -106,7 +106,7 @@ def _tell(tools: QueryTools, events: Sequence[InboundEvent], allowed: set[_Key])
 
 
 def _refusing(snapshot: Snapshot) -> Rejection:
-    """Return what refuses an event that is no question to be answered."""
+    """Return the function that builds the rejection of an event refused at intake."""
     head = {"as_of": snapshot.as_of, "position": snapshot.position(snapshot.as_of)}
 
     def refuse(event: InboundEvent, reason: Reason, detail: str) -> OutgoingData:

@@ -1,4 +1,4 @@
-"""What most questions are about, read once for all of a batch: orders, withdrawals, sellers' balances."""
+"""Batch lookups for the most common requests: orders, withdrawals and sellers' balances."""
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -25,7 +25,7 @@ class Asked:
 
 @dataclass(frozen=True, slots=True)
 class Lookups:
-    """What is unknown is left out; `balances` are today's, in the order of their currencies."""
+    """Lookup results, without unknown keys; `balances` are current and ordered by currency."""
 
     orders: Mapping[_Key, OrderStatus]
     withdrawals: Mapping[_Key, WithdrawalStatus]
@@ -33,7 +33,7 @@ class Lookups:
 
 
 def look_up(connection: Connection, questions: Sequence[Asked]) -> Lookups:
-    """Read what these questions name: three statements at most, and one for each shop that asks balances."""
+    """Read the rows that the requests name: at most three queries, plus one per shop asking for balances."""
     orders: list[_Key] = []
     withdrawals: list[_Key] = []
     sellers: dict[str, set[str]] = defaultdict(set)

@@ -1,8 +1,8 @@
 """
-Snapshots that answers are read from: of the database itself, or of a replica that is not too far behind.
+Read snapshots for answers, on the primary or on a replica with bounded lag.
 
-Every second the primary is asked how far it is and which transactions run. A replica's snapshot is as of the
-last of those moments that it has replayed, by the primary's log and not by anybody's clock.
+Every second the primary's WAL position and running transactions are sampled. A replica's snapshot is as of
+the newest sample that the replica has replayed, judged by WAL position and not by a clock.
 """
 
 import threading
@@ -27,7 +27,7 @@ log = structlog.get_logger(__name__)
 
 _LOOK_SECONDS: Final = 1.0
 
-# Who vacuums or builds an index runs for long, and books nothing. Of others it is not known.
+# Vacuums and index builds run long and book nothing, so they are excluded. Any other transaction may book.
 _RUNNING: Final = text("""
     SELECT running.virtualtransaction FROM pg_locks AS running
     JOIN pg_stat_activity AS session ON session.pid = running.pid AND session.datname = current_database()
@@ -40,7 +40,7 @@ _RUNNING: Final = text("""
 
 @dataclass(frozen=True, slots=True)
 class _Mark:
-    """What was committed by `at` stands in the log before `lsn`; up to `settled`, nothing can be added."""
+    """Commits up to `at` precede `lsn` in the WAL; nothing more can be booked up to `settled`."""
 
     at: datetime
     lsn: int
@@ -50,9 +50,9 @@ class _Mark:
 @dataclass(frozen=True, slots=True)
 class Snapshot:
     """
-    One moment of the books. `connection` reads it and nothing else.
+    A consistent view of the books; `connection` reads only this view.
 
-    All that was committed by `as_of` is in it. Nothing can be booked any more for a time before `settled`.
+    The view includes every commit up to `as_of`. Nothing more can be booked for a time before `settled`.
     """
 
     connection: Connection
@@ -62,7 +62,7 @@ class Snapshot:
     _positions: dict[datetime, Position] = field(default_factory=dict)
 
     def position(self, at: datetime) -> Position:
-        """Return the newest link of the chain of which every posting was booked by then."""
+        """Return the newest link of the hash chain whose postings were all booked by `at`."""
         if at not in self._positions:
             link, hash_ = find_link_before(self.connection, at)
             self._positions[at] = Position(link=link, hash=hash_.hex())
@@ -74,9 +74,9 @@ class Snapshots:
     Opens snapshots on `reading`, which is the primary itself or a replica of it.
 
     Args:
-        primary: what is written to.
-        reading: where the numbers come from.
-        max_age_seconds: how old they may be; an older replica answers nothing.
+        primary: the engine for writes.
+        reading: the engine that answers are read from.
+        max_age_seconds: the maximum replica lag; beyond it, no request is answered.
     """
 
     def __init__(self, primary: Engine, reading: Engine, *, max_age_seconds: float) -> None:
@@ -87,23 +87,23 @@ class Snapshots:
         self._marks: deque[_Mark] = deque()
 
     def watch(self, stopping: threading.Event) -> None:
-        """Look at the primary every second until the process stops."""
+        """Sample the primary every second until the process stops."""
         while not stopping.is_set():
             try:
                 self.look()
             except SQLAlchemyError as error:
-                # Whoever needs the primary says so; meanwhile answers grow old.
+                # Other users of the primary report the outage; meanwhile answers grow stale.
                 log.debug("primary_not_looked_at", error=type(error).__name__)
             stopping.wait(_LOOK_SECONDS)
 
     def look(self) -> None:
-        """Note how far the primary is, and what has ended since."""
+        """Sample the primary's WAL position, and note which transactions have ended."""
         with self._primary.connect() as connection:
             began: datetime = connection.execute(text("SELECT clock_timestamp()")).scalar_one()
             running = frozenset(connection.execute(_RUNNING).scalars())
             self._samples.append((began, running))
             settled = newest_settled(self._samples, running)
-            # The clock first: what was committed by then is in the log by the time that its end is read.
+            # Read the clock first, so that every commit up to `at` precedes the WAL position read next.
             at: datetime = connection.execute(text("SELECT clock_timestamp()")).scalar_one()
             lsn = connection.execute(text("SELECT pg_current_wal_insert_lsn() - '0/0'")).scalar_one()
         self._marks.append(_Mark(at, int(lsn), settled))
@@ -114,11 +114,11 @@ class Snapshots:
     @contextmanager
     def open(self) -> Iterator[Snapshot]:
         """
-        Open one snapshot that nothing can be written through.
+        Open a read-only snapshot.
 
         Raises:
             NumbersTooOld: the replica is too far behind; the question waits.
-            SQLAlchemyError: there is nobody to read from.
+            SQLAlchemyError: the database is unreachable.
         """
         with self._reading.connect() as connection:
             replayed = connection.execute(
@@ -130,7 +130,7 @@ class Snapshots:
                 isolation_level="REPEATABLE READ"
             )
             with connection.begin():
-                # Not by the driver, which would next ask a replica for a transaction that writes.
+                # Set in SQL: the driver's option would next ask a replica for a read-write transaction.
                 connection.execute(text("SET TRANSACTION READ ONLY"))
                 # The first statement that reads takes the snapshot, and then reads the clock.
                 now: datetime = connection.execute(text("SELECT clock_timestamp()")).scalar_one()
@@ -146,7 +146,7 @@ class Snapshots:
                 yield Snapshot(connection, now, mark.at, settled)
 
     def problem(self) -> str | None:
-        """Say why nothing can be answered now; blocks for as long as nobody answers."""
+        """Return why no request can be answered now; blocks until the database responds."""
         try:
             with self.open():
                 return None

@@ -1,4 +1,4 @@
-"""SQL of questions: how much each shop has asked, on the primary; and stored events, to be told again."""
+"""SQL for shops' requests: rate-limit allowances on the primary, and stored events to re-publish."""
 
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
@@ -13,14 +13,14 @@ from schemas.answers import ANSWERS
 from workers.query.decisions import Allowance
 
 MAX_REPEATED: Final = 10_000
-# Of their text; what does not fit comes with the next page.
+# Limit on the events' text per page; the rest goes on the next page.
 _MAX_REPEATED_BYTES: Final = 16 << 20
 _EVENTS_READ_AT_ONCE: Final = 1_000
-# Of a shop's events, however few of them are wanted: the rest comes with the next page.
+# A shop's events scanned per page, however few match; the rest goes on the next page.
 _LOOKED_AT: Final = 50_000
 
 _LAST_ID: Final = UUID(int=(1 << 128) - 1)
-# When an event happened, and its id: where it stands among its shop's.
+# An event's sort key within its shop: time and id.
 Place = tuple[datetime, UUID]
 
 
@@ -40,7 +40,7 @@ def find_known(connection: Connection, keys: Collection[tuple[str, str]]) -> set
 
 
 def lock_allowances(connection: Connection, shop_ids: Collection[str]) -> dict[str, Allowance]:
-    """Lock what these shops may still ask, in the order of their ids; a shop that never asked is left out."""
+    """Lock and return the shops' allowances, in id order; a shop that never asked is omitted."""
     shops = text_array(sorted(shop_ids))
     connection.execute(
         text("""
@@ -80,7 +80,7 @@ def write_allowances(connection: Connection, allowances: Mapping[str, Allowance]
 
 
 def charge(connection: Connection, shop_id: str, questions: int) -> None:
-    """Count an answer that was much work as several questions."""
+    """Charge an expensive answer to the shop's allowance as several requests."""
     connection.execute(
         text("UPDATE question_allowances SET questions = questions - :questions WHERE shop_id = :shop"),
         {"shop": shop_id, "questions": questions},
@@ -96,7 +96,7 @@ def read_events(
     after: UUID,
     until: datetime,
 ) -> tuple[list[StoredEvent], Place | None]:
-    """Return stored events, oldest first, as many as a page has, and behind what there may be more."""
+    """Return a page of stored events, oldest first, and the position to resume after, if any."""
     edge = _find_edge(connection, shop_id, at=at, after=after, until=until)
     last_at, last = edge or (until, _LAST_ID)
     events: list[StoredEvent] = []
@@ -136,7 +136,7 @@ def read_events(
 def _find_edge(
     connection: Connection, shop_id: str, *, at: datetime, after: UUID, until: datetime
 ) -> Place | None:
-    """Return the last event that one question looks at; None where there are no more than that."""
+    """Return the last event that one request may scan; None if the scan limit is not reached."""
     row = connection.execute(
         text("""
             SELECT occurred_at, event_id FROM events

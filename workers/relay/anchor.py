@@ -1,4 +1,4 @@
-"""The relay's part in the hash chain: extend it, sign its head, bring signed heads out of the database."""
+"""Extend the hash chain, sign its head and export the signed heads from the database."""
 
 from collections.abc import Sequence
 from datetime import UTC, timedelta
@@ -37,8 +37,8 @@ def sign_and_export_head(process: WorkerProcess) -> None:
     """
     Sign the newest link, if it is time, and write signed heads to the export folder, if there is one.
 
-    A database that no longer has a link that was exported is told of and gets no further signature: it was
-    rewritten, or restored to an earlier moment.
+    If an exported link is missing from the database, log that and sign nothing more: the database was
+    rewritten or restored to an earlier point.
     """
     folder = process.settings.chain_export_folder
     if folder is not None and not _bring_out(process):
@@ -64,7 +64,7 @@ def sign_and_export_head(process: WorkerProcess) -> None:
 
 
 def _bring_out(process: WorkerProcess) -> bool:
-    """Export what was not exported yet; return whether the database still has what was."""
+    """Export new signed heads; return whether the database still matches the earlier exports."""
     folder = process.settings.chain_export_folder
     assert folder is not None  # noqa: S101 - the callers have looked
     rewritten = False

@@ -1,7 +1,7 @@
 """
-The relay's part in proving each day: once a statement has closed, what the day was is judged and kept.
+End-of-day reconciliation: once a statement has closed, judge the day and record the result.
 
-Money that is missing then pauses payouts, as `holdfast payouts pause` does, until people resume them.
+A shortfall pauses payouts, as `holdfast payouts pause` does, until operators resume them.
 """
 
 from collections.abc import Sequence
@@ -28,7 +28,7 @@ from infra.settings import PausePayoutsOn
 
 log = structlog.get_logger(__name__)
 
-# Long enough for what a statement's lines lead to: orders found, payouts compared.
+# Long enough to process a statement's lines: match orders and reconcile payouts.
 _SETTLED_SECONDS: Final = 60.0
 _LOOK_AGAIN_SECONDS: Final = 600.0
 _BY: Final = "holdfast"
@@ -46,7 +46,7 @@ class Days:
         self._looked_again_at = monotonic()
 
     def record(self) -> bool:
-        """Judge and keep the days that are due; never returns that there is more."""
+        """Judge and record the days that are due; always return False (no more work)."""
         look_again = monotonic() > self._looked_again_at + _LOOK_AGAIN_SECONDS
         with self._engine.begin() as connection:
             connection.execute(text("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ READ ONLY"))
@@ -64,7 +64,7 @@ class Days:
         return False
 
     def _keep(self, found: Sequence[DayRecord]) -> None:
-        """Write down what was not found before, and pause payouts where the policy says so."""
+        """Record new findings, and pause payouts if the policy requires it."""
         with self._engine.begin() as connection:
             newest = {
                 (one.kind, one.subject, one.currency): one.day for one in find_newest_records(connection)
@@ -94,9 +94,9 @@ class Days:
 
 def must_pause(pause_on: PausePayoutsOn, found: DayRecord, before: Sequence[DayRecord]) -> bool:
     """
-    Whether what was found of a day pauses payouts.
+    Return whether a day's finding pauses payouts.
 
-    Each day does so once: when people have resumed, they have seen it.
+    A day pauses payouts only once: operators who resumed them have seen the finding.
     """
     if any(record.paused_payouts for record in before):
         return False
@@ -112,7 +112,7 @@ def must_pause(pause_on: PausePayoutsOn, found: DayRecord, before: Sequence[DayR
 
 
 def _pause(connection: Connection, records: Sequence[DayRecord]) -> None:
-    """Pause everybody's payouts: once this is committed, no worker begins to hand over anything new."""
+    """Pause all payouts; after the commit, no worker starts a new submission to a bank."""
     connection.execute(text("SELECT pg_advisory_xact_lock(:key)"), {"key": AdvisoryLock.PAYOUT_PAUSES})
     reasons = "; ".join(
         f"{record.subject or 'clients accounts'}: {record.difference_minor} {record.currency} (minor units)"
@@ -129,7 +129,7 @@ def _pause(connection: Connection, records: Sequence[DayRecord]) -> None:
 
 
 def _tell(record: DayRecord) -> None:
-    """Log it, once it is committed."""
+    """Log a committed day record."""
     level, name = {
         Verdict.OK: (log.info, "day_recorded"),
         Verdict.NO_ACCOUNT: (log.warning, "cash_without_account"),

@@ -1,10 +1,10 @@
 """
-The relay's memory of the database: whether it still has what it once had, once a second.
+Detect data lost in a restore by checking high-water marks against the database once a second.
 
-Each round reads what relays told the broker, looks for it in the database, then writes the next mark there
-and, after its commit, to the broker. On another server, or the same one started again, everything that is
-known is looked for before the first mark is written; the payout worker waits for that mark before it hands
-anything to a bank (the view `stopped_payouts`).
+Each round reads the marks that relays published to the broker and looks them up in the database. It then
+writes the next mark to the database and, after the commit, to the broker. After a failover or restart, all
+known marks are checked before the first new mark is written. The payout worker waits for that mark before it
+submits anything to a bank (the view `stopped_payouts`).
 """
 
 from collections import deque
@@ -33,12 +33,12 @@ from infra.rabbitmq.mark_stream import MarkStream, MarksUnavailable
 
 log = structlog.get_logger(__name__)
 
-# About what the broker keeps; each is some hundred bytes.
+# Roughly as many marks as the broker retains; each is a few hundred bytes.
 _MARKS_AT_MOST = 5_000
 
 
 class HighWater:
-    """What this relay has heard of, and on which server it has looked for it."""
+    """The marks that this relay has read, and the server on which it has checked them."""
 
     def __init__(self, engine: Engine, stream: MarkStream) -> None:
         self._engine = engine
@@ -51,10 +51,10 @@ class HighWater:
 
     def compare_and_mark(self) -> bool:
         """
-        Look for what is known in the database, then set the next mark; never returns that there is more.
+        Check the known marks against the database, then write the next; always return False (no more work).
 
         Raises:
-            SQLAlchemyError: the database is away, or takes no writes.
+            SQLAlchemyError: the database is unreachable or accepts no writes.
         """
         with self._engine.connect() as connection:
             server = find_server(connection)
@@ -64,10 +64,10 @@ class HighWater:
             return False
         with self._engine.begin() as connection:
             if not try_mark_lock(connection):
-                # Another relay is at it, with the same marks.
+                # Another relay holds the lock and checks the same marks.
                 return False
             if find_server(connection).run != server.run:
-                # Between the two looks another server took over, and the broker may have heard more.
+                # Another server took over between the two reads, and the broker may have newer marks.
                 return False
             loss = self._judge(connection, server)
             mark = write_mark(connection, server, self._identity)
@@ -108,9 +108,9 @@ class HighWater:
             if newest is None:
                 return None
             log.warning("marks_lost", newest=newest.at.isoformat())
-            # As long as the server is the one that wrote it, it has not gone back.
+            # The database has not gone back in time if the running server wrote the newest mark.
             return None if newest.run == server.run else record_loss(connection, server, self._identity, [])
-        # The newest again in each round, since a database may be put back under a server that runs on.
+        # Recheck the newest mark in every round: a database can be restored without a server restart.
         latest = [*self._unjudged, *list(self._heard)[-1:]]
         if not is_new_server and not find_unknown(connection, latest):
             return None
@@ -128,7 +128,7 @@ class HighWater:
                 self._is_deaf = False
 
     def _say_once(self, error: MarksUnavailable) -> None:
-        """One line when the state changes: whoever watches the marks' age sees the rest."""
+        """Log only the change of state; the age of the marks shows that the outage continues."""
         if not self._is_deaf:
             log.error("marks_unavailable", problem=str(error))
             self._is_deaf = True

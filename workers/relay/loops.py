@@ -1,4 +1,4 @@
-"""What the relay does by the clock: publish left-over outbox rows, seal, chain, sweep, tidy."""
+"""The relay's periodic jobs: outbox publishing, rollup, hash chain, overdue scan and cleanup."""
 
 import threading
 import time
@@ -45,7 +45,7 @@ _ROWS_OF_A_SHOP_AT_ONCE = 100
 _BYTES_AT_ONCE = 1024 * 1024
 _IDLE_SECONDS = 0.5
 _AFTER_ERROR_SECONDS = 1.0
-# The longer, the less often a busy subtotal is written. What is not sealed is read from its postings.
+# Rollup interval. A longer one writes busy subtotals less often; newer postings are read directly.
 _SEAL_SECONDS = 10.0
 _CHAIN_SECONDS = 10.0
 _TIDY_SECONDS = 60.0
@@ -60,7 +60,7 @@ _DAYS_SECONDS = 30.0
 
 
 def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[threading.Thread]:
-    """Return the relay's threads; each goes on until the process stops, whatever is away meanwhile."""
+    """Return the relay's threads; each runs until the process stops, through any outage."""
     settings = process.settings
     depth = QueueDepth(str(settings.broker_url))
     high_water = HighWater(process.engine, MarkStream(str(settings.broker_url)))
@@ -88,7 +88,7 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
         return replay_next(process, stopping)
 
     plan: list[tuple[str, Callable[[], bool], float]] = [
-        # Apart, so that no shop's queue holds up a command.
+        # Separate loops, so that no shop's queue delays a command.
         ("commands", lambda: publish_commands(process) > 0, _IDLE_SECONDS),
         ("events", lambda: publish_events(process) > 0, _IDLE_SECONDS),
         ("high_water", high_water.compare_and_mark, settings.mark_seconds),
@@ -114,7 +114,7 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
 
 
 def chain(process: WorkerProcess) -> bool:
-    """Extend the chain and sign its head, in time also with a backlog; return whether there is more."""
+    """Extend the chain and sign its head on time, even with a backlog; return whether work remains."""
     sign_at = time.monotonic() + process.settings.chain_head_seconds
     while has_more := extend_chain(process):
         if time.monotonic() >= sign_at or process.broker.stopping.is_set():
@@ -140,7 +140,7 @@ def publish_events(process: WorkerProcess) -> int:
     """
     Publish events that their own process did not get to publish, shops in turn; return how many rows.
 
-    What was set aside of a shop that did not read comes back when it reads again.
+    Events set aside for a shop that stopped consuming return to the outbox when the shop resumes.
     """
     with process.engine.begin() as connection:
         bring_back(connection, limit=process.settings.outbox_max_rows_per_shop)
@@ -173,9 +173,9 @@ def _publish(process: WorkerProcess, rows: Sequence[OutboxRow]) -> Published:
 
 def tidy(process: WorkerProcess) -> bool:
     """
-    Delete a few of what has been kept for long enough; return whether there is more of it.
+    Delete one batch of rows past their retention; return whether more remain.
 
-    What a shop that does not read has in the outbox beyond its bound is set aside.
+    If a shop is not consuming, its outbox rows beyond the limit are set aside.
     """
     aside = 0
     for shop_id in _full_queues(process):
@@ -209,10 +209,10 @@ def repeat(
     availability: Availability,
 ) -> None:
     """
-    Act, at once again while there is more to do; log an outage when it starts and when it ends.
+    Call `act` in a loop, pausing only when no work remains; log the start and end of an outage.
 
-    A database that is away closes the process meanwhile. Relays always ask something of it, so they notice
-    also while no message comes; the metric and its alert go by that.
+    The process is suspended while the database is unreachable. Relays query the database constantly, so they
+    notice an outage even when no messages arrive; the metric and its alert rely on that.
     """
     failing_since: float | None = None
     with ExitStack() as waiting:
@@ -224,7 +224,7 @@ def repeat(
                     failing_since = time.monotonic()
                     away = isinstance(error, SQLAlchemyError | OSError)
                     log.warning("loop_failing", loop=name, error=type(error).__name__, exc_info=not away)
-                    # A right or a table that one loop lacks closes nothing for the others.
+                    # A privilege or table missing for one loop does not suspend the others.
                     if is_away(error):
                         waiting.enter_context(availability.suspended(describe_failure(error)))
                 stopping.wait(_AFTER_ERROR_SECONDS)

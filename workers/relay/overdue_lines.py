@@ -1,4 +1,4 @@
-"""SQL of lines of banks' statements that could have gone on: what `workers.payment.bank_lines` left over."""
+"""SQL for overdue statement lines that `workers.payment.bank_lines` left unprocessed."""
 
 from uuid import UUID
 
@@ -57,7 +57,7 @@ def find_matchable_credits(connection: Connection, *, grace_seconds: float, limi
 
 
 def find_credits_of_open_debits(connection: Connection, *, grace_seconds: float, limit: int) -> list[UUID]:
-    """Return standing credits that a debit of before takes back, as `decide_take_backs` pairs them."""
+    """Return standing credits that an earlier debit reverses, as `decide_take_backs` pairs them."""
     return [
         row.credit_id
         for row in connection.execute(
@@ -90,7 +90,7 @@ def find_credits_of_open_debits(connection: Connection, *, grace_seconds: float,
 
 
 def find_unjudged_lines(connection: Connection, *, grace_seconds: float, limit: int) -> list[UUID]:
-    """Return lines about our own instructions that nobody has compared with them yet."""
+    """Return statement lines that are not yet reconciled with the instructions of ours that they report."""
     return [
         row.line_id
         for row in connection.execute(
@@ -116,8 +116,7 @@ def close_statements(connection: Connection) -> None:
     """
     Note which statements have all their lines now.
 
-    Line and statement may be committed at the same moment without seeing each other; this looks again until
-    it sees both.
+    A line and its statement may commit concurrently without seeing each other, so every scan checks again.
     """
     connection.execute(
         text(f"""

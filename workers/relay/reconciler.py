@@ -1,8 +1,8 @@
 """
-Find what has fallen off its way and put it back, through the same commands as everything else.
+The reconciler (`sweep`): find overdue work and resume it with the ordinary commands.
 
-In a healthy system it finds nothing; `holdfast_swept_total` counts what it does find. It adds nothing
-to a queue that still has messages waiting: those are merely queued, not lost.
+In a healthy system the scan finds nothing; `holdfast_swept_total` counts its finds. It sends nothing to a
+queue with a backlog, because the work may be queued rather than lost.
 """
 
 from collections.abc import Callable, Sequence
@@ -55,7 +55,7 @@ log = structlog.get_logger(__name__)
 
 # At most this many of a kind at once; the next round takes the rest.
 _LIMIT = 5_000
-# The bank is asked at growing intervals up to an hour; only silence far beyond that is a lost question.
+# The bank is polled at growing intervals of up to an hour; only a much longer gap means a lost status check.
 _SUBMITTED_GRACE_SECONDS = 2 * 3_600
 
 begin_at_zero(
@@ -73,10 +73,10 @@ begin_at_zero(
     ),
 )
 
-# A credit that comes takes no longer than this, with a weekend and a holiday.
+# The longest that a credit takes to arrive, including a weekend and a holiday.
 _CREDIT_PATIENCE_SECONDS = 5 * 86_400
 
-# About what people ended the bank is asked so often, and for so long.
+# How often, and for how long, the bank is polled about instructions that operators ended manually.
 _ASK_ENDED_EVERY_SECONDS = 6 * 3_600
 _ASK_ENDED_FOR_DAYS = 90
 
@@ -85,7 +85,7 @@ QueueDepth = Callable[[str], int]
 
 
 def sweep(steps: Steps, *, grace_seconds: float, queue_depth: QueueDepth) -> dict[str, int]:
-    """Put back what is overdue by more than the grace; return how much of each kind."""
+    """Resume work that is overdue by more than the grace period; return the count of each kind."""
     found: dict[str, int] = {}
     with steps.begin("sweep") as step:
         if not store.try_sweep_lock(step.connection):
@@ -119,7 +119,7 @@ def sweep(steps: Steps, *, grace_seconds: float, queue_depth: QueueDepth) -> dic
 
 
 def _is_empty(step: Step, queue: str, queue_depth: QueueDepth) -> bool:
-    """Whether nothing waits in a queue; one that may not be looked at counts as busy, and is an alert."""
+    """Return whether a queue is empty; if access is refused, raise an alert and treat it as busy."""
     try:
         depth = queue_depth(queue)
     except DepthRefused as error:
@@ -133,9 +133,9 @@ def _is_empty(step: Step, queue: str, queue_depth: QueueDepth) -> bool:
 
 def report_what_waits_for_people(steps: Steps, *, dispute_alarm_seconds: float) -> int:
     """
-    Say what is never decided by itself; return how many disputes nobody has resolved for so long.
+    Report the cases that need a human decision; return the number of stale disputes.
 
-    Disputes that are open for too long are an alarm; withdrawals in review and pauses of payouts are told.
+    Stale disputes raise an alert; withdrawals in review and payout pauses only set gauges.
     """
     with steps.begin("report_disputes") as step:
         count = store.count_stale_disputes(step.connection, older_than_seconds=dispute_alarm_seconds)
@@ -173,7 +173,7 @@ def _sweep_holds(step: Step, grace_seconds: float) -> int:
 
 
 def _let_into_room(step: Step) -> None:
-    """Call holds whose shop has less released without a credit now: nothing here is overdue."""
+    """Retry holds that now fit their shop's limit on releases without a credit; these are not overdue."""
     ids = find_fitting_again(step.connection)
     step.command_for_each(ESCROW_RELEASE, ids[:_LIMIT], lambda chunk: ReleaseHold(hold_ids=chunk))
 
@@ -243,7 +243,7 @@ def _sweep_refunds(step: Step, grace_seconds: float) -> int:
 
 
 def _sweep_returns(step: Step, grace_seconds: float) -> int:
-    """Have credits sent back go on: whoever hands them over asks for those that may have been."""
+    """Resume stalled credit returns; the handler asks the bank about any that may have been sent."""
     ids = store.find_resting_returns(
         step.connection,
         grace_seconds=grace_seconds,
@@ -257,7 +257,7 @@ def _sweep_returns(step: Step, grace_seconds: float) -> int:
 
 
 def _ask_about_ended(step: Step) -> None:
-    """Have the bank asked about what people ended in its stead: nothing here is overdue."""
+    """Poll the bank about instructions that operators ended manually; these are not overdue."""
     due = store.take_ended_to_ask(
         step.connection, every_seconds=_ASK_ENDED_EVERY_SECONDS, for_days=_ASK_ENDED_FOR_DAYS, limit=_LIMIT
     )
@@ -271,7 +271,7 @@ def _ask_about_ended(step: Step) -> None:
 
 
 def _answer_again(step: Step) -> None:
-    """Tell answers to those who had asked the same before they were there."""
+    """Publish answers for repeated requests that arrived before the answer existed."""
     for shop_id, event_id, answer_ids in take_answered(step.connection, limit=_LIMIT):
         step.answer_again(answer_ids, shop_id=shop_id, event_id=event_id)
 

@@ -1,4 +1,4 @@
-"""Take quarantine, dead letters and orphans into the database; acknowledged only once they are there."""
+"""Store quarantined messages, dead letters and orphans in the database, then acknowledge them."""
 
 import base64
 import sys
@@ -37,7 +37,7 @@ def record(steps: Steps, deliveries: Sequence[Delivery], bounds: Bounds = NO_BOU
     """
     Keep messages that could not be processed, with all that is needed to look at and replay them.
 
-    Of those that are not authentic, what is beyond the bounds is counted instead.
+    Unauthenticated messages beyond `bounds` are only counted.
     """
     messages = [_message(delivery) for delivery in deliveries]
     with steps.begin("record_messages") as step:
@@ -58,7 +58,7 @@ def _message(delivery: Delivery) -> RecordedMessage:
     origin = detail = reason = ""
     sender = _proven_sender(headers.pop(SIGNED_BY_HEADER, None), headers.pop(USER_HEADER, delivery.user_id))
     routing_key = delivery.routing_key
-    # An orphan was a retry or a command, and its headers say what of; its key names the queue it was for.
+    # An orphan keeps its headers as a retry or command; its routing key names its target queue.
     if kind != "orphan":
         origin = str(headers.pop(QUEUE_HEADER, "") or "")
         routing_key = str(headers.pop(FIRST_ROUTING_KEY_HEADER, "") or routing_key)
@@ -83,7 +83,7 @@ def _message(delivery: Delivery) -> RecordedMessage:
 
 
 def _proven_sender(signed_by: object, user_id: object) -> str:
-    """Return whose room of quarantine a message takes; nothing that the message itself says decides it."""
+    """Return the sender whose quarantine quota is charged; the message's own claims are ignored."""
     if isinstance(signed_by, str) and signed_by:
         return signed_by
     return f"users/{user_id}" if isinstance(user_id, str) and user_id else ""
@@ -96,7 +96,7 @@ def _kind(queue_name: str) -> Kind:
 
 
 def _json_value(value: object) -> Any:  # noqa: ANN401 - any JSON value
-    """Headers of strangers may hold anything that AMQP knows; keep it readable."""
+    """Convert an untrusted header value of any AMQP type to readable JSON."""
     if value is None or isinstance(value, bool | int | float | str):
         return value
     if isinstance(value, bytes | bytearray):

@@ -1,8 +1,8 @@
 """
-After the database forgot: publish again what came in since the last moment that it still has.
+Replay after data is lost in a restore: re-publish the inbound messages since the restore point.
 
-Everything goes past the stream straight to the work queues, where it is judged as any message is. What the
-database knows is left out, so a replay may be cut off anywhere and begun again.
+Messages bypass the stream and go straight to the work queues, where they are validated as usual. Events that
+the database already has are skipped, so a replay can be interrupted anywhere and restarted.
 """
 
 import threading
@@ -39,20 +39,20 @@ _LEASE_SECONDS = 20.0
 _POLL_SECONDS = 0.05
 _AGAIN_SECONDS = 1.0
 _RELEASE_SECONDS = 30.0
-# A withdrawal of money that is held anew waits for its release, where that is as near as this.
+# A withdrawal of money that is held again waits for the release if the release is due within this time.
 _NEAR = timedelta(minutes=2)
 
 
 class ReplayStopped(Exception):
-    """The relay is asked to stop, and another one goes on from the last window; or the replay is given up."""
+    """The relay is stopping (another resumes from the last window), or the replay was abandoned."""
 
 
 def replay_next(process: WorkerProcess, stopping: threading.Event) -> bool:
-    """Carry out what was asked for, if anything; False where there is nothing to do."""
+    """Run the requested replay, if any; return False if there is nothing to do."""
     with process.engine.begin() as connection:
         if process.settings.replay_by_itself:
             _ask_by_itself(connection)
-        # Of all relays: the one that is at it may be failing.
+        # Every relay sets the gauge, because the relay running the replay may be failing.
         REPLAYING.set(replays.is_replay_open(connection))
         replay = replays.lease_replay(connection, lease_seconds=_LEASE_SECONDS)
     if replay is None:
@@ -65,7 +65,7 @@ def replay_next(process: WorkerProcess, stopping: threading.Event) -> bool:
 
 
 def _ask_by_itself(connection: Connection) -> None:
-    """Ask for what was found to be forgotten, once for each loss."""
+    """Request a replay automatically, once per detected data loss."""
     loss = find_open_loss(connection)
     if loss is None or loss.since is None:
         return
@@ -77,14 +77,14 @@ def _ask_by_itself(connection: Connection) -> None:
 
 
 def _end_loss(connection: Connection, done: Replay) -> None:
-    """Note that what was found to be forgotten is heard again, where nothing of it is missing."""
+    """Mark the open data loss as replayed if the replay covered it completely."""
     loss = find_open_loss(connection)
     if loss is not None and done.is_complete and not done.not_taken and _covers(done, loss):
         mark_replayed(connection, loss.forgotten_id, by=done.asked_by)
 
 
 def _covers(replay: Replay, loss: Loss) -> bool:
-    """Whether it hears all of a loss; one that is open grows when the database forgets again."""
+    """Return whether a replay covers a whole loss; an open loss grows if more data is lost."""
     return loss.since is not None and replay.since - MARGIN <= loss.since and loss.until <= replay.asked_at
 
 
@@ -117,14 +117,14 @@ class _Replaying:
         self._finish()
 
     def _begin(self) -> bool:
-        """Find where to begin and where to end; False where nothing was kept."""
+        """Find the first and last offsets; return False if the stream retained nothing."""
         replay, reader = self._replay, self._reader
         try:
             oldest = None if reader is None else reader.find_first()
         except pika.exceptions.ChannelClosedByBroker as error:
             if error.reply_code != NOT_FOUND:
                 raise
-            # It was never declared: waiting would only hold back what may be released.
+            # The stream was never declared; waiting would only delay releases.
             oldest = None
         if reader is None or oldest is None:
             log.error("replay_has_nothing_kept", since=replay.since.isoformat())
@@ -158,7 +158,7 @@ class _Replaying:
         return Extent(self._process.engine, reader, self._replay.since)
 
     def _go_through(self, hear: Callable[[Sequence[Recalled]], Progress]) -> None:
-        """Read on from where the row says, a window at a time, to the end that was set at the beginning."""
+        """Read from the stored offset, one window at a time, to the last offset fixed at the start."""
         reader = self._reader
         if reader is None:
             return
@@ -169,7 +169,7 @@ class _Replaying:
         while offset <= last:
             messages = reader.read(offset, end=last + 1, most=WINDOW_MESSAGES, most_bytes=WINDOW_BYTES)
             if not messages:
-                # Fences alone, or what was deleted meanwhile, as its bounds say.
+                # Only fences remain, or the stream's retention limits deleted the messages meanwhile.
                 return
             left = extent.find_unknown(messages, margin)
             while left:
@@ -183,7 +183,7 @@ class _Replaying:
             self._advance(Progress(next_offset=offset))
 
     def _find_put_off(self) -> None:
-        """Learn whose withdrawals wait already, where another relay has begun: what follows them waits."""
+        """On taking over a replay, find the sellers with deferred withdrawals; their later ones wait too."""
         reader, replay = self._reader, self._now()
         offset, end = replay.first_offset or 0, replay.next_offset or 0
         if reader is None or offset >= end:
@@ -202,7 +202,7 @@ class _Replaying:
         kind, reached = window[0].kind, latest(window)
         if kind is Kind.FACT:
             return replace(self._publish(window), reached_at=reached)
-        # Judged by what was released by then, so that has to be released first.
+        # The outcome depends on the holds released by that time, so release those first.
         self._advance(Progress(reached_at=reached))
         if kind is Kind.RECOURSE:
             self._release(lambda connection: store.find_due_holds(connection, orders=_orders(window)))
@@ -211,15 +211,16 @@ class _Replaying:
         self._release(lambda connection: store.find_due_holds(connection, sellers=sellers))
         covered = self._find_covered(window)
         self._put_off.update(set(sellers) - set(_sellers(covered)))
-        # What comes after one that has to wait waits as well: each seller's in the order in which they came.
+        # Withdrawals behind a deferred one are deferred too, to keep each seller's order of arrival.
         return self._publish([one for one in covered if self._put_off.isdisjoint(_sellers([one]))])
 
     def _hear_deferred(self, window: Sequence[Recalled]) -> Progress:
         """
-        Publish what is left of the withdrawals, once their money is there.
+        Publish the deferred withdrawals once their money is withdrawable.
 
-        Without it one would be refused for good, though its shop may have been told that it is accepted and
-        the bank may have paid it. Such are withheld; `holdfast recover report` names what the bank has paid.
+        An uncovered withdrawal would be refused permanently, although its shop may have been told that it was
+        accepted and the bank may have paid it. So it is withheld; `holdfast recover report` lists the bank's
+        payments.
         """
         if window[0].kind is not Kind.WITHDRAWAL:
             return Progress()
@@ -230,7 +231,8 @@ class _Replaying:
             return not store.have_money_soon(connection, missing, within=_NEAR)
 
         wishes = [wish for one in window for wish in one.wishes]
-        # Of the whole pass: one that asks for more than ever comes must not keep each of the next ones.
+        # One deadline for the whole pass, so that a withdrawal that is never covered cannot delay every later
+        # one.
         self._wait(nothing_comes, seconds=self._near_until - time.monotonic())
         covered = self._find_covered(window)
         withheld = [one for one in window if one not in covered]
@@ -239,7 +241,7 @@ class _Replaying:
         return replace(self._publish(covered), withheld=len(withheld))
 
     def _find_covered(self, window: Sequence[Recalled]) -> list[Recalled]:
-        """Return those whose money is withdrawable now."""
+        """Return the messages whose withdrawals are covered by withdrawable money now."""
         with self._process.engine.connect() as connection:
             covered = store.find_covered(connection, [wish for one in window for wish in one.wishes])
         return [one for one in window if covered.issuperset(one.wishes)]
@@ -274,7 +276,7 @@ class _Replaying:
             return awaited.look(connection, has_queued=lambda: any(map(self._depth, WORK_QUEUES)))
 
     def _release(self, find: Callable[[Connection], list[UUID]]) -> None:
-        """Have released what was due by the time that is reached."""
+        """Request the release of the holds that were due at the time the replay has reached."""
         with self._process.steps.begin("replay_release") as step:
             ids = find(step.connection)
             step.command_for_each(ESCROW_RELEASE, ids, lambda chunk: ReleaseHold(hold_ids=chunk))
@@ -291,7 +293,7 @@ class _Replaying:
             self._stopping.wait(_POLL_SECONDS)
 
     def _go_on(self) -> None:
-        """Keep the lease, or stop."""
+        """Renew the lease, or raise `ReplayStopped` if the relay is stopping."""
         if self._stopping.is_set():
             raise ReplayStopped
         if time.monotonic() < self._lease_again_at:
@@ -332,7 +334,7 @@ class _Replaying:
 
 
 def _again(message: KeptMessage) -> Outgoing:
-    """Copy a message as it came, past the stream."""
+    """Copy a message unchanged, addressed to bypass the stream."""
     delivery = message.delivery
     return Outgoing(
         exchange=ROUTING_EXCHANGE,
@@ -346,7 +348,7 @@ def _again(message: KeptMessage) -> Outgoing:
 
 
 def _orders(window: Sequence[Recalled]) -> list[tuple[str, str]]:
-    """Return `(shop, order)` of a window; its sender is still to be verified, and is no more than a name."""
+    """Return a window's `(shop, order)` pairs; the shop is only the unverified sender's name."""
     return [
         (subject[1].rpartition("/")[2], subject[2])
         for one in window

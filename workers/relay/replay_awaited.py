@@ -1,4 +1,4 @@
-"""What becomes of messages that are heard again. However long it takes, none is given up for want of news."""
+"""Track replayed messages until the outcome of each is known; there is no timeout."""
 
 import time
 from collections.abc import Callable, Sequence
@@ -13,7 +13,7 @@ from workers.relay.replay_order import Recalled
 
 log = structlog.get_logger(__name__)
 
-# The record has no index by time, and is looked at only while something is missing.
+# `recorded_messages` has no index by time, so it is polled only while messages are outstanding.
 _RECORD_SECONDS = 1.0
 _STALL_SECONDS = 10.0
 _TELL_SECONDS = 15.0
@@ -23,8 +23,8 @@ class Awaited:
     """
     Messages that are about to be published again.
 
-    Each ends in the inbox, with its password checked, or on record as one that could not be processed. An
-    empty queue says nothing: a worker may have the message in hand, or it waits for its next try.
+    Each message ends in the inbox, with its password checked, or is recorded as unprocessable. An empty queue
+    proves nothing: the message may be unacknowledged at a worker, or waiting for a retry.
     """
 
     def __init__(self, connection: Connection, messages: Sequence[Recalled]) -> None:
@@ -35,7 +35,7 @@ class Awaited:
         self._record_at = self._moved_at + _RECORD_SECONDS
 
     def look(self, connection: Connection, *, has_queued: Callable[[], bool]) -> int | None:
-        """Return how many events nobody took in, once that is known of each message; None until then."""
+        """Return how many events were not taken in, once every message's outcome is known; else None."""
         left = replays.find_not_taken_in(connection, [key for one in self._messages for key in one.events])
         before = len(self._messages)
         self._messages = [one for one in self._messages if not left.isdisjoint(one.events)]
@@ -52,9 +52,9 @@ class Awaited:
 
     def _find_given_up(self, connection: Connection, has_queued: Callable[[], bool]) -> Sequence[Recalled]:
         """
-        Return the messages that are on record since.
+        Return the messages recorded as unprocessable since the wait began.
 
-        All that are left, where a full quarantine has counted so many and does not say which.
+        A full quarantine only counts messages. If its count covers all remaining messages, return them all.
         """
         recorded = store.find_bodies_recorded_since(connection, self._begun.at)
         found = [one for one in self._messages if sha256(one.message.delivery.body).digest() in recorded]

@@ -1,4 +1,4 @@
-"""What of the stream a replay has to hear: where it begins, and what of it the database lacks."""
+"""The extent of a replay: where it starts in the stream, and which messages the database lacks."""
 
 from collections.abc import Callable, Sequence
 from datetime import datetime, timedelta
@@ -11,14 +11,14 @@ from infra.rabbitmq.kept_inbound import KeptMessage, KeptReader
 from workers.relay import replay_store as store
 from workers.relay.replay_order import Recalled, recall
 
-# Clocks differ, and what was in a queue at that moment came some time before.
+# Allows for clock skew, and for messages that arrived earlier and were still queued at the restore point.
 MARGIN = timedelta(seconds=60)
 WINDOW_MESSAGES = 500
 WINDOW_BYTES = 8 << 20
 
 
 class Extent:
-    """What came since a moment, and what came before it and is lacking all the same."""
+    """The messages since a given time, plus earlier messages that the database lacks."""
 
     def __init__(self, engine: Engine, reader: KeptReader, since: datetime) -> None:
         self._engine = engine
@@ -26,16 +26,16 @@ class Extent:
         self._since = since
 
     def find_margin(self) -> int:
-        """Return the offset from which on everything that the database lacks is heard again."""
+        """Return the offset from which every message that the database lacks is replayed."""
         first = self._reader.find_first(self._since - MARGIN)
         return self._reader.find_end() if first is None else first
 
     def find_left_behind(self, oldest: int, margin: int, go_on: Callable[[], None]) -> int:
         """
-        Return where the oldest message stands that came before the margin and is not in the database.
+        Return the offset of the oldest message before the margin that the database lacks.
 
-        It was tried again and again, or lay in a queue, and was taken in when what came much later was: then
-        the database has forgotten it with that.
+        Such a message was delayed by retries or a backlog and processed along with much later messages, so it
+        was lost with them.
         """
         offset = oldest
         while offset < margin:
@@ -51,10 +51,10 @@ class Extent:
 
     def reaches_back(self, oldest: int, first: int, last: int) -> bool:
         """
-        Whether the stream certainly has everything since the last moment that the database has.
+        Return whether the stream certainly holds every message since the restore point.
 
-        It has what came before the margin, or what the database took in by that moment. A stream that was
-        declared later, or has let go of it, has neither.
+        It does if it holds a message from before the margin, or one that the database had taken in by the
+        restore point. A stream that was declared later, or truncated, holds neither.
         """
         if oldest < first:
             return True
@@ -65,9 +65,9 @@ class Extent:
 
     def find_unknown(self, messages: Sequence[KeptMessage], margin: int) -> list[Recalled]:
         """
-        Leave out what the database has; nobody is told again what stands there.
+        Filter out the messages that the database has, so that their answers are not re-published.
 
-        Before the margin also what could not be processed and is on record, or can't be read at all.
+        Before the margin, also filter out unreadable messages and those recorded as unprocessable.
         """
         recalled = [recall(message) for message in messages]
         keys = [key for one in recalled for key in one.events]

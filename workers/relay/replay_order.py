@@ -1,8 +1,8 @@
 """
-In which windows what came in is heard again: pure.
+Pure rules that split replayed messages into windows.
 
-Messages of one window are taken in side by side, in any order. So a window holds nothing that depends on
-another message of it, and what is judged by what was released until then stands in a window of its own kind.
+The messages of a window are processed concurrently, in any order, so none may depend on another. Messages
+whose outcome depends on earlier releases get windows of their own kind.
 """
 
 import re
@@ -27,7 +27,7 @@ _MOST_SECONDS = 253_402_300_799
 
 
 class Kind(Enum):
-    """By what of the past a message is judged."""
+    """The past state on which a message's outcome depends."""
 
     FACT = "fact"
     """Nothing that a release changes."""
@@ -39,7 +39,7 @@ class Kind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Wish:
-    """A withdrawal as it stands in a message that nobody has judged yet; amounts are minor units."""
+    """A withdrawal request from a message that is not yet validated; amounts are minor units."""
 
     shop_id: str
     seller_id: str
@@ -49,7 +49,7 @@ class Wish:
 
 @dataclass(frozen=True, slots=True)
 class Recalled:
-    """A kept message with what its order depends on; of one that can't be read, nothing is known."""
+    """A retained message and the fields that decide its ordering; empty for an unreadable message."""
 
     message: KeptMessage
     kind: Kind
@@ -60,7 +60,7 @@ class Recalled:
 
 
 def recall(message: KeptMessage) -> Recalled:
-    """Read of a message whom and what it is about, believing nothing of it."""
+    """Extract a message's kind and subjects, without trusting its content."""
     delivery = message.delivery
     try:
         envelopes = parse_message(delivery.body, delivery.content_type)
@@ -82,7 +82,7 @@ def recall(message: KeptMessage) -> Recalled:
 
 
 def first_window(messages: Sequence[Recalled]) -> Sequence[Recalled]:
-    """Return as many messages from the first on as may be taken in side by side."""
+    """Return the longest prefix of the messages that may be processed concurrently."""
     kind = messages[0].kind
     if kind is Kind.RECOURSE:
         return messages[:1]
@@ -119,7 +119,7 @@ def _wishes(envelope: Envelope) -> Iterable[Wish]:
 
 
 def _is_id(value: object) -> TypeGuard[str]:
-    """Whether it may be looked for; a stranger's text may hold what no database takes."""
+    """Return whether a value is a valid id; untrusted text may hold characters that the database rejects."""
     return isinstance(value, str) and _EXTERNAL_ID.match(value) is not None
 
 

@@ -1,4 +1,4 @@
-"""What a replay asks the books: what is due by the time that it has reached, and whose money is there."""
+"""SQL for a replay: the holds due at the time it has reached, and the withdrawals that are covered."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -29,7 +29,7 @@ def find_due_holds(
     orders: Sequence[tuple[str, str]] = (),
     sellers: Sequence[tuple[str, str]] = (),
 ) -> list[UUID]:
-    """Return holds of these orders or sellers, each named after its shop, that may be released now."""
+    """Return the releasable holds of these orders or sellers, each given as `(shop, id)`."""
     return [
         row.hold_id
         for row in connection.execute(
@@ -58,9 +58,9 @@ def have_money_soon(connection: Connection, wishes: Sequence[Wish], *, within: t
     """
     Whether the whole amount of one of these withdrawals may soon be withdrawable.
 
-    Holds of its seller that are released shortly make it up, an order of its shop that came since the replay
-    was asked for is not held yet, or a credit waits to be matched with its order. One that asks for more than
-    all of that together waits for nothing.
+    True if the seller's holds that are due shortly cover the amount, if an order of the shop received since
+    the replay was requested is not held yet, or if a credit waits to be matched with its order. A withdrawal
+    that exceeds all of these together does not wait.
     """
     wishes = _find_possible(connection, wishes)
     return bool(
@@ -134,14 +134,14 @@ def _given(wishes: Sequence[Wish]) -> dict[str, object]:
 
 @dataclass(frozen=True, slots=True)
 class Recorded:
-    """A moment of the database's clock, and how many messages quarantine had only counted by then."""
+    """A database timestamp, and how many messages quarantine had counted but not stored by then."""
 
     at: datetime
     counted: int
 
 
 def find_recorded(connection: Connection) -> Recorded:
-    """Return how far the record of what could not be processed is now."""
+    """Return the current database time and the quarantine overflow count."""
     row = connection.execute(
         text("""
             SELECT clock_timestamp() AS at,
@@ -152,7 +152,7 @@ def find_recorded(connection: Connection) -> Recorded:
 
 
 def find_recorded_bodies(connection: Connection, digests: Sequence[bytes]) -> set[bytes]:
-    """Return which of these SHA-256 are of bodies on record as ones that could not be processed."""
+    """Return the SHA-256 digests among these whose bodies are recorded as unprocessable."""
     if not digests:
         return set()
     return {
@@ -168,7 +168,7 @@ def find_recorded_bodies(connection: Connection, digests: Sequence[bytes]) -> se
 
 
 def find_bodies_recorded_since(connection: Connection, moment: datetime) -> set[bytes]:
-    """Return the SHA-256 of each body on record as one that could not be processed since a moment."""
+    """Return the SHA-256 of each body recorded as unprocessable since `moment`."""
     return {
         bytes(row.digest)
         for row in connection.execute(

@@ -1,4 +1,4 @@
-"""The relay's part in what allowed an event: prove what holds something sealed, and drop that."""
+"""Verify stored signed messages that carry encrypted (`sealed`) payloads, then drop their bodies."""
 
 from uuid import UUID
 
@@ -16,14 +16,14 @@ _BEFORE_ALL = UUID(int=0)
 
 
 class SealedBodies:
-    """Goes through what is sealed, some at a time, again and again; for one thread."""
+    """Cycles through the messages with encrypted payloads in batches; not thread-safe."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._after = _BEFORE_ALL
 
     def drop_some(self) -> bool:
-        """Drop what is proven of the next ones; return whether there are more."""
+        """Drop the verified bodies of the next batch; return whether more remain."""
         after = drop_what_is_sealed(self._engine, self._after)
         self._after = after or _BEFORE_ALL
         return after is not None
@@ -33,8 +33,8 @@ def drop_what_is_sealed(engine: Engine, after: UUID = _BEFORE_ALL) -> UUID | Non
     """
     Replace the bodies of proven messages by their hashes, and destroy keys that nothing needs any more.
 
-    A message that can't be proven stays, for people to look at, and holds up none behind it. Returns after
-    which one to go on; None where there are no more.
+    A message that fails verification is kept for operators and does not block later ones. Returns the
+    `proof_id` to resume after, or None at the end.
     """
     with engine.begin() as connection:
         rows = connection.execute(

@@ -32,7 +32,7 @@ class StuckRefund:
 
 
 def try_sweep_lock(connection: Connection) -> bool:
-    """Become the one relay that sweeps, until the transaction ends."""
+    """Try to take the overdue scan's advisory lock, held until the transaction ends."""
     return bool(
         connection.execute(
             text("SELECT pg_try_advisory_xact_lock(:key)"), {"key": AdvisoryLock.SWEEP}
@@ -42,10 +42,10 @@ def try_sweep_lock(connection: Connection) -> bool:
 
 def find_overdue_holds(connection: Connection, *, grace_seconds: float, limit: int) -> list[UUID]:
     """
-    Return holds whose alarm should have rung a while ago and that may be released, oldest first.
+    Return releasable holds whose timer is overdue by more than the grace period, oldest first.
 
-    Left out: holds that wait for the bank's credit, which will call them itself, or until their shop has less
-    released without one; and holds that were armed again a moment ago.
+    Excluded: holds that wait for the bank's credit (which triggers their release) or for their shop's
+    releases without a credit to fall, and holds that were just rescheduled.
     """
     return [
         row.hold_id
@@ -70,7 +70,7 @@ def find_overdue_holds(connection: Connection, *, grace_seconds: float, limit: i
 
 
 def mark_rearmed(connection: Connection, hold_ids: list[UUID], *, now: datetime) -> list[UUID]:
-    """Note that these get an alarm again, and return them; but for those that are locked or released."""
+    """Mark the holds as rescheduled and return them, skipping locked or released holds."""
     return list(
         connection.scalars(
             text("""
@@ -103,9 +103,9 @@ def find_resting_attempts(connection: Connection, *, grace_seconds: float, limit
 
 def find_cooled_off(connection: Connection, *, now: datetime, grace_seconds: float, limit: int) -> list[UUID]:
     """
-    Return withdrawals that could go on a while ago: cooled off, or their seller is not frozen any more.
+    Return withdrawals overdue to resume: the cooling-off is over, or the seller is no longer frozen.
 
-    Left out: those that somebody has proposed to reject.
+    Excluded: withdrawals that an operator has proposed to reject.
     """
     return [
         row.payout_id
@@ -128,9 +128,9 @@ def find_resting_transfers(
     connection: Connection, *, grace_seconds: float, submitted_grace_seconds: float, limit: int
 ) -> list[StuckTransfer]:
     """
-    Return transfers of which nobody has asked the bank for a while, though its last word is missing.
+    Return transfers without a final status that have not been sent or polled for a while.
 
-    Left out: what is ready while its payouts are stopped or its seller is frozen.
+    Excluded: `ready` transfers whose payouts are stopped or whose seller is frozen.
     """
     return [
         StuckTransfer(row.payout_id, row.state != "ready")
@@ -155,7 +155,7 @@ def find_resting_transfers(
 
 @dataclass(frozen=True, slots=True)
 class EndedInstruction:
-    """One that people ended and about which it is time to ask the bank again; `key` is its row's."""
+    """A manually ended instruction that is due for another status check; `key` identifies its row."""
 
     kind: Literal["payout", "refund", "return"]
     key: UUID
@@ -164,7 +164,7 @@ class EndedInstruction:
 def take_ended_to_ask(
     connection: Connection, *, every_seconds: float, for_days: int, limit: int
 ) -> list[EndedInstruction]:
-    """Take ended instructions whose turn it is to be asked about, oldest question first, and note that."""
+    """Take the ended instructions due for a status check, least recently checked first; set `asked_at`."""
     return [
         EndedInstruction(row.kind, row.key)
         for row in connection.execute(
@@ -215,7 +215,7 @@ def find_resting_refunds(
 def find_resting_returns(
     connection: Connection, *, grace_seconds: float, submitted_grace_seconds: float, limit: int
 ) -> list[UUID]:
-    """Return credits on their way back of which nobody has asked the bank for a while."""
+    """Return credit returns that have not been sent or polled for a while."""
     return list(
         connection.execute(
             text("""
@@ -247,10 +247,10 @@ def touch_refunds(connection: Connection, refund_keys: list[UUID], *, now: datet
 
 def find_unsettled_claims(connection: Connection, *, grace_seconds: float, limit: int) -> list[UUID]:
     """
-    Return payments whose claims do not fit the bank's word of a while ago.
+    Return payments whose clawbacks (`claims`) still disagree with the bank after the grace period.
 
-    Taken back, but what was released of it is not claimed; confirmed again, and still claimed; or a part of
-    it went or came, and nobody has said of what that is.
+    Three cases: charged back, but the released money is not clawed back; confirmed again, but still clawed
+    back; or a partial debit or credit is not yet allocated.
     """
     return [
         row.payment_id
@@ -292,7 +292,7 @@ def count_stale_disputes(connection: Connection, *, older_than_seconds: float) -
 
 
 def count_withdrawals_in_review(connection: Connection) -> int:
-    """Return how many withdrawals wait for two operators."""
+    """Return how many withdrawals wait for review under dual control."""
     return int(
         connection.execute(
             text("""

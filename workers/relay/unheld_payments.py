@@ -1,4 +1,4 @@
-"""SQL of payments that nobody has held. No index names them, so the sweep reads on from marks."""
+"""SQL for payments without holds. No index covers them, so the overdue scan resumes from watermarks."""
 
 from uuid import UUID
 
@@ -8,7 +8,7 @@ from infra.postgres.sweep_marks import set_mark
 
 # Far longer than any of our transactions may take.
 _COMMIT_MARGIN_SECONDS = 300
-# Seconds of reading: a statement that ran out of time would do so in every round from then on.
+# A few seconds of reading. Without a bound, a query that timed out would time out in every later round.
 _PAYMENTS_A_ROUND = 500_000
 
 
@@ -16,9 +16,9 @@ def find_unheld_payments(connection: Connection, *, grace_seconds: float, limit:
     """
     Return received payments without holds that are older than the grace, oldest first.
 
-    A payment's time is taken when its transaction begins, and it may become visible minutes later. So each is
-    looked at twice, behind a mark each: when its grace is over, and for good when those minutes are. In
-    between it is looked at again only while there are few.
+    A payment is timestamped when its transaction begins and may become visible minutes later. So each payment
+    is checked twice, with one watermark per pass: after the grace period, and finally after the commit
+    margin. In between, payments are rechecked only while there are few.
     """
     late = _find_unheld(connection, "payments", grace_seconds + _COMMIT_MARGIN_SECONDS, limit, read_again=0)
     recent = _find_unheld(connection, "recent_payments", grace_seconds, limit, read_again=limit)
@@ -28,7 +28,7 @@ def find_unheld_payments(connection: Connection, *, grace_seconds: float, limit:
 def _find_unheld(
     connection: Connection, mark: str, age_seconds: float, limit: int, *, read_again: int
 ) -> list[UUID]:
-    """Look at payments from a mark to an age; where they are `read_again` or more, move it past the held."""
+    """Scan from a watermark up to an age; with `read_again` or more rows, advance it past held payments."""
     since, until = connection.execute(
         text("""
             SELECT coalesce(max(settled_until), 'epoch'), statement_timestamp() - make_interval(secs => :age)
@@ -36,7 +36,7 @@ def _find_unheld(
         """),
         {"mark": mark, "age": age_seconds},
     ).one()
-    # Behind an outage it takes several rounds. A batch has one time, and is looked at as a whole.
+    # Catching up after an outage takes several rounds. A batch shares one timestamp and is scanned whole.
     edge = connection.scalar(
         text("""
             SELECT received_at FROM payments WHERE received_at > :since AND received_at < :until
@@ -58,9 +58,9 @@ def _find_unheld(
         {"since": since, "until": until},
     ).one()
     ids = list(found.ids or ())
-    # The first look goes on past a payment that can't be held: it would hide all behind this portion.
+    # The first pass skips a payment that cannot be held; otherwise it would hide all later portions.
     goes_past = read_again > 0 and edge is not None and len(ids) < limit
-    # A mark that lies ahead is of a clock that has been set back.
+    # A watermark in the future means that the clock was set back.
     if edge or found.payments >= read_again or since > until:
         set_mark(connection, mark, until if goes_past else found.oldest or until)
     return ids[:limit]

@@ -1,4 +1,4 @@
-"""`python -m workers.relay.worker`: what was left over, what is overdue, and what could not be processed."""
+"""`python -m workers.relay.worker`: outbox relay, overdue scan and recorder of failed messages."""
 
 import sys
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""Nothing rests: whatever could go on has gone on."""
+"""Liveness invariants: no work that could proceed is stuck."""
 
 from typing import Final
 
@@ -15,7 +15,7 @@ _RECEIVED_PAYMENTS_ARE_HELD = f"""
     FROM payments AS p WHERE p.state = 'received'
 """
 
-# The clock starts again where a hold became free to go only after its time.
+# The grace period restarts if a hold became releasable only after its due time.
 _DUE_HOLDS_ARE_RELEASED = f"""
     WITH decided AS MATERIALIZED (
         SELECT payment_id, {comparable_sql("bank_reference")} AS reference, decided_at FROM bank_debits
@@ -53,9 +53,9 @@ _PASSWORDS_ARE_DECIDED = f"""
     FROM withdrawals AS w WHERE w.state = 'checking'
 """
 
-# Those whose cooling-off is over go on by themselves, and so do those whose seller is not frozen any more.
-# Those over a limit wait for people, who see them in `holdfast withdrawal list` and `holdfast doctor`; so do
-# those that somebody has proposed to reject.
+# A withdrawal proceeds automatically once its cooling-off ends or its seller is unfrozen. Withdrawals over a
+# limit, or proposed for rejection, wait for operators, who see them in `holdfast withdrawal list` and
+# `holdfast doctor`.
 _COOLED_OFF_WITHDRAWALS_GO_ON = f"""
     SELECT w.shop_id || '/' || w.withdrawal_id AS example,
            greatest(w.pending_until, unfrozen.ended_at) < transaction_timestamp() - {BOUND}
@@ -70,8 +70,8 @@ _COOLED_OFF_WITHDRAWALS_GO_ON = f"""
        OR {AWAITS_UNFREEZING} AND NOT {is_frozen_sql("w.shop_id", "w.seller_id")}
 """
 
-# What is ready is not handed over while an operator has paused it, its seller is frozen, or the database has
-# forgotten; when payouts go on, the clock starts.
+# A ready transfer is not submitted while payouts are paused, its seller is frozen, or data lost in a restore
+# is outstanding. The grace period starts when payouts resume.
 _IS_STOPPED: Final = "EXISTS (SELECT FROM stopped_payouts AS p WHERE p.shop_id IN ('*', {shop}))"
 
 _TRANSFERS_ARE_ASKED_FOR = f"""
@@ -101,8 +101,8 @@ _TRANSFERS_ARE_ASKED_FOR = f"""
            AND NOT {AWAITS_DEBIT})
 """
 
-# What was released is claimed, once, while the bank has its money, and no more when the money came again; of
-# a part that it took or gave, holds, refunds and claims say so soon.
+# After a chargeback, released money is clawed back once; the clawback is reversed if the money arrives again.
+# A partial debit or credit must show in holds, refunds and clawbacks within the grace period.
 _CHARGE_BACKS_ARE_CLAIMED = f"""
     SELECT 'hold ' || h.hold_id AS example,
            standing.minor > h.amount_minor - h.refunded_minor
@@ -129,7 +129,7 @@ _CHARGE_BACKS_ARE_CLAIMED = f"""
     FROM payments AS p WHERE p.funded_at IS NOT NULL AND greatest(p.missing_minor, p.shared_minor) > 0
 """
 
-# A relay looks back a week at most; what closed before is the record's own affair.
+# The relay looks back a week at most; older statements are not checked here.
 _CLOSED_DAYS_ARE_ON_RECORD = f"""
     SELECT 'statement ' || s.bank_id || '/' || s.statement_id AS example,
            coalesce(s.closed_at < transaction_timestamp() - {BANK_BOUND}, false)

@@ -1,16 +1,16 @@
-"""What a check is, and the SQL that several of them are made of."""
+"""The `Check` type, and SQL fragments that several checks share."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-# How long something may be on its way before it counts as resting: far beyond what the sweep needs to find
-# what was lost, and time enough for a system that was down to catch up.
+# How long work may be in flight before it counts as stuck: much longer than the overdue scan needs to find
+# lost work, and long enough to catch up after an outage.
 BOUND: Final = "interval '15 minutes'"
-# The bank is asked again after an hour at most, and the sweep asks after two.
+# The bank is polled again within an hour, and by the overdue scan after two.
 BANK_BOUND: Final = "interval '3 hours'"
-# A step's time is read when it begins. It may then wait for a lock, and act on what was committed
-# meanwhile under a later time; locks and statements have time-outs, so not for longer than this.
+# A unit of work reads its timestamp when it begins. It may then wait for a lock and act on rows committed
+# with a later timestamp. Lock and statement time-outs limit the skew to this interval.
 OVERLAP: Final = "interval '1 minute'"
 
 

@@ -4,7 +4,7 @@ from typing import Final
 
 from infra.books.invariants.check import Check
 
-# What a row is called, its table, its key, and the rows among which that is unique.
+# Label, table, business key, and the condition that selects the rows in which the key is unique.
 BUSINESS_KEYS: Final = (
     ("order", "payments", "shop_id, order_id", "true"),
     ("bank reference", "payments", "shop_id, bank_reference", "state = 'received'"),
@@ -59,7 +59,7 @@ _EFFECTS_COME_FROM_EVENTS = """
     LEFT JOIN inbox AS i ON (i.source, i.event_id) = ('/shops/' || r.shop_id, r.event_id)
 """
 
-# What names no event is found by its content. Hashed once: every line of every bank is looked up.
+# Rows without an event id are matched by content hash. Hashed once, since every bank line is looked up.
 _LINES_COME_FROM_BANKS = """
     WITH told AS MATERIALIZED (
         SELECT DISTINCT source, type, content_hash FROM inbox
@@ -86,7 +86,7 @@ _LINES_COME_FROM_BANKS = """
     WHERE d.state = 'resolved'
 """
 
-# Until `migrate --contract` processes of the release before took events in without keeping their messages.
+# Until `migrate --contract`, processes of the previous release accepted events without storing the messages.
 _EVENTS_HAVE_THEIR_MESSAGES = """
     SELECT i.source || ' ' || i.event_id AS example,
            CASE WHEN i.proof_id IS NULL THEN coalesce(i.received_at > d.signed_since, false)
@@ -98,7 +98,7 @@ _EVENTS_HAVE_THEIR_MESSAGES = """
         ON counted.proof_id = i.proof_id
 """
 
-# The relay proves and drops them within minutes; a week is the promise.
+# The relay verifies and drops encrypted payloads within minutes; the guarantee is one week.
 _NOTHING_SEALED_IS_KEPT = """
     SELECT 'signed messages ' || proof_id AS example,
            proven_at IS NULL AND received_at < transaction_timestamp() - interval '7 days' AS broken

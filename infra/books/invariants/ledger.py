@@ -105,12 +105,11 @@ def _stored_balance_equals_postings(table: str, column: str, account: AccountKin
     """
 
 
-# Of a shop as a whole, a posting may still name the seller on its other side; of a seller, it always does.
-# Cash at the bank is left out: under `announced` funding more may be paid out than has come in. So is
-# suspense, which has a check of its own: a debit may come before the credit that it takes back. Between two
-# accounts of the house either line may come first, and the house may take out more than it paid in. Fees that
-# were paid out, or bore a shortage, count as if they were there: a chargeback after that takes a fee back,
-# which the shop owes.
+# A posting on a shop-level account may still name the seller of its other side; on a seller account it always
+# does. Bank cash is excluded: under `announced` funding, payouts may exceed receipts. Suspense has its own
+# check: a debit may arrive before the credit that it reverses. In a transfer between house accounts either
+# line may arrive first, and the house may withdraw more than it paid in. Fees that were paid out or covered a
+# shortage count as still present: a later chargeback reverses a fee, which the shop then owes.
 _NO_BALANCE_IS_NEGATIVE = f"""
     SELECT concat_ws('/', shop_id, owner, currency, account) AS example,
            CASE WHEN account IN ({listed(list(ASSET_KINDS))}) THEN balance ELSE -balance END < 0 AS broken

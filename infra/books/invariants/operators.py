@@ -1,10 +1,10 @@
-"""Who acts: once it is proven, each change is an operator's, and what takes two had two logins."""
+"""Operator invariants: since `proven_since`, every change has an operator, and dual control two logins."""
 
 from typing import Final
 
 from infra.books.invariants.check import Check, listed
 
-# What the owner of the tables does without being an operator.
+# Actions that the table owner performs without being an operator.
 _OF_THE_OWNER: Final = (
     "forgetting_ended",
     "ledger_resealed",
@@ -12,7 +12,7 @@ _OF_THE_OWNER: Final = (
     "replay_asked_for",
     "replay_given_up",
 )
-# What takes two whatever the amount.
+# Actions that need dual control regardless of the amount.
 _OF_TWO: Final = (
     *("claim_undone", "debit_decided", "refund_ended", "shop_payout_ended", "withdrawal_ended"),
     *("credit_combined", "credit_return_ended", "credit_sent_back", "difference_booked", "match_undone"),

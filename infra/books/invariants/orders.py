@@ -59,7 +59,7 @@ _HOLDS_ADD_UP = f"""
     ) AS late ON late.hold_id = h.hold_id
 """
 
-# What the bank took back of an order is off its holds or refunds, claimed, or the shop's loss: never twice.
+# A partial chargeback comes off holds or refunds, is clawed back, or is the shop's loss: never counted twice.
 _PARTS_ADD_UP = f"""
     SELECT 'part ' || t.part_id AS example,
            booked.taken IS DISTINCT FROM t.amount_minor
@@ -170,7 +170,7 @@ _CREDITS_ADD_UP = f"""
     WHERE c.taken_back_at IS NULL
 """
 
-# What a shop bears without being asked is within a tolerance that it had; else two operators accepted it.
+# A shortage charged to a shop is within a tolerance that the shop had, or was accepted under dual control.
 _SHORTAGES_ADD_UP = f"""
     SELECT concat_ws('/', shop_id, currency) AS example,
            coalesce(booked.minor, 0) <> coalesce(standing.minor, 0) AS broken
@@ -220,7 +220,7 @@ _SUSPENSE_IS_EXPLAINED = f"""
     ) AS open_ USING (currency)
 """
 
-# What is on its way back, or there, is in no order; that it goes once, the next one says.
+# A credit that is being or has been returned funds no order; the next check proves that it is returned once.
 _CREDITS_GO_BACK_ONCE = f"""
     SELECT c.bank_id || '/' || c.statement_line AS example,
            CASE c.booked_as WHEN 'sent_back' THEN coalesce(returns.standing, 0) = 0 ELSE false END
@@ -247,8 +247,8 @@ _CREDITS_GO_BACK_ONCE = f"""
                           UNION SELECT credit_id FROM bank_credits WHERE booked_as = 'sent_back')
 """
 
-# Each debit is of one credit, which gives no more than it brought, and nothing of it goes back twice. What a
-# debit took beyond that is a cost of the house.
+# Each debit reverses one credit. Debits and returns never exceed the credit's amount, and nothing is returned
+# twice. Any excess of a debit is a cost to the house.
 _CREDITS_GIVE_WHAT_THEY_BROUGHT = f"""
     SELECT c.bank_id || '/' || c.statement_line AS example,
            CASE c.booked_as WHEN 'sent_back' THEN c.amount_minor ELSE c.taken_minor END
@@ -276,8 +276,8 @@ _FUNDED_PAYMENTS_HAVE_THEIR_CREDIT = """
     FROM payments AS p WHERE p.funded_at IS NOT NULL
 """
 
-# Judged by what was registered when it was matched: an account or a prefix of later changes nothing, and
-# one that has ended is still nobody else's.
+# Uses the registrations at the time of matching: an account or prefix added later has no effect, and one that
+# has ended still belongs to no other shop.
 _CREDITS_CONFIRM_THEIR_SHOPS_ORDERS = f"""
     SELECT c.bank_id || '/' || c.statement_line AS example,
            coalesce(collecting.shop_id, prefixed.shop_id, p.shop_id) <> p.shop_id AS broken
@@ -294,7 +294,7 @@ _CREDITS_CONFIRM_THEIR_SHOPS_ORDERS = f"""
 """
 
 
-# Lines never go away, and one that is told later under the same statement is the bank's own affair.
+# Lines are never deleted. Extra lines that the bank reports later for the same statement are not checked.
 _CLOSED_STATEMENTS_HAVE_THEIR_LINES = f"""
     SELECT 'statement ' || bank_id || '/' || statement_id AS example,
            s.closed_at IS NOT NULL AND s.entries > (

@@ -17,7 +17,7 @@ _PROTECTION_PERIOD_IS_EXACT = """
     LEFT JOIN deployment AS d ON d.deployment_id = 1
 """
 
-# Both the hold's own time and the ledger's: two witnesses.
+# Checks both the hold's timestamp and the posting's, as independent evidence.
 _NO_HOLD_RELEASED_EARLY = f"""
     SELECT h.hold_id::text AS example,
            h.released_at < h.release_at OR coalesce(p.booked_at < h.release_at, false)
@@ -27,9 +27,9 @@ _NO_HOLD_RELEASED_EARLY = f"""
     WHERE h.state = 'released'
 """
 
-# The credit's own posting is the witness: a credit may be taken back later, which unmarks the payment.
-# What counts are the shop's terms when the hold was made, or, where a release before made it, at its release;
-# they may have changed since, which is in the record of changes.
+# The evidence is the credit's posting, because a later reversal clears the payment's funded mark. The shop's
+# terms at the hold's creation apply, or at its release if an earlier version created the hold. Later changes
+# of terms are read from `operator_actions`.
 _NO_RELEASE_WITHOUT_CREDIT = f"""
     WITH credited AS (
         SELECT coalesce(c.payment_id, d.payment_id) AS payment_id, min(p.booked_at) AS since
@@ -87,7 +87,7 @@ _FROZEN_HOLDS_HAVE_THEIR_DISPUTE = """
     WHERE h.state <> 'refunded' AND (h.state = 'frozen' OR open_.hold_id IS NOT NULL)
 """
 
-# Summed, not ordered: a debit and the credit that makes it good may be booked in one step, at one moment.
+# Compares sums, not order: a debit and its offsetting credit may be booked together, with one timestamp.
 _NO_RELEASE_AFTER_CHARGE_BACK = f"""
     SELECT h.hold_id::text AS example,
            taken.minor > 0 AND taken.minor >= (
@@ -110,7 +110,7 @@ _NO_RELEASE_AFTER_CHARGE_BACK = f"""
     WHERE h.state = 'released' AND EXISTS (SELECT FROM bank_debits AS d WHERE d.payment_id = p.payment_id)
 """
 
-# The bound is kept by these marks. A credit or a charge-back of a moment ago is marked by its own command.
+# The exposure limit relies on `is_unbacked`. A recent credit or chargeback is flagged by its own command.
 _RELEASES_ON_WORD_ARE_COUNTED = f"""
     SELECT 'hold ' || h.hold_id AS example,
            h.is_unbacked IS NOT TRUE

@@ -65,7 +65,7 @@ _REFUNDS_ADD_UP = f"""
     ) AS taken ON taken.refund_key = r.refund_key
 """
 
-# One whose credit has come again was given back in full: to the seller, or off what the seller owes.
+# If the credit arrives again, the clawback is reversed in full: paid to the seller, or offset against debt.
 _CLAIMS_ADD_UP = f"""
     SELECT c.claim_id::text AS example,
            coalesce(booked.taken, 0) <> c.taken_minor

@@ -1,4 +1,4 @@
-"""What a row says is what its event said: the content hash is computed again from the row's columns."""
+"""Rows match their signed events: the content hash is recomputed from each row's columns."""
 
 from typing import Final
 
@@ -68,10 +68,10 @@ _WITHDRAWAL: Final = (
     _text("destination_id", "destination_id"),
 )
 
-# Judged from when on messages are kept: releases before hashed otherwise.
+# Applies only since messages have been stored: earlier releases hashed differently.
 _SINCE: Final = "coalesce({moment} > (SELECT signed_since FROM deployment), false)"
 
-# An order need not name its days; what then counts is the shop's terms.
+# `protection_days` is optional in an order; the default comes from the shop's terms.
 _ROWS_SAY_WHAT_WAS_SIGNED: Final = f"""
     SELECT 'order ' || shop_id || '/' || order_id AS example,
            {_SINCE.format(moment="received_at")} AND content_hash NOT IN (

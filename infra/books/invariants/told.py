@@ -1,4 +1,4 @@
-"""What was told: every fact has its event, every event its answer, and all is published."""
+"""Messaging invariants: every fact has its event, every inbound event its answer, and all are published."""
 
 from typing import Final
 
@@ -121,8 +121,8 @@ _OUTBOX_ROWS_ARE_WHOLE = f"""
     LEFT JOIN events AS e ON e.event_id = said.event_id
 """
 
-# A row that the broker refuses, since a shop's queue is full, say, is tried again within a minute. What
-# nobody has tried for so much longer, nobody is going to.
+# A row that the broker refuses (a full queue, for example) is retried within a minute. A row that has not
+# been retried for the whole grace period is stuck.
 _OUTBOX_IS_PUBLISHED = f"""
     SELECT 'outbox ' || outbox_id AS example,
            published_at IS NULL AND next_attempt_at < transaction_timestamp() - {BOUND}
@@ -132,7 +132,7 @@ _OUTBOX_IS_PUBLISHED = f"""
     FROM outbox
 """
 
-# Shops and banks know what is in no table any more; only what was published again is told here.
+# Only shops and banks still have data lost in a restore; the books recover only what they re-publish.
 _NOTHING_IS_FORGOTTEN = """
     SELECT 'from ' || coalesce(CAST(forgotten_from AS text), 'the beginning') || ' to ' || forgotten_until
            || coalesce(', at least ' || messages || ' messages', '')

@@ -1,4 +1,4 @@
-"""Withdrawals and payouts: the right password, the right names, and what the bank said."""
+"""Withdrawal and payout invariants: password checks, dual control, and agreement with the bank."""
 
 from typing import Final
 
@@ -6,7 +6,7 @@ from infra.books.invariants.check import Check, derived_id, listed
 from infra.postgres.names import are_two_people, is_same_person
 from ledger.postings import PostingKind
 
-# The money is set aside when the password was right: also of one that waits, or was given up after it had.
+# Funds are reserved once the password is accepted, also if the withdrawal is pending or later cancelled.
 _WITHDRAWALS_HAD_ONE_PASSWORD = f"""
     SELECT w.shop_id || '/' || w.withdrawal_id AS example,
            CASE WHEN w.state IN ('accepted', 'pending') OR w.pending_reason IS NOT NULL THEN
@@ -34,7 +34,7 @@ _WITHDRAWALS_HAD_ONE_PASSWORD = f"""
     ) AS checked ON checked.payout_id = w.payout_id
 """
 
-# Only what was not withdrawable is owed, and only while the bank has kept the money.
+# The seller owes only the part that was not withdrawable, and only while the bank has kept the money.
 _ADOPTIONS_ARE_ON_RECORD = f"""
     SELECT coalesce(w.shop_id || '/' || w.withdrawal_id, advanced.cause_id::text) AS example,
            w.adopted_at IS NULL OR t.payout_id IS NULL OR t.state = 'ready'
@@ -108,7 +108,7 @@ _NOTHING_LEFT_BEFORE_ITS_COOLING_OFF = """
     WHERE w.pending_until IS NOT NULL
 """
 
-# An instruction's time is read before its seller is seen to be free, so the end of a freeze has a minute.
+# An instruction is timestamped before the freeze check, so the end of a freeze has a one-minute tolerance.
 _NOTHING_LEFT_TO_FROZEN_SELLERS = """
     SELECT w.shop_id || '/' || w.withdrawal_id AS example,
            coalesce(w.adopted_at IS NULL AND t.sent_at > f.frozen_at
@@ -171,7 +171,7 @@ _SHOP_PAYOUTS_HAD_TWO_NAMES = f"""
                               '{PostingKind.RECOVERED_PAYOUT_RESERVED}')
 """
 
-# Of a seller's money, and of a shop's own.
+# Posting kinds for both seller payouts and platform balance payouts.
 _PAID_LATE: Final = listed(
     [
         PostingKind.PAYOUT_PAID_LATE,

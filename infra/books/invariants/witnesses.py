@@ -1,7 +1,7 @@
 """
-Witnesses of another kind: what one table says is proved by another that nobody writes with it.
+Cross-checks: each table is verified against another that is written independently.
 
-Whoever changes a hold, its order and its posting together has its id, its terms and its time to explain.
+Changing a hold, its order and its posting together still leaves a mismatch in id, terms or timestamp.
 """
 
 from typing import Final
@@ -65,7 +65,7 @@ _FEES_ARE_OF_THE_TERMS = f"""
     FROM judged
 """
 
-# Between a restore on another server and the relay's first round, transaction ids tell nothing: not judged.
+# Skipped from a restore on another server until the relay's first round: transaction ids are meaningless.
 _POSTINGS_ARE_OF_THIS_SERVER = """
     SELECT 'posting ' || p.posting_id || ' claims transaction ' || p.xact AS example,
            p.xact >= pg_snapshot_xmax(pg_current_snapshot()) AS broken
@@ -83,7 +83,7 @@ _POSTINGS_ARE_CHAINED_IN_TIME = f"""
     UNION ALL {RECORDS_ARE_CHAINED_IN_TIME}
 """
 
-# How far back all is still there is told by the oldest published row; where there is none, the last hour.
+# The oldest published row shows how far back the outbox is complete; without one, check the last hour.
 _EVENTS_WERE_PUBLISHED = f"""
     WITH since AS (
         SELECT coalesce(min(published_at), transaction_timestamp() - {_DELETED_TOGETHER} * 2)

@@ -1,7 +1,7 @@
 """
-Book claims against sellers for money that was released and has to come back.
+Book clawbacks (`claims`) of money that was already released to sellers.
 
-Taken from what is withdrawable; the rest is owed, and later releases pay it off first.
+A clawback takes from the withdrawable balance. The rest becomes a debt, which later releases pay first.
 """
 
 from collections.abc import Sequence
@@ -30,7 +30,7 @@ def make_claims(step: Step, claims: Sequence[Claim]) -> int:
         return 0
     keys = sorted({claim.key for claim in claims})
     debts = lock_debts(step.connection, keys)
-    # Looked for behind the lock: the same claim beside this one is waited for and seen.
+    # Check after locking, so that a concurrent insert of the same claim has committed and is visible.
     new = without_known(step.connection, claims)
     available = lock_available(step.connection, keys)
     rows: list[dict[str, object]] = []
@@ -49,14 +49,14 @@ def make_claims(step: Step, claims: Sequence[Claim]) -> int:
 
 
 def return_claims(step: Step, claims: Sequence[StandingClaim]) -> None:
-    """Give claimed money back to its sellers: first against what they owe, the rest is withdrawable."""
+    """Reverse clawbacks. The money pays the seller's debt first; the rest becomes withdrawable."""
     if not claims:
         return
     waived = pay_debts(step, [(claim.key, claim.amount_minor) for claim in claims])
     owed: dict[UUID, int | None] = {}
     for claim, paid in zip(claims, waived, strict=True):
         _post_return(step, claim, waived=paid.amount_minor)
-        # Of a fee alone the seller has nothing to hear.
+        # A fee-only clawback produces no event for the seller.
         owed[claim.claim_id] = paid.owed_minor if claim.amount_minor else None
         if claim.amount_minor:
             _tell_reversed(step, claim, owed=paid.owed_minor)

@@ -1,4 +1,4 @@
-"""From whom money comes that the bank has taken back of an order: pure rules."""
+"""Pure rules for allocating a chargeback across an order's money."""
 
 from collections.abc import Sequence
 
@@ -7,15 +7,15 @@ from ledger.money import fee_minor, share_out
 
 def spread(missing_minor: int, *groups: Sequence[int]) -> list[list[int]]:
     """
-    Take a part off what an order's money is in, group by group; within one by largest remainder.
+    Allocate a partial chargeback to the groups in order, and within a group by largest remainder.
 
     Args:
         missing_minor: what the bank took back.
-        groups: how much there is in each place: open holds, refunds that have not left, and what was
-            released. What exceeds them all is nobody's to give back, and the shop's loss.
+        groups: the amounts in open holds, unsent refunds and released holds. Any excess over their
+            total is the shop's loss.
 
     Returns:
-        how much each place gives, in the order given; minor units.
+        the deduction from each amount, in the order given; minor units.
     """
     shares: list[list[int]] = []
     for group in groups:
@@ -27,10 +27,10 @@ def spread(missing_minor: int, *groups: Sequence[int]) -> list[list[int]]:
 
 def fee_in(share_minor: int, *, left_minor: int, fee_left_minor: int, fee_bps: int) -> int:
     """
-    Return how much of a share that a released hold gives back is the shop's fee.
+    Return the shop's fee portion of a share that is clawed back from a released hold.
 
-    So much that the fee which stays is that of the rest. `left_minor` is the seller's part that is not
-    claimed yet, `fee_left_minor` the fee that was not given back.
+    The fee that the shop keeps is the fee on the remaining amount. `left_minor` is the seller's part not yet
+    clawed back; `fee_left_minor` is the fee not yet returned.
     """
     stays_minor = fee_minor(left_minor + fee_left_minor - share_minor, fee_bps)
     return min(share_minor, fee_left_minor, max(fee_left_minor - stays_minor, share_minor - left_minor))

@@ -1,4 +1,4 @@
-"""Bring claims in line with what the bank says: one transaction a batch."""
+"""Reconcile clawbacks (`claims`) with the bank's credits and debits, one transaction per batch."""
 
 from collections.abc import Sequence
 
@@ -18,12 +18,11 @@ log = structlog.get_logger(__name__)
 
 def settle_claims(steps: Steps, commands: Sequence[SettleClaims]) -> None:
     """
-    Bring claims in line with what the bank says of these payments now.
+    Bring the clawbacks of these payments in line with the bank's current credits and debits.
 
-    Where it took all of the money back, what was released is claimed, once; what is held just waits. Where it
-    took a part, that is off holds and refunds, and claimed for the rest. Where money has come again, sellers
-    get their claims back. Judged by the rows as they stand, so a late command does what is right then, and a
-    second one nothing.
+    After a full chargeback, released money is clawed back once and held money waits. A partial chargeback is
+    deducted from holds and refunds, and the rest is clawed back. If the money is credited again, the
+    clawbacks are reversed. Decisions use the current rows, so late and duplicate commands are safe.
     """
     payment_ids = sorted({payment_id for command in commands for payment_id in command.payment_ids})
     with steps.begin("settle_claims") as step:
@@ -37,7 +36,7 @@ def settle_claims(steps: Steps, commands: Sequence[SettleClaims]) -> None:
         obsolete = find_obsolete(step.connection, [id_ for id_ in payment_ids if id_ not in undecided])
         sellers = desk.holds.values() if desk else ()
         keys = sorted({one.key for one in (*unclaimed, *obsolete, *sellers)})
-        # All at once and before either half, so that two of these cannot deadlock.
+        # Lock all keys before making or reversing clawbacks, so that concurrent runs cannot deadlock.
         lock_debts(step.connection, keys)
         lock_available(step.connection, keys)
         if desk:

@@ -1,4 +1,4 @@
-"""Claims that operators make against sellers, each once under its name, and undo."""
+"""Manual clawbacks (`claims`): operators book them, idempotently by name, and undo them."""
 
 from dataclasses import dataclass
 from uuid import UUID
@@ -14,16 +14,15 @@ from workers.escrow.clawbacks.store import Claim, StandingClaim
 
 
 class CannotClaim(Exception):
-    """It is not to be claimed, or not to be undone; the sentence says why. Roll back what was begun."""
+    """The clawback cannot be booked or undone; the message gives the reason. The caller must roll back."""
 
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
     """
-    A claim as operators want it; minor units.
+    A clawback requested by operators; minor units.
 
-    It has a name, or the order that it is about, or both. Without a name it is the order's one claim against
-    this seller.
+    It has a name, an order, or both. An order can have only one unnamed clawback per seller.
     """
 
     shop_id: str
@@ -50,7 +49,7 @@ class Wanted:
 
 @dataclass(frozen=True, slots=True)
 class Made:
-    """A claim in the books; minor units. `again` where it was there before, and nothing was moved."""
+    """A booked clawback; minor units. `again` means that it already existed and no money moved."""
 
     claim_id: UUID
     taken_minor: int
@@ -105,7 +104,7 @@ def add_claim(step: Step, wanted: Wanted) -> Made:
 
 def undo_claim(step: Step, shop_id: str, name: str) -> tuple[StandingClaim, bool]:
     """
-    Give back a claim of operators, in the caller's step; return it, and whether that was done now.
+    Reverse a manual clawback in the caller's step. Return it and whether this call reversed it.
 
     Raises:
         CannotClaim: there is no such claim, or the bank has taken back the money that it stands for.
@@ -127,7 +126,7 @@ def undo_claim(step: Step, shop_id: str, name: str) -> tuple[StandingClaim, bool
         claim.order_id,
     )
     lock_debts(step.connection, [standing.key])
-    # Read again behind the lock: somebody may have undone it meanwhile.
+    # Read again after locking: another operator may have undone it meanwhile.
     now_ = _find(step, claim_id)
     if now_ is None or now_.returned_at is not None:
         return standing, False
@@ -167,10 +166,10 @@ def _lock_hold(step: Step, wanted: Wanted) -> Row[tuple[object, ...]]:
 
 def _is_charged_back(step: Step, hold_id: UUID) -> bool:
     """
-    Lock a claim's hold, so that no charge-back begins to count on the claim; tell whether one does.
+    Return whether a chargeback relies on the clawback. Lock the hold so that none can start to.
 
-    One does where the bank has taken more than was taken off holds and refunds or claimed for it: the rest
-    stood claimed already.
+    A chargeback relies on it if the bank took more than was deducted from holds and refunds or clawed back
+    for that chargeback: the existing clawback covered the rest.
     """
     step.connection.execute(text("SELECT 1 FROM holds WHERE hold_id = :id FOR UPDATE"), {"id": hold_id})
     return bool(
@@ -217,7 +216,7 @@ def _refuse_other_content(known: Row[tuple[object, ...]], wanted: Wanted) -> Non
 
 
 def _refuse_unknown_seller(step: Step, wanted: Wanted) -> None:
-    """Claim in a currency in which the seller ever had money here: another one is a slip."""
+    """Refuse an unknown seller, or a currency other than those that the seller has had money in."""
     seller = {"shop": wanted.shop_id, "seller": wanted.seller_id}
     currencies = {
         row.currency
@@ -240,7 +239,7 @@ def _refuse_unknown_seller(step: Step, wanted: Wanted) -> None:
 
 
 def _claim_id_of(step: Step, shop_id: str, name: str) -> UUID:
-    """Return the id of the claim that operators call so, or whose id this is."""
+    """Resolve a clawback's name or id to its id."""
     found: UUID | None = step.connection.execute(
         text("""
             SELECT claim_id FROM claims

@@ -1,4 +1,4 @@
-"""SQL of parts of an order's money that the bank takes back: what they are taken off, and come back to."""
+"""SQL for partial chargebacks and the holds and refunds that they are deducted from and restored to."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -16,9 +16,9 @@ from infra.postgres.tables import taken_parts
 @dataclass(frozen=True, slots=True)
 class PartedOrder:
     """
-    A confirmed order of whose money the bank has taken a part back, or given one back; locked. Minor units.
+    A locked, confirmed order that was partly charged back or re-credited. Minor units.
 
-    `missing_minor` is what it has taken in all, `shared_minor` how much of that was dealt with before.
+    `missing_minor` is the total charged back; `shared_minor` is the amount already allocated.
     """
 
     payment_id: UUID
@@ -27,13 +27,13 @@ class PartedOrder:
 
     @property
     def begins_anew(self) -> bool:
-        """Some of it has come again, so that all of it is given back first."""
+        """Whether money was re-credited, so that the whole allocation must be reversed first."""
         return self.shared_minor > self.missing_minor
 
 
 @dataclass(slots=True)
 class PartedHold:
-    """A hold as parts are taken off it and come back; locked. Minor units."""
+    """A locked hold from which partial chargebacks are deducted and to which they return. Minor units."""
 
     hold_id: UUID
     payment_id: UUID
@@ -67,7 +67,7 @@ class PartedHold:
 
 @dataclass(slots=True)
 class UnsentPart:
-    """One hold's part of a refund, locked; what of it is to go out still, in minor units."""
+    """One hold's part of a locked refund. `open_minor` is the amount still to send."""
 
     refund_key: UUID
     hold_id: UUID
@@ -77,7 +77,7 @@ class UnsentPart:
 
 @dataclass(frozen=True, slots=True)
 class TakenPart:
-    """A part that the bank took back, off a hold or off a refund; minor units."""
+    """A charged-back amount deducted from a hold or a refund; minor units."""
 
     part_id: UUID
     payment_id: UUID
@@ -175,7 +175,7 @@ def find_standing_parts(connection: Connection, payment_ids: Sequence[UUID]) -> 
 
 
 def find_last_reasons(connection: Connection, payment_ids: Sequence[UUID]) -> dict[UUID, str]:
-    """Say of each order why the bank took back what it took last."""
+    """Return the reason for each order's latest chargeback."""
     return {
         row.payment_id: f"the bank took back a part of {row.bank_reference}: {row.reason}"
         for row in connection.execute(
@@ -210,7 +210,7 @@ def write_parts(connection: Connection, parts: Sequence[TakenPart], *, now: date
 def mark_parts_returned(
     connection: Connection, released: Mapping[UUID, tuple[int, int] | None], *, now: datetime
 ) -> None:
-    """Close parts that came again; by part, what of it became its seller's, and what that one still owes."""
+    """Close re-credited parts. `released` maps each to (amount released, seller's remaining debt) or None."""
     told = [one or (None, None) for one in released.values()]
     connection.execute(
         text("""
@@ -250,7 +250,7 @@ def write_holds(connection: Connection, holds: Sequence[PartedHold]) -> None:
 
 
 def write_refund_parts(connection: Connection, parts: Sequence[UnsentPart], *, now: datetime) -> None:
-    """Note what is to go out still, of each part and of each refund as a whole, and its state."""
+    """Write the amount still to send for each part and each refund, and each refund's state."""
     by_refund: dict[UUID, tuple[str, int]] = {}
     for part in parts:
         by_refund[part.refund_key] = (
@@ -287,7 +287,7 @@ def write_refund_parts(connection: Connection, parts: Sequence[UnsentPart], *, n
 
 
 def mark_shared(connection: Connection, orders: Sequence[PartedOrder]) -> None:
-    """Note what is dealt with: all that is missing, or nothing where money has come again."""
+    """Record the allocated amount: all of `missing_minor`, or zero if money was re-credited."""
     connection.execute(
         text("""
             UPDATE payments SET shared_minor = CASE WHEN shared_minor > missing_minor THEN 0

@@ -1,8 +1,8 @@
 """
-Take a part that the bank took back off what an order's money is in, and put it back when it comes again.
+Allocate partial chargebacks across an order's money, and restore them if the money is credited again.
 
-First off open holds, then off refunds that have not left, then it is claimed from sellers. What is left
-then is with the buyer twice, and the shop's loss.
+A chargeback is deducted from open holds, then from unsent refunds, then clawed back from sellers. Any
+remainder has reached the buyer twice and is the shop's loss.
 """
 
 from collections.abc import Sequence
@@ -39,17 +39,17 @@ from workers.waking import wake
 
 log = structlog.get_logger(__name__)
 
-# The bank has not heard of these or would not make them, so what they send may still change.
+# Refunds in these states are unsent or failed, so their amounts may still change.
 _NOT_LEFT = frozenset({"waiting", "ready", "failed"})
 _AT_THE_BANK = frozenset({"sending", "unknown", "submitted"})
 
 
 class Desk:
     """
-    What one step works on: orders of which a part is missing or has come again, their holds and refunds.
+    The working set of one step: partly charged-back or re-credited orders, with their holds and refunds.
 
-    The caller has locked the orders and their holds. What is taken is claimed before anything is given back,
-    since both are judged by the same balances.
+    The caller has locked the orders and their holds. Clawbacks are booked before anything is restored,
+    because both depend on the same balances.
     """
 
     def __init__(self, step: Step, orders: Sequence[PartedOrder]) -> None:
@@ -60,14 +60,14 @@ class Desk:
         self.changed_refunds: set[UUID] = set()
         self.holds = {hold.hold_id: hold for hold in find_parted_holds(step.connection, ids)}
         self.standing = find_standing_parts(step.connection, ids)
-        # An order whose holds are not booked yet, or of whose refund the bank is to say what became, waits.
+        # An order waits if its holds are not booked yet or the bank has not reported its refund's outcome.
         waiting = {
             part.payment_id
             for part in self.standing
             if part.refund_key is not None
             and self.refunds[part.refund_key, part.hold_id].state in _AT_THE_BANK
         }
-        # Of these a part is missing still, so that their claims stand until it is known what they are for.
+        # These orders still lack a part, so their clawbacks stay until that part can be reallocated.
         self.undecided = {
             order.payment_id for order in orders if order.begins_anew and order.missing_minor
         } & waiting
@@ -92,7 +92,7 @@ class Desk:
         return [claim for order in missing for claim in _take_off(self, order, reasons[order.payment_id])]
 
     def give_back(self) -> None:
-        """Put what has come again back to where it was, and let what waited for all this go on."""
+        """Restore re-credited parts to their holds and refunds, and wake the work that waited for them."""
         anew = [order.payment_id for order in self.orders if order.begins_anew]
         _put_back(self, [part for part in self.standing if part.payment_id in anew])
         write_holds(self.step.connection, list(self.holds.values()))
@@ -100,7 +100,7 @@ class Desk:
         if changed:
             write_refund_parts(self.step.connection, changed, now=self.step.now)
         mark_shared(self.step.connection, self.orders)
-        # Of these another part may be missing still, which is taken in a step of its own.
+        # These orders may still lack another part; a separate step deducts it.
         self.step.command_for_each(
             ESCROW_RELEASE,
             [order.payment_id for order in self.orders if order.begins_anew and order.missing_minor],
@@ -110,7 +110,7 @@ class Desk:
 
 
 def _take_off(desk: Desk, order: PartedOrder, reason: str) -> list[Claim]:
-    """Take a part off open holds and refunds that have not left; return what is claimed of released ones."""
+    """Deduct a part from open holds and unsent refunds; return the clawbacks against released holds."""
     holds = [hold for hold in desk.holds.values() if hold.payment_id == order.payment_id]
     open_ = [hold for hold in holds if hold.is_open]
     of_order = {hold.hold_id for hold in holds}
@@ -143,7 +143,7 @@ def _take_off(desk: Desk, order: PartedOrder, reason: str) -> list[Claim]:
 
 
 def _part_of(hold: PartedHold, share: int, *, refund_key: UUID | None = None) -> TakenPart:
-    # Under the hold's lock their number is certain.
+    # The hold's lock keeps the count of parts stable.
     part_id = derive_id(f"taken_part:{hold.parts}", hold.hold_id)
     hold.parts += 1
     return TakenPart(part_id, hold.payment_id, hold.hold_id, refund_key, share)
@@ -171,7 +171,7 @@ def _claim(hold: PartedHold, share: int, reason: str) -> Claim:
 
 
 def _put_back(desk: Desk, parts: Sequence[TakenPart]) -> None:
-    """Put parts back to their refunds and holds; of a hold that is released they are withdrawable."""
+    """Restore parts to their refunds and holds. A part of a released hold becomes withdrawable."""
     if not parts:
         return
     late: list[TakenPart] = []
@@ -195,7 +195,7 @@ def _lift(hold: PartedHold, part: TakenPart) -> None:
 
 
 def _put_back_to_refund(desk: Desk, part: TakenPart, refund_key: UUID) -> None:
-    """Let a refund send the part as well; where it has sent the rest already, operators begin it anew."""
+    """Add the part back to its refund. A settled refund becomes `failed`, for operators to retry."""
     unsent = desk.refunds[refund_key, part.hold_id]
     if unsent.state == "settled":
         for one in desk.refunds.values():
@@ -208,7 +208,7 @@ def _put_back_to_refund(desk: Desk, part: TakenPart, refund_key: UUID) -> None:
 
 
 def _release_late(desk: Desk, parts: Sequence[TakenPart]) -> dict[UUID, tuple[int, int] | None]:
-    """Make parts withdrawable whose holds were released without them: after the fee, and debts first."""
+    """Release parts whose holds were released without them: deduct the fee, then pay debts first."""
     coming = []
     for part in parts:
         hold = desk.holds[part.hold_id]
@@ -240,7 +240,7 @@ def _release_late(desk: Desk, parts: Sequence[TakenPart]) -> dict[UUID, tuple[in
 
 def _post(desk: Desk, part: TakenPart, kind: PostingKind, minor: int) -> None:
     key = desk.holds[part.hold_id].key
-    # Neither side of a fee on what was not on its hold is the seller's.
+    # This fee posting bypasses the hold, so neither of its accounts belongs to the seller.
     seller_id = NO_SELLER if kind is PostingKind.PART_FEE_TAKEN else key.seller_id
     if minor:
         desk.step.post([Posting(kind, part.part_id, key.shop_id, seller_id, key.currency, minor)])

@@ -1,4 +1,4 @@
-"""SQL of claims against sellers: which are due, and which no longer are."""
+"""SQL for clawbacks (`claims`): find those to book and those to reverse."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -16,9 +16,9 @@ from ledger.ids import derive_id
 @dataclass(frozen=True, slots=True)
 class Claim:
     """
-    What a seller has to give back; minor units.
+    A clawback from a seller; minor units.
 
-    `fee_minor` of it is the shop's own fee, which goes back with the money that it was taken from.
+    `fee_minor` is the shop's fee, which is returned along with the money that it was charged on.
     """
 
     claim_id: UUID
@@ -42,7 +42,7 @@ class Claim:
 
 @dataclass(frozen=True, slots=True)
 class StandingClaim:
-    """A claim that nothing stands for any more, so that its seller gets all of it back; minor units."""
+    """A clawback that is no longer justified and is reversed in full; minor units."""
 
     claim_id: UUID
     hold_id: UUID | None
@@ -53,7 +53,7 @@ class StandingClaim:
 
 
 def lock_holds(connection: Connection, payment_ids: Sequence[UUID]) -> None:
-    # Locked as releases lock them: a release that is under way is waited for, and then seen.
+    # Same lock order as releases: wait for a release in progress, then see its result.
     connection.execute(
         text("SELECT 1 FROM holds WHERE payment_id = ANY(CAST(:ids AS uuid[])) ORDER BY hold_id FOR UPDATE"),
         {"ids": list(payment_ids)},
@@ -61,7 +61,7 @@ def lock_holds(connection: Connection, payment_ids: Sequence[UUID]) -> None:
 
 
 def mark_backing(connection: Connection, payment_ids: Sequence[UUID]) -> None:
-    """Note of released holds whether a credit stands behind them now; the caller has locked them."""
+    """Record whether each released hold is now backed by a credit. The caller has locked the holds."""
     connection.execute(
         text("""
             UPDATE holds SET is_unbacked = (p.funded_at IS NULL) FROM payments AS p
@@ -73,10 +73,10 @@ def mark_backing(connection: Connection, payment_ids: Sequence[UUID]) -> None:
 
 
 def find_unclaimed(connection: Connection, payment_ids: Sequence[UUID]) -> list[Claim]:
-    """Return what is to be claimed of orders of whose money the bank has left nothing."""
+    """Return the clawbacks still to book for fully charged-back orders."""
     return [
         Claim(
-            # Under the hold's lock their number is certain; a credit may be taken back more than once.
+            # The hold's lock keeps the count stable; a credit may be taken back more than once.
             claim_id=derive_id(f"chargeback:{row.earlier_claims}", row.hold_id),
             shop_id=row.shop_id,
             seller_id=row.seller_id,
@@ -112,9 +112,9 @@ def find_unclaimed(connection: Connection, payment_ids: Sequence[UUID]) -> list[
 
 def find_obsolete(connection: Connection, payment_ids: Sequence[UUID]) -> list[StandingClaim]:
     """
-    Return what charge-backs have claimed of orders whose money has come again.
+    Return the chargeback clawbacks of orders that were credited again.
 
-    Also of those of which a part is shared out anew, since a refund that the bank had then did not leave.
+    Also covers orders whose partial chargeback is reallocated because a submitted refund was not paid.
     """
     return [
         StandingClaim(
@@ -159,7 +159,7 @@ def without_known(connection: Connection, claims: Sequence[Claim]) -> list[Claim
 
 
 def mark_returned(connection: Connection, owed: Mapping[UUID, int | None], *, now: datetime) -> None:
-    """Close claims that were given back; `owed` is by claim what was told that its seller still owes."""
+    """Close reversed clawbacks. `owed` maps each to the remaining debt reported for its seller."""
     connection.execute(
         text("""
             UPDATE claims SET returned_at = :now, returned_owed_minor = given.owed
@@ -171,7 +171,7 @@ def mark_returned(connection: Connection, owed: Mapping[UUID, int | None], *, no
 
 
 def claim_row(step: Step, claim: Claim, *, taken: int, owed: int) -> dict[str, object]:
-    """Return the row of a claim of which so much was taken, after which the seller owes so much in all."""
+    """Build a `claims` row. `taken` is the amount collected; `owed` is the seller's total debt afterwards."""
     return {
         "claim_id": claim.claim_id,
         "shop_id": claim.shop_id,

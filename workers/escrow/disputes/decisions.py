@@ -1,4 +1,4 @@
-"""Disputes and refunds on holds: pure rules. One hold's cents have one fate each."""
+"""Pure rules for disputes and refunds on holds. Each cent of a hold has exactly one outcome."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -14,7 +14,7 @@ _PROTECTED = frozenset({HoldState.HELD, HoldState.FROZEN})
 
 @dataclass(frozen=True, slots=True)
 class ProtectedHold:
-    """A hold as recourse sees it, locked; minor units. `disputes` are the open ones that froze it."""
+    """A locked hold, in minor units. `disputes` are the open disputes that froze it."""
 
     hold_id: UUID
     seller_id: str
@@ -55,10 +55,9 @@ class GiveBack:
 
 def decide_dispute(holds: Sequence[ProtectedHold], seller_ids: Sequence[str] | None) -> Freeze | Refused:
     """
-    Judge `dispute.opened`: freeze what is still protected of the order, or of the sellers named.
+    Decide `dispute.opened`: freeze the order's protected holds, or only those of the named sellers.
 
-    What was released before stays with its seller; when nothing is left to protect, there is nothing to
-    dispute here.
+    Released money stays with its seller. The dispute is refused if no protected money remains.
     """
     of_order = {hold.seller_id: hold for hold in holds}
     unknown = [seller_id for seller_id in seller_ids or () if seller_id not in of_order]
@@ -73,9 +72,9 @@ def decide_dispute(holds: Sequence[ProtectedHold], seller_ids: Sequence[str] | N
 
 def decide_refund(holds: Iterable[ProtectedHold], asked: Mapping[str, int]) -> GiveBack | Refused:
     """
-    Judge what shall go back to the buyer, by seller: all of it or nothing.
+    Decide a refund with an amount per seller. The whole request is accepted or refused.
 
-    Taken from what is still held, frozen or not, up to what remains.
+    Each amount comes from the seller's hold, frozen or not, up to the hold's remaining amount.
     """
     of_order = {hold.seller_id: hold for hold in holds}
     if any(seller_id not in of_order for seller_id in asked):
@@ -94,7 +93,7 @@ def freeze(hold: ProtectedHold, dispute: UUID) -> ProtectedHold:
 
 
 def give_back(part: RefundOf) -> ProtectedHold:
-    """Take a refund from a hold; one that is empty then is refunded and takes part in nothing more."""
+    """Deduct a refund from a hold. An emptied hold becomes `REFUNDED`."""
     hold = replace(part.hold, refunded_minor=part.hold.refunded_minor + part.amount_minor)
     return replace(hold, state=HoldState.REFUNDED) if hold.remaining_minor == 0 else hold
 

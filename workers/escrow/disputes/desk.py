@@ -1,4 +1,4 @@
-"""What disputes and refunds work on, locked, and how they answer."""
+"""The locked working set of disputes and refunds, and helpers that answer their events."""
 
 from dataclasses import dataclass, field
 from uuid import UUID
@@ -24,7 +24,7 @@ class NotHeldYet(Exception):
 
 @dataclass(slots=True)
 class Desk:
-    """What one round works on: locked disputes, the orders and their locked holds."""
+    """The working set of one round: locked disputes, their orders and the orders' locked holds."""
 
     disputes: dict[tuple[str, str], store.Dispute]
     orders: dict[tuple[str, str], store.Order]
@@ -55,12 +55,12 @@ def answer_id(event: InboundEvent) -> UUID:
 
 
 def answer_again(step: Step, event: InboundEvent) -> None:
-    """Tell another event that asks the same what the first one was told."""
+    """Answer a duplicate request by re-publishing the original answer."""
     step.answer_again([answer_id(event)], shop_id=event.sender_id, event_id=event.envelope.id)
 
 
 def find_known(connection: Connection, event: InboundEvent) -> Known | None:
-    """Find what stands under a dispute's or a refund's id, and by what an event differs from it."""
+    """Look up the stored dispute or refund with the event's id, and name the field that differs."""
     match event.data:
         case DisputeOpened(dispute_id=id_, order_id=order_id, reason=reason):
             known = store.find_dispute(connection, event.sender_id, id_)

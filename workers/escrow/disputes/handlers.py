@@ -1,7 +1,7 @@
 """
-The escrow worker's steps for buyers: freeze, resolve, give back.
+Dispute and refund handlers: freeze holds, resolve disputes, refund buyers.
 
-A release, a freeze and a refund of one hold all lock its row first, so one of them wins each cent.
+A release, a freeze and a refund all lock the hold's row first, so each cent goes to only one of them.
 """
 
 from collections.abc import Sequence
@@ -65,7 +65,7 @@ def receive_recourse(steps: Steps, events: Sequence[InboundEvent]) -> None:
 
 
 def _keys(event: InboundEvent) -> tuple[object, ...]:
-    """One order at a time, so that the second message of an order finds what the first has done."""
+    """Return the keys that serialize events, so an order's second event sees the effects of its first."""
     data = event.data
     keys: list[object] = [event.key]
     if isinstance(data, DisputeOpened | RefundRequested):
@@ -78,7 +78,7 @@ def _keys(event: InboundEvent) -> tuple[object, ...]:
 
 
 def receive_round(step: Step, events: Sequence[InboundEvent]) -> None:
-    """Book events that are new and valid, no two of which share a key, in the caller's step."""
+    """Book new, valid events in the caller's unit of work. No two events may share a key."""
     if not events:
         return
     desk = _lock(step, events)
@@ -100,7 +100,7 @@ def receive_round(step: Step, events: Sequence[InboundEvent]) -> None:
 
 
 def _lock(step: Step, events: Sequence[InboundEvent]) -> Desk:
-    """Lock disputes, then payments, then all holds, each in id order: nobody takes them in another order."""
+    """Lock disputes, then payments, then all holds, each in id order. All code uses this lock order."""
     dispute_keys = [
         (event.sender_id, event.data.dispute_id)
         for event in events
@@ -129,7 +129,7 @@ def _lock(step: Step, events: Sequence[InboundEvent]) -> Desk:
 
 
 def _open_dispute(step: Step, desk: Desk, event: InboundEvent, data: DisputeOpened) -> bool:
-    """Freeze what the dispute is about; False if its id is known with other content."""
+    """Freeze the disputed holds. Return False if the dispute id exists with different content."""
     known = desk.disputes.get((event.sender_id, data.dispute_id))
     if known is not None:
         if known.content_hash != event.content_hash:
@@ -190,7 +190,7 @@ def _judge_dispute(
 
 
 def _resolve_dispute(step: Step, desk: Desk, event: InboundEvent, data: DisputeResolved) -> bool:
-    """Give back what the resolution says, free the rest; False if it was resolved in another way."""
+    """Book the resolution's refunds and unfreeze the rest. Return False if already resolved differently."""
     dispute = desk.disputes.get((event.sender_id, data.dispute_id))
     if dispute is not None and dispute.resolution_hash is not None:
         if dispute.resolution_hash != event.content_hash:
@@ -241,7 +241,11 @@ def _free(
     dispute: store.Dispute,
     freed: Sequence[ProtectedHold],
 ) -> None:
-    """Let holds go on: released at the later of now and their time. Their own alarm may be gone by now."""
+    """
+    Announce unfrozen holds and set new timers, because the original timers may have fired already.
+
+    Each timer fires at the hold's release time, or at once if that has passed.
+    """
     times = store.find_release_times(step.connection, [hold.hold_id for hold in freed])
     for hold in freed:
         step.emit(
@@ -267,8 +271,8 @@ def _reject_resolution(step: Step, event: InboundEvent, refused: Refused) -> Non
     """
     Refuse a resolution without ending its dispute.
 
-    The dispute stays open and needs another resolution, so this answer belongs to the message alone and
-    not to the dispute's id.
+    The dispute stays open and needs another resolution, so the answer's id derives from the message, not from
+    the dispute id.
     """
     answer_id = key_id("answer:dispute.resolved", event.envelope.source, event.envelope.id)
     change_answers(step.connection, {event.key: answer_id})

@@ -1,4 +1,4 @@
-"""What operators do for a shop: adopt a refund that a restore forgot; and decide where the shop is gone."""
+"""Operator actions for a shop: import a refund lost in a restore, or decide for a closing shop."""
 
 from dataclasses import dataclass
 from uuid import UUID
@@ -19,7 +19,7 @@ from workers.escrow.disputes.refunds import refund_key_of
 
 @dataclass(frozen=True, slots=True)
 class LostRefund:
-    """A refund as an operator remembers it and as the bank has it; minor units, by seller."""
+    """A refund lost in a restore, as the operator and the bank report it; minor units, by seller."""
 
     shop_id: str
     refund_id: str
@@ -35,9 +35,9 @@ class LostRefund:
 
 def adopt_refund(step: Step, lost: LostRefund) -> bool:
     """
-    Book a refund that the bank has, as if its shop had asked for it again; False if it is known.
+    Import a refund that the bank has, as if the shop had requested it again. Return False if it exists.
 
-    It is taken from what is still held. The bank is asked what became of it; nothing is sent.
+    The amount comes from money that is still held. The bank is queried for the status; nothing is sent.
 
     Raises:
         CannotAdopt: the order is not here, or no longer holds the money.
@@ -63,7 +63,7 @@ def adopt_refund(step: Step, lost: LostRefund) -> bool:
     if refund.currency != lost.currency:
         raise CannotAdopt(f"order {lost.order_id} is in {refund.currency}; the bank has {lost.currency}")
     step.connection.execute(
-        # Handed over already, as far as anybody can tell here: so it is asked for before anything is sent.
+        # Presumably submitted already: `unknown` forces a status query before anything is sent.
         text("UPDATE refunds SET state = 'unknown' WHERE refund_key = :key AND state = 'ready'"),
         {"key": lost.refund_key},
     )
@@ -71,17 +71,17 @@ def adopt_refund(step: Step, lost: LostRefund) -> bool:
 
 
 class CannotDecide(Exception):
-    """The rules refuse what operators ask in a shop's stead; the sentence says why."""
+    """The rules refuse an operator's request on a shop's behalf; the message gives the reason."""
 
 
 def ask_for_shop(step: Step, shop_id: str, data: RefundRequested | DisputeResolved) -> UUID | None:
     """
-    Do what a shop that is gone would ask for, by the rules that its own events go by.
+    Request a refund or resolve a dispute for a closing shop, under the same rules as its own events.
 
-    Returns the key of the refund that this makes, if any. Asked again it changes nothing.
+    Returns the key of the resulting refund, if any. Idempotent.
 
     Raises:
-        CannotDecide: the shop is not closing, or the rules refuse it. The caller takes the step back.
+        CannotDecide: the shop is not closing, or the rules refuse it. The caller rolls back.
     """
     state = step.connection.execute(
         text(f"SELECT {SHOP_STATE} FROM shops WHERE shop_id = :shop"), {"shop": shop_id}
@@ -110,7 +110,7 @@ def ask_for_shop(step: Step, shop_id: str, data: RefundRequested | DisputeResolv
 
 
 def _say_why_not(step: Step) -> str:
-    """Return what the shop would have been told, of a step that is taken back."""
+    """Return the rejection that the shop would have received if the step were not rolled back."""
     for event in step.told:
         answer = OUTGOING[event.type].model_validate_json(event.data)
         if isinstance(answer, RefundRejected | DisputeRejected):
@@ -126,7 +126,7 @@ def _lock_state(step: Step, lost: LostRefund) -> str | None:
 
 
 def _as_asked(lost: LostRefund) -> InboundEvent:
-    """Return the event by which the shop would ask; no inbox has it, so the shop may still say it itself."""
+    """Build the shop's request event. It bypasses the inbox, so the shop can still send its own."""
     data = RefundRequested(
         refund_id=lost.refund_id,
         order_id=lost.order_id,

@@ -1,4 +1,4 @@
-"""Refunds: what a shop asks to give back of what is held, and what a dispute's resolution gives back."""
+"""Refunds of held money, requested by a shop or by a dispute's resolution."""
 
 from uuid import UUID
 
@@ -20,15 +20,15 @@ from workers.refusals import Refused
 
 def refund_key_of(shop_id: str, origin: str, refund_id: str) -> UUID:
     """
-    Compute, as a payout's id is, the key of a refund.
+    Derive a refund's key from its business key, as for a payout's id.
 
-    A database that forgot it asks the bank under the same id again.
+    A refund lost in a restore therefore reaches the bank under the same id again.
     """
     return key_id("refund", shop_id, origin, refund_id)
 
 
 def request_refund(step: Step, desk: Desk, event: InboundEvent, data: RefundRequested) -> bool:
-    """Give back part of what is held; False if the refund's id is known with other content."""
+    """Refund part of the held money. Return False if the refund id exists with different content."""
     known = desk.known_refunds.get((event.sender_id, data.refund_id))
     if known is not None:
         if known != event.content_hash:
@@ -70,7 +70,7 @@ def give_back_parts(
     origin: str,
     refund_id: str,
 ) -> None:
-    """Move money from held to refundable and have it sent back, once the bank has confirmed that it came."""
+    """Move money from held to refundable. The refund is sent once the bank has confirmed the payment."""
     row = _refund_row(step, event, order, decision, origin=origin, refund_id=refund_id)
     if not store.insert_refund(step.connection, row, decision.parts):
         raise LostRace("the refund was booked by another worker at this moment")

@@ -73,7 +73,7 @@ class NewRefund:
 def find_dispute(
     connection: Connection, shop_id: str, dispute_id: str
 ) -> tuple[str, dict[str, object]] | None:
-    """Return which event opened a dispute, and what is kept of what it said."""
+    """Return the id of the event that opened a dispute, and the event's stored fields."""
     row = connection.execute(
         text("""
             SELECT event_id, order_id, complaint FROM disputes
@@ -98,9 +98,9 @@ def find_refund(connection: Connection, shop_id: str, refund_id: str) -> tuple[s
 
 def lock_orders(connection: Connection, keys: Iterable[OrderKey]) -> dict[OrderKey, Order]:
     """
-    Read received orders, in id order; the bank's word on them stays what it is until the transaction ends.
+    Share-lock received orders in id order, so their funding cannot change until the transaction ends.
 
-    So a refund that is told to wait for its credit is there to be found when the credit comes.
+    A refund that must wait for its credit is therefore visible when the credit is booked.
     """
     ordered = sorted(set(keys))
     return {
@@ -126,7 +126,7 @@ def lock_holds_of(
     """
     Lock all holds of some payments, in id order as releases do; return them by payment and id.
 
-    Whoever holds these locks decides alone what becomes of every cent in them.
+    These locks give the caller exclusive control over the money in the holds.
     """
     ids = list(payment_ids)
     connection.execute(
@@ -185,7 +185,7 @@ def lock_disputes(connection: Connection, keys: Iterable[tuple[str, str]]) -> di
 
 
 def insert_dispute(connection: Connection, row: NewDispute, hold_ids: Sequence[UUID]) -> bool:
-    """Book a dispute and the holds that it froze; False if its id was booked at this moment."""
+    """Book a dispute and the holds that it froze; False if its id was inserted concurrently."""
     written = insert_rows(
         connection,
         disputes,
@@ -224,7 +224,7 @@ def find_disputed_holds(connection: Connection, dispute_key: UUID) -> set[UUID]:
 
 
 def update_holds(connection: Connection, changed: Sequence[ProtectedHold]) -> None:
-    """Write back what recourse made of locked holds."""
+    """Write the state and refunded amount of locked holds after disputes and refunds."""
     if changed:
         connection.execute(
             text("""
@@ -271,7 +271,7 @@ def find_refund_contents(
 
 
 def insert_refund(connection: Connection, row: NewRefund, parts: Sequence[RefundOf]) -> bool:
-    """Book a refund and its parts; False if its id was booked at this moment."""
+    """Book a refund and its parts; False if its id was inserted concurrently."""
     written = insert_rows(
         connection,
         refunds,

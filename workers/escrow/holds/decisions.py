@@ -1,4 +1,4 @@
-"""When money is held and when it is let go: pure rules, judged by a time that is given."""
+"""Pure rules for holding and releasing money. The caller supplies the time."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -15,21 +15,21 @@ from ledger.states import HoldState
 
 
 class Funding(StrEnum):
-    """What a release needs: the bank's word, or the shop's alone."""
+    """The funding policy: a release needs the bank's credit, or only the shop's announcement."""
 
     CONFIRMED = "confirmed"
     ANNOUNCED = "announced"
 
 
 class Part(Struct, frozen=True, gc=False, rename={"amount_minor": "amount"}):
-    """One seller's share of a payment, minor units; in JSON as an order's splits call it."""
+    """One seller's share of a payment, in minor units. JSON field names match an order's splits."""
 
     seller_id: str
     amount_minor: int
 
 
 class Payment(Struct, frozen=True, gc=False):
-    """A received payment as the escrow worker reads it, with its shop's terms of this moment."""
+    """A received payment as the escrow worker reads it, with its shop's current terms."""
 
     payment_id: UUID
     shop_id: str
@@ -40,12 +40,12 @@ class Payment(Struct, frozen=True, gc=False):
     parts: tuple[Part, ...]
     funded: bool
     fee_bps: int
-    # A value of `Funding`, which costs more to make than to keep.
+    # A `Funding` value, kept as a string to avoid the cost of constructing the enum.
     funding: str
 
 
 class NewHold(Struct, frozen=True, gc=False):
-    """A hold to be booked; it keeps the terms of this moment whatever the shop agrees later."""
+    """A hold to be booked. It keeps the shop's current terms even if they change later."""
 
     hold_id: UUID
     payment_id: UUID
@@ -64,10 +64,10 @@ class NewHold(Struct, frozen=True, gc=False):
 
 def decide_holds(payments: Sequence[Payment], *, now: datetime, day_seconds: int) -> list[list[NewHold]]:
     """
-    Of each payment, one hold for each of its sellers.
+    Create one hold per seller for each payment.
 
-    The period is whole days of a stored length from now; seconds, not calendar days, so that no time
-    zone can shorten it.
+    The period starts at `now` and lasts whole days of `day_seconds` each. It is counted in seconds, not
+    calendar days, so no time zone can shorten it.
     """
     ends = {
         days: now + timedelta(seconds=days * day_seconds)
@@ -79,7 +79,7 @@ def decide_holds(payments: Sequence[Payment], *, now: datetime, day_seconds: int
             [payment.payment_id for payment in payments for _ in payment.parts],
         )
     )
-    # By position, which is quicker, for every order.
+    # Positional arguments are faster, and this runs for every order.
     return [
         [
             NewHold(
@@ -105,10 +105,9 @@ def decide_holds(payments: Sequence[Payment], *, now: datetime, day_seconds: int
 
 class Hold(Struct, frozen=True, gc=False):
     """
-    A hold as it stands, locked; `remaining_minor` is what was neither refunded nor taken back by the bank.
+    A locked hold. `remaining_minor` is the amount neither refunded nor charged back.
 
-    `awaits_debit` is whether a debit of the bank may be about its order, and nobody has said yet what it
-    takes.
+    `awaits_debit` is true while an unresolved bank debit may concern the hold's order.
     """
 
     hold_id: UUID
@@ -138,7 +137,7 @@ class Release(Struct, frozen=True, gc=False):
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """The alarm came early: sleep on for the remainder."""
+    """The timer fired early: reschedule it for `until`."""
 
     hold_id: UUID
     until: datetime
@@ -146,21 +145,21 @@ class Wait:
 
 @dataclass(frozen=True, slots=True)
 class AwaitCredit:
-    """Due, but the bank has not confirmed the payment or took it back; its credit will call again."""
+    """Due, but the payment is unconfirmed or charged back. Its credit triggers the release again."""
 
     hold_id: UUID
 
 
 @dataclass(frozen=True, slots=True)
 class AwaitRoom:
-    """Due without a credit, and its shop has as much released that way as it may."""
+    """Due without a credit, but the shop has reached its exposure limit."""
 
     hold_id: UUID
 
 
 @dataclass(frozen=True, slots=True)
 class AwaitClock:
-    """Due by the database's clock alone: one of the clocks is wrong, and early is a broken promise."""
+    """Due by the database's clock only. One clock is wrong, and a hold must never be released early."""
 
     hold_id: UUID
 
@@ -185,18 +184,18 @@ def decide_release(
     has_room: bool = True,
 ) -> ReleaseDecision:
     """
-    Judge an alarm. Early by any amount is early; a duplicate finds nothing left to do.
+    Decide what to do when a hold's timer fires. Never release early; a duplicate timer does nothing.
 
-    While what the database forgot is heard again, only what was due until `due_until` is released, or a
-    dispute that came in time would come too late; anything else is judged again at `again_at`.
+    While events lost in a restore are replayed, only holds due by `due_until` are released. Otherwise a
+    dispute that was opened in time could be replayed too late. Other holds are retried at `again_at`.
 
     Args:
-        hold: as it stands.
-        now: by the database's clock, which decides.
-        vouched_until: the latest moment that has come by another clock as well, within a bound.
-        due_until: how far what was forgotten has been heard again; None while nothing is.
-        again_at: when to judge again what is held back until then.
-        has_room: whether its shop may release so much more without a credit.
+        hold: the hold's current state.
+        now: the database's time, which is authoritative.
+        vouched_until: the latest time that a second clock confirms, within a tolerance.
+        due_until: how far the replay has progressed; None if there is no replay.
+        again_at: when to retry a hold that the replay delays.
+        has_room: whether a release without a credit fits within the shop's exposure limit.
     """
     if hold.state is not HoldState.HELD:
         return LeaveAlone(hold.hold_id)
@@ -213,7 +212,7 @@ def decide_release(
 
 
 def _find_missing(hold: Hold, *, has_room: bool) -> AwaitCredit | AwaitRoom | None:
-    """Say what of its money a due hold waits for."""
+    """Return the reason to wait if a due hold lacks its credit or exceeds the exposure limit."""
     if not is_backed(
         announced=hold.funding is Funding.ANNOUNCED,
         funded=hold.funded,
@@ -225,7 +224,7 @@ def _find_missing(hold: Hold, *, has_room: bool) -> AwaitCredit | AwaitRoom | No
 
 
 def group_by_period(holds: Sequence[NewHold]) -> dict[int, list[UUID]]:
-    """Collect hold ids by protection days: one alarm message for each period."""
+    """Collect hold ids by protection days: one timer message for each period."""
     periods: dict[int, list[UUID]] = {}
     for hold in holds:
         periods.setdefault(hold.protection_days, []).append(hold.hold_id)

@@ -1,4 +1,4 @@
-"""The escrow worker's steps: hold what was received, release what is due."""
+"""Hold handlers: hold received payments and release due holds."""
 
 from collections import Counter
 from collections.abc import Collection, Sequence
@@ -54,16 +54,16 @@ from workers.receivables import pay_debts, tell_debt_paid
 
 log = structlog.get_logger(__name__)
 
-# The broker measures it, whatever the clocks say.
+# The broker times this delay, so clock skew does not affect it.
 _CLOCK_PAUSE = timedelta(seconds=60)
-# How soon an alarm rings again that came while what the database forgot is heard again.
+# Delay before a timer is retried while events lost in a restore are being replayed.
 _REPLAY_PAUSE = timedelta(seconds=5)
 _HELD, _RELEASED = PostingKind.HELD, PostingKind.RELEASED
 _FEE_TAKEN, _DEBT_PAID = PostingKind.FEE_TAKEN, PostingKind.CLAIM_PAID
 
 
 def hold_funds(steps: Steps, commands: Sequence[HoldFunds], *, day_seconds: int) -> None:
-    """Hold received payments for their protection period and set the alarm for its end."""
+    """Hold received payments for their protection period and set a timer for its end."""
     payment_ids = each_once(chain.from_iterable(command.payment_ids for command in commands))
     orders, holds = steps.carry_out(
         "hold_funds", lambda step: _hold_payments(step, payment_ids, day_seconds=day_seconds)
@@ -73,7 +73,7 @@ def hold_funds(steps: Steps, commands: Sequence[HoldFunds], *, day_seconds: int)
 
 
 def release_hold(steps: Steps, commands: Sequence[ReleaseHold]) -> None:
-    """Make due holds withdrawable; an early alarm sleeps on, a late or second one changes nothing."""
+    """Release due holds. An early timer is rescheduled; a late or duplicate one changes nothing."""
     hold_ids = each_once(chain.from_iterable(command.hold_ids for command in commands))
     done = steps.carry_out("release_hold", lambda step: _release_due(step, hold_ids))
     for release_at, holds in Counter([release.hold.release_at for release in done.releases]).items():
@@ -119,7 +119,7 @@ def _hold_payments(step: Step, payment_ids: Sequence[UUID], *, day_seconds: int)
 
 @dataclass(frozen=True, slots=True)
 class _Released:
-    """What one step released, and what waits: for its credit, clocks that agree, room, or its time."""
+    """The outcome of one step: holds released, and holds that wait for credit, clock, exposure or time."""
 
     at: datetime
     releases: list[Release] = field(default_factory=list)
@@ -147,7 +147,7 @@ class _Released:
 
 
 def _release_due(step: Step, hold_ids: Sequence[UUID]) -> _Released:
-    """Release what is due of these holds; arm the alarm again for what is early."""
+    """Release the holds that are due and reschedule the timers that fired early."""
     done = _Released(step.now)
     limit = find_release_limit(step.connection)
     locked = store.lock_holds(step.connection, hold_ids)
@@ -174,7 +174,7 @@ def _release_due(step: Step, hold_ids: Sequence[UUID]) -> _Released:
 
 
 def _find_over_bound(step: Step, holds: Sequence[Hold]) -> Collection[UUID]:
-    """Return which holds must wait for room; asks only about those that go on their shop's word alone."""
+    """Return the holds over their shop's exposure limit; checks only due, unfunded `announced` holds."""
     on_word = [
         (hold.hold_id, ShopCurrency(hold.shop_id, hold.currency))
         for hold in holds
@@ -258,7 +258,7 @@ def _release(step: Step, releases: Sequence[Release]) -> None:
 
 
 def _sleep_until_clocks_agree(step: Step, hold_ids: Sequence[UUID]) -> None:
-    """Arm the alarm again for a while; the sweep leaves these alone until that has rung."""
+    """Reschedule the timer by `_CLOCK_PAUSE`; the reconciler skips these holds until it has fired."""
     step.command_for_each(
         ESCROW_RELEASE,
         hold_ids,
@@ -269,7 +269,7 @@ def _sleep_until_clocks_agree(step: Step, hold_ids: Sequence[UUID]) -> None:
 
 
 def _sleep_on(step: Step, early: dict[UUID, datetime]) -> None:
-    """Arm the alarm again for the remainder, one message for all that are due at the same moment."""
+    """Reschedule timers for the remaining time, grouping holds that are due at the same moment."""
     by_moment: dict[datetime, list[UUID]] = {}
     for hold_id, until in early.items():
         by_moment.setdefault(until, []).append(hold_id)

@@ -16,7 +16,7 @@ from ledger.ids import each_once
 from ledger.states import HoldState
 from workers.escrow.holds.decisions import Funding, Hold, NewHold, Part, Payment, Release
 
-# Finding a member by its value costs more than making the row that it stands in.
+# An enum lookup by value costs more than constructing the whole row.
 _STATES = {state.value: state for state in HoldState}
 _FUNDINGS = {funding.value: funding for funding in Funding}
 _SPLITS = Decoder(tuple[Part, ...])
@@ -37,7 +37,7 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
         """),
         {"ids": uuid_array(payment_ids)},
     ).all()
-    # Interned, a text that thousands of rows share is in memory once and compared by identity.
+    # Intern strings that thousands of rows share: each is stored once and compared by identity.
     return [
         Payment(
             payment_ids[index],
@@ -57,9 +57,9 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
 
 def insert_holds(connection: Connection, rows: Sequence[NewHold], *, optimistic: bool = False) -> set[UUID]:
     """
-    Insert holds that are not booked yet; return the ids of those that were. A repeat writes nothing.
+    Insert new holds and return the ids of those that already existed. A duplicate writes nothing.
 
-    With `optimistic` a repeat fails the transaction, see `Steps.carry_out`.
+    With `optimistic`, a duplicate fails the transaction; see `Steps.carry_out`.
     """
     ordered = sorted_by(rows, "hold_id.int")
     return {
@@ -96,7 +96,7 @@ def lock_holds(connection: Connection, hold_ids: Sequence[UUID]) -> list[Hold]:
         """),
         {"ids": ids},
     )
-    # A statement of its own: it sees what was committed while we waited for the locks.
+    # A separate statement, so that it sees what was committed while we waited for the locks.
     return [
         Hold(
             hold_id,
@@ -148,9 +148,9 @@ def lock_holds(connection: Connection, hold_ids: Sequence[UUID]) -> list[Hold]:
 
 def mark_released(connection: Connection, releases: Sequence[Release], *, now: datetime) -> None:
     """
-    Close locked holds. The table's own constraint refuses a time before `release_at`.
+    Mark locked holds as released. A table constraint rejects a time before `release_at`.
 
-    Those that no credit stands behind are marked: they count against their shop's bound.
+    Holds without a credit are flagged `is_unbacked` and count against their shop's exposure limit.
     """
     connection.execute(
         text("""
@@ -180,7 +180,7 @@ def mark_awaiting_room(connection: Connection, hold_ids: Sequence[UUID]) -> None
 
 
 def mark_rearmed(connection: Connection, hold_ids: Sequence[UUID], *, now: datetime) -> None:
-    """Note that an alarm is on its way again, so that the sweep leaves these alone for a while."""
+    """Record that the timers were rescheduled, so the reconciler skips these holds for a while."""
     connection.execute(
         text("UPDATE holds SET rearmed_at = :now WHERE hold_id = ANY(CAST(:ids AS uuid[]))"),
         {"ids": uuid_array(hold_ids), "now": now},

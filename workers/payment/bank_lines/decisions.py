@@ -1,4 +1,4 @@
-"""Which credit confirms which payment, and which debit takes which credit back: pure rules."""
+"""Pure rules for matching credits to payments and debits to the credits that they reverse."""
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -10,10 +10,10 @@ from uuid import UUID
 @dataclass(frozen=True, slots=True)
 class OpenCredit:
     """
-    Money at the bank that no payment has claimed; minor units, `reference` as it is compared.
+    An unmatched bank credit; minor units, `reference` normalized.
 
-    `shop_id` is the shop whose money it is, by its account or its reference. Where neither tells, it is
-    left for the shop that has neither, unless it `is_nobodys`.
+    `shop_id` is the owner, identified by account or reference. If neither identifies one, the credit can
+    match a shop that has no account or prefix, unless `is_nobodys` is set.
     """
 
     credit_id: UUID
@@ -23,24 +23,24 @@ class OpenCredit:
     shop_id: str | None = None
     is_nobodys: bool = False
     cash_account: str | None = None
-    # Of one that was freed of a wrong match: what its postings go by since, and what it was not for.
+    # Set when a wrong match is undone: the new cause id for postings, and the payments not to match again.
     match_id: UUID | None = None
     freed_from: frozenset[UUID] = frozenset()
 
     @property
     def cause_id(self) -> UUID:
-        """What the postings and the event of its match follow from."""
+        """The id from which the match's postings and event derive."""
         return self.match_id or self.credit_id
 
 
 @dataclass(frozen=True, slots=True)
 class UnfundedPayment:
     """
-    A payment that waits for the bank's word, or for a part that the bank has taken back of its money.
+    A payment that awaits its credit, or the re-credit of a partial chargeback.
 
-    `amount_minor` is what is missing, `order_minor` the order's; `reference` is as it is compared.
-    `takes_left` is whether credits that no account and no prefix assigns to a shop can be its money;
-    `short_minor` is what its shop bore of a shortage.
+    `amount_minor` is the missing amount and `order_minor` the order's total. `reference` is normalized.
+    `takes_left` is whether it can match credits that no account or prefix assigns to a shop. `short_minor` is
+    the shortage that its shop covered.
     """
 
     payment_id: UUID
@@ -62,11 +62,11 @@ class UnfundedPayment:
 @dataclass(frozen=True, slots=True)
 class Match:
     """
-    A credit and the payment that it confirms; `short_minor` is what it lacks, and the shop bears.
+    A credit and the payment that it confirms. `short_minor` is the shortage that the shop covers.
 
-    `surplus_minor` is what it is more than the order, and stays in suspense.
+    `surplus_minor` is the overpayment, which stays in suspense.
 
-    `told_by` is, of several credits that confirm a payment together, the one as which the shop is told.
+    If several credits confirm a payment together, `told_by` is the credit reported to the shop.
     """
 
     credit: OpenCredit
@@ -79,7 +79,7 @@ class Match:
 def leave_out_freed(
     credits_: Iterable[OpenCredit], payments: Collection[UnfundedPayment]
 ) -> list[OpenCredit]:
-    """Leave out credits that people have freed of the very payment that waits for their reference."""
+    """Drop credits that operators unmatched from the payment that is waiting on the same reference."""
     return [
         credit
         for credit in credits_
@@ -98,10 +98,9 @@ def decide_matches(credits_: Iterable[OpenCredit], payments: Iterable[UnfundedPa
     """
     Pair credits with the payments they confirm: same shop, reference, amount and currency.
 
-    A credit that is a shop's confirms that shop's payments only. For one that is left, several shops'
-    payments may wait, if they were received before their shops had an account or a prefix: it is nobody's
-    until there are credits for all of them, since a guess could release money that a buyer of another shop
-    has paid.
+    A credit with an owner confirms only that shop's payments. An unassigned credit may fit payments of
+    several shops, if those were received before the shops had an account or a prefix. It then stays unmatched
+    until there are credits for all of them: a guess could release money paid by another shop's buyer.
     """
     waiting: dict[_Key, list[UnfundedPayment]] = defaultdict(list)
     for payment in payments:
@@ -152,10 +151,10 @@ def decide_shortages(
     tolerances: Mapping[tuple[str, str], int],
 ) -> list[Match]:
     """
-    Pair payments with credits that lack no more of them than their shops bear; by (shop, currency).
+    Pair payments with underpaying credits within the shop's tolerance, keyed by (shop, currency).
 
-    Of several the one that lacks least. A credit that is no shop's by its account or reference confirms
-    nothing here where payments of several shops could be meant.
+    The smallest shortage wins. A credit that no account or reference assigns to a shop is skipped if it could
+    match payments of several shops.
     """
     waiting = [payment for payment in payments if not payment.lacks_a_part]
     matches: list[Match] = []
@@ -197,10 +196,10 @@ class OpenDebit:
 @dataclass(frozen=True, slots=True)
 class StandingCredit:
     """
-    A credit of which the bank has left something, and the payment that it pays, if any.
+    A credit that is not fully reversed, and its payment, if any.
 
-    The amount of `credit` is what it has left, `surplus_minor` of it in suspense; `gone_minor` went back
-    before. `may_be_parted` is False while a release before, which knows no parts, may still run.
+    The amount of `credit` is the remainder, of which `surplus_minor` is in suspense. `gone_minor` went back
+    earlier. `may_be_parted` is False while an older version without partial chargebacks may still run.
     """
 
     bank_id: str
@@ -216,9 +215,9 @@ class StandingCredit:
 @dataclass(frozen=True, slots=True)
 class TakenBack:
     """
-    A debit, the credit that it takes back, with what was left of it before, and the payment that it paid.
+    A debit, the credit that it reverses (with its prior remainder), and that credit's payment.
 
-    `surplus_minor` of it is of what was more than the order.
+    `surplus_minor` is the part of the debit taken from the overpayment.
     """
 
     debit: OpenDebit
@@ -232,7 +231,7 @@ class TakenBack:
 
 
 def take_of(debit: OpenDebit, credit: StandingCredit, surplus_minor: int) -> TakenBack:
-    """Take a debit off a credit: first off what is left of its surplus, which confirms nothing."""
+    """Deduct a debit from a credit, starting with the remaining surplus, which funds no order."""
     off_surplus = min(debit.amount_minor, surplus_minor)
     payment_id = None if off_surplus == debit.amount_minor else credit.payment_id
     return TakenBack(debit, credit.credit, payment_id, off_surplus)
@@ -240,20 +239,20 @@ def take_of(debit: OpenDebit, credit: StandingCredit, surplus_minor: int) -> Tak
 
 @dataclass(frozen=True, slots=True)
 class Credited:
-    """How much of an order's money stands, locked; minor units. None of an order that nothing confirms."""
+    """A locked order's credited amount; minor units. An unconfirmed order has none."""
 
     payment_id: UUID
     shop_id: str
     order_id: str
     amount_minor: int
     missing_minor: int
-    # What its shop bore, so that it was never credited.
+    # The shortage that the shop covered; the bank never credited it.
     short_minor: int = 0
     currency: str = ""
 
 
 def remaining_after(orders: Mapping[UUID, Credited], pairs: Iterable[TakenBack]) -> dict[UUID, int]:
-    """Return by debit what is still credited of its order once it has taken its part, one after the other."""
+    """Apply the debits in order; return, per debit, the amount of its order that remains credited."""
     left = {
         order.payment_id: order.amount_minor - order.missing_minor - order.short_minor
         for order in orders.values()
@@ -270,10 +269,10 @@ def decide_take_backs(debits: Iterable[OpenDebit], credits_: Iterable[StandingCr
     """
     Pair debits with the credits that they take back, wholly or in part: same bank, account and currency.
 
-    A debit that names a credit takes that one and no other, so those choose first. One that names none takes
-    all that is left of a credit of its reference: one that confirmed nothing before others, since a buyer who
-    paid twice gets the second payment back, and the order is left alone; else the only one that fits. Where
-    several do, or it is of another amount, which buyer's money went is for people to say.
+    A debit that names a credit matches only that credit, so such debits go first. Any other debit takes the
+    whole remainder of a credit with its reference. It prefers an unmatched credit: a buyer who paid twice
+    gets the second payment back and the order stays funded. Otherwise exactly one credit must fit. If several
+    fit, or the amount differs, operators decide.
     """
     standing: dict[tuple[str, str], list[StandingCredit]] = defaultdict(list)
     for credit in sorted(credits_, key=lambda c: (c.payment_id is not None, c.credit.credit_id)):
@@ -301,12 +300,12 @@ def decide_take_backs(debits: Iterable[OpenDebit], credits_: Iterable[StandingCr
 
 
 def _fits(debit: OpenDebit, credit: StandingCredit, left_minor: int) -> bool:
-    """Whether a debit of the same bank and currency takes a credit back of which so much is left."""
+    """Return whether a debit of the same bank and currency can reverse a credit with `left_minor` left."""
     # An account that either side lacks fits any.
     if debit.account and credit.account and debit.account != credit.account:
         return False
     if debit.takes_back is not None:
         is_part = debit.amount_minor < left_minor and credit.may_be_parted
         return debit.takes_back == credit.statement_line and (is_part or debit.amount_minor == left_minor)
-    # Without a reference it is about no buyer's payment in particular.
+    # A debit without a reference identifies no payment.
     return debit.amount_minor == left_minor and debit.reference == credit.credit.reference != ""

@@ -11,7 +11,7 @@ from infra.postgres.references import comparable_sql
 
 
 def find_told(connection: Connection, event_ids: Collection[UUID]) -> set[UUID]:
-    """Return those of these events that were told before."""
+    """Return the ids of those events that were already emitted."""
     return set(
         connection.execute(
             text("SELECT event_id FROM events WHERE event_id = ANY(CAST(:ids AS uuid[]))"),
@@ -47,7 +47,7 @@ _ON_REFERENCES: Final = f"""
 
 
 def find_tolerable(connection: Connection, credit_ids: Collection[UUID]) -> list[UUID]:
-    """Return those of these credits that lack no more of an order than its shop bears without being asked."""
+    """Return the credits that underpay an order by no more than its shop's tolerance."""
     return sorted(
         connection.execute(
             text(f"""
@@ -74,7 +74,7 @@ def find_tolerances(connection: Connection, shops: Iterable[str]) -> dict[tuple[
 
 
 def find_differing(connection: Connection, credit_ids: Collection[UUID]) -> list[Differing]:
-    """Return the one order of the shop whose money each of these credits is, where its amount is another."""
+    """Return the credits that identify exactly one order but differ from its expected amount."""
     return [
         Differing(
             row.credit_id, row.shop_id, row.order_id, row.amount_minor, row.expected_minor, row.currency

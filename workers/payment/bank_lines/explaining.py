@@ -1,8 +1,8 @@
 """
-Lines of a statement that are no buyer's payment and take none back: the house's own.
+Statement lines of the house itself: neither buyers' payments nor their reversals.
 
-They lie in suspense like any other, and leave it here: a transfer between two accounts of the house as what
-it is, and what is about our own instructions by the payout worker, which knows them.
+These lines enter suspense like any other. Transfers between two house accounts are booked here. Lines about
+our own bank instructions go to the payout worker, which knows those instructions.
 """
 
 from collections.abc import Sequence
@@ -33,13 +33,13 @@ class Line:
     cash_account: str
 
 
-# What is in suspense, of either table.
+# Per table, the condition for a line in suspense.
 _LYING = {
     "bank_credits": "payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL",
     "bank_debits": "credit_id IS NULL AND booked_as IS NULL",
 }
 _ID_OF = {"bank_credits": "credit_id", "bank_debits": "debit_id"}
-# What takes a line out of suspense, and what it is then.
+# Per table, the posting that clears suspense and the posting that books the transfer.
 _OWN = {
     "bank_credits": (PostingKind.CREDIT_CLAIMED, PostingKind.CASH_ARRIVED),
     "bank_debits": (PostingKind.DEBIT_EXPLAINED, PostingKind.CASH_LEFT),
@@ -47,7 +47,7 @@ _OWN = {
 
 
 def explain_lines(step: Step, table: str, line_ids: Sequence[UUID]) -> None:
-    """Book own transfers among these lines, and have those compared that are about our instructions."""
+    """Book transfers between house accounts; send lines about our instructions to the payout worker."""
     if not line_ids:
         return
     for line in _take_own_transfers(step.connection, table, line_ids):
@@ -82,7 +82,7 @@ def explain_waiting(step: Step, account_key: str) -> None:
 
 
 def count_since_opening(step: Step, *, bank_id: str, account_key: str, currency: str, after: date) -> None:
-    """Put lines on a new account that were told of it before, from the day after its opening on."""
+    """Assign previously reported lines to a new account, starting the day after its opening."""
     on_account = f"(bank_id, currency) = (:bank, :currency) AND {comparable_sql('account')} = :key"
     found = step.connection.execute(
         text(f"""
@@ -97,7 +97,7 @@ def count_since_opening(step: Step, *, bank_id: str, account_key: str, currency:
 
 
 def name_accounts(step: Step, table: str, line_ids: Sequence[UUID]) -> None:
-    """Move the cash of lines whose account was told later to it, from what names no account."""
+    """Move a line's cash from unassigned cash to its account, once that account is known."""
     arrives, leaves = PostingKind.CASH_ARRIVED, PostingKind.CASH_LEFT
     for line in step.connection.execute(
         text(f"""
@@ -110,7 +110,7 @@ def name_accounts(step: Step, table: str, line_ids: Sequence[UUID]) -> None:
         """),
         {"ids": list(line_ids)},
     ):
-        # What a debit took from no account is given back there, and taken from its own.
+        # For a debit, restore the unassigned cash and charge the debit's own account.
         into, out_of = (line.cash_account, None) if table == "bank_credits" else (None, line.cash_account)
         cause = derive_id("account_told", line.id)
         step.post(

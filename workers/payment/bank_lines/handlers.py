@@ -36,15 +36,15 @@ Line = TypeVar("Line", told_lines.NewCredit, told_lines.NewDebit)
 log = structlog.get_logger(__name__)
 
 # A payment and its credit may commit at the same moment without seeing each other; this much later
-# both are visible, and matching is tried once more. The sweep does the same for anything older.
+# both are visible, and matching is tried once more. The reconciler does the same for anything older.
 _MATCH_AGAIN_MS = 1000
 
 
 def receive_bank_events(steps: Steps, events: Sequence[InboundEvent]) -> None:
     """
-    Book `bank.credited` and `bank.debited` events, and write down the statements that banks close.
+    Book `bank.credited` and `bank.debited` events, and record closed statements.
 
-    A credit confirms its payment or lies in suspense; a debit takes a credit back, with what it confirmed.
+    A credit confirms its payment or goes to suspense. A debit reverses a credit and its confirmation.
     """
     at_wrong_bank: list[UUID] = []
     unexplained: list[UUID] = []
@@ -63,9 +63,9 @@ def receive_bank_events(steps: Steps, events: Sequence[InboundEvent]) -> None:
 
 def match_credits(steps: Steps, commands: Sequence[MatchCredits]) -> None:
     """
-    Try again to find the payments of credits in suspense, and the debits that came before their credit.
+    Retry matching for credits in suspense, and for debits that arrived before their credit.
 
-    What still lacks a little is accepted where its shop bears that.
+    A small underpayment is accepted if the shop covers the shortage.
     """
     credit_ids = [credit_id for command in commands for credit_id in command.credit_ids]
     with steps.begin("match_credits") as step:
@@ -165,7 +165,7 @@ def _on_accounts(
 
 
 def _unusual(rows: Sequence[told_lines.NewCredit] | Sequence[told_lines.NewDebit]) -> list[UUID]:
-    """Return lines that say what they are: neither a buyer's payment nor a reversal."""
+    """Return the lines whose stated kind is neither a buyer's payment nor a reversal."""
     return [
         row.credit_id if isinstance(row, told_lines.NewCredit) else row.debit_id
         for row in rows
@@ -180,9 +180,9 @@ def _tell_again(
     row_of: Callable[[InboundEvent, datetime], Line],
 ) -> list[UUID]:
     """
-    Fill in what banks tell later of lines that are known; return the ids of those that changed.
+    Fill in late details of known statement lines; return the ids of the lines that changed.
 
-    A line of other content is refused, once for each event.
+    A line with conflicting content is refused, once per event.
     """
     if not events:
         return []
@@ -210,7 +210,7 @@ def _tell_again(
 
 
 def _receive_debits(step: Step, fresh: Sequence[InboundEvent], again: Sequence[InboundEvent]) -> list[UUID]:
-    """Book debits; return those whose credit is not known, which suspense owes until it comes."""
+    """Book debits. Return those with no known credit; they are charged to suspense until it arrives."""
     rows = {row.debit_id: (event, row) for event, row in _on_accounts(step, fresh, _debit_row)}
     written = told_lines.insert_debits(step.connection, [row for _, row in rows.values()])
     left_out = [event for debit_id, (event, _) in rows.items() if debit_id not in written]
@@ -232,7 +232,7 @@ def _receive_debits(step: Step, fresh: Sequence[InboundEvent], again: Sequence[I
 
 
 def _line_id(kind: str, event: InboundEvent, line: BankLine) -> UUID:
-    """Compute the id of a statement's line, from which that of what is told of it follows."""
+    """Derive a statement line's id, from which the ids of its events derive."""
     (id_,) = dated_key_ids(kind, [(event.sender_id, line.statement_line)], [line.booked_at])
     return id_
 

@@ -1,7 +1,7 @@
 """
-What operators book in the books of the house: lines of a statement that are no shop's, and cash of before.
+Manual bookings for the house: statement lines that belong to no shop, and unassigned cash.
 
-A line that lies in suspense becomes a cost, an income, or money of the house's own, once.
+A line in suspense is booked once, as a cost, as income or as the house's own funds.
 """
 
 from dataclasses import dataclass
@@ -16,7 +16,7 @@ from ledger.accounts import HOUSE, NO_SELLER
 from ledger.ids import derive_id, key_id
 from ledger.postings import Posting, PostingKind
 
-# What was sent back of a credit may come again, and would lie there beside what is booked.
+# Money sent back to a payer may bounce, and would then be in suspense next to the booked amount.
 _CREDIT_LIES: Final = """
     payment_id IS NULL AND taken_back_at IS NULL AND NOT EXISTS (
         SELECT FROM credit_returns AS r WHERE r.credit_id = bank_credits.credit_id
@@ -25,7 +25,7 @@ _CREDIT_LIES: Final = """
 
 
 class BookedAs(StrEnum):
-    """What two operators may say that a line is."""
+    """The categories that operators may assign to a line, under dual control."""
 
     CHARGE = "charge"
     INTEREST = "interest"
@@ -40,7 +40,7 @@ class CannotBook(Exception):
 
 @dataclass(frozen=True, slots=True)
 class BookedLine:
-    """A line as it is booked now; minor units. `again` where it was so already."""
+    """A line as it is booked now; minor units. `again` marks a repeat."""
 
     line_id: UUID
     amount_minor: int
@@ -95,12 +95,12 @@ def book_line(step: Step, *, bank_id: str, statement_line: str, as_: BookedAs) -
 
 def assign_cash(step: Step, *, cash_account: str, currency: str, amount_minor: int, name: str) -> bool:
     """
-    Say that so much of the cash that names no account lies on this one; False if that was said before.
+    Move unassigned cash to this account. Return False if this assignment was already booked.
 
-    For what was booked before the account was registered. `name` tells one such word from another.
+    Used for cash booked before the account was registered. `name` is the idempotency key.
 
     Raises:
-        CannotBook: less than that names no account.
+        CannotBook: there is not enough unassigned cash.
     """
     cause = key_id("cash_assigned", cash_account, name)
     known = step.connection.execute(

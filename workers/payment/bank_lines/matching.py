@@ -35,12 +35,12 @@ def take_back(
     arrived_now: Collection[UUID] = (),
 ) -> set[UUID]:
     """
-    Take back of credits what debits do, all or a part; return those debits.
+    Match debits to credits and book the full or partial reversals; return the matched debits.
 
-    Looks at debits of these references, as they are compared, at those that name these statement lines, and
-    at `debit_ids`. `arrived_now` are debits of this same transaction. An older one came before its credit
-    and lies as a debt in suspense, which the credit makes good. Locks debits, then credits, then payments,
-    the latter two as matching does, so that they cannot deadlock; then refunds of these payments.
+    Considers debits with these normalized references, debits that name these statement lines, and
+    `debit_ids`. `arrived_now` are debits of this transaction. An older debit arrived before its credit and is
+    a debt in suspense, which the credit clears. Lock order: debits, credits, payments, then the payments'
+    refunds. Matching also locks credits before payments, so the two cannot deadlock.
     """
     debits = store.lock_open_debits(step.connection, references, lines=lines, debit_ids=debit_ids)
     if not debits:
@@ -57,10 +57,10 @@ def take_back(
 
 def book_taken_back(step: Step, pairs: Sequence[TakenBack], *, arrived_now: Collection[UUID] = ()) -> None:
     """
-    Book what debits take back of credits, all of them locked.
+    Book the reversal of credits by debits. The caller has locked both.
 
-    What is left of an order's money stays confirmed; of which holds the part is, the escrow worker says.
-    Until then nothing of the order leaves.
+    The rest of an order's money stays confirmed. The escrow worker allocates the chargeback to holds; until
+    then none of the order's money leaves.
     """
     if not pairs:
         return
@@ -95,7 +95,7 @@ def _give_back_shortages(
     pairs: Sequence[TakenBack],
     remaining: Mapping[UUID, int],
 ) -> None:
-    """An order of which nothing is left waits for all of its amount, so its shop bears none of it."""
+    """Return the covered shortage to the shop when an order is fully charged back."""
     # Of several debits the last leaves nothing.
     emptied_by = {
         pair.payment_id: pair.debit.debit_id
@@ -118,7 +118,7 @@ def _give_back_shortages(
 
 
 def let_go(step: Step, debits: Sequence[OpenDebit]) -> None:
-    """Let orders go on that waited since one of these debits could have been of their credit."""
+    """Wake orders that were blocked because one of these debits might have reversed their credit."""
     if debits:
         wake(
             step,
@@ -156,12 +156,11 @@ def match_references(
     step: Step, references: set[str], *, arrived_now: Collection[UUID] = (), shortages_follow: bool = False
 ) -> set[UUID]:
     """
-    Confirm payments by credits of these references, as they are compared; return the credits that found
-    theirs.
+    Match credits with these normalized references to payments; return the matched credits.
 
-    Credits that did not arrive in this same transaction lie in suspense and are claimed from there. What a
-    shop may bear of a shortage is asked when all of this is committed: by the caller if `shortages_follow`.
-    Locks credits before payments, each in id order, so that two matchers cannot deadlock.
+    Credits from earlier transactions are taken out of suspense. Shortages are decided after this transaction
+    commits, by the caller if `shortages_follow`. Locks credits before payments, each in id order, so that two
+    matchers cannot deadlock.
     """
     open_credits = store.lock_open_credits(step.connection, references)
     if not open_credits:
@@ -179,7 +178,7 @@ def match_references(
 
 
 def tell_differing(step: Step, credit_ids: Sequence[UUID]) -> None:
-    """Tell shops, once a credit, that money came on an order's reference with another amount."""
+    """Notify shops, once per credit, of a credit with an order's reference but a different amount."""
     if not credit_ids:
         return
     event_ids = {derive_id("order_payment_differs", credit_id): credit_id for credit_id in credit_ids}

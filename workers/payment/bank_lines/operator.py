@@ -1,4 +1,4 @@
-"""What operators say about lines in suspense: whose a credit is, and what a debit takes back."""
+"""Manual matching of lines in suspense: a credit to its order, a debit to the credit that it reverses."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -18,15 +18,15 @@ from workers.payment.bank_lines.shortages import lock_bearable
 
 
 class CannotAssign(Exception):
-    """The credit can't confirm that order; the sentence says why, and nothing was changed."""
+    """The credit can't confirm that order; the message says why, and nothing was changed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Assigned:
     """
-    A credit that confirms an order; minor units. `again` where it was so already.
+    A credit that confirms an order; minor units. `again` marks a repeat.
 
-    `short_minor` is what it lacks, and the shop bears; `surplus_minor` what is more, and lies in suspense.
+    `short_minor` is the shortage that the shop covers; `surplus_minor` is the overpayment, in suspense.
     """
 
     credit_id: UUID
@@ -62,9 +62,9 @@ def assign_credit(step: Step, *, bank_id: str, statement_line: str, shop_id: str
 
 def accept_credit(step: Step, *, bank_id: str, statement_line: str, shop_id: str, order_id: str) -> Assigned:
     """
-    Confirm an order by a credit that is not its amount.
+    Confirm an order with a credit of a different amount.
 
-    What it lacks the shop bears out of its fees; what it is more lies in suspense further, under its line.
+    The shop covers a shortage from its fees. An overpayment stays in suspense under the credit's line.
 
     Raises:
         CannotAssign: as `assign_credit` does; it is the order's amount, or the fees can't bear what it lacks.
@@ -88,7 +88,7 @@ def combine_credits(
     """
     Confirm an order by several credits together, as `accept_credit` does by one.
 
-    What is more than the order lies in suspense under the line of the largest.
+    An overpayment stays in suspense under the largest credit's line.
 
     Raises:
         CannotAssign: as `accept_credit` does of each, or one of them is not needed.
@@ -187,7 +187,7 @@ def _refuse_what_fees_cannot_bear(step: Step, shop_id: str, currency: str, short
 def _confirm(
     step: Step, credit: Row[Any], payment: Row[Any], short_minor: int, others: Sequence[Row[Any]] = ()
 ) -> None:
-    """Confirm an order; of a shortage below 0 `credit` has the surplus."""
+    """Confirm an order. A negative `short_minor` is a surplus, which is recorded on `credit`."""
     step.connection.execute(
         text("""
             UPDATE bank_credits SET assigned_payment_id = :payment,
@@ -247,13 +247,13 @@ def _unfunded_payment(payment: Row[Any]) -> UnfundedPayment:
 
 
 class CannotDecide(Exception):
-    """The debit is decided, or can't be decided so; the sentence says why, and nothing was changed."""
+    """The debit is decided, or can't be decided so; the message says why, and nothing was changed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Decided:
     """
-    A debit as it is decided now; minor units. `again` where it was so already.
+    A debit as it is decided now; minor units. `again` marks a repeat.
 
     `cost_minor` is what it took beyond what was left of its credit, booked just now as a cost of the house.
     """
@@ -267,11 +267,11 @@ class Decided:
 
 def decide_debit(step: Step, *, bank_id: str, statement_line: str, takes_back: str | None) -> Decided:
     """
-    Say which credit a debit takes back, by its statement line, or (None) that it takes none.
+    Record which credit a debit reverses, by statement line; None means that it reverses none.
 
-    What it takes is booked as if the bank had named it. Where a part of the credit had gone back before, the
-    payer has that twice, and the house bears it. One that takes nothing lies in suspense further, and holds
-    no order back. Locks the debit before the credit, as take-backs do.
+    The reversal is booked as if the bank had named the credit. If part of the credit went back earlier, the
+    payer has that part twice and the house bears the cost. A debit that reverses nothing stays in suspense
+    and blocks no order. Locks the debit before the credit, as `take_back` does.
 
     Raises:
         CannotDecide: there is no such debit or credit, it has another credit, or is more than that brought.

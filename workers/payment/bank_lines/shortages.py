@@ -1,7 +1,7 @@
 """
-Credits that lack a little of their order's amount: the shop bears it out of its fees, or nobody does.
+Small underpayments: the shop covers the shortage from its fees, or the credit is not accepted.
 
-In a step of their own: what a shop's own money is has to be committed before it is judged.
+Runs in a separate unit of work, because the platform balance must be committed before it is checked.
 """
 
 from collections.abc import Iterable, Sequence
@@ -21,7 +21,7 @@ Purse = tuple[str, str]
 
 def lock_bearable(step: Step, purses: Iterable[Purse]) -> dict[Purse, int]:
     """
-    Return how much of shortages the fees of shops can bear, in minor units; in key order.
+    Lock platform balances in key order; return the shortage that each shop's fees can cover (minor units).
 
     No fees are paid out between this and the end of the transaction.
     """
@@ -34,7 +34,7 @@ def lock_bearable(step: Step, purses: Iterable[Purse]) -> dict[Purse, int]:
 
 
 def accept_small_shortages(step: Step, credit_ids: Sequence[UUID]) -> None:
-    """Confirm orders by credits that lack no more than their shops bear and can; tell shops of the others."""
+    """Accept shortages within the shop's tolerance and payable fees; notify shops of the other credits."""
     references, _ = store.find_references(step.connection, credit_ids)
     credits_ = store.lock_open_credits(step.connection, references)
     payments = store.lock_unfunded_payments(step.connection, references) if credits_ else []

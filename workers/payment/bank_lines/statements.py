@@ -14,10 +14,10 @@ from schemas.reasons import Reason
 from workers.intake import Rejection, conflict_id, refuse
 from workers.payment.bank_lines.told_statements import find_statements
 
-# Bank, account as it is compared, statement.
+# Bank, normalized account, statement.
 StatementKey = tuple[str, str, str]
 
-# What may not differ when a statement is told again.
+# Fields that must be equal when a statement is reported again.
 _CONTENT: Final = (
     *("sequence", "first_day", "last_day", "currency"),
     *("opening_minor", "closing_minor", "credits_minor", "debits_minor", "entries"),
@@ -34,7 +34,7 @@ def receive_statements(step: Step, events: Sequence[InboundEvent], *, rejection:
     """
     Write down statements that are new; one that is known with other content is refused.
 
-    No statement may stand twice in one call.
+    No statement may appear twice in one call.
     """
     by_key = {statement_key(event): event for event in events}
     if not by_key:

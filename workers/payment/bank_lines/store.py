@@ -1,4 +1,4 @@
-"""SQL by which credits and debits find the payments that they confirm, and lose them again."""
+"""SQL for matching credits to payments and for reversing them with debits."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime
@@ -70,10 +70,9 @@ def lock_open_debits(
     also_decided: bool = False,
 ) -> list[OpenDebit]:
     """
-    Lock debits whose credit has not come yet, in id order: of these references, that name these lines, or
-    by id.
+    Lock unmatched debits in id order, selected by reference, by the line that they name, or by id.
 
-    Only those that take a credit back; of which people said that they take none, only with `also_decided`.
+    Only reversals qualify. Debits that operators marked `takes_nothing` need `also_decided`.
     """
     return [
         OpenDebit(
@@ -120,10 +119,9 @@ def mark_taken_back(
     connection: Connection, pairs: Sequence[TakenBack], remaining: Mapping[UUID, int], *, now: datetime
 ) -> None:
     """
-    Note what the bank took back of credits, and of the orders that they pay.
+    Record chargebacks on credits and on their orders.
 
-    `remaining` is by debit what is still credited of its order: one of which nothing is left is not
-    confirmed.
+    `remaining` maps each debit to its order's remaining credit. An order with none becomes unconfirmed.
     """
     connection.execute(
         text("""
@@ -186,7 +184,7 @@ def _mark_left(
 
 
 def lock_credited(connection: Connection, payment_ids: Sequence[UUID]) -> dict[UUID, Credited]:
-    """Lock payments in id order until the transaction ends, and read how much of each stands."""
+    """Lock payments in id order until the transaction ends, and read their credited amounts."""
     return {
         row.payment_id: Credited(
             row.payment_id,
@@ -209,7 +207,7 @@ def lock_credited(connection: Connection, payment_ids: Sequence[UUID]) -> dict[U
 
 
 def lock_open_refunds(connection: Connection, payment_ids: Sequence[UUID]) -> None:
-    """Lock refunds of these payments that the bank may still be told of, in id order."""
+    """Lock refunds of these payments that may still be sent to the bank, in id order."""
     connection.execute(
         text("""
             SELECT 1 FROM refunds
@@ -268,7 +266,7 @@ def hold_back_refunds(connection: Connection, payment_ids: Sequence[UUID], *, no
 
 
 def find_references(connection: Connection, credit_ids: Sequence[UUID]) -> tuple[set[str], set[str]]:
-    """Return references, as they are compared, and lines of credits that the bank has not taken back."""
+    """Return normalized references and lines of credits that the bank has not taken back."""
     rows = connection.execute(
         text(f"""
             SELECT {_REFERENCE} AS reference, statement_line FROM bank_credits
@@ -322,7 +320,7 @@ def lock_open_credits(connection: Connection, references: Iterable[str]) -> list
 
 
 def lock_unfunded_payments(connection: Connection, references: Iterable[str]) -> list[UnfundedPayment]:
-    """Lock payments that wait for the bank's word, in id order, until the transaction ends."""
+    """Lock payments that await a bank credit, in id order, until the transaction ends."""
     return [
         UnfundedPayment(
             row.payment_id,

@@ -1,4 +1,4 @@
-"""SQL of the lines that banks report, as they are told: written once, filled in when they are told again."""
+"""SQL for statement lines: inserted once, and filled in when the bank reports them again."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, fields
@@ -12,7 +12,7 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import bank_credits, bank_debits
 from ledger.references import comparable
 
-# Amount, currency and reference: all that may not differ when a line is told twice.
+# Amount, currency and reference: these must be equal when a line is reported twice.
 LineContent = tuple[int, str, str]
 
 _ID_OF: Final = {"bank_credits": "credit_id", "bank_debits": "debit_id"}
@@ -32,7 +32,7 @@ _TYPES: Final = {"value_date": "date"}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _NewLine:
-    """What is kept of any line; what a bank may tell later is None until it does."""
+    """Fields common to all lines. Details that a bank may report later are None until then."""
 
     bank_id: str
     statement_line: str
@@ -78,7 +78,7 @@ class NewDebit(_NewLine):
 def find_cash_accounts(
     connection: Connection, rows: Iterable[NewCredit | NewDebit]
 ) -> dict[tuple[str, str, str], str]:
-    """Return the registered accounts that lines name, by bank, number as it is compared, and currency."""
+    """Return the registered accounts that lines name, by bank, normalized number, and currency."""
     named = sorted({(row.bank_id, comparable(row.account)) for row in rows if row.account})
     if not named:
         return {}
@@ -143,9 +143,9 @@ def find_contents(
 
 def fill_in(connection: Connection, table: str, rows: Sequence[NewCredit] | Sequence[NewDebit]) -> list[UUID]:
     """
-    Add to known lines of the same content what was not told yet; return the ids of those that changed.
+    Fill the empty fields of known lines with the same content; return the ids of those that changed.
 
-    What was told is never changed. The caller has locked the lines.
+    Existing values are never overwritten. The caller has locked the lines.
     """
     names = [*_TOLD_LATER, *_OWN_TOLD_LATER[table]]
     given = {name: [_told(getattr(row, name)) for row in rows] for name in names}

@@ -8,7 +8,7 @@ from sqlalchemy import Connection, text
 def find_statements(
     connection: Connection, keys: Collection[tuple[str, str, str]]
 ) -> dict[tuple[str, str, str], Mapping[str, object]]:
-    """Return what known statements say, by bank, account as it is compared, and statement."""
+    """Return stored statements, keyed by bank, normalized account and statement id."""
     if not keys:
         return {}
     return {

@@ -1,4 +1,4 @@
-"""What two operators undo: a credit that confirmed an order which it was not for."""
+"""Undo a wrong match between a credit and an order, under dual control."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -34,10 +34,10 @@ class Undone:
 
 def undo_match(step: Step, *, bank_id: str, statement_line: str) -> Undone:
     """
-    Free a credit of its order, and with it the others that confirm that order.
+    Unmatch a credit from its order, along with all other credits that confirm the order.
 
-    They are never matched to it again by themselves. Locks credits, then the payment, refunds and holds:
-    nothing is released or handed over meanwhile.
+    These credits are never matched to that order automatically again. Locks credits, then the payment,
+    refunds and holds, so nothing is released or sent to the bank meanwhile.
 
     Raises:
         CannotUndo: it confirms no order; something of that was released, refunded or taken back.
@@ -88,7 +88,7 @@ def undo_match(step: Step, *, bank_id: str, statement_line: str) -> Undone:
 
 
 def _free(step: Step, credit: Row[Any], order: Credited) -> UUID:
-    """Put a credit back into suspense; return what its postings go by from now on."""
+    """Put a credit back into suspense; return the new cause id for its postings."""
     freed = match_undone_id(credit.credit_id, len(credit.freed_from))
     step.post(
         Posting(

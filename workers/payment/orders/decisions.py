@@ -1,4 +1,4 @@
-"""Whether an order is taken: pure rules."""
+"""Pure rules for accepting or refusing an order."""
 
 from collections.abc import Sequence
 
@@ -25,7 +25,7 @@ def decide_payment(
 
 
 def begins_with(reference: str, prefixes: Sequence[str]) -> bool:
-    """Whether a reference, as it is compared, begins with one of these prefixes."""
+    """Return whether a normalized reference begins with one of these prefixes."""
     return identifying_part(reference).startswith(tuple(prefixes))
 
 
@@ -33,10 +33,10 @@ def find_fault(
     reference: str, *, own_prefixes: Sequence[str], is_anothers: bool, in_grace: bool
 ) -> str | None:
     """
-    Say why a credit with this reference could not be the shop's; None if it can.
+    Return why a credit with this reference could not belong to the shop, or None if it can.
 
-    `reference` is as it is compared, `own_prefixes` are those that stand, `is_anothers` is whether it
-    begins with another shop's prefix, and `in_grace` whether the shop's orders may still do without its own.
+    `reference` is normalized. `own_prefixes` are the shop's active prefixes. `is_anothers` means that the
+    reference begins with another shop's prefix. `in_grace` means that the shop may still omit its prefix.
     """
     if not reference:
         return "bank_reference: it is blank"

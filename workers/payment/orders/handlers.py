@@ -32,7 +32,7 @@ from workers.refusals import Refused
 from workers.rounds import in_rounds
 
 _RECEIVED = PostingKind.PAYMENT_RECEIVED
-# An order that has been read, either way.
+# The two types that a parsed order can have.
 _ORDERS = (UsualOrder, OrderPaid)
 
 
@@ -81,7 +81,7 @@ def _find_known(connection: Connection, event: InboundEvent) -> Known | None:
         "bank_reference": order.bank_reference,
         "splits": json.loads(order.splits_json()),
     }
-    # What the order asked for is not kept, only what was agreed.
+    # Only the effective protection period is stored, not the requested one.
     return Known(event_id, first_difference(content, said) or "protection_days")
 
 
@@ -124,10 +124,10 @@ def _find_faults(
     step: Step, orders: Sequence[store.NewPayment], shops: Mapping[str, store.ShopTerms]
 ) -> dict[int, str]:
     """
-    Say what is wrong with the references of orders, by their positions.
+    Return the errors in the orders' references, keyed by position.
 
-    Prefixes of other shops are asked for only where an order does not begin with one of its shop's own. An
-    order that is known was judged when it came.
+    Other shops' prefixes are queried only for references without a prefix of their own shop. Known orders are
+    skipped: they were validated on arrival.
     """
     # Where nobody has prefixes, only a blank reference is wrong.
     prefixes_exist = any(shop.prefixes or shop.others_have_prefixes for shop in shops.values())
@@ -168,7 +168,7 @@ def _refuse_references(step: Step, faults: Sequence[tuple[InboundEvent, str]]) -
 def _judge_orders(
     events: Sequence[InboundEvent], shops: Mapping[str, store.ShopTerms], now: datetime
 ) -> list[store.NewPayment]:
-    """Make the rows of new orders; a database that has forgotten one gives it the same id again."""
+    """Build the rows of new orders. Ids are deterministic, so an order lost in a restore keeps its id."""
 
     @cache
     def judge(shop_id: str, asked_days: int | None) -> tuple[str, Reason | None, int]:
@@ -192,7 +192,7 @@ def _judge_orders(
         ((event.sender_id, order.order_id) for event, order in zip(events, orders, strict=True)),
         [order.paid_at for order in orders],
     )
-    # In the order of its fields: by position is quicker, for every order.
+    # Positional arguments, in field order, are faster, and this runs for every order.
     return [
         store.NewPayment(
             payment_id,
@@ -220,7 +220,7 @@ def _judge_orders(
 def _settle_left_out(
     step: Step, left_out: Sequence[tuple[InboundEvent, store.NewPayment]]
 ) -> list[store.NewPayment]:
-    """Answer orders that met a unique key; return those refused for their bank reference, now booked so."""
+    """Answer orders that hit a unique key. Book and return those rejected for a duplicate bank reference."""
     known = store.find_contents(step.connection, ((row.shop_id, row.order_id) for _, row in left_out))
     conflicts: list[InboundEvent] = []
     reference_taken: list[store.NewPayment] = []

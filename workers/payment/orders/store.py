@@ -42,7 +42,7 @@ class NewPayment(Struct, frozen=True, gc=False):
 @dataclass(frozen=True, slots=True)
 class ShopTerms:
     """
-    What was agreed with a shop.
+    A shop's agreed terms.
 
     `others_have_prefixes` is whether a reference may begin with another shop's prefix, and `unkeyed_exist`
     whether any shop has an order of 0.1.0, see `find_unkeyed_repeats`.
@@ -86,7 +86,7 @@ def find_shop_terms(connection: Connection, shop_ids: Iterable[str]) -> dict[str
 
 
 def find_prefix_owners(connection: Connection, references: Iterable[str]) -> dict[str, str]:
-    """Return the shop whose prefix each of these references, as they are compared, begins with."""
+    """Map each normalized reference to the shop that owns its prefix."""
     return {
         row.reference: row.shop_id
         for row in connection.execute(
@@ -102,7 +102,7 @@ def find_prefix_owners(connection: Connection, references: Iterable[str]) -> dic
 
 
 def find_unkeyed_repeats(connection: Connection, rows: Sequence[NewPayment]) -> set[UUID]:
-    """Return which accepted orders have the reference of one of 0.1.0, which no unique index would refuse."""
+    """Return accepted orders that reuse the reference of a 0.1.0 order; no unique index catches these."""
     taken = {
         (row.shop_id, row.reference)
         for row in connection.execute(
@@ -126,7 +126,7 @@ def insert_payments(
     """
     Insert payments whose order is new and whose bank reference is free; return the ids left out.
 
-    With `optimistic` any other fails the transaction, see `Steps.carry_out`.
+    With `optimistic`, a duplicate fails the transaction; see `Steps.carry_out`.
     """
     ordered = sorted_by(rows, "shop_id", "order_id")
     return {
@@ -143,7 +143,7 @@ def insert_payments(
 
 
 def find_order(connection: Connection, shop_id: str, order_id: str) -> tuple[str, dict[str, object]] | None:
-    """Return which event made an order, and what it says, in the order of its fields."""
+    """Return the id of the event that created an order, and the order's content in field order."""
     row = connection.execute(
         text("""
             SELECT event_id, buyer_id, amount_minor, currency, paid_at, bank_reference, splits

@@ -8,7 +8,7 @@ from ledger.names import is_same_person
 
 @dataclass(frozen=True, slots=True)
 class Proposed:
-    """What one operator proposed to pay of all that a seller had in a currency; minor units."""
+    """The maker's proposal to pay out a seller's whole balance in one currency; minor units."""
 
     currency: str
     amount_minor: int

@@ -45,9 +45,9 @@ def propose_seller_payout(
     step: Step, payee: Payee, *, by: str, why: str, cooling_off: timedelta, notice: timedelta
 ) -> dict[UUID, Proposed]:
     """
-    Propose to pay a seller all that is withdrawable, a payout a currency; the shop is told.
+    Propose to pay out a seller's withdrawable balance, one payout per currency, and notify the shop.
 
-    What was proposed to the same destination before stands, with its time; to another one it begins anew.
+    An earlier proposal for the same destination stays, with its notice period; one for another is replaced.
 
     Raises:
         CannotPaySeller: the shop is not closing, no password has confirmed the destination, it still cools
@@ -136,7 +136,7 @@ def reject_seller_payout(step: Step, payee: Payee, *, by: str, why: str) -> dict
 
 
 def _lock(step: Step, payee: Payee) -> None:
-    """Lock the seller, as whoever judges a withdrawal does, and look whether the shop is closing."""
+    """Check that the shop is closing, and take the same seller lock as a withdrawal decision."""
     state = step.connection.execute(
         text(f"SELECT {SHOP_STATE} FROM shops WHERE shop_id = :shop"), {"shop": payee.shop_id}
     ).scalar_one_or_none()
@@ -150,7 +150,7 @@ def _lock(step: Step, payee: Payee) -> None:
 
 
 def _refuse_fresh_destination(step: Step, payee: Payee, cooling_off: timedelta) -> None:
-    """Pay only to where a password has once said that money may go, and what nobody has changed of late."""
+    """Refuse a destination that no password has confirmed, or that is still cooling off."""
     asked = Withdrawal(UUID(int=0), payee.shop_id, "", "", payee.seller_id, 0, "", payee.destination_id)
     changes = find_changes(step.connection, [asked]).get((*payee.seller, payee.destination_id))
     if changes is None:
@@ -247,7 +247,7 @@ def _mark(
 
 
 def _write_withdrawal(step: Step, payee: Payee, payout_id: UUID, paid: Proposed) -> Withdrawal:
-    """Write the withdrawal that no seller asked for; it is called by its payout's id, as no shop's can be."""
+    """Insert an operator-initiated withdrawal; its id is the payout id, which no shop's id can equal."""
     withdrawal = Withdrawal(
         payout_id,
         payee.shop_id,

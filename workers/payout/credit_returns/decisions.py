@@ -1,4 +1,4 @@
-"""Which credits a refund is sent back by, and whose parts of it go with each: pure rules."""
+"""Allocate a refund to the credits that it returns, and its parts to each credit: pure rules."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

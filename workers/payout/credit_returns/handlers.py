@@ -1,7 +1,8 @@
 """
-Send credits back to whoever paid them, with the same life as a refund.
+Return credits to their payers, with the same life cycle as a refund.
 
-Until the bank has done it the money lies in suspense; what fails, or comes back, lies there again.
+The money stays in suspense until the bank settles the return, and goes back there if the return fails or is
+itself returned.
 """
 
 from collections.abc import Iterator, Sequence
@@ -23,14 +24,14 @@ from workers.payout.transfers import life_cycle
 from workers.payout.transfers.answered import book_answers
 from workers.payout.transfers.life_cycle import Booked, LifeCycle, TransferTools
 
-# The credit is nobody's again.
+# States in which the credit is unmatched again.
 _BACK = frozenset({TransferState.FAILED, TransferState.RETURNED})
-# Why one that the bank never heard of was given up.
+# The reason recorded for a return that is abandoned before submission.
 _TAKEN_BACK = TransferAnswer(BankWord.REJECTED, "taken_back")
 
 
 def submit_refunds(steps: Steps, commands: Sequence[SubmitRefund], *, tools: TransferTools) -> None:
-    """Hand refunds to the bank: by one instruction a credit where several pay the order."""
+    """Submit refunds to the bank, with one instruction per credit if several credits paid the order."""
     with steps.begin("split_refund") as step:
         ids = split_refunds(step, {key for command in commands for key in command.refund_keys})
         to_ask = life_cycle.begin_sending(step, CREDIT_RETURN, ids) if ids else None
@@ -113,7 +114,7 @@ def _follow(step: Step, booked: Sequence[Booked[CreditReturn]]) -> None:
 
 
 def _postings(one: Booked[CreditReturn]) -> Iterator[Posting]:
-    """What left suspense and what is there again: all of the credit, whatever banks kept of it."""
+    """Yield the postings out of and back into suspense: the full amount, even if banks kept a part."""
     moved = {
         PostingKind.PAYOUT_SETTLED: (PostingKind.CREDIT_SENT_BACK, one.row.amount_minor),
         PostingKind.PAYOUT_PAID_LATE: (PostingKind.CREDIT_SENT_BACK, one.row.amount_minor),

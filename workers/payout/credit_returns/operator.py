@@ -1,7 +1,7 @@
 """
-What operators do about money that goes back to whoever paid it.
+Operator actions on money that is returned to its payer.
 
-They send back a credit that lies in suspense, and end what the bank does not say of that, or of a refund.
+Operators return a credit from suspense, and resolve returns and refunds whose outcome is unknown.
 """
 
 from dataclasses import dataclass
@@ -29,7 +29,7 @@ class CannotSendBack(Exception):
 
 @dataclass(frozen=True, slots=True)
 class SentBack:
-    """A credit on its way back, or there; minor units. `again` where it was so already."""
+    """A credit return, in flight or done; minor units. `again` is True if it already existed."""
 
     credit_id: UUID
     end_to_end_id: str
@@ -83,7 +83,7 @@ def send_credit_back(step: Step, *, bank_id: str, statement_line: str) -> SentBa
             f"a debit may be of credit {statement_line}: say what that takes back with `holdfast suspense"
             " debit`"
         )
-    # Computed, so that a database that forgot it sends it under the id that the bank knows.
+    # Derived, so that a return lost in a restore is resent under the id that the bank knows.
     return_id = derive_id(f"credit_return:{len(returns)}", credit.credit_id)
     insert_return(
         step.connection,
@@ -108,9 +108,9 @@ def end_return(
     unknown_for: timedelta,
 ) -> CreditReturn:
     """
-    End as made or not made what the bank does not say of a credit that operators had sent back.
+    Resolve an unknown, operator-initiated credit return as made or not made.
 
-    Not made, the credit lies in suspense again.
+    If not made, the credit goes back to suspense.
 
     Raises:
         CannotEnd: it was not sent back, that has ended, or it is not unknown for long enough.
@@ -140,11 +140,10 @@ def end_refund(
     statement_line: str | None = None,
 ) -> Refund | CreditReturn:
     """
-    End an unknown refund as made or not made; return the instruction as it was.
+    Resolve an unknown refund as made or not made; return the instruction as it was before.
 
-    Made, it is settled; not made, it has failed, and may be retried or paid otherwise. Of one that goes back
-    by several credits only the credit is ended of which the bank is silent: `statement_line` names it where
-    there are more.
+    If made, the refund is settled. If not made, it has failed and may be retried or paid another way. For a
+    refund split across credits, only the unknown return is resolved; `statement_line` selects one of several.
 
     Raises:
         CannotEnd: there is none, it has ended, the bank has not done with it, or it is not unknown for long

@@ -1,8 +1,8 @@
 """
-Refunds of orders that several credits pay, or one that is less: each credit goes back by itself.
+Refunds of orders paid by several credits or by one short credit: each credit is returned separately.
 
-The newest goes first, and none gives more than is left of it. What was never credited goes back to the shop,
-which had borne it.
+The newest credit goes first, up to its remaining amount. Any amount that was never credited goes back to the
+shop, which bore the shortfall.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -23,15 +23,15 @@ from workers.payout.pauses import find_stopped
 from workers.payout.refunds.store import Refund, lock_refunds
 from workers.payout.transfers.life_cycle import Booked
 
-# The bank has made it, also where people had called it not made.
+# Postings that mean the bank paid, even if operators had resolved the instruction as not made.
 _LEFT = frozenset({PostingKind.PAYOUT_SETTLED, PostingKind.PAYOUT_PAID_LATE})
 
 
 def split_refunds(step: Step, refund_keys: Iterable[UUID]) -> list[UUID]:
     """
-    Write the instructions of refunds that go by credits, and return them; the others are left alone.
+    Create the per-credit instructions of refunds that need splitting, and return their ids.
 
-    The caller hands them over at once: no charge-back may come between.
+    The caller must submit them at once, so that no chargeback can intervene.
     """
     orders_of = refund_store.lock_orders(step.connection, refund_keys)
     if not orders_of:
@@ -74,7 +74,7 @@ def _split(step: Step, refund: Refund, order: Order) -> tuple[list[UUID], Order]
 
 
 def follow_refunds(step: Step, booked: Sequence[Booked[CreditReturn]]) -> None:
-    """Book what the bank said of credits that are parts of refunds; the last word ends a refund."""
+    """Book the bank's responses for a refund's credit returns; the last final status ends the refund."""
     keys = {one.row.refund_key for one in booked if one.row.refund_key is not None}
     all_parts = refund_store.read_parts(step.connection, keys)
     for one in booked:

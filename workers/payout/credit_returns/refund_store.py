@@ -1,4 +1,4 @@
-"""SQL of refunds that go back by one instruction a credit."""
+"""SQL for refunds that are split into one instruction per credit."""
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
@@ -15,7 +15,7 @@ from ledger.postings import PostingKind
 from ledger.states import TransferState
 from workers.payout.credit_returns.decisions import Returnable
 
-# A release before hands a refund over as a whole, and asks for it under its one id.
+# Older releases submit a refund whole and query it under a single id.
 _KNOWS_CREDITS: Final = "(NOT EXISTS (SELECT FROM deployment WHERE coalesce(oldest_code, '') < '0043'))"
 
 
@@ -31,7 +31,7 @@ class OpenPart:
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """What pays an order, the newest credit first, and what its shop bore and has not had back."""
+    """An order's credits, newest first, and the shortfall that its shop bore and has not recovered."""
 
     credits: tuple[Returnable, ...]
     borne_minor: int
@@ -55,9 +55,9 @@ class Ending:
 
 def lock_orders(connection: Connection, refund_keys: Iterable[UUID]) -> dict[UUID, UUID]:
     """
-    Lock the credits of orders that several pay, or one that is less; return such an order by its refund.
+    Lock the credits of orders paid by several credits or by a short one; return payment ids by refund key.
 
-    Only of refunds that the bank has not heard of.
+    Only refunds that have not been submitted are considered.
     """
     found = {
         row.refund_key: row.payment_id
@@ -194,7 +194,7 @@ def read_parts(connection: Connection, refund_keys: Collection[UUID]) -> list[Op
 
 
 def write_parts(connection: Connection, parts: Sequence[OpenPart]) -> None:
-    """Note what is to go back still, of each part and of its refund."""
+    """Record the outstanding amount of each part and of its refund."""
     arrays = {
         "keys": [part.refund_key for part in parts],
         "holds": [part.hold_id for part in parts],
@@ -239,7 +239,7 @@ def find_sent(connection: Connection, return_id: UUID, parts: Sequence[OpenPart]
 
 
 def find_ended(connection: Connection, refund_keys: Collection[UUID]) -> list[Ending]:
-    """Return those of these refunds of which the bank has said its last word about each credit."""
+    """Return the refunds whose credit returns have all reached a final status."""
     return [
         Ending(
             row.refund_key,

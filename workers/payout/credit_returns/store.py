@@ -17,7 +17,7 @@ from workers.payout.refunds.store import RETURN_OF_CREDIT
 from workers.payout.transfers.decisions import Mark
 from workers.payout.transfers.store import GIVEN_MARKS, SET_BANK_WORDS, mark_arrays
 
-# Of a credit `c` in suspense that is sent back, or was.
+# The `booked_as` of a suspense credit `c` that is being returned or has been.
 SENT_BACK: Final = "sent_back"
 _GIVEN: Final = """(
     SELECT credit_id, CAST(sum(minor) AS bigint) AS minor
@@ -64,18 +64,18 @@ class CreditReturn:
 
     return_id: UUID
     credit_id: UUID
-    # The refund that it is a part of; None of one that lay in suspense.
+    # The refund that this return is part of; None for a return from suspense.
     refund_key: UUID | None
-    # Whose money it is: of suspense the house's.
+    # The owner of the money: the house for a return from suspense.
     shop_id: str
     end_to_end_id: str
     state: TransferState
     amount_minor: int
     currency: str
     bank_reference: str
-    # What the bank is told of where the money goes: which credit it returns.
+    # The destination sent to the bank: the credit being returned.
     destination: Mapping[str, str | int]
-    # False while a debit of the bank may be of this credit, or has left too little of it.
+    # False while a bank debit may apply to this credit, or has left too little of it.
     may_be_sent: bool
     reason: str | None
     refused_at: datetime | None
@@ -85,7 +85,7 @@ class CreditReturn:
     verdict: EndVerdict | None
     # Its credit has an order, went back again or was taken back; or the refund was begun anew.
     has_gone_on: bool
-    # The account of the house that it leaves, the credit's: as `bank/number`, and as it was registered.
+    # The house account to debit, which received the credit: as `bank/number`, and as registered.
     cash_account: str | None
     from_account: str | None
     # It goes to no seller.
@@ -209,9 +209,9 @@ def mark_returns(connection: Connection, marks: Sequence[Mark], now: datetime) -
 
 def set_aside(connection: Connection, credits_: Iterable[tuple[UUID, int]]) -> None:
     """
-    Take off suspense what goes back: all that is left of locked credits, or a part; minor units.
+    Remove the amounts being returned from suspense: a locked credit's remainder, or a part; minor units.
 
-    A part is the surplus of one with an order, or was that until the order was undone.
+    A part is the surplus of a matched credit, or was that surplus until the order was undone.
     """
     connection.execute(
         text(f"""

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class ToldLine:
-    """What a line says of an instruction; minor units. `cash_account` is the registered one that it is on."""
+    """A statement line about an instruction, on the registered `cash_account`; minor units."""
 
     amount_minor: int
     currency: str
@@ -16,12 +16,11 @@ class ToldLine:
 @dataclass(frozen=True, slots=True)
 class Instruction:
     """
-    An instruction as it was handed over; minor units.
+    An instruction as submitted; amounts are in minor units.
 
-    `cash_account` is the account that it leaves, where it names one. `returned_minor` is what is known to
-    have come back, if anything has. `left_no_account` where it was handed over before an account was
-    registered: its postings name none. `is_over` of an attempt at a refund that another one has followed:
-    all that became of it is booked.
+    `cash_account` is the account to debit, if any. `returned_minor` is the amount known to be returned, if
+    any. `left_no_account` is True if it was submitted before an account was registered, so its postings name
+    none. `is_over` is True for a superseded refund attempt, whose outcome is fully booked.
     """
 
     amount_minor: int
@@ -34,10 +33,11 @@ class Instruction:
 
 def fits(line: ToldLine, instruction: Instruction, *, is_only_bank: bool) -> bool:
     """
-    Judge whether a line can be about an instruction.
+    Return whether a statement line can match an instruction.
 
-    It is on the account that the instruction leaves, or, where that names none, of the only bank there is.
-    What left is all of it; what came back is what else is known to, and no more than had left.
+    The line must be on the instruction's account; if the instruction names none, there must be only one bank.
+    A debit must equal the amount sent. A return must equal the known returned amount, or else not exceed the
+    amount sent.
     """
     on_its_account = (
         line.cash_account == instruction.cash_account if instruction.cash_account else is_only_bank

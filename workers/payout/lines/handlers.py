@@ -1,7 +1,7 @@
 """
-Lines of a statement as evidence for our own instructions: they say what the bank's answers say, once in all.
+Reconcile statement lines with our instructions; a line and a bank response book the same outcome once.
 
-What proves nothing of ours stays in suspense, and people are told.
+An unmatched line stays in suspense and is reported to operators.
 """
 
 from collections.abc import Mapping, Sequence
@@ -45,7 +45,7 @@ def book_lines(steps: Steps, commands: Sequence[BookLines]) -> None:
         credits_ = find_return_ids(step.connection, [line.end_to_end_id for line in fitting])
         proved = {line.line_id for line in fitting if instructions[line.end_to_end_id].is_over}
         outcomes_of_payouts, outcomes_of_refunds, outcomes_of_credits = [], [], []
-        # What left before what came back.
+        # Book outgoing transfers before returns.
         for came_back in (False, True):
             told = [line for line in fitting if line.told.came_back is came_back]
             outcomes_of_payouts.append(_book(step, PAYOUT, payouts, told, proved))
@@ -77,7 +77,7 @@ def book_lines(steps: Steps, commands: Sequence[BookLines]) -> None:
 def _find_fitting(
     step: Step, lines: Sequence[store.Line], instructions: Mapping[str, Instruction]
 ) -> list[store.Line]:
-    """Return lines that can be about an instruction of ours, of each the first that says so."""
+    """Return the lines that match an instruction: only the first per instruction and direction."""
     ids = {line.end_to_end_id for line in lines}
     proven = store.find_proven(step.connection, ids)
     is_only_bank = store.count_banks(step.connection) <= 1
@@ -102,7 +102,7 @@ def _book(
     lines: Sequence[store.Line],
     proved: set[UUID],
 ) -> Outcome[RowT]:
-    """Book what lines say as the bank's own answers are booked; add those that proved to be so."""
+    """Book lines like bank responses, and add the confirmed lines to `proved`."""
     ours = [line for line in lines if line.end_to_end_id in keys]
     of_ours = [keys[line.end_to_end_id] for line in ours]
     answers = {
@@ -117,7 +117,7 @@ def _book(
     proved.update(
         line.line_id
         for line in ours
-        # A return of a refund is told by the ledger, where this step has not posted it yet.
+        # A refund's return is read from the ledger, and this step has not posted it yet.
         if states.get(line.end_to_end_id) in (_CAME_BACK if line.told.came_back else _LEFT)
         or any(one.row.end_to_end_id == line.end_to_end_id for one in outcome.booked)
     )
@@ -132,7 +132,7 @@ def _explain(line: store.Line) -> Posting:
 
 
 def _name_account(line: store.Line) -> Sequence[Posting]:
-    """Move the cash of an instruction whose postings name no account to the one that its line is on."""
+    """Move the cash of an instruction posted without an account to the account of its statement line."""
     told = line.told
     if told.cash_account is None:
         return ()

@@ -1,7 +1,7 @@
 """
-What two operators book of a payout that came back with less than had left.
+Book the shortfall of a partially returned payout, under dual control.
 
-Its difference is whoever's they say; a further part of it that came later is its seller's.
+Operators choose who bears the shortfall. A further partial return that arrives later goes to the seller.
 """
 
 from dataclasses import dataclass
@@ -41,7 +41,7 @@ _BY_ID: Final = f"""
 
 
 class BorneBy(StrEnum):
-    """Who bears what banks kept of a payout on its way back."""
+    """The party that bears the amount that banks deducted from a returned payout."""
 
     HOUSE = "house"
     SHOP = "shop"
@@ -55,9 +55,9 @@ class CannotBookDifference(Exception):
 @dataclass(frozen=True, slots=True)
 class BookedDifference:
     """
-    What was booked of a payout; minor units. `again` where it was so already.
+    The amount booked for a payout, in minor units; `again` is True if it was already booked.
 
-    `borne_by` is None of a further part that came back.
+    `borne_by` is None for a further partial return.
     """
 
     payout_id: UUID
@@ -71,10 +71,10 @@ def book_difference(
     step: Step, *, bank_id: str, statement_line: str, borne_by: BorneBy | None
 ) -> BookedDifference | None:
     """
-    Book the difference of a payout of which this line proves that it came back; None where it proves none.
+    Book the shortfall of the payout whose return this line proves; return None if there is no such payout.
 
-    A line in suspense that is a further return of it is its seller's, whoever bears the rest. Where the bank
-    tells no lines, `statement_line` is the payout's id at the bank.
+    A further return that is in suspense goes to the seller, regardless of who bears the rest. If the bank
+    reports no statement lines, `statement_line` is the payout's id at the bank.
 
     Raises:
         CannotBookDifference: nothing is missing, it is another's by now, or fees can't bear it.
@@ -156,7 +156,7 @@ def _bear(step: Step, row: Row[Any], borne_by: BorneBy) -> None:
 
 
 def _give_back(step: Step, row: Row[Any], cause: UUID, minor: int, account: str | None) -> None:
-    """Make money withdrawable again, after what its seller owes."""
+    """Credit the seller: pay the seller's debts first, and make the rest withdrawable."""
     step.connection.execute(
         text("UPDATE transfers SET made_good_minor = made_good_minor + :minor WHERE payout_id = :payout"),
         {"minor": minor, "payout": row.payout_id},

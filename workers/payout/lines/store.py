@@ -23,7 +23,7 @@ class Line:
     told: ToldLine
 
 
-# Those that left before those that came back: a transfer and its return may come together.
+# Debits before credits: a transfer and its return may arrive together.
 _TABLES: Final = (
     ("bank_debits", "debit_id", "transfer", "credit_id IS NULL"),
     ("bank_credits", "credit_id", "transfer_return", "payment_id IS NULL AND taken_back_at IS NULL"),
@@ -81,9 +81,9 @@ def find_instructions(connection: Connection, end_to_end_ids: Collection[str]) -
 
 def _find_refunds(connection: Connection, end_to_end_ids: Sequence[str]) -> dict[str, Instruction]:
     """
-    Return attempts at refunds as they were handed over, earlier ones too.
+    Return refund attempts as submitted, including earlier ones.
 
-    The refund's row says what is to go back still; what left and came back under an id, the ledger says.
+    The refund's row has the outstanding amount; the ledger has the amounts sent and returned under each id.
     """
     attempts = find_attempts(connection, end_to_end_ids)
     moved = {

@@ -1,4 +1,4 @@
-"""A password attempt on its way from its turn, through its check, to whoever acts on it."""
+"""Types that carry a password attempt from scheduling through verification to its handler."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -16,9 +16,9 @@ from workers.refusals import Refused
 @dataclass(frozen=True, slots=True)
 class Turn:
     """
-    One attempt whose turn it is, and what its password is held against.
+    An attempt that is due for checking, and the hash to verify it against.
 
-    None of a seller who is not known, and of one whose old password is good no more.
+    `stored_hash` is None if the seller is unknown or a reset has invalidated the old password.
     """
 
     attempt: store.Attempt
@@ -33,7 +33,7 @@ class Turn:
 
 @dataclass(frozen=True, slots=True)
 class Checked:
-    """`content` is None where the seal did not open, and `problem` says why."""
+    """The result of a check; `content` is None if the payload was unreadable, and `problem` says why."""
 
     turn: Turn
     ok: bool
@@ -43,10 +43,10 @@ class Checked:
 
 
 class Requests(Protocol):
-    """The requests of one subject that a password decides: refused unchecked, or acted on."""
+    """A handler for one kind of password-protected request: refuses it unchecked or acts on the result."""
 
     def refuse(self, step: Step, attempt: store.Attempt, refused: Refused) -> None:
-        """Close an open attempt and say no to what it was made for."""
+        """Close an open attempt and reject its request."""
 
     def decide(
         self, step: Step, results: Sequence[Checked], sellers: Mapping[store.SellerKey, store.Seller]

@@ -23,11 +23,11 @@ class Purpose(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Proceed:
-    """Nothing speaks against it so far; the password decides."""
+    """The preliminary checks passed; the password check decides."""
 
 
 def name_lock(failed_attempts: int) -> str | None:
-    """Return what a failure that has just been confirmed has locked the seller for, in one word."""
+    """Return the label of the lockout that a confirmed failure triggers, or None."""
     if failed_attempts >= LOCKED_FOR_GOOD_AT:
         return _LOCK_FOR_GOOD
     return _LOCK_NAMES.get(failed_attempts)
@@ -46,10 +46,10 @@ def decide_request(
     sealed_problem: str | None,
 ) -> Proceed | Refused:
     """
-    Judge a request before its password, in the order of refusals that the contract gives.
+    Validate a request before its password check, in the contract's order of refusals.
 
-    A seller who is not known goes on to the password like any other, and is refused after the same
-    work: how long an answer takes tells nobody who has enrolled.
+    An unknown seller also goes through the password check and is refused after the same work, so response
+    time does not reveal who is enrolled.
     """
     if not shop_active:
         return Refused(Reason.SHOP_SUSPENDED, "the shop is suspended")

@@ -1,8 +1,8 @@
 """
-Check withdrawal passwords: count first, check outside any transaction, then act.
+Check withdrawal passwords: count the attempt, verify outside any transaction, then act.
 
-One attempt of a seller at a time, so that concurrent guesses are counted one by one and a right
-password never meets a lock that only its neighbours in the queue have caused.
+Each seller's attempts run one at a time, so concurrent guesses are counted individually and a correct
+password is never refused by a lockout that only other in-flight attempts caused.
 """
 
 import time
@@ -36,10 +36,10 @@ log = structlog.get_logger(__name__)
 
 # A seller whose password another worker is checking gets the next turn this much later.
 _NEXT_TURN_MS = 1000
-# So many attempts are counted at once: a worker that dies leaves no more behind, and whoever waits for this
-# thread waits for no more than these.
+# Attempts counted per round. This bounds both the attempts that a crashed worker leaves unfinished and the
+# wait of other work for this thread.
 _ROUND = 8
-# A flood of attempts gives way to whatever else waits for this thread: the rest goes to the end of the queue.
+# After this long the remaining attempts are requeued, so that a flood cannot monopolise the thread.
 _PATIENCE_SECONDS = 0.25
 
 begin_at_zero(PASSWORD_CHECKS, ("right", "wrong"))
@@ -55,9 +55,9 @@ _CONTENT: dict[Purpose, type[SealedContent]] = {
 @dataclass(frozen=True, slots=True)
 class PasswordTools:
     """
-    What checking needs, and who acts on what was found.
+    Dependencies of the password check, and the handlers that act on its results.
 
-    `opener` is asked at each use, so that a rotated key takes effect.
+    `opener` is called on each use, so that a rotated key takes effect.
     """
 
     passwords: Passwords
@@ -69,10 +69,10 @@ class PasswordTools:
 
 def check_passwords(steps: Steps, commands: Sequence[CheckPassword], *, tools: PasswordTools) -> None:
     """
-    Decide the password attempts named by these commands, a few at a time, each shop in its turn.
+    Decide the password attempts in these commands, a few at a time, round-robin by shop.
 
-    So a shop's flood of attempts stands before its own sellers only, and guesses at a seller before that
-    seller. What is not reached within a moment goes back to the queue, behind what others have asked.
+    A shop's flood of attempts delays only its own sellers, and guesses against a seller delay only that
+    seller. Attempts not reached within `_PATIENCE_SECONDS` go to the back of the queue.
     """
     left = list(dict.fromkeys(id_ for command in commands for id_ in command.attempt_ids))
     began = time.monotonic()
@@ -93,10 +93,10 @@ def _count(
     steps: Steps, attempt_ids: Sequence[UUID], tools: PasswordTools, *, put_back: bool = False
 ) -> tuple[list[Turn], set[UUID]]:
     """
-    Commit that the next few attempts are being made; return whose turn it is, and which are done with.
+    Count the next few attempts and commit; return the turns to check and the ids that need no more work.
 
-    `put_back` sends those that come after them to the end of the queue, and so is done with them too.
-    An attempt that was counted before, by a worker that died, is not counted again.
+    `put_back` requeues the remaining attempts and includes them in those ids. An attempt that a crashed
+    worker has already counted is not counted again.
     """
     turns: list[Turn] = []
     with steps.begin("count_password") as step:
@@ -147,9 +147,10 @@ def _count(
 
 def _check(turn: Turn, tools: PasswordTools) -> Checked | None:
     """
-    Open the seal and try the password; no transaction is open, and this takes its time.
+    Decrypt the payload and verify the password; this is slow and runs outside any transaction.
 
-    None where the stored hash can't be used: that is nobody's guess, and the attempt waits for its pepper.
+    Return None if the stored hash is unusable: that is not a failed guess, and the attempt waits for its
+    pepper.
     """
     attempt = turn.attempt
     try:
@@ -199,7 +200,7 @@ def _decide(steps: Steps, checked: Sequence[Checked], tools: PasswordTools) -> s
         if right:
             store.clear_failures(step.connection, [result.turn.attempt.seller_key for result in right])
             _rehash(step, right, tools.vault)
-        # It opened when it was booked, so our key has ended since: nobody has guessed.
+        # The payload decrypted at intake, so our key has expired since. This was not a guess.
         unread = [r.turn.attempt.seller_key for r in results if r.content is None and r.turn.seller_known]
         if unread:
             store.take_back_count(step.connection, unread)
@@ -217,7 +218,7 @@ def _decide(steps: Steps, checked: Sequence[Checked], tools: PasswordTools) -> s
 def _as_things_stand(
     result: Checked, sellers: Mapping[store.SellerKey, store.Seller], *, now: datetime
 ) -> Checked:
-    """Call wrong what was held against a password that operators have let be replaced meanwhile."""
+    """Treat a password as wrong if operators allowed a reset of it during the check."""
     turn = result.turn
     if result.ok and turn.seller_known:
         today = take_turn(turn.attempt, sellers.get(turn.attempt.seller_key), now=now)
@@ -226,7 +227,7 @@ def _as_things_stand(
 
 
 def _report_lock(result: Checked, seller: store.Seller | None) -> None:
-    """Say so when a wrong password has locked a seller; the row says it already."""
+    """Log and count a lockout caused by a wrong password; the row already records it."""
     lock = (
         None if result.ok or result.content is None or seller is None else name_lock(seller.failed_attempts)
     )
@@ -242,7 +243,7 @@ def _report_lock(result: Checked, seller: store.Seller | None) -> None:
 
 
 def _rehash(step: Step, right: Sequence[Checked], vault: Vault) -> None:
-    """Take on today's parameters and pepper where the password was just proven right."""
+    """Rehash passwords that were just verified, with the current parameters and pepper."""
     outdated = [
         (
             result.turn.attempt.seller_key,

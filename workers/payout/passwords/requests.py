@@ -1,4 +1,4 @@
-"""What every request with a password begins with: whether its seller is locked, and its attempt."""
+"""First steps of every request with a password: check for a lockout and record the attempt."""
 
 from collections.abc import Mapping, Sequence
 
@@ -11,10 +11,10 @@ from workers.payout.passwords.decisions import is_locked
 
 def find_locked(step: Step, sellers: Mapping[store.SellerKey, store.Seller]) -> set[store.SellerKey]:
     """
-    Return the sellers who take no password now.
+    Return the sellers who are locked out.
 
-    A lock is set before the attempt that earns it is checked, and lifted again if that was right: while
-    it is being checked nothing is final, and whoever waits behind it is judged when it is their turn.
+    A lockout is set before its attempt is checked, and lifted if the password is correct. It is provisional
+    during that check, so such sellers are omitted and their later attempts are decided in turn.
     """
     locked = {
         key

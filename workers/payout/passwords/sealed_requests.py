@@ -1,4 +1,4 @@
-"""Open what sellers sealed, and hold it against what stands outside the seal."""
+"""Decrypt sellers' payloads and compare them with the request's cleartext fields."""
 
 from collections.abc import Callable
 from typing import Final, TypeVar
@@ -29,7 +29,7 @@ ContentT = TypeVar("ContentT", bound=Strict)
 
 
 class SealedProblem(ValueError):
-    """What is sealed can't be used; the sentence names the field and never the content."""
+    """The encrypted payload is unusable; the message names the field, never its content."""
 
 
 def check_sealed(
@@ -66,7 +66,7 @@ def open_sealed(opener: Opener, token: str, kind: type[ContentT]) -> ContentT:
         raise SealedProblem(f"{_name_field(kind, first['loc'])}: {first['msg']}") from None
 
 
-# Of either kind of destination; a key that is none of these was chosen by whoever sealed, and is not shown.
+# Fields of both destination types. Any other key was chosen by the sender and is not shown.
 _DESTINATION_FIELDS: Final = frozenset({*IbanDestination.model_fields, *BankAccountDestination.model_fields})
 
 

@@ -30,7 +30,7 @@ def find_sellers(connection: Connection, keys: Iterable[SellerKey]) -> dict[Sell
 
 
 def lock_sellers(connection: Connection, keys: Iterable[SellerKey]) -> dict[SellerKey, Seller]:
-    """Lock sellers in key order until the transaction ends: whoever judges a password holds this."""
+    """Lock sellers in key order until the transaction ends; deciding a password attempt needs this lock."""
     return _read_sellers(connection, keys, "FOR UPDATE")
 
 
@@ -108,11 +108,10 @@ def find_open_attempts_in_turn(
     connection: Connection, attempt_ids: Sequence[UUID]
 ) -> list[tuple[UUID, SellerKey]]:
     """
-    Return which of these attempts are not decided yet, and whose they are, one of each shop at a time.
+    Return the undecided attempts with their sellers, round-robin by shop.
 
-    Of a shop's own, one of each seller at a time, and each seller's in the order given. Who comes first of
-    those that have the same turn is left to chance, anew each time: any order would let the same few, or
-    whoever asks next, go before somebody again and again.
+    Within a shop the order is round-robin by seller, and each seller's attempts keep the given order. Ties
+    are broken at random on every call, because any fixed order could starve some sellers.
     """
     return [
         (row.attempt_id, (row.shop_id, row.seller_id))
@@ -214,7 +213,7 @@ def mark_counted(connection: Connection, counts: Sequence[tuple[Attempt, Count]]
 def mark_decided(
     connection: Connection, attempt_ids: Sequence[UUID], *, accepted: bool, now: datetime
 ) -> None:
-    """Close attempts and forget what was sealed."""
+    """Close attempts and erase their encrypted payloads."""
     connection.execute(
         text("""
             UPDATE password_attempts SET state = :state, decided_at = :now, sealed = NULL
@@ -238,9 +237,9 @@ def clear_failures(connection: Connection, keys: Sequence[SellerKey]) -> None:
 
 def take_back_count(connection: Connection, keys: Sequence[SellerKey]) -> None:
     """
-    Undo what `mark_counted` did for attempts in which nobody guessed.
+    Undo `mark_counted` for attempts that were not guesses.
 
-    Whoever was counted was not locked before, so no lock may be left.
+    A counted seller was not locked out before, so any lockout is cleared.
     """
     connection.execute(
         text("""

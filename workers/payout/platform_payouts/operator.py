@@ -1,8 +1,8 @@
 """
-Paying out a shop's own money: fees, and what was recovered by claims.
+Payouts of a shop's platform balance: fees and recovered clawbacks.
 
-It leaves on the word of two operators, by the same transfers as sellers' money. The other way round it owes:
-what belongs to sellers and buyers, and what the bank has taken back, is never paid out as the shop's.
+They are under dual control and use the same transfers as seller payouts. Money that belongs to sellers or
+buyers, or that the bank has charged back, is never payable to the shop.
 """
 
 from datetime import datetime
@@ -29,7 +29,7 @@ class CannotPayOut(Exception):
 
 def propose_shop_payout(step: Step, payout: ShopPayout, *, by: str, why: str) -> bool:
     """
-    Write down that one operator wants this paid; nothing is set aside. False if it was said before.
+    Record the maker's proposal without reserving funds; return False if it already exists.
 
     Raises:
         CannotPayOut: the reference is known with other content, or the shop has no such destination.

@@ -1,4 +1,4 @@
-"""SQL of payouts of a shop's own money."""
+"""SQL for platform balance payouts."""
 
 from dataclasses import dataclass
 from uuid import UUID
@@ -11,7 +11,7 @@ from workers.payout.transfers.decisions import Source
 
 @dataclass(frozen=True, slots=True)
 class ShopPayout:
-    """A payout of a shop's own money; the amount is minor units."""
+    """A payout of a shop's platform balance; the amount is in minor units."""
 
     shop_id: str
     reference: str
@@ -22,7 +22,7 @@ class ShopPayout:
 
     @property
     def payout_id(self) -> UUID:
-        """Computed: a restored database that has forgotten it pays under the id that the bank knows."""
+        """Derived, so that a payout lost in a restore is resubmitted under the id that the bank knows."""
         return key_id("shop_payout", self.shop_id, self.reference)
 
 

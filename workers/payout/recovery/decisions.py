@@ -1,8 +1,8 @@
 """
-What a person must decide after a database was restored to an earlier moment: pure comparison.
+Find the discrepancies that need an operator after a point-in-time restore: pure comparison.
 
-The bank and the shops remember what this database has forgotten. Most of it comes back by itself once they
-say it again; the rest is listed here, one decision a line.
+The bank and the shops still have the data lost in the restore. Re-publishing recovers most of it; the rest is
+listed here, one decision per line.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -24,7 +24,7 @@ class What(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """One thing that does not mend itself, and what can be done."""
+    """A discrepancy that does not resolve itself, and its remedy."""
 
     what: What
     subject: str
@@ -32,7 +32,7 @@ class Decision:
     remedy: str
 
 
-# What only refunds are: refused, or come back after they had settled; and paid in another way.
+# Refund-only states: refused or returned after settlement, and paid another way.
 GIVEN_UP = "given_up"
 SETTLED_BY_HAND = "settled_by_hand"
 
@@ -60,11 +60,11 @@ class OpenCredit:
     currency: str
 
 
-# States in which the bank need not know it: never sent, or not for certain, and then asked for and sent.
+# States in which the bank may not know the transfer: unsent, or uncertain and to be queried and resent.
 _NOT_AT_BANK = frozenset(
     {"checking", "pending", "proposed", "ready", "waiting", "rejected", "sending", "unknown", SETTLED_BY_HAND}
 )
-# What the bank must still say for a state of ours to be right. Open states follow the bank by themselves.
+# The bank statuses consistent with each final state. Open states catch up with the bank automatically.
 _NOTHING_LEFT = frozenset({BankWord.REJECTED, BankWord.RETURNED})
 _FITTING: Mapping[str, frozenset[BankWord]] = {
     "settled": frozenset({BankWord.SETTLED, BankWord.RETURNED}),
@@ -72,7 +72,7 @@ _FITTING: Mapping[str, frozenset[BankWord]] = {
     "failed": frozenset({BankWord.REJECTED}),
     GIVEN_UP: _NOTHING_LEFT,
 }
-# What may have come about between asking the bank and reading the database.
+# Discrepancies that a change between querying the bank and reading the database can explain.
 _MAY_BE_OLD = frozenset({What.OTHER_END, What.UNKNOWN_TO_BANK})
 
 
@@ -129,25 +129,25 @@ def compare_transfers(known: Sequence[KnownTransfer], listed: Sequence[ListedTra
 
 def may_be_old(decision: Decision) -> bool:
     """
-    Whether a transfer that moved on between the two looks explains this; another look at the bank tells.
+    Return whether a race between the two reads could explain this; a second bank query settles it.
 
-    What the bank has, we knew before it did. But what we book as ended, the bank may have ended only after it
-    was asked.
+    Every transfer is recorded here before the bank sees it. But a transfer that is final here may have become
+    final at the bank only after the bank was queried.
     """
     return decision.what in _MAY_BE_OLD
 
 
 def concerns_payouts(decision: Decision) -> bool:
     """
-    Whether payouts must wait for this.
+    Return whether this discrepancy blocks payouts.
 
-    Where every order was heard again, a credit that is still without one lay in suspense before as well.
+    Once all orders are replayed, a credit that is still unmatched was in suspense before the restore too.
     """
     return decision.what is not What.CREDIT_WITHOUT_ORDER
 
 
 def credits_without_orders(credits_: Sequence[OpenCredit]) -> Iterator[Decision]:
-    """Money for orders that were forgotten, or that never came."""
+    """Yield a decision for each credit whose order was lost in the restore or never arrived."""
     for credit in credits_:
         yield Decision(
             What.CREDIT_WITHOUT_ORDER,

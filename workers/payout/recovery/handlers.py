@@ -1,8 +1,8 @@
 """
-What the bank has and the database may have forgotten: compared for operators, and by the payout worker.
+Reconcile a restored database with the bank, for operators and for the payout worker.
 
-While the database has forgotten anything, nothing new goes to the bank. Payouts go on by themselves where all
-that came in was heard again, operators had done nothing in that time, and each transfer of the bank is known.
+Nothing new is submitted while a data loss is unresolved. Payouts resume automatically if all input has been
+replayed, no operator acted in the lost interval, and every transfer at the bank is known.
 """
 
 import threading
@@ -33,7 +33,7 @@ log = structlog.get_logger(__name__)
 _PAGE = 500
 _LOOK_SECONDS = 10.0
 _QUIET_SECONDS = 20.0
-# The bank's whole list is read for each look, and what is left to people takes them minutes.
+# Each check reads the bank's whole list, and operators need minutes to decide.
 _UNDECIDED_SECONDS = 300.0
 
 
@@ -61,14 +61,14 @@ def find_decisions(
     listing: Callable[[], list[ListedTransfer]], reading: Callable[[], AbstractContextManager[Connection]]
 ) -> tuple[int, list[Decision]]:
     """Return how many transfers the bank has, and what people must decide about them and about the rest."""
-    # The bank first: what it has, we knew before it did, so none of it can be missing here by mistake.
+    # Read the bank first: transfers are recorded here before submission, so none can falsely seem missing.
     listed = listing()
     with reading() as connection:
         known = store.find_known_transfers(connection)
         others = list(_other_decisions(connection))
     decisions = [*others, *compare_transfers(known, listed)]
     if any(map(may_be_old, decisions)):
-        # Work goes on meanwhile, and what we have as ended, the bank has ended by now.
+        # Workers keep running; any transfer that is final here is final at the bank by now.
         now = {decision.subject for decision in compare_transfers(known, listing())}
         decisions = [one for one in decisions if not may_be_old(one) or one.subject in now]
     return len(listed), decisions
@@ -81,7 +81,7 @@ def _other_decisions(connection: Connection) -> Iterator[Decision]:
 
 
 def what_is_unknown(losses: Sequence[Loss]) -> str | None:
-    """Say what nobody but people can know of what was forgotten; None where there is nothing like that."""
+    """Describe the part of the data loss that only operators can resolve; return None if there is none."""
     unreplayed = [loss for loss in losses if loss.state != REPLAYED]
     if unreplayed:
         return f"not replayed yet: {unreplayed[0]}"
@@ -99,7 +99,7 @@ def go_on_by_itself(engine: Engine, bank: ListingBank, stopping: threading.Event
         try:
             left_to_people = end_what_is_known(engine, bank)
         except (SQLAlchemyError, BankUnavailable):
-            # Others tell that it is away.
+            # Other components report the outage.
             continue
         if left_to_people:
             stopping.wait(_UNDECIDED_SECONDS)
@@ -107,9 +107,9 @@ def go_on_by_itself(engine: Engine, bank: ListingBank, stopping: threading.Event
 
 def end_what_is_known(engine: Engine, bank: ListingBank) -> bool:
     """
-    Let payouts go on where nothing is unknown; return whether people have to decide about a transfer.
+    Resume payouts if nothing is unresolved; return whether operators must decide about a transfer.
 
-    What waited is handed over by the sweep.
+    The reconciler submits the transfers that were waiting.
 
     Raises:
         SQLAlchemyError, BankUnavailable: database or bank are away.

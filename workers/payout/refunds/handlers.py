@@ -24,7 +24,7 @@ from workers.payout.transfers.answered import book_answers
 from workers.payout.transfers.ending import ask_about_former
 from workers.payout.transfers.life_cycle import RESULTS, Booked, LifeCycle, TransferTools
 
-# What a payout's posting is for a refund; a refused refund moves nothing.
+# Maps payout postings to refund postings; a refused refund posts nothing.
 _POSTINGS = {
     PostingKind.PAYOUT_SETTLED: PostingKind.REFUND_SETTLED,
     PostingKind.PAYOUT_RETURNED: PostingKind.REFUND_RETURNED,
@@ -34,7 +34,7 @@ begin_at_zero(REFUNDS, RESULTS.values())
 
 
 def submit_refunds(steps: Steps, commands: Sequence[SubmitRefund], *, tools: TransferTools) -> None:
-    """Hand refunds to the bank; one that may have been handed over before is asked for."""
+    """Submit refunds to the bank; query any that may have been submitted before."""
     keys = {key for command in commands for key in command.refund_keys}
     with steps.begin("send_refund") as step:
         to_ask = life_cycle.begin_sending(step, REFUND, keys)
@@ -43,9 +43,9 @@ def submit_refunds(steps: Steps, commands: Sequence[SubmitRefund], *, tools: Tra
 
 def check_refunds(steps: Steps, commands: Sequence[CheckRefund], *, tools: TransferTools) -> None:
     """
-    Ask the bank what became of refunds that have not ended, or that people ended in its stead.
+    Query the bank for the status of refunds that are open or were resolved manually.
 
-    One that was ended as not made and goes out again under another id is asked about under the first one too.
+    A refund resolved as not made and resent under a new id is also queried under its earlier id.
     """
     for tries in sorted({command.tries for command in commands}):
         keys = {key for command in commands if command.tries == tries for key in command.refund_keys}

@@ -1,8 +1,8 @@
 """
-What operators do about a refund that the bank refused, or that came back: try again, or pay it otherwise.
+Manual resolution of a refused or returned refund: retry it, or record that it was paid another way.
 
-Either begins a further attempt, with an instruction id, postings and events of its own. The bank's word about
-the attempt before is final by then, so nothing that is still to come can meet the new one.
+Both start a new attempt with its own instruction id, postings and events. The previous attempt's status is
+final by then, so no later response from the bank can affect the new attempt.
 """
 
 from dataclasses import dataclass
@@ -40,10 +40,10 @@ class Remedied:
 
 def retry_refund(step: Step, *, shop_id: str, origin: str, refund_id: str) -> Remedied:
     """
-    Hand a failed refund to the bank once more, as the return of the same credit.
+    Resubmit a failed refund as a return of the same credit.
 
-    Where the bank has taken that credit back meanwhile, it waits for it, as any refund does; what the bank
-    took of it is not sent. What it took while it had this refund is taken off first.
+    If the credit has been charged back, the refund waits for funding like any other, and the charged-back
+    amount is not sent. Amounts charged back while the refund was at the bank are deducted first.
 
     Raises:
         CannotRemedy: it is unknown, has not failed, or the bank has paid all of it back itself.
@@ -51,7 +51,7 @@ def retry_refund(step: Step, *, shop_id: str, origin: str, refund_id: str) -> Re
     refund = _lock_failed(step, shop_id, origin, refund_id)
     if not refund.amount_minor:
         raise CannotRemedy("the bank has paid all of it back itself: nothing is to be sent")
-    # What the bank took is off it before it is ready: there may be nothing left to send.
+    # Deduct the chargeback before the refund becomes ready: there may be nothing left to send.
     waits = refund.funded_at is None or refund.lost_minor
     attempt = _begin_attempt(step, refund, RefundState.WAITING if waits else RefundState.READY)
     if refund.lost_minor:
@@ -64,10 +64,10 @@ def retry_refund(step: Step, *, shop_id: str, origin: str, refund_id: str) -> Re
 
 def settle_refund_by_hand(step: Step, *, shop_id: str, origin: str, refund_id: str) -> Remedied:
     """
-    Book that a failed refund left the bank in another way, and tell the shop that it is settled.
+    Book a failed refund as paid another way, and notify the shop that it is settled.
 
-    The new attempt's id is never sent, so no word of the bank can settle it a second time. What the bank took
-    back of the order is with its buyer already, and nobody pays it in another way.
+    The new attempt's id is never submitted, so no bank response can settle it twice. The buyer already has
+    any charged-back amount, which must not be paid again.
 
     Raises:
         CannotRemedy: it is unknown, has not failed, or the bank has the order's credit, or may have.
@@ -114,7 +114,7 @@ def settle_refund_by_hand(step: Step, *, shop_id: str, origin: str, refund_id: s
 
 def _lock_failed(step: Step, shop_id: str, origin: str, refund_id: str) -> Row[tuple[object, ...]]:
     named = {"shop": shop_id, "origin": origin, "refund": refund_id}
-    # The payment before the refund, as whoever takes a credit back locks them: its state decides below.
+    # Lock the payment before the refund, in the same order as a chargeback; its state is checked below.
     step.connection.execute(
         text("""
             SELECT 1 FROM payments WHERE payment_id = (
@@ -147,9 +147,10 @@ def _lock_failed(step: Step, shop_id: str, origin: str, refund_id: str) -> Row[t
 
 def _share_out_anew(step: Step, refund: Row[tuple[object, ...]]) -> None:
     """
-    Have the part that the bank took while it had this refund taken off refunds, this one among them.
+    Have the amount charged back while this refund was at the bank deducted from refunds, including this one.
 
-    The buyer has that money, and must not get it again at a seller's cost: what was claimed for it goes back.
+    The buyer already has that money and must not get it again at a seller's cost, so its clawback is
+    reversed.
     """
     step.connection.execute(
         text("UPDATE payments SET shared_minor = missing_minor - :lost WHERE payment_id = :id"),

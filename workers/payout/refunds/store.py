@@ -63,7 +63,7 @@ _REFUNDS: Final = f"""
     ORDER BY r.refund_key
 """
 
-# What the bank calls a refund of ours, and how much of that a further attempt has from the first.
+# The format of a refund's id at the bank, and how many leading digits all its attempts share.
 _AN_ID: Final = re.compile("[0-9a-f]{32}")
 _PREFIX_DIGITS: Final = 12
 
@@ -90,7 +90,7 @@ class Refund:
     amount_minor: int
     currency: str
     bank_reference: str
-    # What the bank is told of where the money goes: which credit it returns.
+    # The destination sent to the bank: the credit being returned.
     destination: Mapping[str, str | int]
     # False once the bank has taken the credit back: there is nothing to return.
     may_be_sent: bool
@@ -101,12 +101,12 @@ class Refund:
     is_doubted: bool
     waiting_since: datetime
     verdict: EndVerdict | None
-    # Since it failed the bank took a part of it back, or gave one again: what is open is not what was sent.
+    # A partial chargeback or its reversal came after the failure, so the open and sent amounts differ.
     has_gone_on: bool
-    # The account of the house that it leaves, the credit's: as `bank/number`, and as it was registered.
+    # The house account to debit, which received the credit: as `bank/number`, and as registered.
     cash_account: str | None
     from_account: str | None
-    # What is to go back still, of each hold.
+    # The outstanding amount for each hold.
     parts: tuple[RefundPart, ...]
     # It goes to a buyer.
     seller_id = NO_SELLER
@@ -118,12 +118,12 @@ class Refund:
 
 def lock_refunds(connection: Connection, refund_keys: Iterable[UUID]) -> list[Refund]:
     """
-    Lock refunds in id order; those that were refused or still wait for their credit are left out.
+    Lock refunds in id order, omitting those that were rejected or still wait for their credit.
 
-    One that waited for a credit which has come is ready, and one that failed after it had settled came back.
+    A waiting refund whose credit has arrived is read as ready; one that failed after settling, as returned.
     """
     keys = list(refund_keys)
-    # A charge-back locks them before it changes the payment: one under way is waited for here, and seen.
+    # A chargeback locks refunds before it changes the payment, so this waits for it and sees its result.
     connection.execute(
         text("""
             SELECT 1 FROM refunds WHERE refund_key = ANY(CAST(:keys AS uuid[]))
@@ -195,7 +195,7 @@ def _find_settled(connection: Connection, failed: Sequence[Refund]) -> set[UUID]
     if not failed:
         return set()
     attempts = {refund.refund_key: refund.attempt for refund in failed}
-    # Also parts of which nothing is to go back any more, since the bank has taken them back itself.
+    # Includes parts with nothing outstanding because the bank has charged them back.
     parts = connection.execute(
         text("SELECT refund_key, hold_id FROM refund_parts WHERE refund_key = ANY(CAST(:keys AS uuid[]))"),
         {"keys": list(attempts)},
@@ -215,9 +215,9 @@ def _find_settled(connection: Connection, failed: Sequence[Refund]) -> set[UUID]
 
 def mark_refunds(connection: Connection, marks: Sequence[Mark], now: datetime) -> None:
     """
-    Set the state of locked refunds; `failed` also stands for one that came back after it had settled.
+    Set the state of locked refunds; `failed` also covers a refund returned after settlement.
 
-    What the bank is told of one that is handed over is kept: under one id it is told nothing else.
+    The destination is stored at submission, so one id is always sent with the same destination.
     """
     connection.execute(
         text(f"""
@@ -242,7 +242,7 @@ def mark_refunds(connection: Connection, marks: Sequence[Mark], now: datetime) -
 
 
 def leave_open(connection: Connection, parts: Sequence[tuple[UUID, UUID, int]]) -> None:
-    """Note what of each part is to go back still: (refund, hold, minor units)."""
+    """Record the outstanding amount of each part: (refund, hold, minor units)."""
     connection.execute(
         text("""
             UPDATE refund_parts SET open_minor = given.minor
@@ -259,7 +259,7 @@ def leave_open(connection: Connection, parts: Sequence[tuple[UUID, UUID, int]]) 
 
 
 def find_former(connection: Connection, refund_keys: Iterable[UUID]) -> list[str]:
-    """Return what people called not made, of refunds that have gone on under another id since."""
+    """Return the ids of attempts that were resolved as not made and then superseded by a new attempt."""
     return [
         row.end_to_end_id
         for row in connection.execute(

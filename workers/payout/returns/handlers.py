@@ -1,8 +1,7 @@
 """
-Book what came back after it had settled: payouts, refunds and credits that were sent back, which the bank's
-one list does not tell apart.
+Book returns of settled payouts, refunds and credit returns; the bank lists them all in one feed.
 
-A payout's money goes to available, never to held; a refund's is refundable again.
+A returned payout goes to available, never to held. A returned refund becomes refundable again.
 """
 
 from collections.abc import Sequence
@@ -31,10 +30,10 @@ _PAGE = 500
 
 def collect_returns(steps: Steps, _commands: Sequence[CollectReturns], *, tools: TransferTools) -> None:
     """
-    Read the bank's list on from where it was read last, and book each page in a step of its own.
+    Read the bank's returns from the saved cursor, and book each page in its own unit of work.
 
-    A bank that is away uses up no attempt: the relay asks again within seconds anyway, and a retry of
-    each question would only pile up until the bank is back.
+    An unreachable bank does not consume a retry: the relay sends the command again within seconds, and
+    retries would only pile up during the outage.
     """
     while True:
         with steps.begin("read_returns") as step:

@@ -1,4 +1,4 @@
-"""SQL of the place in the bank's list of returns that was read last."""
+"""SQL for the cursor into the bank's list of returns."""
 
 from typing import Final
 
@@ -16,10 +16,11 @@ _FEED: Final = "returns"
 
 def read_cursor(connection: Connection, vault: Vault) -> int:
     """
-    Return up to where the list was read.
+    Return the cursor position.
 
-    Where that is not what we have written, the list is read anew: what is booked already is known again.
-    Until `migrate --contract` it may be what a release before has written, and nobody is alarmed.
+    If the position does not match its witness, the list is read from the start; returns that are already
+    booked are recognised. Until `migrate --contract`, a previous release may have written the position, so no
+    error is logged.
     """
     row = connection.execute(
         text(
@@ -47,7 +48,7 @@ def read_cursor(connection: Connection, vault: Vault) -> int:
 
 
 def advance_cursor(connection: Connection, vault: Vault, position: int) -> None:
-    """Move the cursor forward; never back, whoever comes late."""
+    """Advance the cursor; a late writer never moves it back."""
     connection.execute(
         text("""
             INSERT INTO bank_cursors (feed, position, witness) VALUES (:feed, :position, :witness)

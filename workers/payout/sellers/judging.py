@@ -1,7 +1,7 @@
 """
-What becomes of an enrolment or a change of password once its password was checked.
+Apply an enrolment or a password change after its password check.
 
-The password decides: a first enrolment sets it, any other must prove it.
+A first enrolment sets the password; every other request must present it.
 """
 
 from collections.abc import Mapping, Sequence
@@ -22,13 +22,13 @@ from workers.refusals import UNKNOWN_SELLER, Refused
 
 
 class SellerRequests:
-    """Enrolments and changes of password, as the check of passwords hands them on."""
+    """Acts on enrolments and password changes after their password check."""
 
     def __init__(self, vault: Vault) -> None:
         self._vault = vault
 
     def refuse(self, step: Step, attempt: password_store.Attempt, refused: Refused) -> None:
-        """Close an open attempt and say no to what it was made for."""
+        """Close an open attempt and reject its request."""
         _refuse(step, attempt, refused)
 
     def decide(

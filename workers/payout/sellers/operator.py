@@ -1,4 +1,4 @@
-"""Operators freeze a seller, to whom nothing leaves then, and let the money go on again."""
+"""Operator actions: freeze a seller to block payouts, and unfreeze the seller to resume them."""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -33,10 +33,10 @@ def freeze_seller(
     step: Step, shop_id: str, seller_id: str, *, reason: FreezeReason, is_silent: bool
 ) -> StandingFreeze | None:
     """
-    Let nothing leave to a seller; return the freeze that this is, or None where it stands already.
+    Block payouts to a seller; return the new freeze, or None if the same freeze is already active.
 
-    Once this is committed, no worker begins to hand over anything. Another reason, or a freeze that is told
-    after all, ends the one before.
+    After the commit no worker starts a submission for this seller. A different reason or `is_silent` replaces
+    the previous freeze.
 
     Raises:
         UnknownSeller: neither enrolled nor named by an order.
@@ -44,7 +44,7 @@ def freeze_seller(
     if not _is_known(step, shop_id, seller_id):
         raise UnknownSeller(f"shop {shop_id} has no seller {seller_id}")
     lock_pauses(step.connection)
-    # Behind the lock: what was handed over before has an earlier time.
+    # Read the clock under the lock, so that earlier submissions have earlier timestamps.
     now: datetime = step.connection.execute(text("SELECT clock_timestamp()")).scalar_one()
     before = _find(step, shop_id, seller_id)
     if before is not None:
@@ -77,10 +77,10 @@ def freeze_seller(
 
 def unfreeze_seller(step: Step, shop_id: str, seller_id: str) -> StandingFreeze | None:
     """
-    End a seller's freeze and let go on what waited for that; None where the seller is not frozen.
+    End a seller's freeze and resume the waiting payouts; return None if the seller is not frozen.
 
-    Whoever judged a withdrawal by the freeze has committed before the lock is had, so all of them are found.
-    No row is locked here but the freeze's: workers wait for this lock with theirs in hand.
+    Every transaction that saw the freeze commits before the lock is granted, so all waiting withdrawals are
+    found. Only the freeze's row is locked here: workers wait for this lock while holding their row locks.
     """
     lock_pauses(step.connection)
     freeze = _find(step, shop_id, seller_id)

@@ -44,9 +44,9 @@ def insert_seller(
     now: datetime,
 ) -> bool:
     """
-    Enrol a seller; False if another message has done so at this moment.
+    Enrol a seller; return False if another message did so concurrently.
 
-    It is kept whether money had been held for the seller before.
+    The row records whether money was already held for the seller.
     """
     money_waited: bool = connection.execute(
         text("SELECT EXISTS (SELECT FROM balance_lines WHERE (shop_id, seller_id) = (:shop, :seller))"),
@@ -100,7 +100,7 @@ def insert_destination(
 
 
 def find_active_shops(connection: Connection, shop_ids: Iterable[str]) -> set[str]:
-    """Return those of these shops whose sellers may ask; while a shop closes they still do."""
+    """Return the shops whose sellers may make requests; this includes shops that are closing."""
     return {
         row.shop_id
         for row in connection.execute(

@@ -1,4 +1,4 @@
-"""What follows a question to the bank: its words are booked, and what has not ended is asked about again."""
+"""Book the bank's responses and schedule another status check for instructions that are still open."""
 
 from collections.abc import Callable, Mapping
 from uuid import UUID
@@ -22,7 +22,7 @@ def book_answers(
     check: Callable[[tuple[UUID, ...]], Command],
     tries: int,
 ) -> Outcome[RowT]:
-    """Book what the bank answered; `check` makes the command that asks again, later with each try."""
+    """Book the responses; `check` builds the next status check, whose delay grows with `tries`."""
     outcome = life_cycle.book(
         step,
         life,

@@ -1,4 +1,4 @@
-"""What the bank's word makes of a transfer: pure rules."""
+"""State transitions of a transfer, driven by the bank's responses: pure rules."""
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -11,7 +11,7 @@ from workers.payout.instructions import BankWord, TransferAnswer
 
 
 class Source(StrEnum):
-    """Whose money a transfer pays out: a seller's, or the shop's own, from fees or recovered by claims."""
+    """The funds that a transfer pays out: a seller's, or the platform balance (fees or clawbacks)."""
 
     SELLER = "seller"
     FEES = "fees"
@@ -37,13 +37,13 @@ _OWN_KINDS: dict[Source, dict[PostingKind, PostingKind]] = {
 
 
 def own_kind(source: Source, kind: PostingKind) -> PostingKind:
-    """Return what is posted where a seller's payout would post `kind`."""
+    """Map the posting `kind` of a seller's payout to its equivalent for `source`."""
     return kind if source is Source.SELLER else _OWN_KINDS[source][kind]
 
 
 @dataclass(frozen=True, slots=True)
 class TransferChange:
-    """What the bank's word makes of a transfer: its next state, the postings, the events by type."""
+    """A transfer's transition: the next state, the postings and the event types."""
 
     state: TransferState
     postings: tuple[PostingKind, ...] = ()
@@ -53,9 +53,9 @@ class TransferChange:
 @dataclass(frozen=True, slots=True)
 class Mark:
     """
-    What is written of a locked row; an unchanged state notes that the bank was asked. Minor units.
+    An update to a locked row; an unchanged state records that the bank was queried. Minor units.
 
-    `refused` is True for a clear no to what was handed over, False where a later hand-over met none.
+    `refused` is True if the bank refused the submission, False if a later submission was not refused.
     """
 
     key: UUID
@@ -66,7 +66,7 @@ class Mark:
     never_seen: bool = False
     doubted: bool = False
     returned_minor: int | None = None
-    # Of one that is handed over: the account of the house that it leaves.
+    # Set on submission: the house account to debit.
     cash_account: str | None = None
 
 
@@ -78,11 +78,11 @@ def decide_transfer(  # noqa: PLR0911 - one return for each cell of the table
     state: TransferState, answer: TransferAnswer
 ) -> TransferChange | None:
     """
-    Judge the bank's word; None where it changes nothing.
+    Return the transition for the bank's response, or None if nothing changes.
 
-    A time-out is no failure: the transfer becomes unknown and the bank is asked until it says. Only a
-    rejection brings the money back, and a return of a settled transfer. Events may be named again;
-    their ids are derived, so each is published once as new.
+    A timeout is not a failure: the transfer becomes unknown and is polled until the bank answers. Only a
+    rejection, or the return of a settled transfer, brings the money back. An event may be listed again; its
+    id is derived, so it is published as new only once.
     """
     if state in {TransferState.FAILED, TransferState.RETURNED}:
         return None
@@ -112,9 +112,9 @@ def decide_transfer(  # noqa: PLR0911 - one return for each cell of the table
 
 def contradicts(state: TransferState, answer: TransferAnswer) -> bool:
     """
-    Whether the bank takes back a last word of its own: nothing is booked on that, and people must ask it.
+    Return whether the bank reverses a final status; nothing is booked, and operators must ask the bank.
 
-    What merely comes late does not: that it is pending, once it has ended, or settled, once it came back.
+    A stale status is not a contradiction: pending after a final state, or settled after a return.
     """
     if state is TransferState.FAILED:
         return answer.word in {BankWord.SETTLED, BankWord.RETURNED}
@@ -123,9 +123,9 @@ def contradicts(state: TransferState, answer: TransferAnswer) -> bool:
 
 def is_about_another(answer: TransferAnswer, *, amount_minor: int, currency: str) -> bool:
     """
-    Whether the bank speaks of other money than it was told to move, so that nobody may act on its word.
+    Return whether the reported amount or currency mismatches the instruction, making the response unusable.
 
-    More can not come back than had left, nor nothing.
+    A returned amount must be positive and no more than the amount sent.
     """
     return (
         answer.amount_minor not in {None, amount_minor}
@@ -135,16 +135,16 @@ def is_about_another(answer: TransferAnswer, *, amount_minor: int, currency: str
 
 
 def decide_doubt(state: TransferState) -> TransferChange | None:
-    """Return what becomes of an open transfer of which the bank says what nobody may act on."""
+    """Return the transition of an open transfer after a response that must not be acted on."""
     return None if state is TransferState.UNKNOWN else TransferChange(TransferState.UNKNOWN)
 
 
 def decide_late(verdict: EndVerdict, state: TransferState, answer: TransferAnswer) -> TransferChange | None:
     """
-    Judge a word of the bank that is not what people had said of an instruction; None where it is.
+    Return the transition if the bank contradicts a manual resolution, otherwise None.
 
-    What they called not made and the bank has made is paid out after all; what they called made and the bank
-    has not gives its money back, as if it had come back.
+    An instruction resolved as not made that the bank paid is booked as paid late. An instruction resolved as
+    made that the bank did not pay is booked as a return.
     """
     match verdict, state, answer.word:
         case EndVerdict.NOT_MADE, TransferState.FAILED, BankWord.SETTLED:
@@ -164,10 +164,10 @@ def decide_late(verdict: EndVerdict, state: TransferState, answer: TransferAnswe
 
 
 class NotEndable(StrEnum):
-    """Why people may not end an instruction."""
+    """The reason why an instruction cannot be resolved manually."""
 
     ENDED = "ended"
-    AT_THE_BANK = "at_the_bank"  # which knows it and has not come to its last word
+    AT_THE_BANK = "at_the_bank"  # the bank knows the instruction and has no final status yet
     TOO_EARLY = "too_early"
 
 
@@ -179,7 +179,7 @@ def decide_end(
     now: datetime,
     bound: timedelta,
 ) -> NotEndable | None:
-    """Judge whether people may end what the bank does not; None where they may."""
+    """Return why the instruction cannot be resolved manually, or None if it can."""
     if state not in OPEN_STATES:
         return NotEndable.ENDED
     if state is TransferState.READY or (state is TransferState.SUBMITTED and not is_doubted):
@@ -188,9 +188,9 @@ def decide_end(
 
 
 class AfterRefusal(StrEnum):
-    """What it means that the bank knows no such transfer, once it has refused it clearly."""
+    """The meaning of a NEVER_SEEN response after the bank has refused the submission."""
 
-    TOO_EARLY = "too_early"  # what was handed over before may still arrive
+    TOO_EARLY = "too_early"  # an earlier submission may still arrive
     SAID_ONCE = "said_once"
     NOTHING_WAS_DONE = "nothing_was_done"
 
@@ -199,9 +199,9 @@ def decide_never_seen(
     *, refused_at: datetime, never_seen_at: datetime | None, asked_at: datetime, arrival: timedelta
 ) -> AfterRefusal:
     """
-    Judge that the bank knows no transfer which it had refused: twice, late enough, it is a failure.
+    Evaluate NEVER_SEEN after a refusal: two such responses after the arrival window mean failure.
 
-    `arrival` is how long after a hand-over had ended a copy of it could still reach the bank.
+    `arrival` is how long after a submission ends a copy of the request could still reach the bank.
     """
     if asked_at < refused_at + arrival:
         return AfterRefusal.TOO_EARLY

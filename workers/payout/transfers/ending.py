@@ -1,4 +1,4 @@
-"""People end an instruction of which the bank does not say what became; it is heard all the same."""
+"""Manual resolution of instructions whose outcome the bank does not report; polling continues."""
 
 from datetime import timedelta
 from uuid import UUID
@@ -30,10 +30,10 @@ def end(
     unknown_for: timedelta,
 ) -> RowT:
     """
-    Book what people say became of an instruction about which the bank has not spoken for so long.
+    Book the operators' verdict on an instruction that has been unknown for at least `unknown_for`.
 
-    It is never sent again. The bank is asked further: what it says otherwise is booked then, and people are
-    told. Returns the instruction as it was.
+    The instruction is never resubmitted. Polling continues: a conflicting status from the bank is booked and
+    reported to operators. Returns the instruction as it was before.
 
     Raises:
         CannotEnd: there is none, it has ended, or its time has not come.
@@ -78,9 +78,9 @@ def end(
 
 def ask_about_former(end_to_end_id: str, tools: TransferTools) -> None:
     """
-    Tell people when the bank has made what they called not made and have sent again under another id.
+    Alert operators if the bank paid an attempt that was resolved as not made and resent under a new id.
 
-    The money has left twice, and only they know who has it: nothing is booked.
+    The money has been paid twice and only operators know who has it, so nothing is booked.
     """
     answer = tools.bank.find(end_to_end_id)
     if answer.word in {BankWord.PENDING, BankWord.SETTLED}:

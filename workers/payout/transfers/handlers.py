@@ -1,4 +1,4 @@
-"""Pay out through the bank: a seller's withdrawal, or a shop's own money."""
+"""Pay out a seller's withdrawal or a shop's platform balance through the bank."""
 
 import json
 from collections.abc import Sequence
@@ -21,13 +21,13 @@ from workers.payout.transfers.decisions import Source, own_kind
 from workers.payout.transfers.life_cycle import RESULTS, Booked, LifeCycle, TransferTools
 from workers.receivables import repay_from_payouts, take_paid_late
 
-# Its money is the seller's again.
+# States in which the money is back with the seller.
 _BACK = frozenset({TransferState.FAILED, TransferState.RETURNED})
 begin_at_zero(PAYOUTS, RESULTS.values())
 
 
 def submit_transfers(steps: Steps, commands: Sequence[SubmitTransfer], *, tools: TransferTools) -> None:
-    """Hand reserved withdrawals to the bank; one that may have been handed over before is asked for."""
+    """Submit reserved withdrawals to the bank; query any that may have been submitted before."""
     payout_ids = {payout_id for command in commands for payout_id in command.payout_ids}
     with steps.begin("send_transfer") as step:
         to_ask = life_cycle.begin_sending(step, PAYOUT, payout_ids)
@@ -35,7 +35,7 @@ def submit_transfers(steps: Steps, commands: Sequence[SubmitTransfer], *, tools:
 
 
 def check_transfers(steps: Steps, commands: Sequence[CheckTransfer], *, tools: TransferTools) -> None:
-    """Ask the bank what became of transfers that it has not settled, or of which it said nothing."""
+    """Query the bank for the status of transfers that are unsettled or unknown."""
     for tries in sorted({command.tries for command in commands}):
         payout_ids = {id_ for command in commands if command.tries == tries for id_ in command.payout_ids}
         with steps.begin("ask_transfer") as step:
@@ -77,7 +77,7 @@ def _instruct(transfer: store.Transfer, tools: TransferTools) -> TransferInstruc
 
 
 def _follow(step: Step, booked: Sequence[Booked[store.Transfer]]) -> None:
-    """Post and tell; what is a seller's again pays first what that seller owes."""
+    """Write postings and events; money that returns to a seller pays the seller's debts first."""
     back: list[tuple[UUID, SellerCurrency, int]] = []
     paid_late: list[tuple[UUID, SellerCurrency, int, str | None]] = []
     for one in booked:
@@ -95,7 +95,7 @@ def _follow(step: Step, booked: Sequence[Booked[store.Transfer]]) -> None:
             for kind in one.change.postings
             if kind is not PostingKind.PAYOUT_PAID_LATE or transfer.source is not Source.SELLER
         )
-        # Of its own money a shop hears from whoever paid it out: no event of the contract is about it.
+        # The contract has no event for platform balance payouts; the operator informs the shop.
         if transfer.source is Source.SELLER:
             _tell(step, one)
             if PostingKind.PAYOUT_PAID_LATE in one.change.postings:
@@ -112,10 +112,10 @@ def _follow(step: Step, booked: Sequence[Booked[store.Transfer]]) -> None:
 
 def _repays(transfer: store.Transfer) -> UUID:
     """
-    Return the cause under which money that came back pays debts.
+    Return the cause id under which returned money pays debts.
 
-    That of one which people had called not made came back by their word before, and is owed since the bank
-    made it after all: it pays a second time.
+    A payout resolved as not made has already been credited back once, and became a debt when the bank paid it
+    after all. Its return is a second repayment and needs a different id.
     """
     is_second = transfer.verdict is EndVerdict.NOT_MADE
     return derive_id("paid_late_and_returned", transfer.payout_id) if is_second else transfer.payout_id

@@ -1,8 +1,8 @@
 """
-The life of a bank instruction: handed over, asked for, booked, contradicted; of payouts and of refunds alike.
+Life cycle of a bank instruction, shared by payouts and refunds: submit, query, book, flag conflicts.
 
-The bank is called between two transactions and never inside one: the instruction and its id are committed
-before the bank hears of them. The bank's word, or its silence, is judged by `decide_transfer` and booked.
+The bank is called between two transactions, never inside one: the instruction and its id are committed before
+submission. `decide_transfer` evaluates the response, or its absence, and the result is booked.
 """
 
 import threading
@@ -40,7 +40,7 @@ from workers.payout.transfers.decisions import (
 
 log = structlog.get_logger(__name__)
 
-# What the bank's last word is called in the metrics, by what a payout books for it.
+# The metric label of each final status, by the posting kind that a payout books for it.
 RESULTS = {
     PostingKind.PAYOUT_SETTLED: "settled",
     PostingKind.PAYOUT_FAILED: "failed",
@@ -54,14 +54,14 @@ class TransferTools:
     bank: Bank
     vault: Vault
     pool: ThreadPoolExecutor
-    # How long after a hand-over had ended a copy of it may still reach the bank.
+    # How long after a submission ends a copy of the request may still reach the bank.
     arrival_seconds: float = 60.0
-    # So that the log has one line when the bank goes away and one when it is back.
+    # Set while the bank is unreachable, so that an outage and its end are each logged once.
     bank_is_away: threading.Event = field(default_factory=threading.Event)
 
 
 class Instructed(Protocol):
-    """A row that the bank may have heard of, locked when it was read."""
+    """An instruction that may have been submitted to the bank; its row was locked when read."""
 
     @property
     def key(self) -> UUID: ...
@@ -73,7 +73,7 @@ class Instructed(Protocol):
     def shop_id(self) -> str: ...
     @property
     def seller_id(self) -> str:
-        """Whose account it goes to; empty where it is no seller's."""
+        """The seller being paid; empty if the payee is not a seller."""
 
     @property
     def amount_minor(self) -> int: ...
@@ -89,25 +89,23 @@ class Instructed(Protocol):
     def is_doubted(self) -> bool: ...
     @property
     def waiting_since(self) -> datetime:
-        """Since when it is unknown what became of it, once it was handed over."""
+        """The time since which the outcome of the submitted instruction has been unknown."""
 
     @property
     def verdict(self) -> EndVerdict | None:
-        """What people said that became of it."""
+        """The outcome that operators recorded in a manual resolution."""
 
     @property
     def cash_account(self) -> str | None:
-        """The registered account of the house that it leaves, as `bank/number`; fixed when it is handed
-        over.
-        """
+        """The registered house account to debit, as `bank/number`; fixed at submission."""
 
     @property
     def may_be_sent(self) -> bool:
-        """False where what it pays back is not here any more."""
+        """False if the funds that the instruction pays back are no longer held."""
 
     @property
     def has_gone_on(self) -> bool:
-        """Whether the money of one that people called not made has been used otherwise since."""
+        """Whether the funds were reused after operators resolved the instruction as not made."""
 
 
 RowT = TypeVar("RowT", bound=Instructed)
@@ -115,7 +113,7 @@ RowT = TypeVar("RowT", bound=Instructed)
 
 @dataclass(frozen=True, slots=True)
 class Booked(Generic[RowT]):
-    """A row as it was, the bank's word about it, and what that made of it."""
+    """A row before the change, the bank's response, and the resulting change."""
 
     row: RowT
     answer: TransferAnswer
@@ -123,7 +121,7 @@ class Booked(Generic[RowT]):
 
     @property
     def came_back_minor(self) -> int:
-        """Of one that is returned or failed, what is here again; less than all is returned in part."""
+        """The amount recovered from a returned or failed instruction; less for a partial return."""
         part = self.answer.returned_minor
         return self.row.amount_minor if part is None else part
 
@@ -131,9 +129,9 @@ class Booked(Generic[RowT]):
 @dataclass(frozen=True, slots=True)
 class LifeCycle(Generic[RowT]):
     """
-    What payouts and refunds don't share.
+    The parts of the life cycle that differ between payouts and refunds.
 
-    `lock` reads rows by key, in key order; `mark` writes them; `instruct` says what the bank is told;
+    `lock` reads rows by key, in key order; `mark` writes them; `instruct` builds the bank instruction;
     `follow` adds postings and events to the step.
     """
 
@@ -142,31 +140,31 @@ class LifeCycle(Generic[RowT]):
     instruct: Callable[[RowT, TransferTools], TransferInstruction]
     follow: Callable[[Step, Sequence[Booked[RowT]]], None]
     counter: Counter
-    # What the log calls it that the bank denies one which it had accepted.
+    # The log event for when the bank denies knowing an instruction that it had accepted.
     forgotten_event: str
-    # What the log calls a failure, where people have to decide what becomes of it.
+    # The log event for a failure that needs manual resolution.
     failure_event: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class ToAsk(Generic[RowT]):
-    """What the bank is called about; `unsent` has certainly never left this house."""
+    """Instructions to submit or query; those in `unsent` have certainly never been sent."""
 
     rows: Sequence[RowT]
     unsent: Collection[UUID]
-    # What must not leave now.
+    # Instructions that are blocked by a pause or a freeze.
     stopped: Collection[UUID]
     asked_at: datetime
 
 
 class Surprise(StrEnum):
-    """What no bank should say: people must ask it, and nothing is booked but where it says so here."""
+    """Anomalies that operators must raise with the bank; nothing is booked unless noted below."""
 
-    LAST_WORD = "last_word"  # it takes a last word of its own back
-    OTHER_MONEY = "other_money"  # it names another amount or currency than it was told to move
-    DENIAL = "denial"  # it does not know what it had accepted
-    LINE = "line"  # a line of a statement is about no instruction of ours, or says otherwise
-    LATE = "late"  # it says otherwise than the people who ended an instruction in its stead: that is booked
+    LAST_WORD = "last_word"  # the bank reverses a final status
+    OTHER_MONEY = "other_money"  # the bank reports a different amount or currency than instructed
+    DENIAL = "denial"  # the bank denies knowing an instruction that it had accepted
+    LINE = "line"  # a statement line matches no instruction, or contradicts one
+    LATE = "late"  # the bank contradicts a manual resolution; the bank's status is booked
 
 
 begin_at_zero(BANK_SURPRISES, Surprise)
@@ -174,14 +172,14 @@ begin_at_zero(BANK_SURPRISES, Surprise)
 
 @dataclass(frozen=True, slots=True)
 class Outcome(Generic[RowT]):
-    """What the bank's words made; call `report` after the commit."""
+    """The result of booking the bank's responses; call `report` after the commit."""
 
     still_open: Sequence[UUID]
     booked: Sequence[Booked[RowT]]
     surprises: Sequence[tuple[Surprise, RowT, TransferAnswer]]
 
     def report(self, life: LifeCycle[RowT]) -> None:
-        """Count and log: what was rolled back, or had been booked before, is not told of once more."""
+        """Update metrics and log; work that was rolled back or booked earlier is not reported again."""
         for one in self.booked:
             for kind in one.change.postings:
                 life.counter.labels(result=RESULTS[kind]).inc()
@@ -217,21 +215,21 @@ class Outcome(Generic[RowT]):
 
 
 def describe_money(answer: TransferAnswer) -> str:
-    """Say what the bank names, for people."""
+    """Format the status and amounts that the bank reports, for operators."""
     came_back = "" if answer.returned_minor is None else f", {answer.returned_minor} of it came back"
     return f"{answer.word} {answer.amount_minor} {answer.currency}{came_back} (minor units)"
 
 
 def begin_sending(step: Step, life: LifeCycle[RowT], keys: Iterable[UUID]) -> ToAsk[RowT]:
     """
-    Mark what is ready as handed over; one that may have been handed over before is asked for.
+    Mark ready instructions as sending; those that may have been submitted before are queried instead.
 
-    While a shop's payouts are stopped, or a seller is frozen, what is ready stays ready.
+    Ready instructions stay ready while the shop's payouts are stopped or the seller is frozen.
     """
     rows = [row for row in life.lock(step.connection, keys) if row.state in OPEN_STATES]
     stopped = find_stopped(step.connection, rows)
     rows = [row for row in rows if row.state is not TransferState.READY or row.key not in stopped]
-    # Read before it was marked: only these have certainly never left this house.
+    # These states were read before marking: only these rows have certainly never been sent.
     unsent = [row for row in rows if row.state is TransferState.READY]
     if unsent:
         marks = [Mark(row.key, TransferState.SENDING, cash_account=row.cash_account) for row in unsent]
@@ -241,22 +239,22 @@ def begin_sending(step: Step, life: LifeCycle[RowT], keys: Iterable[UUID]) -> To
 
 def begin_asking(step: Step, life: LifeCycle[RowT], keys: Iterable[UUID]) -> ToAsk[RowT]:
     """
-    Note that the bank is being asked, so that the sweep leaves these alone for a while.
+    Record that the bank is being queried, so that the reconciler skips these rows for a while.
 
-    One that is ready is left to `begin_sending`, which marks it first: a question about the attempt before
-    may still be on its way, and must not send a new one that a chargeback could still hold back.
+    Ready rows are left to `begin_sending`, which marks them first. A status check for the previous attempt
+    may still be in flight, and must not submit a new attempt that a chargeback could still block.
     """
     locked = life.lock(step.connection, keys)
     rows = [row for row in locked if row.state in SENT_STATES]
     if rows:
         life.mark(step.connection, [Mark(row.key, row.state) for row in rows], step.now)
-    # What people have ended is asked about further, but its row rests.
+    # Manually resolved instructions are still queried, but their rows are not marked.
     rows += [row for row in locked if row.verdict is not None and row.state not in OPEN_STATES]
     return ToAsk(rows, frozenset(), find_stopped(step.connection, rows), step.now)
 
 
 def call_bank(life: LifeCycle[RowT], to_ask: ToAsk[RowT], tools: TransferTools) -> dict[str, TransferAnswer]:
-    """Hand over or ask, outside of any transaction; the answers are by end-to-end id."""
+    """Submit or query outside any transaction; return the responses by end-to-end id."""
 
     def call(row: RowT) -> TransferAnswer:
         if row.key in to_ask.unsent:
@@ -275,7 +273,7 @@ def _hand_over(life: LifeCycle[RowT], row: RowT, tools: TransferTools) -> Transf
 
 
 def _may_go_again(row: Instructed, stopped: Collection[UUID]) -> bool:
-    """Only what the bank has certainly never seen, nor refused, is sent again, under its one id."""
+    """Allow resubmission, under the same id, only if the bank has certainly never seen or refused it."""
     return (
         row.state is not TransferState.SUBMITTED
         and not row.is_doubted
@@ -295,13 +293,13 @@ def book(
     arrival_seconds: float = 0.0,
 ) -> Outcome[RowT]:
     """
-    Book the bank's words about these rows, each by the end-to-end id that it is about.
+    Book the bank's responses for these rows, matched by end-to-end id.
 
-    A word about an attempt that was begun anew meanwhile is no word about the new one, and changes nothing.
+    A response about a superseded attempt does not apply to the new attempt and changes nothing.
     """
     judged: list[_Judged[RowT]] = []
     for row in life.lock(step.connection, keys):
-        # Looked for again: an operator may have begun another attempt before we had the lock.
+        # Match again: an operator may have started another attempt before the lock was acquired.
         answer = answers.get(row.end_to_end_id)
         if answer is not None:
             judged.append(_judge(row, answer, asked_at, timedelta(seconds=arrival_seconds)))
@@ -328,7 +326,7 @@ class _Judged(Generic[RowT]):
 
 
 def _judge(row: RowT, answer: TransferAnswer, asked_at: datetime, arrival: timedelta) -> _Judged[RowT]:
-    """Find what the bank's word makes of a locked row, and what is kept of it besides."""
+    """Decide how the bank's response changes a locked row, and which details to record."""
     if row.state in OPEN_STATES | {TransferState.SETTLED} and is_about_another(
         answer, amount_minor=row.amount_minor, currency=row.currency
     ):
@@ -340,7 +338,7 @@ def _judge(row: RowT, answer: TransferAnswer, asked_at: datetime, arrival: timed
         return _Judged(row, answer, surprise=Surprise.LAST_WORD)
     mark, surprise = _note(row, answer), None
     if answer.word is BankWord.NEVER_SEEN and row.state is TransferState.SUBMITTED:
-        # The bank accepted it once and denies it now: nothing that software should settle.
+        # The bank accepted the instruction and now denies it; this needs manual resolution.
         mark, surprise = replace(mark, doubted=True), Surprise.DENIAL
     match _judge_never_seen(row, answer, asked_at, arrival):
         case AfterRefusal.SAID_ONCE:
@@ -357,7 +355,7 @@ def _judge(row: RowT, answer: TransferAnswer, asked_at: datetime, arrival: timed
 
 
 def _judge_late(row: RowT, answer: TransferAnswer, late: TransferChange) -> _Judged[RowT]:
-    """Follow the bank against what people had said; money that has left twice since only they can find."""
+    """Let the bank override a manual resolution; if the funds were reused since, only report it."""
     if row.has_gone_on:
         return _Judged(row, answer, surprise=Surprise.LATE)
     returned = answer.returned_minor if late.state is TransferState.RETURNED else None
@@ -366,7 +364,7 @@ def _judge_late(row: RowT, answer: TransferAnswer, late: TransferChange) -> _Jud
 
 
 def _note(row: Instructed, answer: TransferAnswer) -> Mark:
-    """Keep what the bank said besides its word, and whether it refused what it was handed."""
+    """Record the text of the bank's response, and whether the bank refused the submission."""
     refused = answer.word is BankWord.REFUSED
     return Mark(
         row.key,
@@ -388,7 +386,7 @@ def _judge_never_seen(
 
 
 def _judge_other_money(row: RowT, answer: TransferAnswer) -> _Judged[RowT]:
-    """Keep for people what the bank says of other money; one that waits for its last word is unknown now."""
+    """Record an amount or currency mismatch for operators; an open instruction becomes unknown."""
     change = None if row.state is TransferState.SETTLED else decide_doubt(row.state)
     mark = Mark(row.key, change.state if change else row.state, said=describe_money(answer), doubted=True)
     return _Judged(row, answer, change, mark, Surprise.OTHER_MONEY)

@@ -1,4 +1,4 @@
-"""What two operators decide about a payout of which the bank does not say what became of it."""
+"""Manual resolution, under dual control, of a payout whose outcome the bank does not report."""
 
 from datetime import timedelta
 from uuid import UUID
@@ -14,9 +14,9 @@ def end_payout(
     step: Step, payout_id: UUID, verdict: EndVerdict, *, evidence: str, unknown_for: timedelta
 ) -> Transfer:
     """
-    End an unknown payout as made or not made, a seller's or a shop's own; return it as it was.
+    Resolve an unknown seller or platform payout as made or not made; return it as it was before.
 
-    Made, it is settled; not made, its money is back where it came from.
+    If made, the payout is settled. If not made, the money returns to its source.
 
     Raises:
         CannotEnd: it has ended, the bank has not done with it, or it is not unknown for long enough.

@@ -16,7 +16,7 @@ from workers.payout.transfers.decisions import Mark, Source
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """A transfer with what its withdrawal, or the payout of a shop's own money, says."""
+    """A transfer joined with its withdrawal or platform balance payout."""
 
     payout_id: UUID
     end_to_end_id: str
@@ -35,12 +35,12 @@ class Transfer:
     is_doubted: bool
     waiting_since: datetime
     verdict: EndVerdict | None
-    # The account of the house that it leaves: as `bank/number`, and as it was registered.
+    # The house account to debit: as `bank/number`, and as registered.
     cash_account: str | None
     from_account: str | None
-    # The money is set aside: nothing can take it from under the instruction.
+    # The funds are reserved, so nothing else can spend them.
     may_be_sent = True
-    # What its seller has withdrawn since is owed.
+    # Funds that the seller has withdrawn since become the seller's debt.
     has_gone_on = False
 
     @property
@@ -150,7 +150,7 @@ def find_payouts(connection: Connection, end_to_end_ids: Sequence[str]) -> dict[
     }
 
 
-# What the bank said besides its word, of a transfer as of a refund; see `Mark`.
+# Stores the details of the bank's response, for transfers and refunds alike; see `Mark`.
 SET_BANK_WORDS = """
     refused_at = CASE given.refused WHEN true THEN :now WHEN false THEN NULL ELSE refused_at END,
     never_seen_at = CASE WHEN given.refused IS NOT NULL THEN NULL
@@ -212,7 +212,7 @@ def insert_ended(
     evidence: str,
     now: datetime,
 ) -> None:
-    """Write down what people said of an instruction, and their evidence; the bank is asked further."""
+    """Record a manual resolution and its evidence; the bank is still polled afterwards."""
     insert_rows(
         connection,
         ended_instructions,

@@ -1,4 +1,4 @@
-"""What becomes of a withdrawal whose password was checked: pure rules."""
+"""Decisions on a withdrawal after its password check: pure rules."""
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -20,7 +20,7 @@ class Limit(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """What may go without review, in one currency; None is no limit."""
+    """Limits on withdrawals without review, in one currency; None means no limit."""
 
     per_withdrawal_minor: int | None = None
     per_day_minor: int | None = None
@@ -29,7 +29,7 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """What has gone already: minor units of this day (UTC), and how many withdrawals in the last hour."""
+    """Usage against limits: minor units today (UTC), and the number of withdrawals in the last hour."""
 
     day_minor: int = 0
     hour_count: int = 0
@@ -58,9 +58,10 @@ def cooling_off_until(
     cooling_off: timedelta,
 ) -> datetime | None:
     """
-    Return when the last change has cooled off; None where there is nothing to cool off.
+    Return when the cooling-off after the latest change ends, or None if none applies.
 
-    A first enrolment is a change where money was held for the seller before: whoever enrols takes it over.
+    A first enrolment counts as a change if money was already held for the seller, because enrolling gives
+    control of that money.
     """
     last = max(password_changed_at, destination_added_at)
     return last + cooling_off if money_waited or last > enrolled_at else None
@@ -74,10 +75,10 @@ class Reserve:
 @dataclass(frozen=True, slots=True)
 class Pend:
     """
-    The money is set aside and waits: for people where it is over a limit or its seller is frozen, or for a
-    time.
+    The funds are reserved and the withdrawal waits: for review (over a limit, or seller frozen) or for its
+    cooling-off.
 
-    Where it is several, people decide first; `until` is then kept for what is left of the time.
+    If both apply, the review comes first, and `until` is kept for the remaining cooling-off.
     """
 
     over_limit: Limit | None
@@ -86,7 +87,7 @@ class Pend:
 
     @property
     def reason(self) -> Reason:
-        """What the shop is told: of a silent freeze what it hears of those over a limit."""
+        """The reason given to the shop; a silent freeze is reported as over the limit."""
         if self.over_limit is not None or self.freeze is Freeze.SILENT:
             return Reason.OVER_LIMIT
         return Reason.COOLING_OFF if self.freeze is None else Reason.UNDER_REVIEW
@@ -114,7 +115,7 @@ def decide_withdrawal(
 
 
 class Verdict(StrEnum):
-    """What operators may decide about a withdrawal that waits."""
+    """The operators' verdict on a pending withdrawal."""
 
     APPROVE = "approve"
     REJECT = "reject"
@@ -122,14 +123,14 @@ class Verdict(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """What one operator has said; it takes another one who says the same."""
+    """The maker's verdict; a checker must confirm it."""
 
     verdict: Verdict
     proposed_by: str
 
 
 class ReviewStep(StrEnum):
-    """What an operator's word makes of a review."""
+    """The effect of an operator's verdict on a review."""
 
     PROPOSED = "proposed"
     SAID_ALREADY = "said_already"
@@ -137,7 +138,7 @@ class ReviewStep(StrEnum):
 
 
 def decide_review(proposal: Proposal | None, *, verdict: Verdict, by: str) -> ReviewStep:
-    """Two different names must say the same; whoever says otherwise starts anew."""
+    """Apply dual control: two different operators must agree; a different verdict starts a new proposal."""
     if proposal is None or proposal.verdict is not verdict:
         return ReviewStep.PROPOSED
     if is_same_person(proposal.proposed_by, by):
@@ -147,7 +148,7 @@ def decide_review(proposal: Proposal | None, *, verdict: Verdict, by: str) -> Re
 
 @dataclass(frozen=True, slots=True)
 class WaitUntil:
-    """Not yet."""
+    """The withdrawal stays pending until the given time."""
 
     until: datetime
 
@@ -161,9 +162,9 @@ def decide_resumption(
     *, reason: Reason, until: datetime | None, in_review: bool, now: datetime, is_unfrozen: bool = False
 ) -> Reserve | WaitUntil | WaitForPeople:
     """
-    Judge a withdrawal that waits, when its alarm rings or its seller's freeze has ended (`is_unfrozen`).
+    Decide a pending withdrawal when its timer fires or its seller's freeze ends (`is_unfrozen`).
 
-    One that somebody has proposed to reject stays where it is until two have decided.
+    A withdrawal with an open proposal to reject it stays pending until two operators have decided.
     """
     if in_review:
         return WaitForPeople()

@@ -1,4 +1,4 @@
-"""Withdrawals that are asked for, and those that have cooled off: one transaction a batch."""
+"""Handle withdrawal requests and resume pending withdrawals, in one transaction per batch."""
 
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -188,10 +188,10 @@ def _withdrawal_attempt(
 
 def resume_withdrawals(steps: Steps, commands: Sequence[ResumeWithdrawal]) -> None:
     """
-    Let go on what has cooled off, or waited for the end of a freeze; an early alarm sleeps on.
+    Resume withdrawals after their cooling-off or a freeze; a timer that fires early is rescheduled.
 
-    Money, password and limits were judged when it was set aside: nothing is judged again. What cooled off
-    while its seller is frozen is accepted, and waits before the bank.
+    Balance, password and limits were checked at reservation and are not checked again. A withdrawal that
+    cools off while its seller is frozen is accepted, but its transfer is not submitted yet.
     """
     payout_ids = {payout_id for command in commands for payout_id in command.payout_ids}
     with steps.begin("resume_withdrawals") as step:

@@ -1,4 +1,4 @@
-"""Ids of a withdrawal's payout and events: derived, so that what is done again is the same."""
+"""Deterministic ids for a withdrawal's payout and events, so that a retry produces the same ids."""
 
 from uuid import UUID
 
@@ -14,13 +14,13 @@ def withdrawal_answer_id(shop_id: str, withdrawal_id: str) -> UUID:
 
 
 def other_event_ids(answer_id: UUID) -> list[UUID]:
-    """Return the ids of what may have been told besides that answer."""
+    """Return the ids of the events that may have been published besides the final answer."""
     pending = [pending_event_id(answer_id, reason) for reason in _PENDING_REASONS]
     return [*pending, adoption_event_id(answer_id)]
 
 
 def adoption_event_id(answer_id: UUID) -> UUID:
-    """Return the id of what is told where the answer was a refusal and the bank had paid all the same."""
+    """Return the event id for a withdrawal that was rejected here but paid by the bank."""
     return derive_id("withdrawal_adopted", answer_id)
 
 
@@ -30,14 +30,14 @@ def pending_event_id(answer_id: UUID, reason: Reason) -> UUID:
 
 def payout_id_of(shop_id: str, withdrawal_id: str) -> UUID:
     """
-    Compute, not draw, the id of a payout.
+    Derive the payout id from the withdrawal's business key.
 
-    Where a restored database has forgotten a withdrawal and its event comes again, the bank hears of it
-    under the id that it knows, and pays nothing twice.
+    If a withdrawal is lost in a restore and its event is re-published, the bank receives the same id and does
+    not pay twice.
     """
     return key_id("payout", shop_id, withdrawal_id)
 
 
 def end_to_end_id_of(payout_id: UUID) -> str:
-    """Return what the bank calls a transfer: 32 characters, ISO 20022 allows 35."""
+    """Return the transfer's id at the bank: 32 characters, where ISO 20022 allows 35."""
     return payout_id.hex

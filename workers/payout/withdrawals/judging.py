@@ -1,8 +1,8 @@
 """
-What becomes of a withdrawal after its password: it goes to the bank, waits, or is given up.
+Accept, defer or reject a withdrawal after its password check.
 
-The money is set aside as soon as the password was right, also while a withdrawal waits, so that what waits
-can't be spent twice and needs no second look at the balance when it goes on. See docs/adr/0012.
+Funds are reserved as soon as the password is verified, even for a pending withdrawal. They cannot be spent
+twice, and resuming needs no second balance check. See docs/adr/0012.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -36,7 +36,7 @@ from workers.payout.withdrawals.decisions import (
 from workers.payout.withdrawals.ids import end_to_end_id_of, pending_event_id, withdrawal_answer_id
 from workers.refusals import UNKNOWN_DESTINATION, UNKNOWN_SELLER, Refused
 
-# What is told of a withdrawal about which people decide, by the reason.
+# The event detail for a withdrawal under manual review, by reason.
 _FOR_PEOPLE: Final = {
     Reason.OVER_LIMIT: "above what may leave without review; people decide",
     Reason.UNDER_REVIEW: "nothing leaves to the seller for now; people decide",
@@ -44,13 +44,13 @@ _FOR_PEOPLE: Final = {
 
 
 class WithdrawalRequests:
-    """Withdrawals, as the check of passwords hands them on."""
+    """Acts on withdrawals after their password check."""
 
     def __init__(self, *, cooling_off_seconds: int) -> None:
         self._cooling_off_seconds = cooling_off_seconds
 
     def refuse(self, step: Step, attempt: password_store.Attempt, refused: Refused) -> None:
-        """Close an open attempt and say no to what it was made for."""
+        """Close an open attempt and reject its withdrawal."""
         password_store.mark_decided(step.connection, [attempt.attempt_id], accepted=False, now=step.now)
         payout_ids = [] if attempt.payout_id is None else [attempt.payout_id]
         for withdrawal in store.lock_withdrawals(step.connection, payout_ids).values():
@@ -105,8 +105,8 @@ def judge_withdrawals(
     cooling_off_seconds: int,
 ) -> dict[UUID, Reserve | Pend | Refused]:
     """
-    Judge locked withdrawals, no seller twice, whose password was checked; `right` are the payouts for
-    which it was right. The sellers must be locked: their limits are counted here.
+    Decide locked withdrawals after their password check, at most one per seller. `right` holds the payout ids
+    whose password was correct. The sellers must be locked, because their limit usage is counted here.
     """
     checked = [w for w in withdrawals if w.payout_id in right]
     changes = store.find_changes(step.connection, withdrawals)
@@ -162,12 +162,12 @@ def _find_exceeded(
 
 
 def reserve(step: Step, withdrawals: Iterable[store.Withdrawal]) -> None:
-    """Set the money aside, once for each withdrawal, whatever becomes of it then."""
+    """Reserve the funds, once per withdrawal, whatever its later outcome."""
     step.post(withdrawal_posting(PostingKind.PAYOUT_RESERVED, withdrawal) for withdrawal in withdrawals)
 
 
 def accept(step: Step, accepted: Sequence[store.Withdrawal]) -> None:
-    """Write the one bank instruction of each withdrawal, whose money is set aside, and send it on."""
+    """Create the single bank instruction of each reserved withdrawal and queue its submission."""
     if not accepted:
         return
     payout_ids = [withdrawal.payout_id for withdrawal in accepted]
@@ -181,7 +181,7 @@ def accept(step: Step, accepted: Sequence[store.Withdrawal]) -> None:
 
 
 def pend(step: Step, waiting: Sequence[tuple[store.Withdrawal, Pend]]) -> None:
-    """Let withdrawals wait whose money is set aside; those that only cool off get their alarm."""
+    """Mark reserved withdrawals as pending; set a timer for those that only have to cool off."""
     if not waiting:
         return
     store.mark_pending(step.connection, waiting, now=step.now)
@@ -204,7 +204,7 @@ def tell_cooling_off(step: Step, withdrawal: store.Withdrawal, wait: WaitUntil) 
 
 
 def set_alarm(step: Step, withdrawal: store.Withdrawal, wait: WaitUntil) -> None:
-    """Have it looked at again at its time; what is due by the database's clock alone is left to the sweep."""
+    """Set a timer; a withdrawal that is due only by the database's clock is left to the reconciler."""
     if wait.until <= step.now:
         return
     step.command(

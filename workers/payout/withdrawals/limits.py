@@ -1,4 +1,4 @@
-"""SQL of limits: what may go without review, and what has gone already."""
+"""SQL for withdrawal limits and the usage that counts towards them."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -25,17 +25,16 @@ class Spending:
 
 def lock_spending(connection: Connection, keys: Iterable[SellerCurrency], *, now: datetime) -> Spending:
     """
-    Read the limits of sellers and shops, and what counts towards them; call `lock_sellers` before.
+    Read the limits and usage of sellers and shops; call `lock_sellers` first.
 
-    A shop that has a limit of its own is locked, in key order, until the transaction ends: nobody else
-    counts its withdrawals meanwhile. That lock is advisory, because locking the limit's row would take
-    the right to change it. A day is a day of UTC. What waits for a review does not count; once approved
-    it does.
+    Shops with their own limit are locked in key order until the transaction ends, which serialises the
+    counting. The lock is advisory, because locking the limit's row would need the privilege to update it.
+    Days are UTC days. A withdrawal awaiting review counts only once it is approved.
     """
     ordered = sorted(set(keys))
     of_shops = _find_shop_limits(connection, ordered)
     if of_shops:
-        # Counting comes after this, in statements of their own, and so sees what whoever held it has written.
+        # Usage is read afterwards in separate statements, so it includes the previous lock holder's writes.
         lock_names(
             connection, "withdrawal limits", (f"{shop_id} {currency}" for shop_id, currency in of_shops)
         )
@@ -88,8 +87,8 @@ def _find_seller_limits(
     }
 
 
-# What was set aside and not given up again; `payout.failed` and `payout.returned` are not taken off. What
-# waits for the end of a freeze was within the limits, and goes on without another look at them.
+# Counts withdrawals that were reserved and not cancelled; `payout.failed` and `payout.returned` are not
+# subtracted. A withdrawal waiting for an unfreeze was within the limits and resumes without a new check.
 _COUNTS = """
     (state = 'accepted' OR (state = 'pending' AND (pending_reason = 'cooling_off' OR over_limit IS NULL)))
 """

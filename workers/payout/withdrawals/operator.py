@@ -1,4 +1,4 @@
-"""What operators decide: a withdrawal that waits, and a payout that the bank made and a restore forgot."""
+"""Operator actions: review a pending withdrawal, or import a payout that was lost in a restore."""
 
 from dataclasses import dataclass
 from uuid import UUID
@@ -63,7 +63,7 @@ class LostPayout:
         return SellerCurrency(self.shop_id, self.seller_id, self.currency)
 
     def content_hash(self) -> bytes:
-        """Return what its event's would be, so that the shop may say it again; `sealed` does not count."""
+        """Return the hash that the event would have, so the shop can re-publish it; `sealed` is ignored."""
         return WithdrawalRequested.model_construct(
             withdrawal_id=self.withdrawal_id,
             seller_id=self.seller_id,
@@ -76,7 +76,7 @@ class LostPayout:
 
 @dataclass(frozen=True, slots=True)
 class Adopted:
-    """`advanced_minor` is what the seller owes now, since it was paid and is not withdrawable yet."""
+    """An imported payout; `advanced_minor` was paid beyond the withdrawable balance and is now owed."""
 
     end_to_end_id: str
     advanced_minor: int
@@ -85,10 +85,11 @@ class Adopted:
 
 def adopt_payout(step: Step, lost: LostPayout) -> Adopted:
     """
-    Book a payout that the bank has, and have the bank asked what became of it.
+    Import a payout that exists at the bank, and queue a status check.
 
-    It takes what is withdrawable; the rest the seller owes. One that was adopted before is left as it is. One
-    that was refused when it was said again too early is accepted after all.
+    The withdrawable balance is debited first; the rest becomes the seller's debt. A payout that is already
+    imported is left unchanged. A withdrawal that was rejected because it was re-published too early is
+    accepted.
 
     Raises:
         CannotAdopt: seller or destination are unknown, or the withdrawal is known here.
@@ -115,7 +116,7 @@ def adopt_payout(step: Step, lost: LostPayout) -> Adopted:
     advanced = reserve_with_advance(step, lost.payout_id, lost.key, lost.amount_minor)
     answer_id = withdrawal_answer_id(lost.shop_id, lost.withdrawal_id)
     step.emit(
-        # A refusal that was told keeps its id; the two stand beside each other.
+        # A published rejection keeps its event id, so the acceptance gets a different one.
         answer_id if known is None else adoption_event_id(answer_id),
         lost.shop_id,
         WithdrawalAccepted(
@@ -191,7 +192,7 @@ def _write(step: Step, lost: LostPayout, *, refused: bool) -> None:
 
 
 def carry_out_approval(step: Step, pending: store.PendingWithdrawal) -> bool:
-    """Let a locked withdrawal go on that two operators approved; False while it still has to cool off."""
+    """Resume a locked withdrawal approved under dual control; return False if it is still cooling off."""
     decision = decide_resumption(
         reason=Reason.COOLING_OFF,
         until=pending.until or step.certain_now,
@@ -207,7 +208,7 @@ def carry_out_approval(step: Step, pending: store.PendingWithdrawal) -> bool:
 
 
 def carry_out_rejection(step: Step, pending: store.PendingWithdrawal) -> None:
-    """Give up a locked withdrawal that two operators rejected: its money pays debts, or is withdrawable."""
+    """Cancel a locked withdrawal rejected under dual control; its funds pay debts or become withdrawable."""
     withdrawal = pending.withdrawal
     step.post([withdrawal_posting(PostingKind.PAYOUT_CANCELLED, withdrawal)])
     repay_from_payouts(step, [(withdrawal.payout_id, balance_key(withdrawal), withdrawal.amount_minor)])

@@ -142,7 +142,7 @@ def mark_withdrawals_rejected(
 
 @dataclass(frozen=True, slots=True)
 class Changes:
-    """When what a withdrawal relies on was last changed; and whether money was there before the seller."""
+    """The last change times of a withdrawal's credentials, and whether money was held before enrolment."""
 
     enrolled_at: datetime
     password_changed_at: datetime
@@ -215,7 +215,7 @@ def mark_pending(
 
 
 def mark_reviewed(connection: Connection, payout_id: UUID) -> None:
-    """From now on only its cooling-off keeps this locked withdrawal."""
+    """Mark a locked withdrawal as waiting only for its cooling-off."""
     connection.execute(
         text("UPDATE withdrawals SET pending_reason = 'cooling_off' WHERE payout_id = :id"), {"id": payout_id}
     )
@@ -229,7 +229,7 @@ class PendingWithdrawal:
     reason: Reason
     until: datetime | None
     proposal: Proposal | None
-    # Nothing keeps it but that its seller is frozen, or was.
+    # True if the withdrawal waits only because its seller is or was frozen.
     awaits_unfreezing: bool = False
 
     @property
@@ -241,7 +241,7 @@ class PendingWithdrawal:
         return self.withdrawal.shop_id, self.withdrawal.seller_id
 
 
-# A review that two have decided is no proposal any more.
+# A decided review no longer counts as a proposal.
 _PENDING = f"""
     SELECT w.payout_id, w.shop_id, w.withdrawal_id, w.event_id, w.seller_id, w.amount_minor, w.currency,
            w.destination_id, w.pending_reason, w.pending_until, r.verdict, r.proposed_by,
@@ -262,7 +262,7 @@ def lock_pending(connection: Connection, payout_ids: Iterable[UUID]) -> list[Pen
         """),
         {"ids": ids},
     )
-    # A new statement, so that it sees what whoever held the lock has written.
+    # A separate statement, so that it sees the previous lock holder's writes.
     return [
         PendingWithdrawal(
             Withdrawal(
@@ -289,7 +289,7 @@ def lock_pending(connection: Connection, payout_ids: Iterable[UUID]) -> list[Pen
 def write_proposal(
     connection: Connection, payout_id: UUID, proposal: Proposal, *, why: str, now: datetime
 ) -> None:
-    """Note what one operator says; it stands instead of what was said before."""
+    """Record the maker's proposal, replacing any earlier one."""
     connection.execute(
         text("""
             INSERT INTO withdrawal_reviews (payout_id, verdict, proposed_by, proposed_why, proposed_at)
@@ -310,7 +310,7 @@ def write_proposal(
 
 
 def mark_decided_by(connection: Connection, payout_id: UUID, *, by: str, why: str, now: datetime) -> None:
-    """Note the second name. The database refuses it if it is the first one."""
+    """Record the checker. The database rejects a checker who is also the maker."""
     connection.execute(
         text("""
             UPDATE withdrawal_reviews SET decided_by = :by, decided_why = :why, decided_at = :now
