@@ -31,6 +31,7 @@ from infra.messaging.outbox import (
     write_outbox,
 )
 from infra.postgres.clock import CLOCK_MAX_OFFSET_SECONDS, DatabaseClock
+from ledger.ids import ShopId
 from ledger.postings import Posting
 from schemas.told import OutgoingData
 
@@ -66,7 +67,7 @@ class Step:
         self._events: list[StoredEvent] = []
         self._again: list[UUID] = []
         self._repeated: list[StoredEvent] = []
-        self._asked_again: list[tuple[str, str, tuple[UUID, ...]]] = []
+        self._asked_again: list[tuple[ShopId, str, tuple[UUID, ...]]] = []
         self._commands: list[CommandRow] = []
         self._postings: list[Posting] = []
 
@@ -79,11 +80,11 @@ class Step:
         """Book postings when the step ends, all in one statement."""
         self._postings.extend(postings)
 
-    def emit(self, event_id: UUID, shop_id: str, data: OutgoingData) -> None:
+    def emit(self, event_id: UUID, shop_id: ShopId, data: OutgoingData) -> None:
         """Emit an event to the shop; an event whose id is already stored is re-published unchanged."""
         self.emit_text(event_id, shop_id, data.TYPE, data.model_dump_json(exclude_none=True))
 
-    def emit_text(self, event_id: UUID, shop_id: str, type_: str, data: str) -> None:
+    def emit_text(self, event_id: UUID, shop_id: ShopId, type_: str, data: str) -> None:
         """Emit an event like `emit`, with `data` as JSON text written by schemas/outgoing.py."""
         self._events.append(StoredEvent(event_id, shop_id, type_, self.now, data))
 
@@ -100,7 +101,7 @@ class Step:
         """Re-publish stored events, in this order and before this step's own events."""
         self._repeated.extend(events)
 
-    def answer_again(self, answer_ids: Iterable[UUID], *, shop_id: str, event_id: str) -> None:
+    def answer_again(self, answer_ids: Iterable[UUID], *, shop_id: ShopId, event_id: str) -> None:
         """
         Re-publish earlier answers unchanged, plus a copy for the event that repeated the request.
 

@@ -8,12 +8,14 @@ is (shop, seller, currency) plus the two kinds below. See docs/accounts.md.
 
 from enum import StrEnum
 
+from ledger.ids import SellerId, ShopId
+
 # Credits of a bank that no order explains yet are nobody's. They lie in the books of the house, under a
 # name that no shop can have (shop ids know no underscore), until a payment claims them.
-HOUSE = "_house"
+HOUSE = ShopId("_house")
 
 # The seller part of an account that belongs to the shop as a whole. No seller id is empty.
-NO_SELLER = ""
+NO_SELLER = SellerId("")
 
 
 class AccountKind(StrEnum):

@@ -13,9 +13,15 @@ import time
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 from hashlib import sha256
+from typing import NewType
 from uuid import UUID
 
 from msgspec import convert
+
+# The ids that shops and operators choose. All are text, and many calls pass several by position.
+ShopId = NewType("ShopId", str)
+SellerId = NewType("SellerId", str)
+OrderId = NewType("OrderId", str)
 
 _ID_BYTES, _TIME_PREFIX_BYTES, _RANDOM_BYTES = 16, 6, 10
 _PREFIX_MASK = (1 << 8 * _TIME_PREFIX_BYTES) - 1
@@ -99,7 +105,7 @@ def order_answer_ids(orders: Iterable[tuple[str, str]]) -> list[UUID]:
     return key_ids("order_answer", orders)
 
 
-def order_answer_id(shop_id: str, order_id: str) -> UUID:
+def order_answer_id(shop_id: ShopId, order_id: OrderId) -> UUID:
     """Compute `order_answer_ids` of one order."""
     return order_answer_ids([(shop_id, order_id)])[0]
 

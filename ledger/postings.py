@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from ledger.accounts import NO_SELLER, SELLER_KINDS, AccountKind
 from ledger.errors import InvalidPosting
-from ledger.ids import derive_id_bytes
+from ledger.ids import SellerId, ShopId, derive_id_bytes
 
 # One posting's bound by the contract; sums may be far larger.
 MAX_AMOUNT_MINOR = 10**15
@@ -161,8 +161,8 @@ class Posting(Struct, frozen=True, gc=False):
 
     kind: PostingKind
     cause_id: UUID
-    shop_id: str
-    seller_id: str
+    shop_id: ShopId
+    seller_id: SellerId
     currency: str
     amount_minor: int
     # Of cash: on which registered account of the house, as `bank/number`.

@@ -7,6 +7,7 @@ from typing import Final
 from sqlalchemy import Connection
 
 from infra.settings import Settings
+from ledger.ids import SellerId, ShopId
 from ledger.names import is_same_person
 from ops.failures import BadUsage
 from ops.output import money
@@ -33,8 +34,8 @@ class Deed:
     """What an operator moves: `parts` are minor units by seller."""
 
     kind: BoundKind
-    shop_id: str
-    parts: Mapping[str, int]
+    shop_id: ShopId
+    parts: Mapping[SellerId, int]
     currency: str
 
 

@@ -6,15 +6,24 @@ import re
 import sys
 from datetime import date, datetime
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from ledger.ids import OrderId, SellerId, ShopId
 from ledger.names import person
 from ops.carrying import text_of_file
 from ops.failures import BadUsage
 from schemas.currencies import CURRENCY_DIGITS
 from schemas.fields import EXTERNAL_ID_PATTERN, OWNER_ID_PATTERN, parse_rfc3339
+
+# Ids to mypy, plain text to typer, whose help would show a NewType as `<ledger.ids.ShopId>`.
+if TYPE_CHECKING:
+    GivenShop = ShopId
+    GivenSeller = SellerId
+    GivenOrder = OrderId
+else:
+    GivenShop = GivenSeller = GivenOrder = str
 
 STANDARD_INPUT = "-"
 _MAX_FILE_CHARACTERS = 4096
@@ -81,24 +90,28 @@ def _given_second_name(value: str | None) -> str | None:
 
 
 ShopArgument = Annotated[
-    str, typer.Argument(metavar="SHOP", help="The shop's id; or --shop.", callback=owner_id)
+    GivenShop, typer.Argument(metavar="SHOP", help="The shop's id; or --shop.", callback=owner_id)
 ]
 SellerArgument = Annotated[
-    str, typer.Argument(metavar="SELLER", help="The seller's id; or --seller.", callback=external_id)
+    GivenSeller, typer.Argument(metavar="SELLER", help="The seller's id; or --seller.", callback=external_id)
 ]
 WithdrawalArgument = Annotated[
     str, typer.Argument(metavar="WITHDRAWAL", help="The withdrawal's id.", callback=external_id)
 ]
-OptionalShopOption = Annotated[str | None, typer.Option("--shop", help="Only this shop.", callback=owner_id)]
-ShopOption = Annotated[str, typer.Option("--shop", help="The shop's id.", callback=owner_id)]
+OptionalShopOption = Annotated[
+    GivenShop | None, typer.Option("--shop", help="Only this shop.", callback=owner_id)
+]
+ShopOption = Annotated[GivenShop, typer.Option("--shop", help="The shop's id.", callback=owner_id)]
 BankArgument = Annotated[str, typer.Argument(metavar="BANK", help="The bank's id.", callback=owner_id)]
 LineArgument = Annotated[
     str, typer.Argument(metavar="STATEMENT_LINE", help="As `suspense list` shows it.", callback=external_id)
 ]
 SellerOption = Annotated[
-    str | None, typer.Option("--seller", help="One seller of the shop.", callback=external_id)
+    GivenSeller | None, typer.Option("--seller", help="One seller of the shop.", callback=external_id)
 ]
-OrderOption = Annotated[str | None, typer.Option("--order", help="An order's id.", callback=external_id)]
+OrderOption = Annotated[
+    GivenOrder | None, typer.Option("--order", help="An order's id.", callback=external_id)
+]
 WithdrawalOption = Annotated[
     str | None, typer.Option("--withdrawal", help="A withdrawal's id.", callback=external_id)
 ]

@@ -2,11 +2,12 @@
 
 from infra.rabbitmq.topology import PAYOUT_BANK
 from infra.unit_of_work import Step
+from ledger.ids import ShopId
 from ops.store.payouts import touch_waiting
 from workers.commands import CheckRefund, CheckTransfer, SubmitRefund, SubmitTransfer
 
 
-def hand_over_waiting(step: Step, shop_id: str | None) -> dict[str, int]:
+def hand_over_waiting(step: Step, shop_id: ShopId | None) -> dict[str, int]:
     """
     Command what may go on, of one shop or of all; return how much of each kind.
 

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from infra.files import secret, write_whole
 from infra.rabbitmq.access import shop_user
+from ledger.ids import ShopId
 from sandbox.day_length import remembered_day_length, settle_day_length
 from sandbox.env_files import programs, write_env_file
 from sandbox.errors import LocalServiceError
@@ -137,7 +138,7 @@ class Installation:
         """Give a shop its own user of the private broker, and return its URL."""
         if self._broker_logins is None:
             return self.broker_url
-        user = shop_user(shop_id, {"orders", "sellers"})
+        user = shop_user(ShopId(shop_id), {"orders", "sellers"})
         self._broker_logins.admit([user])
         return self._broker_logins.url_of(user)
 

@@ -24,6 +24,7 @@ from infra.rabbitmq.access import (
     user_definitions,
     worker_user,
 )
+from ledger.ids import ShopId
 from sandbox.postgres import PrivatePostgres
 from sandbox.rabbitmq import DEFAULT_VHOST, PrivateRabbitMQ
 
@@ -44,7 +45,7 @@ _ROLES: Final[Mapping[str, str]] = {
 
 # Whoever plays a shop on this machine, whichever: says what shops may say, reads what shops read.
 _SHOPS: Final = replace(
-    shop_user("any", {"orders", "sellers"}), name="local-shops", read=r"^events\.[a-z0-9-]+$"
+    shop_user(ShopId("any"), {"orders", "sellers"}), name="local-shops", read=r"^events\.[a-z0-9-]+$"
 )
 # Looks at the broker through the management API and can change nothing.
 _MONITOR: Final = BrokerUser("local-monitor", write=NOTHING, read=NOTHING, tags="monitoring")

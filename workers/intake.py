@@ -120,7 +120,7 @@ def refuse(
     if answer is None:
         record_refused_event(step.connection, event.envelope, reason=reason, detail=detail, now=step.now)
     else:
-        step.emit(event_id, event.sender_id, answer)
+        step.emit(event_id, event.shop_id, answer)
 
 
 def refuse_conflicts(

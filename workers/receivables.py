@@ -12,7 +12,7 @@ from uuid import UUID
 from infra.books.postings import SellerCurrency, lock_available
 from infra.books.receivables import lock_debts, lock_standing_debts, write_debts
 from infra.unit_of_work import Step
-from ledger.ids import derive_id
+from ledger.ids import OrderId, derive_id
 from ledger.postings import Posting, PostingKind
 from schemas.outgoing import SellerDebtPaid
 
@@ -66,7 +66,7 @@ def repay_from_payouts(step: Step, back: Sequence[tuple[UUID, SellerCurrency, in
 
 
 def tell_debt_paid(
-    step: Step, cause_id: UUID, key: SellerCurrency, paid: DebtPaid, *, order_id: str | None = None
+    step: Step, cause_id: UUID, key: SellerCurrency, paid: DebtPaid, *, order_id: OrderId | None = None
 ) -> None:
     """Tell the shop that money paid a debt; `cause_id` is the hold or the payout that it came from."""
     step.emit(

@@ -15,11 +15,12 @@ from sqlalchemy import Connection, text
 from infra.books.release import AWAITS_DEBIT
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
+from ledger.ids import ShopId
 from ledger.release import Waiting, find_fitting
 
 
 class ShopCurrency(NamedTuple):
-    shop_id: str
+    shop_id: ShopId
     currency: str
 
 

@@ -9,6 +9,7 @@ from typing import Final
 from sqlalchemy import Connection, text
 
 from infra.postgres.advisory_locks import lock_names
+from ledger.ids import ShopId
 from ledger.platform_balance import PlatformBalance
 
 _OWN_MONEY: Final = """
@@ -55,7 +56,7 @@ _OWN_MONEY: Final = """
 """
 
 
-def find_platform_balance(connection: Connection, shop_id: str, currency: str) -> PlatformBalance:
+def find_platform_balance(connection: Connection, shop_id: ShopId, currency: str) -> PlatformBalance:
     """
     Return a shop's platform balance, read in one statement and so from one snapshot.
 
@@ -73,6 +74,6 @@ def find_platform_balance(connection: Connection, shop_id: str, currency: str) -
     )
 
 
-def lock_platform_balance(connection: Connection, shop_id: str, currency: str) -> None:
+def lock_platform_balance(connection: Connection, shop_id: ShopId, currency: str) -> None:
     """Lock a shop's platform balance, so that two transactions cannot spend the same money."""
     lock_names(connection, "own money", [f"{shop_id} {currency}"])

@@ -20,6 +20,7 @@ from infra.postgres.bulk import columns_of, insert_unless_known
 from infra.postgres.tables import postings as postings_table
 from ledger.accounts import AccountKind
 from ledger.errors import ConflictingPosting, InvalidPosting
+from ledger.ids import SellerId, ShopId
 from ledger.postings import ACCOUNTS_OF, Posting, posting_ids
 
 # Which postings change what a seller can withdraw, and which way.
@@ -33,8 +34,8 @@ _MOVES_AVAILABLE = {
 class SellerCurrency(NamedTuple):
     """The key of a withdrawable balance. Balance rows are locked in the sort order of this key."""
 
-    shop_id: str
-    seller_id: str
+    shop_id: ShopId
+    seller_id: SellerId
     currency: str
 
 
@@ -164,7 +165,7 @@ def roll_up_postings(connection: Connection) -> int:
 class SellerBalance:
     """One seller's balances in one currency; minor units, may exceed 64 bits."""
 
-    seller_id: str
+    seller_id: SellerId
     currency: str
     held: int
     available: int
@@ -199,7 +200,7 @@ LINES_AT: Final = """(
 
 
 def read_seller_balances(
-    connection: Connection, shop_id: str, seller_ids: set[str] | None = None, *, at: datetime | None = None
+    connection: Connection, shop_id: ShopId, seller_ids: set[str] | None = None, *, at: datetime | None = None
 ) -> list[SellerBalance]:
     """
     Return the balances of some or all sellers of a shop, by seller and currency: subtotals plus the tail.

@@ -15,6 +15,7 @@ from uuid import UUID
 from sqlalchemy import Connection, text
 
 from infra.books.postings import SellerBalance, read_seller_balances
+from ledger.ids import OrderId, SellerId, ShopId
 from ledger.movements import OWN_ACCOUNTS, MovementKind, find_movements
 from ledger.postings import PostingKind
 
@@ -29,10 +30,10 @@ _EFFECT: Final = (
 _POSTINGS_A_CAUSE: Final = 4
 
 # Seller and currency.
-Key = tuple[str, str]
+Key = tuple[SellerId, str]
 
 
-def is_known(connection: Connection, shop_id: str, seller_id: str) -> bool:
+def is_known(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> bool:
     """Whether a seller has enrolled, or an order's money was held for them."""
     return bool(
         connection.execute(
@@ -49,9 +50,9 @@ def is_known(connection: Connection, shop_id: str, seller_id: str) -> bool:
 
 def find_keys(
     connection: Connection,
-    shop_id: str,
+    shop_id: ShopId,
     *,
-    seller_id: str | None,
+    seller_id: SellerId | None,
     currency: str | None,
     after: Key,
     limit: int,
@@ -88,7 +89,7 @@ def find_keys(
 
 
 def read_balances(
-    connection: Connection, shop_id: str, keys: Sequence[Key], *, at: datetime | None
+    connection: Connection, shop_id: ShopId, keys: Sequence[Key], *, at: datetime | None
 ) -> list[SellerBalance]:
     """Return the balances for `keys`, in that order; with `at`, count only earlier postings."""
     balances = read_seller_balances(connection, shop_id, {seller for seller, _ in keys}, at=at)
@@ -115,7 +116,7 @@ class SellerMovement:
     cause_id: UUID
     kind: MovementKind
     amount_minor: int
-    order_id: str | None
+    order_id: OrderId | None
     withdrawal_id: str | None
 
 
@@ -124,7 +125,13 @@ Reached = tuple[datetime, UUID]
 
 
 def read_periods(
-    connection: Connection, shop_id: str, seller_id: str, *, start: datetime, end: datetime, after: Reached
+    connection: Connection,
+    shop_id: ShopId,
+    seller_id: SellerId,
+    *,
+    start: datetime,
+    end: datetime,
+    after: Reached,
 ) -> list[Period]:
     """Return a seller's period in each currency in which they ever had something, by currency."""
     rows = connection.execute(
@@ -162,8 +169,8 @@ def read_periods(
 
 def read_movements(
     connection: Connection,
-    shop_id: str,
-    seller_id: str,
+    shop_id: ShopId,
+    seller_id: SellerId,
     currency: str,
     *,
     start: datetime,
@@ -209,7 +216,7 @@ def read_movements(
 
 @dataclass(frozen=True, slots=True)
 class _Cause:
-    order_id: str | None = None
+    order_id: OrderId | None = None
     withdrawal_id: str | None = None
     is_adopted: bool = False
 

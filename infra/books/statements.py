@@ -15,8 +15,8 @@ from uuid import UUID
 from sqlalchemy import Connection, Row, text
 
 from infra.books.postings import LINES_AT
-from ledger.accounts import ASSET_KINDS, HOUSE, SELLER_KINDS, AccountKind
-from ledger.ids import refund_attempt_id, refund_part_id
+from ledger.accounts import ASSET_KINDS, HOUSE, NO_SELLER, SELLER_KINDS, AccountKind
+from ledger.ids import OrderId, SellerId, ShopId, refund_attempt_id, refund_part_id
 
 # SQL statements time out after half a minute each, and a commit may wait for a standby.
 _LONGEST_TRANSACTION: Final = timedelta(minutes=5)
@@ -25,7 +25,7 @@ _LONGEST_TRANSACTION: Final = timedelta(minutes=5)
 _TOLD_BEFORE: Final = timedelta(days=31)
 
 # Seller, account, currency, and the house bank account if cash is broken down by account.
-AccountKey = tuple[str, str, str, str]
+AccountKey = tuple[SellerId, str, str, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class Movement:
     kind: str
     amount_minor: int
     balance_minor: int
-    order_id: str | None
+    order_id: OrderId | None
     withdrawal_id: str | None
     posting_id: UUID
     bank_line: str | None
@@ -54,7 +54,7 @@ class AccountStatement:
     `lies_on` applies to house cash: the bank account as `bank/number`, empty if the cash names none.
     """
 
-    seller_id: str
+    seller_id: SellerId
     account: str
     currency: str
     lies_on: str
@@ -64,7 +64,7 @@ class AccountStatement:
 
 
 def read_statement(
-    connection: Connection, shop_id: str, seller_id: str | None, *, start: datetime, end: datetime
+    connection: Connection, shop_id: ShopId, seller_id: SellerId | None, *, start: datetime, end: datetime
 ) -> list[AccountStatement]:
     """
     Return the accounts of a shop, or of one of its sellers, from `start` (included) to `end` (excluded).
@@ -110,7 +110,7 @@ def _add_up(
     key: AccountKey,
     opening_minor: int,
     changes: Sequence[tuple[int, Row[Any]]],
-    causes: Mapping[UUID, tuple[str | None, str | None]],
+    causes: Mapping[UUID, tuple[OrderId | None, str | None]],
     lines: Mapping[UUID, str],
 ) -> AccountStatement:
     movements: list[Movement] = []
@@ -124,7 +124,7 @@ def _add_up(
 
 
 def read_balances_at(
-    connection: Connection, shop_id: str, seller_id: str | None, *, at: datetime
+    connection: Connection, shop_id: ShopId, seller_id: SellerId | None, *, at: datetime
 ) -> dict[AccountKey, int]:
     """Return each account's balance by what was booked before `at`."""
     values = {"shop": shop_id, "seller": seller_id, "at": at}
@@ -161,11 +161,11 @@ _CASH_AT: Final = """
 """
 
 
-def _key(shop_id: str, seller_id: str, account: str, currency: str, lies_on: str) -> AccountKey:
+def _key(shop_id: ShopId, seller_id: SellerId, account: str, currency: str, lies_on: str) -> AccountKey:
     """Build an account key; a shop-level account is not split by seller or by bank account."""
     is_house_cash = shop_id == HOUSE and account == AccountKind.BANK_CASH
     return (
-        seller_id if AccountKind(account) in SELLER_KINDS else "",
+        seller_id if AccountKind(account) in SELLER_KINDS else NO_SELLER,
         account,
         currency,
         lies_on if is_house_cash else "",
@@ -177,11 +177,11 @@ def _direction(account: str) -> int:
 
 
 def _find_causes(
-    connection: Connection, shop_id: str, cause_ids: set[UUID], *, since: datetime
-) -> tuple[Mapping[UUID, tuple[str | None, str | None]], Mapping[UUID, str]]:
+    connection: Connection, shop_id: ShopId, cause_ids: set[UUID], *, since: datetime
+) -> tuple[Mapping[UUID, tuple[OrderId | None, str | None]], Mapping[UUID, str]]:
     """Name the order or withdrawal behind each posting's cause, and what the bank calls the instruction."""
     ids = list(cause_ids)
-    causes: dict[UUID, tuple[str | None, str | None]] = {}
+    causes: dict[UUID, tuple[OrderId | None, str | None]] = {}
     for statement in _CAUSES:
         for row in connection.execute(text(statement), {"shop": shop_id, "ids": ids}):
             causes[row.cause_id] = (row.order_id, row.withdrawal_id)

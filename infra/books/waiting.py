@@ -15,6 +15,7 @@ from sqlalchemy import Connection, Row, text
 from infra.books.freezes import AWAITS_UNFREEZING, is_frozen_sql
 from infra.books.release import AWAITS_DEBIT, IS_BACKED
 from infra.postgres.references import comparable_sql
+from ledger.ids import SellerId
 from ledger.states import HoldState, TransferState, WithdrawalState
 from ledger.waiting import (
     Backing,
@@ -41,7 +42,7 @@ class HoldStatus:
     """A hold as it stands; minor units. `why` is the reason its money waits."""
 
     hold_id: UUID
-    seller_id: str
+    seller_id: SellerId
     state: HoldState
     amount_minor: int
     refunded_minor: int
@@ -66,7 +67,7 @@ class WithdrawalStatus:
     """A withdrawal as it stands; minor units. `until` is set if it proceeds automatically."""
 
     state: str
-    seller_id: str
+    seller_id: SellerId
     amount_minor: int
     currency: str
     why: str | None

@@ -16,10 +16,10 @@ from sqlalchemy import Connection, text
 from infra.messaging.outbox import StoredEvent
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import asked_again
-from ledger.ids import derive_id
+from ledger.ids import ShopId, derive_id
 
 # Shop, the duplicate event's id, and the ids of the possible answers to the original.
-Asked = tuple[str, str, tuple[UUID, ...]]
+Asked = tuple[ShopId, str, tuple[UUID, ...]]
 
 
 def copy_id(answer_id: UUID, event_id: str) -> UUID:
@@ -53,7 +53,7 @@ def copy_answers(
 
 def take_answered(connection: Connection, *, limit: int) -> list[Asked]:
     """Remove and return the duplicate requests that now have a first answer; later ones are not awaited."""
-    answered: dict[tuple[str, str], list[UUID]] = {}
+    answered: dict[tuple[ShopId, str], list[UUID]] = {}
     for row in connection.execute(
         text("""
             DELETE FROM asked_again AS asked

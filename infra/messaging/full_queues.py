@@ -13,6 +13,7 @@ from sqlalchemy import Connection, text
 
 from infra.messaging.outbox import MAX_BACK_OFF_SECONDS, StoredEvent, group_events, write_outbox
 from infra.postgres.arrays import text_array
+from ledger.ids import ShopId
 
 _FIRST_PROBE_SECONDS = 1.0
 _FIRST_ID = UUID(int=0)
@@ -48,7 +49,7 @@ def note_taken(connection: Connection, shop_ids: Collection[str]) -> list[str]:
     )
 
 
-def set_aside(connection: Connection, shop_id: str, *, most: int, limit: int) -> int:
+def set_aside(connection: Connection, shop_id: ShopId, *, most: int, limit: int) -> int:
     """Set aside a shop's newest outbox rows beyond the first `most`; return how many rows."""
     return int(
         connection.execute(
@@ -81,7 +82,7 @@ def set_aside(connection: Connection, shop_id: str, *, most: int, limit: int) ->
     )
 
 
-def find_full(connection: Connection) -> list[str]:
+def find_full(connection: Connection) -> list[ShopId]:
     """Return the shops whose queues took no message when they were tried last."""
     return list(connection.execute(text("SELECT shop_id FROM full_queues ORDER BY shop_id")).scalars())
 

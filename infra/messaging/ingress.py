@@ -34,6 +34,7 @@ from infra.security.signatures import (
     verify,
     verify_hmac,
 )
+from ledger.ids import ShopId
 from schemas.envelope import SINGLE_CONTENT_TYPE, Envelope, MalformedMessage, parse_message
 from schemas.event_data import EventData
 from schemas.inbound import INBOUND, InvalidData, hash_of_raw, validate_data
@@ -64,6 +65,11 @@ class InboundEvent(Struct, frozen=True, gc=False):
     data: EventData | UsualOrder | InvalidData
     content_hash: bytes
     message: SignedMessage | None = None
+
+    @property
+    def shop_id(self) -> ShopId:
+        """The sender, of an event that only shops send."""
+        return ShopId(self.sender_id)
 
     @property
     def subject_id(self) -> str:

@@ -21,6 +21,7 @@ from infra.postgres.arrays import array_of, json_array, text_array, uuid_array
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
 from infra.postgres.tables import IS_ANSWER
 from infra.postgres.tables import events as events_table
+from ledger.ids import ShopId
 
 # One message to a shop: the contract's bound on events, and its 1 MiB with room for the envelopes.
 MAX_EVENTS_PER_MESSAGE = 256
@@ -33,7 +34,7 @@ class StoredEvent(Struct, frozen=True, gc=False):
     """An event to a shop as it is kept; `data` is JSON text and never changes."""
 
     event_id: UUID
-    shop_id: str
+    shop_id: ShopId
     type: str
     occurred_at: datetime
     data: str
@@ -53,7 +54,7 @@ class CommandRow:
 
 @dataclass(frozen=True, slots=True)
 class EventsRow:
-    shop_id: str
+    shop_id: ShopId
     type: str
     events: tuple[StoredEvent, ...]
     outbox_id: int = 0
@@ -102,7 +103,7 @@ def find_events(connection: Connection, event_ids: Iterable[UUID]) -> list[Store
 
 def group_events(events: Iterable[StoredEvent]) -> Iterator[EventsRow]:
     """Cut events into messages: one shop, one type, bounded in number and size."""
-    by_kind: dict[tuple[str, str], list[StoredEvent]] = defaultdict(list)
+    by_kind: dict[tuple[ShopId, str], list[StoredEvent]] = defaultdict(list)
     for event in events:
         by_kind[event.shop_id, event.type].append(event)
     for (shop_id, type_), same_kind in by_kind.items():

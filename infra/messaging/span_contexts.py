@@ -2,6 +2,7 @@
 
 import json
 import re
+from typing import Any
 from uuid import UUID
 
 from opentelemetry import trace
@@ -21,7 +22,8 @@ def subject_of(one: StoredEvent) -> Subject:
     # An answer joins the trace of its request; any other event joins that of its withdrawal or order.
     for name in ("event_id", "withdrawal_id", "order_id"):
         if isinstance(id_ := data.get(name), str):
-            return Subject(one.shop_id, **{name: id_})
+            named: dict[str, Any] = {name: id_}
+            return Subject(one.shop_id, **named)
     return Subject(one.shop_id)
 
 

@@ -15,6 +15,7 @@ from sqlalchemy import Connection, text
 
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import trace_contexts
+from ledger.ids import OrderId, ShopId
 
 # By command field: a query for the row, its originating event, and the shop's own id for it.
 _ROWS = {
@@ -46,7 +47,7 @@ _ROWS = {
 class TracedRow:
     """A row whose beginning was traced."""
 
-    shop_id: str
+    shop_id: ShopId
     known_as: str
     traceparent: str
 
@@ -55,9 +56,9 @@ class TracedRow:
 class Subject:
     """The subject of an outbound event, identified by the first of these ids that is set."""
 
-    shop_id: str
+    shop_id: ShopId
     withdrawal_id: str | None = None
-    order_id: str | None = None
+    order_id: OrderId | None = None
     event_id: str | None = None
 
 

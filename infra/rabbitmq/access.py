@@ -45,6 +45,7 @@ from infra.rabbitmq.topology import (
     shop_queue,
     topology,
 )
+from ledger.ids import ShopId
 from schemas.event_data import ANY_SCOPE
 from schemas.inbound import INBOUND
 
@@ -132,7 +133,7 @@ def approvals_user() -> BrokerUser:
     )
 
 
-def shop_user(shop_id: str, scopes: Collection[str]) -> BrokerUser:
+def shop_user(shop_id: ShopId, scopes: Collection[str]) -> BrokerUser:
     """
     Return a shop's user: writes the events of its scopes, reads its own queue.
 

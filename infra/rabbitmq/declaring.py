@@ -29,6 +29,7 @@ from infra.rabbitmq.topology import (
     shop_queue,
     topology,
 )
+from ledger.ids import ShopId
 
 STREAM_FLAG = "stream_queue"
 _ASK_AS_OPERATOR = "ask as holdfast-operator; where you do, give it its rights again"
@@ -90,7 +91,7 @@ def _is_missing(connection: Any, exchange: Exchange) -> bool:  # noqa: ANN401 - 
     return problem is not None and problem[0] == NOT_FOUND
 
 
-def declare_shop_queue(connection_url: str, shop_id: str) -> str:
+def declare_shop_queue(connection_url: str, shop_id: ShopId) -> str:
     """Declare and bind a shop's event queue; returns its name."""
     queue, binding = shop_queue(shop_id)
     with _channel(connection_url) as channel:

@@ -22,6 +22,7 @@ from infra.rabbitmq.topology import (
     earlier_bindings,
     shop_queue,
 )
+from ledger.ids import ShopId
 
 _DELIVERY_LIMIT = "x-delivery-limit"
 _SHOP_QUEUE = re.compile(r"events\.([a-z0-9-]{1,64})")
@@ -73,7 +74,7 @@ def not_checked(held: Holdings) -> list[str]:
 
 def _shops(held: Sequence[dict[str, Any]], shop_ids: Collection[str]) -> tuple[list[Queue], list[Binding]]:
     seen = {match[1] for queue in held if (match := _SHOP_QUEUE.fullmatch(str(queue["name"])))}
-    pairs = [shop_queue(shop_id) for shop_id in sorted(seen.union(shop_ids))]
+    pairs = [shop_queue(ShopId(shop_id)) for shop_id in sorted(seen.union(shop_ids))]
     return [queue for queue, _ in pairs], [binding for _, binding in pairs]
 
 

@@ -11,6 +11,7 @@ from enum import StrEnum
 
 from infra.rabbitmq import delay_lanes, messages
 from infra.rabbitmq.messages import DEAD_LETTER_EXCHANGE, DEFAULT_EXCHANGE, dead_letter_queue
+from ledger.ids import ShopId
 
 INBOUND_EXCHANGE = "holdfast.inbound"
 EVENTS_EXCHANGE = "holdfast.events"
@@ -301,7 +302,7 @@ def _kept_for_people() -> Mapping[str, object]:
     return {"x-queue-type": "quorum", "x-delivery-limit": NO_DELIVERY_LIMIT}
 
 
-def shop_queue(shop_id: str) -> tuple[Queue, Binding]:
+def shop_queue(shop_id: ShopId) -> tuple[Queue, Binding]:
     """
     Define a shop's event queue. It is bounded, so a shop that stops reading delays only itself.
 

@@ -12,6 +12,7 @@ from typing import Any
 
 from infra.rabbitmq.access import BrokerUser, bank_user, installation_users, shop_user
 from infra.rabbitmq.topology import Drift, Finding
+from ledger.ids import ShopId
 
 _OUTSIDER = re.compile(r"(shop|bank)\.([a-z0-9-]{1,64})")
 _SCOPES: Sequence[frozenset[str]] = (
@@ -55,7 +56,7 @@ def _outsider(name: str) -> tuple[BrokerUser, ...]:
         return ()
     if match[1] == "bank":
         return (bank_user(match[2]),)
-    return tuple(shop_user(match[2], scopes) for scopes in _SCOPES)
+    return tuple(shop_user(ShopId(match[2]), scopes) for scopes in _SCOPES)
 
 
 def _has(rights: Rights, row: dict[str, Any], user: BrokerUser) -> bool:

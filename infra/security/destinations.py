@@ -8,13 +8,15 @@ import json
 from collections.abc import Mapping
 from typing import Final
 
+from ledger.ids import SellerId, ShopId
+
 _ELLIPSIS: Final = "…"
 _SHOWN_AT_EACH_END: Final = 4
 # Of a short account number at most this part is shown, so that the rest can't be guessed.
 _SHOWN_PART: Final = 3
 
 
-def destination_context(shop_id: str, seller_id: str, destination_id: str) -> str:
+def destination_context(shop_id: ShopId, seller_id: SellerId, destination_id: str) -> str:
     """Bind encrypted details to their row: they can't be moved under another seller."""
     return json.dumps(["destination", shop_id, seller_id, destination_id])
 

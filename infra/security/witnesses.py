@@ -9,19 +9,22 @@ import hashlib
 import json
 
 from infra.security.encryption import DecryptionFailed, Vault
+from ledger.ids import SellerId, ShopId
 
 
-def password_context(shop_id: str, seller_id: str) -> str:
+def password_context(shop_id: ShopId, seller_id: SellerId) -> str:
     """Bind a witness to its seller."""
     return json.dumps(["password", shop_id, seller_id])
 
 
-def witness_password(vault: Vault, shop_id: str, seller_id: str, password_hash: str) -> bytes:
+def witness_password(vault: Vault, shop_id: ShopId, seller_id: SellerId, password_hash: str) -> bytes:
     """Create the witness that is stored beside a password hash."""
     return vault.encrypt(_digest(password_hash), password_context(shop_id, seller_id))
 
 
-def is_witnessed(vault: Vault, shop_id: str, seller_id: str, password_hash: str, witness: bytes) -> bool:
+def is_witnessed(
+    vault: Vault, shop_id: ShopId, seller_id: SellerId, password_hash: str, witness: bytes
+) -> bool:
     """Whether a hash is the one that was stored with this witness, for this seller."""
     try:
         return vault.decrypt(witness, password_context(shop_id, seller_id)) == _digest(password_hash)

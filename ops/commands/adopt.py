@@ -9,11 +9,14 @@ import typer
 
 from infra.settings import Settings
 from infra.unit_of_work import Step
+from ledger.ids import SellerId, ShopId
 from ops.bank_transfers import list_transfers
 from ops.dual_control import Deed, require_second_above_bound, require_two_people
 from ops.environment import Environment, Need
 from ops.failures import CommandFailed, unknown
 from ops.options import (
+    GivenOrder,
+    GivenSeller,
     JsonOption,
     OperatorOption,
     RequiredWhyOption,
@@ -47,7 +50,7 @@ class _OnlyTried(Exception):
 class _Asking:
     """Who wants it, and why."""
 
-    shop: str
+    shop: ShopId
     why: str
     operator: str
     second_operator: str | None
@@ -60,7 +63,7 @@ def adopt_payout(  # noqa: PLR0917 - typer passes options by name
     withdrawal: Annotated[
         str, typer.Option("--withdrawal", help="The withdrawal's id.", callback=external_id)
     ],
-    seller: Annotated[str, typer.Option("--seller", help="Whose it was.", callback=external_id)],
+    seller: Annotated[GivenSeller, typer.Option("--seller", help="Whose it was.", callback=external_id)],
     destination: Annotated[
         str, typer.Option("--destination", help="Where it was paid to.", callback=external_id)
     ],
@@ -107,7 +110,9 @@ def adopt_payout(  # noqa: PLR0917 - typer passes options by name
 def adopt_refund(  # noqa: PLR0917 - typer passes options by name
     shop: ShopOption,
     refund: Annotated[str, typer.Option("--refund", help="The refund's id.", callback=external_id)],
-    order: Annotated[str, typer.Option("--order", help="The order that it was of.", callback=external_id)],
+    order: Annotated[
+        GivenOrder, typer.Option("--order", help="The order that it was of.", callback=external_id)
+    ],
     parts: Annotated[
         list[str],
         typer.Option("--part", metavar="SELLER=AMOUNT", help="Of whose part how much; minor units. Several."),
@@ -145,16 +150,16 @@ def adopt_refund(  # noqa: PLR0917 - typer passes options by name
 
 
 def _require_second(
-    step: Step, environment: Environment, asking: _Asking, parts: dict[str, int], currency: str
+    step: Step, environment: Environment, asking: _Asking, parts: dict[SellerId, int], currency: str
 ) -> None:
     deed = Deed(BoundKind.ADOPTIONS, asking.shop, parts, currency)
     second = asking.second_operator
     require_second_above_bound(step.connection, environment.settings, deed, second_operator=second)
 
 
-def read_parts(parts: list[str]) -> dict[str, int]:
+def read_parts(parts: list[str]) -> dict[SellerId, int]:
     """Read what `--part` says, by seller; a wrong one is bad usage."""
-    by_seller: dict[str, int] = {}
+    by_seller: dict[SellerId, int] = {}
     for part in parts:
         seller, equals, amount = part.rpartition("=")
         external_id(seller)
@@ -166,7 +171,7 @@ def read_parts(parts: list[str]) -> dict[str, int]:
             or seller in by_seller
         ):
             raise typer.BadParameter("--part takes SELLER=AMOUNT in minor units, each seller once")
-        by_seller[seller] = int(amount)
+        by_seller[SellerId(seller)] = int(amount)
     return by_seller
 
 

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from infra.books.postings import SellerBalance, read_seller_balances
+from ledger.ids import SellerId, ShopId
 from ops.environment import Environment, Need
 from ops.failures import CommandFailed, unknown
 from ops.options import AsOfOption, JsonOption, SellerOption, ShopOption
@@ -34,13 +35,13 @@ def show_balances(
     elif seller is not None:
         print_json(_as_json(shop, seller, rows))
     else:
-        by_seller: dict[str, list[SellerBalance]] = {}
+        by_seller: dict[SellerId, list[SellerBalance]] = {}
         for row in rows:
             by_seller.setdefault(row.seller_id, []).append(row)
         print_json([_as_json(shop, name, its_rows) for name, its_rows in by_seller.items()])
 
 
-def _as_json(shop: str, seller: str, rows: Sequence[SellerBalance]) -> dict[str, Any]:
+def _as_json(shop: ShopId, seller: SellerId, rows: Sequence[SellerBalance]) -> dict[str, Any]:
     return {
         "shop": shop,
         "seller": seller,

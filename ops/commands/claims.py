@@ -8,6 +8,7 @@ from ops.dual_control import Deed, SecondPersonNeeded, require_second_above_boun
 from ops.environment import Environment, Need
 from ops.failures import BadUsage, CommandFailed, unknown
 from ops.options import (
+    GivenSeller,
     JsonOption,
     LimitOption,
     OperatorOption,
@@ -33,7 +34,9 @@ app = typer.Typer(help="Claims against sellers for money that was released.", no
 @app.command("add")
 def add(  # noqa: PLR0917 - typer passes options by name
     shop: ShopOption,
-    seller: Annotated[str, typer.Option("--seller", help="The seller who owes it.", callback=external_id)],
+    seller: Annotated[
+        GivenSeller, typer.Option("--seller", help="The seller who owes it.", callback=external_id)
+    ],
     amount: Annotated[
         int, typer.Option("--amount", min=1, max=MAX_AMOUNT_MINOR, help="Minor units (cents).")
     ],

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 import typer
 
 from infra.unit_of_work import Step
-from ledger.ids import new_id
+from ledger.ids import ShopId, new_id
 from ops.commands.shop_collection import require_contracted
 from ops.dual_control import SecondPersonNeeded, require_two_people
 from ops.environment import Environment, Need
@@ -106,7 +106,7 @@ def show_rest(shop: ShopArgument, *, json: JsonOption = False) -> None:
         )
 
 
-def _print_rest(shop: str, rest: list[dict[str, Any]]) -> None:
+def _print_rest(shop: ShopId, rest: list[dict[str, Any]]) -> None:
     if not rest:
         say(f"nothing of shop {shop} rests here")
         return

@@ -10,6 +10,7 @@ from ops.environment import Environment, Need
 from ops.failures import BadUsage, CommandFailed, unknown
 from ops.options import (
     BankArgument,
+    GivenOrder,
     JsonOption,
     LineArgument,
     OperatorOption,
@@ -31,7 +32,7 @@ _NEEDED: Final = "0048"
 _RETURNS_NEEDED: Final = "0043"
 
 OrderOption = Annotated[
-    str, typer.Option("--order", help="The order that the money is for.", callback=external_id)
+    GivenOrder, typer.Option("--order", help="The order that the money is for.", callback=external_id)
 ]
 
 

@@ -6,11 +6,12 @@ from uuid import UUID
 import typer
 from pydantic import ValidationError
 
+from ledger.ids import ShopId
 from ops.commands.adopt import read_parts
 from ops.dual_control import SecondPersonNeeded, require_two_people
 from ops.environment import Environment, Need
 from ops.failures import BadUsage, CommandFailed
-from ops.options import OperatorOption, SecondOperatorOption, ShopArgument, WhyOption, external_id
+from ops.options import GivenOrder, OperatorOption, SecondOperatorOption, ShopArgument, WhyOption, external_id
 from ops.output import say
 from ops.store.actions import Action, record_actions
 from schemas.disputes import DisputeResolved, RefundPart, RefundRequested
@@ -56,7 +57,7 @@ def request_refund(  # noqa: PLR0917 - typer passes options by name
     refund: Annotated[
         str, typer.Argument(metavar="REFUND", help="Your own id for it; made once.", callback=external_id)
     ],
-    order: Annotated[str, typer.Option("--order", help="The order's id.", callback=external_id)],
+    order: Annotated[GivenOrder, typer.Option("--order", help="The order's id.", callback=external_id)],
     parts: Annotated[
         list[str],
         typer.Option("--part", metavar="SELLER=AMOUNT", help="Of whose part how much; minor units. Several."),
@@ -84,7 +85,7 @@ def _refunds(parts: list[str]) -> tuple[RefundPart, ...]:
 
 
 def _decide(
-    shop: str,
+    shop: ShopId,
     build: Any,  # noqa: ANN401 - makes what the shop would have said
     action: str,
     id_: str,

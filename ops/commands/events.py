@@ -10,6 +10,7 @@ from infra.messaging.outbox_publisher import compose_events
 from infra.postgres.clock import DatabaseClock
 from infra.rabbitmq.messages import PublishOutcome
 from infra.rabbitmq.topology import EVENTS_EXCHANGE
+from ledger.ids import ShopId
 from ops.broker_failures import broker_place
 from ops.environment import Environment, Need
 from ops.failures import CommandFailed, unknown
@@ -86,7 +87,7 @@ def replay_events(
         say(f"{published} events of shop {shop} are published again")
 
 
-def _why_not(outcome: PublishOutcome, shop: str) -> str:
+def _why_not(outcome: PublishOutcome, shop: ShopId) -> str:
     match outcome:
         case PublishOutcome.REFUSED:
             return f"events.{shop} is full: let the shop read first"

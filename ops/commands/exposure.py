@@ -7,6 +7,7 @@ from sqlalchemy import Connection
 
 from infra.books.exposure import ShopCurrency, find_exposed
 from infra.settings import Environment as Kind
+from ledger.ids import ShopId
 from ops.commands.shop_collection import require_contracted
 from ops.environment import Environment, Need
 from ops.failures import BadUsage, unknown
@@ -34,7 +35,7 @@ ExposureOption = Annotated[
 
 def bound_exposure(
     connection: Connection,
-    shop: str,
+    shop: ShopId,
     *,
     exposure: int | None,
     currency: str | None,
@@ -54,7 +55,7 @@ def bound_exposure(
 
 
 def require_bound(
-    environment: Environment, shop: str, *, funding: Funding | None, exposure: int | None
+    environment: Environment, shop: ShopId, *, funding: Funding | None, exposure: int | None
 ) -> None:
     """
     Let no shop's word be enough for any amount where real money moves.

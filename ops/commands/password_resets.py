@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 from sqlalchemy import Connection, text
 
+from ledger.ids import SellerId, ShopId
 from ops.environment import Environment, Need
 from ops.failures import BadUsage, CommandFailed, unknown
 from ops.options import OperatorOption, RequiredReasonOption, SellerArgument, ShopArgument, external_id
@@ -41,8 +42,8 @@ class _Word:
     """What one operator says about one seller, in one transaction."""
 
     connection: Connection
-    shop: str
-    seller: str
+    shop: ShopId
+    seller: SellerId
     why: str
     by: str
     now: datetime
@@ -95,7 +96,7 @@ def reset_password(
     say(f"seller {seller} of {shop}: {sentence}")
 
 
-def judge_asking(asked: Asked | None, *, seller: str, lock: Lock, now: datetime) -> str | None:
+def judge_asking(asked: Asked | None, *, seller: SellerId, lock: Lock, now: datetime) -> str | None:
     """Return why an event does not show that the platform has asked for this; None if it does."""
     if asked is None:
         return "no such event has come from that shop"

@@ -5,6 +5,7 @@ from typing import Annotated, Any
 
 import typer
 
+from ledger.ids import ShopId
 from ledger.states import RefundState
 from ops.commands.disputes import request_refund
 from ops.commands.endings import end_unknown_refund
@@ -12,6 +13,7 @@ from ops.dual_control import Deed, require_second_above_bound, require_two_peopl
 from ops.environment import Environment, Need
 from ops.failures import BadUsage, CommandFailed, unknown
 from ops.options import (
+    GivenShop,
     JsonOption,
     LimitOption,
     OperatorOption,
@@ -43,7 +45,9 @@ DisputeOption = Annotated[
 @app.command("list")
 def list_refunds(
     *,
-    shop: Annotated[str | None, typer.Option("--shop", help="Only of this shop.", callback=owner_id)] = None,
+    shop: Annotated[
+        GivenShop | None, typer.Option("--shop", help="Only of this shop.", callback=owner_id)
+    ] = None,
     state: Annotated[RefundState | None, typer.Option(help="Only in this state.")] = None,
     limit: LimitOption = 100,
     json: JsonOption = False,
@@ -142,7 +146,7 @@ def settle(  # noqa: PLR0917 - typer passes options by name
 def _remedy(
     remedy: Callable[..., Remedied],
     action: str,
-    shop: str,
+    shop: ShopId,
     named: tuple[str | None, str | None],
     *,
     why: str,

@@ -7,6 +7,7 @@ import typer
 
 from infra.books.postings import SellerBalance
 from infra.books.seller_pages import find_keys, read_balances
+from ledger.ids import SellerId, ShopId
 from ops.commands.claims import print_claims
 from ops.commands.closing import payout_app
 from ops.commands.freezes import freeze, frozen, unfreeze
@@ -23,6 +24,7 @@ from ops.commands.password_resets import reset_password
 from ops.environment import Environment, Need
 from ops.failures import CommandFailed, unknown
 from ops.options import (
+    GivenSeller,
     JsonOption,
     LimitOption,
     OperatorOption,
@@ -70,7 +72,7 @@ def list_sellers(
         if not is_shop(connection, shop):
             raise unknown("shop", shop)
         # No currency is behind this one, so a page begins with another seller.
-        last = (after, "ZZZ") if after is not None else ("", "")
+        last = (SellerId(after), "ZZZ") if after is not None else (SellerId(""), "")
         while len(found) <= limit:
             keys = find_keys(
                 connection, shop, seller_id=None, currency=currency, after=last, limit=_SELLERS_AT_ONCE
@@ -160,7 +162,7 @@ def limits(
     shop: ShopArgument,
     operator: OperatorOption,
     seller: Annotated[
-        str | None,
+        GivenSeller | None,
         typer.Argument(
             metavar="[SELLER]", help="One seller; without, each seller of the shop.", callback=external_id
         ),
@@ -196,5 +198,5 @@ def limits(
     print_limits(key, standing, json=json)
 
 
-def _unknown_seller(shop: str, seller: str) -> CommandFailed:
+def _unknown_seller(shop: ShopId, seller: SellerId) -> CommandFailed:
     return CommandFailed(f"shop {shop} has no seller {seller}")

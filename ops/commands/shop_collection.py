@@ -8,6 +8,7 @@ from schwifty import IBAN
 from schwifty.exceptions import SchwiftyException
 from sqlalchemy import Connection
 
+from ledger.ids import ShopId
 from ledger.references import MAX_PREFIX_LENGTH, comparable, is_prefix
 from ops.environment import Environment, Need
 from ops.failures import BadUsage, CommandFailed, unknown
@@ -151,7 +152,7 @@ def end(  # noqa: PLR0917 - typer passes options by name
 
 def identify_shop(
     connection: Connection,
-    shop: str,
+    shop: ShopId,
     *,
     prefix: str | None,
     account: str | None,
@@ -206,7 +207,7 @@ def require_contracted(
         )
 
 
-def refuse_second_with_neither(connection: Connection, shop: str) -> None:
+def refuse_second_with_neither(connection: Connection, shop: ShopId) -> None:
     """
     Let at most one shop have neither an account nor a prefix: what is left over could be anybody's.
 
@@ -244,7 +245,7 @@ def refuse_iban_of_another_bank(connection: Connection, bank: str, account: str)
         raise CommandFailed(f"{account} is registered at bank {other}: an IBAN is one account")
 
 
-def _add_prefix(connection: Connection, shop: str, prefix: str) -> bool:
+def _add_prefix(connection: Connection, shop: ShopId, prefix: str) -> bool:
     known = shop_money.find_prefix(connection, prefix)
     if known is not None and known.shop_id == shop and not known.ended:
         return False
@@ -264,7 +265,7 @@ def _add_prefix(connection: Connection, shop: str, prefix: str) -> bool:
     return True
 
 
-def _add_account(connection: Connection, shop: str, account: str, bank: str) -> bool:
+def _add_account(connection: Connection, shop: ShopId, account: str, bank: str) -> bool:
     key = comparable(account)
     if not key:
         raise BadUsage("--collection-account: must not be blank")
@@ -282,7 +283,7 @@ def _add_account(connection: Connection, shop: str, account: str, bank: str) -> 
     return True
 
 
-def _end_prefix(connection: Connection, shop: str, prefix: str) -> dict[str, object] | None:
+def _end_prefix(connection: Connection, shop: ShopId, prefix: str) -> dict[str, object] | None:
     known = shop_money.find_prefix(connection, prefix)
     if known is None or known.shop_id != shop:
         raise CommandFailed(f"shop {shop} has no prefix {prefix}")
@@ -293,7 +294,7 @@ def _end_prefix(connection: Connection, shop: str, prefix: str) -> dict[str, obj
 
 
 def _end_account(
-    connection: Connection, shop: str, account: str, bank: str | None
+    connection: Connection, shop: ShopId, account: str, bank: str | None
 ) -> dict[str, object] | None:
     bank = _bank_of(connection, bank)
     known = shop_money.find_collection_account(connection, bank, comparable(account))

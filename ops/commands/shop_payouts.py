@@ -10,6 +10,7 @@ from infra.books.platform_balance import find_platform_balance
 from infra.security.destinations import destination_context, mask_destination
 from infra.unit_of_work import Step
 from ledger.accounts import NO_SELLER
+from ledger.ids import ShopId
 from ledger.names import is_same_person
 from ops.commands.endings import end_shop_payout
 from ops.environment import Environment, Need
@@ -259,7 +260,7 @@ def reject(
     say(f"payout {reference} of shop {shop} is rejected")
 
 
-def _lock(step: Step, shop: str, reference: str) -> StandingPayout:
+def _lock(step: Step, shop: ShopId, reference: str) -> StandingPayout:
     if not is_shop(step.connection, shop):
         raise unknown("shop", shop)
     standing = lock_shop_payout(step.connection, shop, reference)

@@ -9,6 +9,7 @@ from sqlalchemy import Connection
 
 from infra.rabbitmq.access import shop_user, user_definitions
 from infra.rabbitmq.declaring import declare_shop_queue
+from ledger.ids import ShopId
 from ops.broker_failures import broker_failures
 from ops.broker_passwords import DEFAULT_VHOST, PasswordFileOption, VhostOption, read_password
 from ops.commands import sender_keys
@@ -168,7 +169,7 @@ def _agreed_terms(
     )
 
 
-def _say_terms(shop: str, before: Terms | None, terms: Terms, queue: str) -> None:
+def _say_terms(shop: ShopId, before: Terms | None, terms: Terms, queue: str) -> None:
     what = (
         "is registered" if before is None else "has new terms" if before != terms else "is known, unchanged"
     )
@@ -178,7 +179,7 @@ def _say_terms(shop: str, before: Terms | None, terms: Terms, queue: str) -> Non
     )
 
 
-def _set_terms(connection: Connection, shop: str, before: Terms | None, terms: Terms) -> str | None:
+def _set_terms(connection: Connection, shop: ShopId, before: Terms | None, terms: Terms) -> str | None:
     """Write a shop's terms; return the action that this was, or None where nothing changed."""
     if before is None:
         if not senders.insert_shop(connection, shop, terms):

@@ -5,6 +5,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from ledger.ids import OrderId, ShopId
 from ops.commands.differing_credits import accept, combine, send_back, undo
 from ops.commands.endings import end_credit_return
 from ops.dual_control import Deed, require_second_above_bound, require_two, require_two_people
@@ -12,6 +13,7 @@ from ops.environment import Environment, Need
 from ops.failures import BadUsage, CommandFailed, unknown
 from ops.options import (
     BankArgument,
+    GivenOrder,
     JsonOption,
     LimitOption,
     LineArgument,
@@ -127,7 +129,9 @@ def assign(  # noqa: PLR0917 - typer passes options by name
     bank: BankArgument,
     line: LineArgument,
     shop: ShopOption,
-    order: Annotated[str, typer.Option("--order", help="The order that it paid.", callback=external_id)],
+    order: Annotated[
+        GivenOrder, typer.Option("--order", help="The order that it paid.", callback=external_id)
+    ],
     why: RequiredWhyOption,
     operator: OperatorOption,
     second_operator: SecondOperatorOption = None,
@@ -219,7 +223,7 @@ def decide(  # noqa: PLR0917 - typer passes options by name
         say(f"{cost} of that had gone back before: a cost of the house")
 
 
-def _described(assigned: Assigned, shop: str, order: str) -> dict[str, object]:
+def _described(assigned: Assigned, shop: ShopId, order: OrderId) -> dict[str, object]:
     return {
         "credit_id": assigned.credit_id,
         "shop": shop,

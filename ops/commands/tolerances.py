@@ -5,6 +5,7 @@ from typing import Annotated, Final
 import typer
 from sqlalchemy import Connection
 
+from ledger.ids import ShopId
 from ops.commands.shop_collection import require_contracted
 from ops.failures import BadUsage
 from ops.store.actions import Action, record_actions
@@ -27,7 +28,7 @@ ToleranceOption = Annotated[
 
 def set_tolerance(
     connection: Connection,
-    shop: str,
+    shop: ShopId,
     *,
     tolerance: int | None,
     currency: str | None,

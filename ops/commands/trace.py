@@ -7,6 +7,7 @@ import typer
 from sqlalchemy import Connection
 
 from infra.books.waiting import find_order_statuses, find_withdrawal_statuses
+from ledger.ids import OrderId, ShopId
 from ledger.waiting import Why
 from ops.environment import Environment, Need
 from ops.failures import BadUsage, CommandFailed, unknown
@@ -108,7 +109,7 @@ class _Standing:
             say(f"{what} {id_} is {self.state}{waits}")
 
 
-def _order_standing(connection: Connection, shop: str, order: str, history: History) -> _Standing:
+def _order_standing(connection: Connection, shop: ShopId, order: OrderId, history: History) -> _Standing:
     """Judge an order, and write into the rows of its holds for what each waits."""
     status = find_order_statuses(connection, [(shop, order)], for_operators=True).get((shop, order))
     if status is None:
@@ -119,7 +120,7 @@ def _order_standing(connection: Connection, shop: str, order: str, history: Hist
     return _Standing(status.state, status.why, _ORDER_WAITS[status.why] if status.why else "")
 
 
-def _withdrawal_standing(connection: Connection, shop: str, withdrawal: str) -> _Standing:
+def _withdrawal_standing(connection: Connection, shop: ShopId, withdrawal: str) -> _Standing:
     status = find_withdrawal_statuses(connection, [(shop, withdrawal)], for_operators=True).get(
         (shop, withdrawal)
     )

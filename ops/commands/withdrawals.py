@@ -5,6 +5,7 @@ from typing import Any
 import typer
 
 from infra.unit_of_work import Step
+from ledger.ids import ShopId
 from ops.commands.endings import end_withdrawal
 from ops.environment import Environment, Need
 from ops.failures import CommandFailed
@@ -93,7 +94,7 @@ def reject(
     _review(shop, withdrawal, Verdict.REJECT, why, operator)
 
 
-def _review(shop: str, withdrawal: str, verdict: Verdict, why: str, by: str) -> None:
+def _review(shop: ShopId, withdrawal: str, verdict: Verdict, why: str, by: str) -> None:
     with Environment(Need.DATABASE).step("review_withdrawal") as step:
         pending = _lock(step, shop, withdrawal)
         if verdict is Verdict.APPROVE and pending.awaits_unfreezing:
@@ -152,7 +153,7 @@ def _carry_out(
             return f"approved; it goes on when it has cooled off, at {pending.until:%Y-%m-%d %H:%M:%S} UTC"
 
 
-def _lock(step: Step, shop: str, withdrawal: str) -> PendingWithdrawal:
+def _lock(step: Step, shop: ShopId, withdrawal: str) -> PendingWithdrawal:
     found = find_withdrawal_state(step.connection, shop, withdrawal)
     if found is None:
         raise CommandFailed(f"shop {shop} has no withdrawal {withdrawal}")

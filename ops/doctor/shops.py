@@ -11,6 +11,7 @@ from sqlalchemy.exc import SQLAlchemyError
 from infra.rabbitmq.amqp import CONNECTION_ERRORS
 from infra.rabbitmq.queue_depth import Missing, Refused, Seen, look_at_queues
 from infra.rabbitmq.topology import shop_queue
+from ledger.ids import ShopId
 from ops.doctor.broker import not_looked_at, refused_looks
 from ops.doctor.diagnosis import Diagnosis, broker_connection, engine_of, settings_of
 from ops.environment import Need
@@ -37,7 +38,7 @@ _REFUSED = text(
 
 @dataclass(frozen=True, slots=True)
 class _Waiting:
-    shop_id: str
+    shop_id: ShopId
     refused: int
     messages: int
     consumers: int
@@ -77,7 +78,7 @@ def look_at_shops() -> Iterator[Diagnosis]:
         return
     try:
         with engine_of(database) as engine, engine.connect() as connection:
-            shops = [(str(row.shop_id), int(row.refused)) for row in connection.execute(_REFUSED)]
+            shops = [(ShopId(row.shop_id), int(row.refused)) for row in connection.execute(_REFUSED)]
     except SQLAlchemyError:
         # That is the database's line.
         return
@@ -100,7 +101,7 @@ def look_at_shops() -> Iterator[Diagnosis]:
 
 
 def _ask(
-    connection: pika.BlockingConnection, shops: list[tuple[str, int]]
+    connection: pika.BlockingConnection, shops: list[tuple[ShopId, int]]
 ) -> tuple[list[_Waiting], list[Refused]]:
     """Return what waits for each shop, and of which queues the broker does not tell this user."""
     by_queue = {shop_queue(shop_id)[0].name: (shop_id, refused) for shop_id, refused in shops}

@@ -7,6 +7,8 @@ from typing import Any
 
 from sqlalchemy import Connection, text
 
+from ledger.ids import SellerId, ShopId
+
 
 class BoundKind(StrEnum):
     """The kinds of action that one operator may take alone, up to a limit."""
@@ -66,7 +68,7 @@ def find_bounds(connection: Connection) -> list[dict[str, Any]]:
 
 
 def use_bound(
-    connection: Connection, kind: BoundKind, shop_id: str, parts: Mapping[str, int], currency: str
+    connection: Connection, kind: BoundKind, shop_id: ShopId, parts: Mapping[SellerId, int], currency: str
 ) -> int:
     """
     Add single-operator amounts to each seller's daily total; return the highest total, these included.

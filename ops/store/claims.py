@@ -4,9 +4,11 @@ from typing import Any
 
 from sqlalchemy import Connection, text
 
+from ledger.ids import SellerId, ShopId
+
 
 def find_claims(
-    connection: Connection, shop_id: str, seller_id: str | None, *, standing_only: bool, limit: int
+    connection: Connection, shop_id: ShopId, seller_id: SellerId | None, *, standing_only: bool, limit: int
 ) -> list[dict[str, Any]]:
     """Return clawbacks against a shop's sellers, the latest first; minor units."""
     return [
@@ -27,7 +29,7 @@ def find_claims(
     ]
 
 
-def find_owed(connection: Connection, shop_id: str, seller_id: str) -> dict[str, int]:
+def find_owed(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> dict[str, int]:
     """Return what a seller owes, by currency, in minor units; a currency without a debt is left out."""
     return {
         row.currency: int(row.owed_minor)

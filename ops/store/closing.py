@@ -4,6 +4,8 @@ from typing import Any
 
 from sqlalchemy import Connection, text
 
+from ledger.ids import ShopId
+
 # Remaining balances. Counts money that is at the bank, not orders that the shop has only announced.
 _REST = """
     SELECT h.seller_id, 'held' AS what, h.currency, sum(h.amount_minor - h.refunded_minor) AS amount
@@ -24,7 +26,7 @@ _REST = """
 """
 
 
-def find_rest(connection: Connection, shop_id: str) -> list[dict[str, Any]]:
+def find_rest(connection: Connection, shop_id: ShopId) -> list[dict[str, Any]]:
     """Return the money of a shop, its sellers and its buyers that is still here; minor units."""
     return [
         {
@@ -37,7 +39,7 @@ def find_rest(connection: Connection, shop_id: str) -> list[dict[str, Any]]:
     ]
 
 
-def find_open_disputes(connection: Connection, shop_id: str) -> list[str]:
+def find_open_disputes(connection: Connection, shop_id: ShopId) -> list[str]:
     """Return the open disputes; their holds stay frozen until they are resolved."""
     return list(
         connection.execute(
@@ -49,7 +51,7 @@ def find_open_disputes(connection: Connection, shop_id: str) -> list[str]:
     )
 
 
-def find_proposed_payouts(connection: Connection, shop_id: str) -> list[dict[str, Any]]:
+def find_proposed_payouts(connection: Connection, shop_id: ShopId) -> list[dict[str, Any]]:
     """Return the proposed payouts to a shop's sellers, each with its earliest approval time."""
     return [
         dict(row)
@@ -65,7 +67,7 @@ def find_proposed_payouts(connection: Connection, shop_id: str) -> list[dict[str
     ]
 
 
-def find_closing_shops(connection: Connection) -> list[str]:
+def find_closing_shops(connection: Connection) -> list[ShopId]:
     return list(
         connection.execute(
             text("SELECT shop_id FROM shops WHERE closing_since IS NOT NULL ORDER BY shop_id")
@@ -73,7 +75,7 @@ def find_closing_shops(connection: Connection) -> list[str]:
     )
 
 
-def set_exposure(connection: Connection, shop_id: str, currency: str, bound_minor: int) -> int | None:
+def set_exposure(connection: Connection, shop_id: ShopId, currency: str, bound_minor: int) -> int | None:
     """
     Set a shop's exposure limit (releases without a credit); return the previous limit, if any.
 
@@ -108,7 +110,7 @@ def set_exposure(connection: Connection, shop_id: str, currency: str, bound_mino
     return before
 
 
-def has_exposure(connection: Connection, shop_id: str) -> bool:
+def has_exposure(connection: Connection, shop_id: ShopId) -> bool:
     """Tell whether a shop has an exposure limit."""
     return bool(
         connection.execute(
@@ -117,7 +119,7 @@ def has_exposure(connection: Connection, shop_id: str) -> bool:
     )
 
 
-def find_exposure(connection: Connection, shop_id: str) -> list[dict[str, Any]]:
+def find_exposure(connection: Connection, shop_id: ShopId) -> list[dict[str, Any]]:
     """Return a shop's exposure limits and the held amounts waiting for headroom, by currency; minor units."""
     return [
         dict(row)
@@ -137,7 +139,7 @@ def find_exposure(connection: Connection, shop_id: str) -> list[dict[str, Any]]:
     ]
 
 
-def find_unbacked_holds(connection: Connection, shop_id: str, *, limit: int) -> list[dict[str, Any]]:
+def find_unbacked_holds(connection: Connection, shop_id: ShopId, *, limit: int) -> list[dict[str, Any]]:
     """Return a shop's released holds that have no credit, oldest first; minor units."""
     return [
         dict(row)

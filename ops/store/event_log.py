@@ -8,6 +8,7 @@ from uuid import UUID
 from sqlalchemy import Connection, Engine, text
 
 from infra.messaging.outbox import StoredEvent
+from ledger.ids import ShopId
 
 _FIRST_ID = UUID(int=0)
 
@@ -16,12 +17,12 @@ _FIRST_ID = UUID(int=0)
 class Span:
     """Events of one shop from `since` to before `until`."""
 
-    shop_id: str
+    shop_id: ShopId
     since: datetime
     until: datetime
 
 
-def begin_span(connection: Connection, shop_id: str, since: datetime) -> Span:
+def begin_span(connection: Connection, shop_id: ShopId, since: datetime) -> Span:
     """End the span at the database's current time; later events are published anyway."""
     now: datetime = connection.execute(text("SELECT clock_timestamp()")).scalar_one()
     return Span(shop_id, since, now)

@@ -11,7 +11,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from ledger.ids import derive_id
+from ledger.ids import ShopId, derive_id
 from ledger.postings import PostingKind
 from ops.store.timeline import History, Row
 
@@ -65,7 +65,7 @@ def collect_history(
 
 def find_events(
     connection: Connection,
-    shop_id: str,
+    shop_id: ShopId,
     event_ids: Sequence[UUID],
     since: datetime | None,
     *,

@@ -8,6 +8,7 @@ from sqlalchemy import Connection, text
 
 from infra.books.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from infra.postgres.references import comparable_sql
+from ledger.ids import OrderId, SellerId, ShopId
 
 _OPEN_LINES: Final = f"""
     SELECT * FROM (
@@ -135,7 +136,7 @@ def count_unremedied(connection: Connection) -> tuple[int, int]:
 
 
 def find_refunds(
-    connection: Connection, *, shop_id: str | None, state: str | None, limit: int
+    connection: Connection, *, shop_id: ShopId | None, state: str | None, limit: int
 ) -> list[dict[str, Any]]:
     """Return refunds, the latest first; None leaves a filter out."""
     return [
@@ -156,7 +157,7 @@ def find_refunds(
     ]
 
 
-def find_refund_sellers(connection: Connection, refund_key: UUID) -> dict[str, int]:
+def find_refund_sellers(connection: Connection, refund_key: UUID) -> dict[SellerId, int]:
     """Return a refund's amount per seller, in minor units."""
     return {
         row.seller_id: int(row.amount_minor)
@@ -170,7 +171,7 @@ def find_refund_sellers(connection: Connection, refund_key: UUID) -> dict[str, i
     }
 
 
-def find_order_sellers(connection: Connection, shop_id: str, order_id: str) -> dict[str, int]:
+def find_order_sellers(connection: Connection, shop_id: ShopId, order_id: OrderId) -> dict[SellerId, int]:
     """Return an order's amount per seller, in minor units."""
     return {
         row.seller_id: int(row.amount_minor)

@@ -7,7 +7,16 @@ from uuid import UUID
 from sqlalchemy import Connection
 
 from infra.postgres.references import comparable_sql
-from ledger.ids import attempt_suffix, derive_id, key_id, match_undone_id, order_answer_id, refund_part_id
+from ledger.ids import (
+    OrderId,
+    ShopId,
+    attempt_suffix,
+    derive_id,
+    key_id,
+    match_undone_id,
+    order_answer_id,
+    refund_part_id,
+)
 from ledger.postings import PostingKind
 from ledger.references import comparable
 from ops.store.bank_trail import find_files
@@ -20,7 +29,7 @@ _UNDOING: Final = frozenset(
 _OF_CREDITS: Final = ("order_funded", "order_payment_differs")
 
 
-def find_order(connection: Connection, shop_id: str, order_id: str) -> History:
+def find_order(connection: Connection, shop_id: ShopId, order_id: OrderId) -> History:
     """Collect what is known about an order."""
     payments = _find_payments(connection, shop_id, order_id)
     payment_ids = [row["payment_id"] for row in payments]
@@ -137,7 +146,7 @@ def _causes(states: dict[str, list[Row]]) -> list[UUID]:
     ]
 
 
-def _find_payments(connection: Connection, shop_id: str, order_id: str) -> list[Row]:
+def _find_payments(connection: Connection, shop_id: ShopId, order_id: OrderId) -> list[Row]:
     return read_rows(
         connection,
         """
@@ -164,7 +173,7 @@ def _find_holds(connection: Connection, payment_ids: Sequence[UUID]) -> list[Row
 
 
 def _find_credits(
-    connection: Connection, shop_id: str, references: Sequence[str], payment_ids: Sequence[UUID]
+    connection: Connection, shop_id: ShopId, references: Sequence[str], payment_ids: Sequence[UUID]
 ) -> list[Row]:
     """
     Read the credits matched to these payments, including those since taken back or unmatched by operators.
@@ -220,7 +229,7 @@ def _find_debits(connection: Connection, references: Sequence[str], credit_ids: 
     )
 
 
-def _find_disputes(connection: Connection, shop_id: str, order_id: str) -> list[Row]:
+def _find_disputes(connection: Connection, shop_id: ShopId, order_id: OrderId) -> list[Row]:
     return read_rows(
         connection,
         """
@@ -231,7 +240,7 @@ def _find_disputes(connection: Connection, shop_id: str, order_id: str) -> list[
     )
 
 
-def _find_refunds(connection: Connection, shop_id: str, order_id: str) -> list[Row]:
+def _find_refunds(connection: Connection, shop_id: ShopId, order_id: OrderId) -> list[Row]:
     return read_rows(
         connection,
         """
@@ -244,7 +253,9 @@ def _find_refunds(connection: Connection, shop_id: str, order_id: str) -> list[R
     )
 
 
-def _find_returns(connection: Connection, shop_id: str, order_id: str, credits_: Iterable[Row]) -> list[Row]:
+def _find_returns(
+    connection: Connection, shop_id: ShopId, order_id: OrderId, credits_: Iterable[Row]
+) -> list[Row]:
     """Read the credit returns: parts of the order's refunds, and credits that operators sent back."""
     return read_rows(
         connection,
@@ -276,7 +287,9 @@ def _find_parts(connection: Connection, hold_ids: Sequence[UUID]) -> list[Row]:
     )
 
 
-def _find_claims(connection: Connection, shop_id: str, order_id: str, hold_ids: Sequence[UUID]) -> list[Row]:
+def _find_claims(
+    connection: Connection, shop_id: ShopId, order_id: OrderId, hold_ids: Sequence[UUID]
+) -> list[Row]:
     return read_rows(
         connection,
         """
@@ -290,7 +303,7 @@ def _find_claims(connection: Connection, shop_id: str, order_id: str, hold_ids: 
     )
 
 
-def _find_debts(connection: Connection, shop_id: str, holds: Sequence[Row]) -> list[Row]:
+def _find_debts(connection: Connection, shop_id: ShopId, holds: Sequence[Row]) -> list[Row]:
     """Return the sellers' current debts from any cause; debts are paid before anything is withdrawable."""
     rows = read_rows(
         connection,
@@ -311,8 +324,8 @@ def _find_debts(connection: Connection, shop_id: str, holds: Sequence[Row]) -> l
 
 
 def _event_ids(
-    shop_id: str,
-    order_id: str,
+    shop_id: ShopId,
+    order_id: OrderId,
     *,
     matches: _Matches,
     hold_ids: Sequence[UUID],

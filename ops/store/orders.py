@@ -7,6 +7,7 @@ from sqlalchemy import Connection, text
 
 from infra.books.release import AWAITS_DEBIT, FUNDING, IS_BACKED
 from infra.postgres.references import comparable_sql
+from ledger.ids import SellerId, ShopId
 from ledger.waiting import OrderState, Why
 
 
@@ -64,9 +65,9 @@ _NEEDS: Final[Mapping[OrderState | Why, str]] = {
 
 def find_order_ids(
     connection: Connection,
-    shop_id: str,
+    shop_id: ShopId,
     *,
-    seller_id: str | None,
+    seller_id: SellerId | None,
     state: OrderState | None,
     why: Why | None,
     after: str,

@@ -9,7 +9,7 @@ from sqlalchemy import Connection, text
 
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import password_resets
-from ledger.ids import new_id
+from ledger.ids import SellerId, ShopId, new_id
 
 # An older request is stale; the platform must send a new one.
 ASKED_WITHIN = timedelta(days=7)
@@ -23,7 +23,7 @@ class Asked:
 
     type: str
     received_at: datetime
-    seller_id: str | None
+    seller_id: SellerId | None
     reason: str | None
 
 
@@ -32,13 +32,13 @@ class Reset:
     """The reset for one event; not approved while `valid_until` is None."""
 
     reset_id: UUID
-    seller_id: str
+    seller_id: SellerId
     proposed_by: str
     valid_until: datetime | None
     cancelled: bool
 
 
-def find_asked(connection: Connection, shop_id: str, event_id: str) -> Asked | None:
+def find_asked(connection: Connection, shop_id: ShopId, event_id: str) -> Asked | None:
     """Return what Holdfast answered to an authentic event; None where there was none."""
     row = connection.execute(
         text("""
@@ -56,7 +56,7 @@ def find_asked(connection: Connection, shop_id: str, event_id: str) -> Asked | N
     return None if row is None else Asked(row.type, row.received_at, row.seller_id, row.reason)
 
 
-def find_reset(connection: Connection, shop_id: str, event_id: str) -> Reset | None:
+def find_reset(connection: Connection, shop_id: ShopId, event_id: str) -> Reset | None:
     """Return the reset for an event; lock the seller's row first."""
     row = connection.execute(
         text("""
@@ -73,7 +73,14 @@ def find_reset(connection: Connection, shop_id: str, event_id: str) -> Reset | N
 
 
 def propose_reset(
-    connection: Connection, shop_id: str, seller_id: str, event_id: str, *, by: str, why: str, now: datetime
+    connection: Connection,
+    shop_id: ShopId,
+    seller_id: SellerId,
+    event_id: str,
+    *,
+    by: str,
+    why: str,
+    now: datetime,
 ) -> None:
     insert_rows(
         connection,
@@ -94,8 +101,8 @@ def propose_reset(
 
 def open_reset(
     connection: Connection,
-    shop_id: str,
-    seller_id: str,
+    shop_id: ShopId,
+    seller_id: SellerId,
     reset_id: UUID,
     *,
     by: str,
@@ -123,7 +130,7 @@ def open_reset(
     return until
 
 
-def cancel_resets(connection: Connection, shop_id: str, seller_id: str, *, now: datetime) -> int:
+def cancel_resets(connection: Connection, shop_id: ShopId, seller_id: SellerId, *, now: datetime) -> int:
     """
     Cancel the proposed or open resets of a seller (row locked), so that the old password is valid again.
 
@@ -147,7 +154,7 @@ def cancel_resets(connection: Connection, shop_id: str, seller_id: str, *, now: 
     ).rowcount
 
 
-def find_proposals(connection: Connection, shop_id: str, seller_id: str) -> list[dict[str, Any]]:
+def find_proposals(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> list[dict[str, Any]]:
     """Return the proposed resets that await a checker, the latest first."""
     return [
         dict(row)
@@ -163,7 +170,7 @@ def find_proposals(connection: Connection, shop_id: str, seller_id: str) -> list
     ]
 
 
-def count_waiting(connection: Connection, shop_id: str, seller_id: str) -> int:
+def count_waiting(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> int:
     """Return the number of a seller's pending withdrawals, whose funds are reserved."""
     count: int = connection.execute(
         text("""

@@ -8,10 +8,11 @@ from uuid import UUID
 from sqlalchemy import Connection, text
 
 from infra.books.freezes import AWAITS_UNFREEZING
+from ledger.ids import ShopId
 from workers.payout.pauses import ALL_SHOPS
 
 
-def find_pending(connection: Connection, shop_id: str | None = None) -> list[dict[str, Any]]:
+def find_pending(connection: Connection, shop_id: ShopId | None = None) -> list[dict[str, Any]]:
     """Return pending withdrawals, oldest first, with masked destinations."""
     return [
         dict(row)
@@ -35,7 +36,7 @@ def find_pending(connection: Connection, shop_id: str | None = None) -> list[dic
 
 
 def find_withdrawal_state(
-    connection: Connection, shop_id: str, withdrawal_id: str
+    connection: Connection, shop_id: ShopId, withdrawal_id: str
 ) -> tuple[UUID, str] | None:
     """Return payout id and state of a withdrawal."""
     row = connection.execute(
@@ -75,7 +76,7 @@ def find_pauses(connection: Connection) -> list[dict[str, Any]]:
     ]
 
 
-def delete_pause(connection: Connection, shop_id: str | None) -> bool:
+def delete_pause(connection: Connection, shop_id: ShopId | None) -> bool:
     """Lift a pause; False if there was none."""
     return (
         connection.execute(
@@ -85,7 +86,9 @@ def delete_pause(connection: Connection, shop_id: str | None) -> bool:
     )
 
 
-def touch_waiting(connection: Connection, shop_id: str | None, *, now: datetime) -> Mapping[str, list[UUID]]:
+def touch_waiting(
+    connection: Connection, shop_id: ShopId | None, *, now: datetime
+) -> Mapping[str, list[UUID]]:
     """
     Set `touched_at` on the transfers and refunds that may go to the bank after a pause; return their ids.
 
@@ -115,7 +118,7 @@ _NOT_PAUSED = """
 
 
 def _touch(
-    connection: Connection, statement: str, states: str, shop_id: str | None, now: datetime
+    connection: Connection, statement: str, states: str, shop_id: ShopId | None, now: datetime
 ) -> list[UUID]:
     rows = connection.execute(
         text(statement.format(states=states, not_paused=_NOT_PAUSED)), {"shop": shop_id, "now": now}

@@ -7,6 +7,8 @@ from typing import Any
 
 from sqlalchemy import Connection, text
 
+from ledger.accounts import NO_SELLER
+from ledger.ids import SellerId, ShopId
 from workers.payout.withdrawals.decisions import Limits
 
 
@@ -31,7 +33,7 @@ class Lock:
         }
 
 
-def lock_seller(connection: Connection, shop_id: str, seller_id: str) -> Lock | None:
+def lock_seller(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> Lock | None:
     """Lock a seller's row and return the lockout state; None if there is no such seller."""
     row = connection.execute(
         text("""
@@ -45,7 +47,7 @@ def lock_seller(connection: Connection, shop_id: str, seller_id: str) -> Lock | 
     return Lock(row.failed_attempts, row.locked_until, row.locked_by_failures, row.password_changed_at)
 
 
-def unlock_seller(connection: Connection, shop_id: str, seller_id: str) -> None:
+def unlock_seller(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> None:
     """Reset the failed-attempt counter and lift the lockout."""
     connection.execute(
         text("""
@@ -57,7 +59,7 @@ def unlock_seller(connection: Connection, shop_id: str, seller_id: str) -> None:
 
 
 def find_frozen_sellers(
-    connection: Connection, shop_id: str | None, seller_id: str | None = None
+    connection: Connection, shop_id: ShopId | None, seller_id: SellerId | None = None
 ) -> list[dict[str, Any]]:
     """Return active freezes, optionally of one shop or seller, the latest first."""
     return [
@@ -75,7 +77,7 @@ def find_frozen_sellers(
     ]
 
 
-def find_seller(connection: Connection, shop_id: str, seller_id: str) -> dict[str, Any] | None:
+def find_seller(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> dict[str, Any] | None:
     """Return what may be shown of a seller: no hash, no account."""
     row = (
         connection.execute(
@@ -109,9 +111,9 @@ def find_seller(connection: Connection, shop_id: str, seller_id: str) -> dict[st
 class LimitKey:
     """The scope of a limit: the whole shop, each of its sellers, or one seller."""
 
-    shop_id: str
+    shop_id: ShopId
     scope: str
-    seller_id: str = ""
+    seller_id: SellerId = NO_SELLER
 
 
 def find_limits(connection: Connection, key: LimitKey) -> dict[str, Limits]:

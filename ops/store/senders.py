@@ -7,6 +7,7 @@ from typing import Any
 from sqlalchemy import Connection, text
 
 from infra.books.shops import SHOP_STATE
+from ledger.ids import SellerId, ShopId
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,7 +22,7 @@ class Terms:
         return asdict(self)
 
 
-def lock_terms(connection: Connection, shop_id: str) -> Terms | None:
+def lock_terms(connection: Connection, shop_id: ShopId) -> Terms | None:
     """Lock a shop and return its terms; None if it is not registered."""
     row = connection.execute(
         text("SELECT protection_days, funding, fee_bps FROM shops WHERE shop_id = :shop FOR UPDATE"),
@@ -30,7 +31,7 @@ def lock_terms(connection: Connection, shop_id: str) -> Terms | None:
     return None if row is None else Terms(row.protection_days, row.funding, row.fee_bps)
 
 
-def insert_shop(connection: Connection, shop_id: str, terms: Terms) -> bool:
+def insert_shop(connection: Connection, shop_id: ShopId, terms: Terms) -> bool:
     """Register a shop; False if a concurrent transaction has just registered it."""
     return (
         connection.execute(
@@ -44,7 +45,7 @@ def insert_shop(connection: Connection, shop_id: str, terms: Terms) -> bool:
     )
 
 
-def change_terms(connection: Connection, shop_id: str, terms: Terms) -> None:
+def change_terms(connection: Connection, shop_id: ShopId, terms: Terms) -> None:
     """Change a shop's terms; existing holds keep theirs."""
     connection.execute(
         text("""
@@ -55,7 +56,7 @@ def change_terms(connection: Connection, shop_id: str, terms: Terms) -> None:
     )
 
 
-def change_state(connection: Connection, shop_id: str, state: str) -> str | None:
+def change_state(connection: Connection, shop_id: ShopId, state: str) -> str | None:
     """
     Set a shop's state; return the one before, None if the shop is not registered.
 
@@ -100,7 +101,7 @@ def find_shops(connection: Connection) -> list[dict[str, Any]]:
     ]
 
 
-def is_shop(connection: Connection, shop_id: str) -> bool:
+def is_shop(connection: Connection, shop_id: ShopId) -> bool:
     """Tell whether a shop is registered."""
     return bool(
         connection.execute(
@@ -118,7 +119,7 @@ def is_bank(connection: Connection, bank_id: str) -> bool:
     )
 
 
-def is_seller(connection: Connection, shop_id: str, seller_id: str) -> bool:
+def is_seller(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> bool:
     """Tell whether a seller has enrolled with a shop."""
     return bool(
         connection.execute(
@@ -139,7 +140,7 @@ def ensure_bank(connection: Connection, bank_id: str) -> bool:
     )
 
 
-def _terms(shop_id: str, terms: Terms) -> dict[str, object]:
+def _terms(shop_id: ShopId, terms: Terms) -> dict[str, object]:
     return {
         "shop": shop_id,
         "days": terms.protection_days,

@@ -8,6 +8,7 @@ from sqlalchemy import Connection, text
 
 from infra.postgres.advisory_locks import AdvisoryLock
 from infra.postgres.references import comparable_sql
+from ledger.ids import ShopId
 from ledger.references import comparable
 
 
@@ -15,7 +16,7 @@ from ledger.references import comparable
 class Owned:
     """The owner of a reference prefix or a collection account."""
 
-    shop_id: str
+    shop_id: ShopId
     ended: bool
 
 
@@ -77,7 +78,7 @@ def find_prefix(connection: Connection, prefix: str) -> Owned | None:
     return None if row is None else Owned(row.shop_id, row.ended)
 
 
-def put_prefix(connection: Connection, prefix: str, shop_id: str) -> None:
+def put_prefix(connection: Connection, prefix: str, shop_id: ShopId) -> None:
     """Assign a prefix to a shop, or reactivate one that it had before."""
     connection.execute(
         text("""
@@ -125,7 +126,7 @@ def find_other_bank_of_iban(connection: Connection, bank_id: str, account_key: s
 
 
 def put_collection_account(
-    connection: Connection, bank_id: str, account_key: str, *, account: str, is_iban: bool, shop_id: str
+    connection: Connection, bank_id: str, account_key: str, *, account: str, is_iban: bool, shop_id: ShopId
 ) -> None:
     """Assign a collection account to a shop, or reactivate one that it had before."""
     connection.execute(
@@ -151,7 +152,7 @@ def end_collection_account(connection: Connection, bank_id: str, account_key: st
 # --- both ---
 
 
-def count_standing(connection: Connection, shop_id: str) -> int:
+def count_standing(connection: Connection, shop_id: ShopId) -> int:
     """Count the accounts and prefixes that a shop has."""
     return int(
         connection.execute(
@@ -164,7 +165,7 @@ def count_standing(connection: Connection, shop_id: str) -> int:
     )
 
 
-def mark_identified(connection: Connection, shop_id: str, *, grace: timedelta) -> None:
+def mark_identified(connection: Connection, shop_id: ShopId, *, grace: timedelta) -> None:
     """Record when a shop gets its first prefix or collection account, and start the grace period."""
     connection.execute(
         text("""
@@ -175,7 +176,7 @@ def mark_identified(connection: Connection, shop_id: str, *, grace: timedelta) -
     )
 
 
-def change_grace(connection: Connection, shop_id: str, *, grace: timedelta) -> None:
+def change_grace(connection: Connection, shop_id: ShopId, *, grace: timedelta) -> None:
     """Set the length of the grace period, counted from the shop's first prefix or collection account."""
     connection.execute(
         text("""
@@ -186,14 +187,14 @@ def change_grace(connection: Connection, shop_id: str, *, grace: timedelta) -> N
     )
 
 
-def mark_unidentified(connection: Connection, shop_id: str) -> None:
+def mark_unidentified(connection: Connection, shop_id: ShopId) -> None:
     connection.execute(
         text("UPDATE shops SET identified_since = NULL, grace_until = NULL WHERE shop_id = :shop"),
         {"shop": shop_id},
     )
 
 
-def find_ownership(connection: Connection, shop_id: str) -> dict[str, Any]:
+def find_ownership(connection: Connection, shop_id: ShopId) -> dict[str, Any]:
     """Return a shop's current and ended prefixes and collection accounts, oldest first."""
     prefixes = connection.execute(
         text("""

@@ -7,10 +7,11 @@ from sqlalchemy import Connection, text
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import destinations
 from ledger.accounts import NO_SELLER
+from ledger.ids import ShopId
 
 
 def insert_shop_destination(
-    connection: Connection, shop_id: str, destination_id: str, *, details_encrypted: bytes, masked: str
+    connection: Connection, shop_id: ShopId, destination_id: str, *, details_encrypted: bytes, masked: str
 ) -> bool:
     """Register an account of the shop's own; False if the id is known."""
     now = connection.execute(text("SELECT clock_timestamp()")).scalar_one()
@@ -34,7 +35,7 @@ def insert_shop_destination(
     )
 
 
-def find_encrypted_destination(connection: Connection, shop_id: str, destination_id: str) -> bytes:
+def find_encrypted_destination(connection: Connection, shop_id: ShopId, destination_id: str) -> bytes:
     """Return the encrypted details of an account of the shop's own, which must be known."""
     details: bytes = connection.execute(
         text("""
@@ -46,7 +47,7 @@ def find_encrypted_destination(connection: Connection, shop_id: str, destination
     return bytes(details)
 
 
-def find_shop_destinations(connection: Connection, shop_id: str) -> list[dict[str, Any]]:
+def find_shop_destinations(connection: Connection, shop_id: ShopId) -> list[dict[str, Any]]:
     """Return the shop's own accounts, masked."""
     return [
         dict(row)
@@ -60,7 +61,7 @@ def find_shop_destinations(connection: Connection, shop_id: str) -> list[dict[st
     ]
 
 
-def find_own_currencies(connection: Connection, shop_id: str) -> list[str]:
+def find_own_currencies(connection: Connection, shop_id: ShopId) -> list[str]:
     """Return the currencies in which a shop has ever had a platform balance."""
     return list(
         connection.execute(
@@ -73,7 +74,7 @@ def find_own_currencies(connection: Connection, shop_id: str) -> list[str]:
     )
 
 
-def find_shop_payouts(connection: Connection, shop_id: str) -> list[dict[str, Any]]:
+def find_shop_payouts(connection: Connection, shop_id: ShopId) -> list[dict[str, Any]]:
     """Return a shop's platform balance payouts with their transfer status, the latest first."""
     return [
         dict(row)

@@ -10,13 +10,14 @@ from uuid import UUID
 from sqlalchemy import Connection, text
 
 from infra.keys.senders import SenderKind
+from ledger.ids import ShopId
 from ops.store.bounds import Bound, BoundKind
 from ops.store.guarded_functions import call
 from ops.store.sellers import LimitKey
 from workers.payout.withdrawals.decisions import Limits
 
 
-def pause_payouts(connection: Connection, shop_id: str | None, *, by: str, why: str) -> bool:
+def pause_payouts(connection: Connection, shop_id: ShopId | None, *, by: str, why: str) -> bool:
     """Pause a shop's payouts, or everybody's; False if they are paused already."""
     return bool(
         call(
@@ -27,7 +28,7 @@ def pause_payouts(connection: Connection, shop_id: str | None, *, by: str, why: 
     )
 
 
-def suspend_shop(connection: Connection, shop_id: str, *, by: str, why: str) -> bool:
+def suspend_shop(connection: Connection, shop_id: ShopId, *, by: str, why: str) -> bool:
     """Suspend a shop; False if it is already suspended, or unknown."""
     return bool(
         call(

@@ -2,8 +2,10 @@
 
 from sqlalchemy import Connection, text
 
+from ledger.ids import ShopId
 
-def write_tolerance(connection: Connection, shop_id: str, currency: str, tolerance_minor: int) -> int:
+
+def write_tolerance(connection: Connection, shop_id: ShopId, currency: str, tolerance_minor: int) -> int:
     """Set a tolerance, in minor units, and return the one before; where there was none it was 0."""
     key = {"shop": shop_id, "currency": currency}
     before = connection.execute(

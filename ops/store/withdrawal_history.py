@@ -6,14 +6,14 @@ from uuid import UUID
 from sqlalchemy import Connection
 
 from ledger.accounts import NO_SELLER
-from ledger.ids import derive_id, difference_id
+from ledger.ids import ShopId, derive_id, difference_id
 from ops.store.bank_trail import find_files
 from ops.store.history import collect_history, find_events, read_rows
 from ops.store.timeline import History, Row
 from workers.payout.withdrawals.ids import other_event_ids, withdrawal_answer_id
 
 
-def find_withdrawal(connection: Connection, shop_id: str, withdrawal_id: str) -> History:
+def find_withdrawal(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> History:
     """Collect the history of a withdrawal, with its destination masked."""
     withdrawals = _find_withdrawals(connection, shop_id, withdrawal_id)
     payout_ids = [row["payout_id"] for row in withdrawals]
@@ -43,7 +43,7 @@ def find_withdrawal(connection: Connection, shop_id: str, withdrawal_id: str) ->
     )
 
 
-def find_shop_payout(connection: Connection, shop_id: str, reference: str) -> History:
+def find_shop_payout(connection: Connection, shop_id: ShopId, reference: str) -> History:
     """Collect the history of a platform balance payout."""
     payouts = read_rows(
         connection,
@@ -72,7 +72,7 @@ def find_shop_payout(connection: Connection, shop_id: str, reference: str) -> Hi
     )
 
 
-def _find_withdrawals(connection: Connection, shop_id: str, withdrawal_id: str) -> list[Row]:
+def _find_withdrawals(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> list[Row]:
     return read_rows(
         connection,
         """
@@ -123,7 +123,7 @@ def _find_reviews(connection: Connection, payout_ids: Sequence[UUID]) -> list[Ro
     )
 
 
-def _event_ids(shop_id: str, withdrawal_id: str, payout_ids: Sequence[UUID]) -> list[UUID]:
+def _event_ids(shop_id: ShopId, withdrawal_id: str, payout_ids: Sequence[UUID]) -> list[UUID]:
     """Name every event that handlers may have emitted about a withdrawal; see where they emit them."""
     answer_id = withdrawal_answer_id(shop_id, withdrawal_id)
     return (

@@ -17,6 +17,7 @@ from infra.books.seller_pages import (
     read_periods,
 )
 from infra.messaging.outbox import StoredEvent
+from ledger.ids import SellerId
 from schemas.answers import (
     Answer,
     BalanceReported,
@@ -53,7 +54,7 @@ from workers.refusals import Refused
 
 _UNKNOWN_SELLER: Final = Refused(Reason.UNKNOWN_SELLER, "nobody has enrolled them, and no order named them")
 _BEFORE_ALL: Final = (datetime(1, 1, 1, tzinfo=UTC), UUID(int=0))
-_FIRST_KEY: Final = ("", "")
+_FIRST_KEY: Final = (SellerId(""), "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,10 +122,10 @@ def _report_balances(
         cursor = read_cursor(question.cursor, parts=2, now=snapshot.now)
         if isinstance(cursor, Refused):
             return cursor
-        as_of, after = cursor.as_of, (cursor.after[0], cursor.after[1])
+        as_of, after = cursor.as_of, (SellerId(cursor.after[0]), cursor.after[1])
     if as_of is not None and (refused := judge_moment("as_of", as_of, snapshot.now)) is not None:
         return refused
-    seller = question.seller_id
+    seller = None if question.seller_id is None else SellerId(question.seller_id)
     today = lookups.balances.get((asked.shop_id, seller or ""))
     if seller is not None and not today and not is_known(snapshot.connection, asked.shop_id, seller):
         return _UNKNOWN_SELLER
@@ -175,7 +176,7 @@ def _report_statement(snapshot: Snapshot, asked: Asked, question: StatementReque
         if isinstance(read, Refused):
             return read
         as_of, currency, reached = read
-    connection, shop, seller = snapshot.connection, asked.shop_id, question.seller_id
+    connection, shop, seller = snapshot.connection, asked.shop_id, SellerId(question.seller_id)
     if not is_known(connection, shop, seller):
         return _UNKNOWN_SELLER
     # Postings booked while a shop is paging appear on no page.

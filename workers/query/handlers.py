@@ -122,7 +122,7 @@ def _refusing(snapshot: Snapshot) -> Rejection:
 
 def _read(snapshot: Snapshot, events: Sequence[InboundEvent], allowed: set[_Key]) -> dict[_Key, Answered]:
     asked = {
-        event.key: Asked(event.sender_id, event.envelope.id, event.data)
+        event.key: Asked(event.shop_id, event.envelope.id, event.data)
         for event in events
         if isinstance(event.data, Question)
     }
@@ -138,8 +138,8 @@ def _answer_id(event: InboundEvent) -> UUID:
 def _emit(step: Step, event: InboundEvent, answered: Answered) -> None:
     if answered.again:
         step.repeat(answered.again)
-        store.charge(step.connection, event.sender_id, cost_of_repeating(len(answered.again)))
-    step.emit(_answer_id(event), event.sender_id, answered.data)
+        store.charge(step.connection, event.shop_id, cost_of_repeating(len(answered.again)))
+    step.emit(_answer_id(event), event.shop_id, answered.data)
 
 
 def _result(data: OutgoingData) -> str:

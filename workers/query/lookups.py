@@ -8,6 +8,7 @@ from sqlalchemy import Connection
 
 from infra.books.postings import SellerBalance, read_seller_balances
 from infra.books.waiting import OrderStatus, WithdrawalStatus, find_order_statuses, find_withdrawal_statuses
+from ledger.ids import ShopId
 from schemas.questions import BalanceRequested, OrderStatusRequested, Question, WithdrawalStatusRequested
 
 # A shop, and its own id of an order, a withdrawal or a seller.
@@ -18,7 +19,7 @@ _Key = tuple[str, str]
 class Asked:
     """One question of one shop, with the event that carried it."""
 
-    shop_id: str
+    shop_id: ShopId
     event_id: str
     question: Question
 
@@ -36,7 +37,7 @@ def look_up(connection: Connection, questions: Sequence[Asked]) -> Lookups:
     """Read the rows that the requests name: at most three queries, plus one per shop asking for balances."""
     orders: list[_Key] = []
     withdrawals: list[_Key] = []
-    sellers: dict[str, set[str]] = defaultdict(set)
+    sellers: dict[ShopId, set[str]] = defaultdict(set)
     for asked in questions:
         match asked.question:
             case OrderStatusRequested(order_id=order_id):

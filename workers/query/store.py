@@ -9,6 +9,7 @@ from sqlalchemy import Connection, text
 
 from infra.messaging.outbox import StoredEvent
 from infra.postgres.arrays import text_array
+from ledger.ids import ShopId
 from schemas.answers import ANSWERS
 from workers.query.decisions import Allowance
 
@@ -79,7 +80,7 @@ def write_allowances(connection: Connection, allowances: Mapping[str, Allowance]
     )
 
 
-def charge(connection: Connection, shop_id: str, questions: int) -> None:
+def charge(connection: Connection, shop_id: ShopId, questions: int) -> None:
     """Charge an expensive answer to the shop's allowance as several requests."""
     connection.execute(
         text("UPDATE question_allowances SET questions = questions - :questions WHERE shop_id = :shop"),
@@ -89,7 +90,7 @@ def charge(connection: Connection, shop_id: str, questions: int) -> None:
 
 def read_events(
     connection: Connection,
-    shop_id: str,
+    shop_id: ShopId,
     types: Sequence[str] | None,
     *,
     at: datetime,
@@ -134,7 +135,7 @@ def read_events(
 
 
 def _find_edge(
-    connection: Connection, shop_id: str, *, at: datetime, after: UUID, until: datetime
+    connection: Connection, shop_id: ShopId, *, at: datetime, after: UUID, until: datetime
 ) -> Place | None:
     """Return the last event that one request may scan; None if the scan limit is not reached."""
     row = connection.execute(

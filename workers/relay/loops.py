@@ -27,6 +27,7 @@ from infra.messaging.trace_contexts import forget_traces
 from infra.rabbitmq.availability import Availability
 from infra.rabbitmq.mark_stream import MarkStream
 from infra.rabbitmq.queue_depth import QueueDepth
+from ledger.ids import ShopId
 from schemas.answers import KEPT_DAYS
 from workers.failures import describe_failure, is_away
 from workers.process import WorkerProcess
@@ -196,7 +197,7 @@ def tidy(process: WorkerProcess) -> bool:
     return _TIDY_ROWS in {deleted, forgotten, discarded, answers, aside}
 
 
-def _full_queues(process: WorkerProcess) -> list[str]:
+def _full_queues(process: WorkerProcess) -> list[ShopId]:
     with process.engine.connect() as connection:
         return find_full(connection)
 

@@ -15,6 +15,7 @@ from typing import TypeGuard
 from infra.messaging.inbox import inbox_source
 from infra.rabbitmq.kept_inbound import KeptMessage
 from infra.security.signatures import TIMESTAMP_HEADER
+from ledger.ids import SellerId, ShopId
 from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
 from schemas.envelope import Envelope, MalformedMessage, parse_message
 from schemas.fields import EXTERNAL_ID_PATTERN, unanchored
@@ -41,8 +42,8 @@ class Kind(Enum):
 class Wish:
     """A withdrawal request from a message that is not yet validated; amounts are minor units."""
 
-    shop_id: str
-    seller_id: str
+    shop_id: ShopId
+    seller_id: SellerId
     currency: str
     amount_minor: int
 
@@ -115,7 +116,7 @@ def _wishes(envelope: Envelope) -> Iterable[Wish]:
     seller, currency, amount = data.get("seller_id"), data.get("currency"), data.get("amount")
     # A boolean is an int in Python, and no amount.
     if _is_id(seller) and _is_id(currency) and isinstance(amount, int) and not isinstance(amount, bool):
-        yield Wish(envelope.sender[1], seller, currency, amount)
+        yield Wish(ShopId(envelope.sender[1]), SellerId(seller), currency, amount)
 
 
 def _is_id(value: object) -> TypeGuard[str]:

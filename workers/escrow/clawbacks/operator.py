@@ -8,7 +8,7 @@ from sqlalchemy import Row, text
 from infra.books.postings import SellerCurrency
 from infra.books.receivables import lock_debts
 from infra.unit_of_work import Step
-from ledger.ids import key_id
+from ledger.ids import OrderId, SellerId, ShopId, key_id
 from workers.escrow.clawbacks.booking import make_claims, return_claims
 from workers.escrow.clawbacks.store import Claim, StandingClaim
 
@@ -25,14 +25,14 @@ class Wanted:
     It has a name, an order, or both. An order can have only one unnamed clawback per seller.
     """
 
-    shop_id: str
-    seller_id: str
+    shop_id: ShopId
+    seller_id: SellerId
     amount_minor: int
     currency: str
     why: str
     operator: str
     second_operator: str | None = None
-    order_id: str | None = None
+    order_id: OrderId | None = None
     name: str | None = None
 
     @property
@@ -102,7 +102,7 @@ def add_claim(step: Step, wanted: Wanted) -> Made:
     return Made(wanted.claim_id, made.taken_minor, int(made.owed_minor), again=False)
 
 
-def undo_claim(step: Step, shop_id: str, name: str) -> tuple[StandingClaim, bool]:
+def undo_claim(step: Step, shop_id: ShopId, name: str) -> tuple[StandingClaim, bool]:
     """
     Reverse a manual clawback in the caller's step. Return it and whether this call reversed it.
 
@@ -238,7 +238,7 @@ def _refuse_unknown_seller(step: Step, wanted: Wanted) -> None:
         raise CannotClaim(f"shop {wanted.shop_id} has no seller {wanted.seller_id}")
 
 
-def _claim_id_of(step: Step, shop_id: str, name: str) -> UUID:
+def _claim_id_of(step: Step, shop_id: ShopId, name: str) -> UUID:
     """Resolve a clawback's name or id to its id."""
     found: UUID | None = step.connection.execute(
         text("""

@@ -11,6 +11,7 @@ from infra.books.postings import SellerCurrency
 from infra.books.receivables import FEE_TO_RETURN, UNCLAIMED
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import taken_parts
+from ledger.ids import OrderId
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +39,7 @@ class PartedHold:
     hold_id: UUID
     payment_id: UUID
     key: SellerCurrency
-    order_id: str
+    order_id: OrderId
     state: str
     amount_minor: int
     refunded_minor: int

@@ -10,7 +10,7 @@ from sqlalchemy import Connection, text
 from infra.books.postings import SellerCurrency
 from infra.books.receivables import FEE_TO_RETURN, LEFT_TO_CLAIM, MAKES_A_CLAIM, TAKEN_OFF
 from infra.unit_of_work import Step
-from ledger.ids import derive_id
+from ledger.ids import OrderId, SellerId, ShopId, derive_id
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,14 +22,14 @@ class Claim:
     """
 
     claim_id: UUID
-    shop_id: str
-    seller_id: str
+    shop_id: ShopId
+    seller_id: SellerId
     currency: str
     amount_minor: int
     cause: str
     reason: str
     hold_id: UUID | None = None
-    order_id: str | None = None
+    order_id: OrderId | None = None
     fee_minor: int = 0
     name: str | None = None
     operator: str | None = None
@@ -49,7 +49,7 @@ class StandingClaim:
     key: SellerCurrency
     amount_minor: int
     fee_minor: int
-    order_id: str | None
+    order_id: OrderId | None
 
 
 def lock_holds(connection: Connection, payment_ids: Sequence[UUID]) -> None:

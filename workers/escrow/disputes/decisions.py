@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from uuid import UUID
 
+from ledger.ids import SellerId
 from ledger.states import HoldState
 from schemas.reasons import Reason
 from workers.refusals import Refused
@@ -17,7 +18,7 @@ class ProtectedHold:
     """A locked hold, in minor units. `disputes` are the open disputes that froze it."""
 
     hold_id: UUID
-    seller_id: str
+    seller_id: SellerId
     currency: str
     state: HoldState
     amount_minor: int
@@ -53,7 +54,7 @@ class GiveBack:
         return sum(part.amount_minor for part in self.parts)
 
 
-def decide_dispute(holds: Sequence[ProtectedHold], seller_ids: Sequence[str] | None) -> Freeze | Refused:
+def decide_dispute(holds: Sequence[ProtectedHold], seller_ids: Sequence[SellerId] | None) -> Freeze | Refused:
     """
     Decide `dispute.opened`: freeze the order's protected holds, or only those of the named sellers.
 
@@ -70,7 +71,7 @@ def decide_dispute(holds: Sequence[ProtectedHold], seller_ids: Sequence[str] | N
     return Freeze(protected)
 
 
-def decide_refund(holds: Iterable[ProtectedHold], asked: Mapping[str, int]) -> GiveBack | Refused:
+def decide_refund(holds: Iterable[ProtectedHold], asked: Mapping[SellerId, int]) -> GiveBack | Refused:
     """
     Decide a refund with an amount per seller. The whole request is accepted or refused.
 

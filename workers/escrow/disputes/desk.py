@@ -7,7 +7,7 @@ from sqlalchemy import Connection
 
 from infra.messaging.ingress import InboundEvent
 from infra.unit_of_work import Step
-from ledger.ids import key_id
+from ledger.ids import OrderId, ShopId, key_id
 from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
 from schemas.outgoing import DisputeRejected, RefundRejected
 from schemas.reasons import Reason
@@ -32,7 +32,7 @@ class Desk:
     known_refunds: dict[tuple[str, str], bytes]
     changed: dict[UUID, ProtectedHold] = field(default_factory=dict)
 
-    def order(self, shop_id: str, order_id: str) -> store.Order | None:
+    def order(self, shop_id: ShopId, order_id: OrderId) -> store.Order | None:
         order = self.orders.get((shop_id, order_id))
         if order is not None and not self.holds[order.payment_id]:
             raise NotHeldYet(f"order {order_id} is received but not held yet")
@@ -56,20 +56,20 @@ def answer_id(event: InboundEvent) -> UUID:
 
 def answer_again(step: Step, event: InboundEvent) -> None:
     """Answer a duplicate request by re-publishing the original answer."""
-    step.answer_again([answer_id(event)], shop_id=event.sender_id, event_id=event.envelope.id)
+    step.answer_again([answer_id(event)], shop_id=event.shop_id, event_id=event.envelope.id)
 
 
 def find_known(connection: Connection, event: InboundEvent) -> Known | None:
     """Look up the stored dispute or refund with the event's id, and name the field that differs."""
     match event.data:
         case DisputeOpened(dispute_id=id_, order_id=order_id, reason=reason):
-            known = store.find_dispute(connection, event.sender_id, id_)
+            known = store.find_dispute(connection, event.shop_id, id_)
             said, last = {"order_id": order_id, "reason": reason}, "seller_ids"
         case DisputeResolved(dispute_id=id_):
             # Which event resolved a dispute is not kept.
             return Known(event.envelope.id, "refunds")
         case RefundRequested(refund_id=id_, order_id=order_id):
-            known = store.find_refund(connection, event.sender_id, id_)
+            known = store.find_refund(connection, event.shop_id, id_)
             said, last = {"order_id": order_id}, "refunds"
         case _:
             raise TypeError(f"{event.envelope.type} asks for no recourse")
@@ -92,4 +92,4 @@ def rejection_of(event: InboundEvent, reason: Reason, detail: str) -> OutgoingDa
 
 def reject(step: Step, event: InboundEvent, decision: object) -> None:
     if isinstance(decision, Refused):
-        step.emit(answer_id(event), event.sender_id, rejection_of(event, decision.reason, decision.detail))
+        step.emit(answer_id(event), event.shop_id, rejection_of(event, decision.reason, decision.detail))

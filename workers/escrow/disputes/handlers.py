@@ -13,7 +13,7 @@ from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from infra.unit_of_work import Step, Steps, milliseconds_until
-from ledger.ids import derive_id, key_id
+from ledger.ids import OrderId, SellerId, derive_id, key_id
 from ledger.states import HoldState
 from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
 from schemas.outgoing import (
@@ -136,15 +136,15 @@ def _open_dispute(step: Step, desk: Desk, event: InboundEvent, data: DisputeOpen
             return False
         answer_again(step, event)
         return True
-    order = desk.order(event.sender_id, data.order_id)
+    order = desk.order(event.shop_id, OrderId(data.order_id))
     decision = _judge_dispute(event, desk, order, data)
     dispute_key = key_id("dispute", event.sender_id, data.dispute_id)
     frozen = decision.holds if isinstance(decision, Freeze) else ()
     row = store.NewDispute(
         dispute_key=dispute_key,
-        shop_id=event.sender_id,
+        shop_id=event.shop_id,
         dispute_id=data.dispute_id,
-        order_id=data.order_id,
+        order_id=OrderId(data.order_id),
         event_id=event.envelope.id,
         content_hash=event.content_hash,
         complaint=data.reason,
@@ -161,7 +161,7 @@ def _open_dispute(step: Step, desk: Desk, event: InboundEvent, data: DisputeOpen
         desk.change(order, freeze(hold, dispute_key))
         step.emit(
             derive_id(f"hold_frozen:{hold.hold_id}", dispute_key),
-            event.sender_id,
+            event.shop_id,
             HoldFrozen(
                 hold_id=str(hold.hold_id),
                 order_id=order.order_id,
@@ -173,7 +173,7 @@ def _open_dispute(step: Step, desk: Desk, event: InboundEvent, data: DisputeOpen
         )
     step.emit(
         answer_id(event),
-        event.sender_id,
+        event.shop_id,
         DisputeAccepted(dispute_id=data.dispute_id, order_id=order.order_id, event_id=event.envelope.id),
     )
     return True
@@ -186,7 +186,8 @@ def _judge_dispute(
         return Refused(Reason.SHOP_SUSPENDED, "the shop is suspended")
     if order is None:
         return Refused(Reason.UNKNOWN_ORDER, "order_id: no such order")
-    return decide_dispute(desk.holds_of(order), data.seller_ids)
+    seller_ids = None if data.seller_ids is None else [SellerId(one) for one in data.seller_ids]
+    return decide_dispute(desk.holds_of(order), seller_ids)
 
 
 def _resolve_dispute(step: Step, desk: Desk, event: InboundEvent, data: DisputeResolved) -> bool:
@@ -204,12 +205,12 @@ def _resolve_dispute(step: Step, desk: Desk, event: InboundEvent, data: DisputeR
         reason = Reason.UNKNOWN_ORDER if dispute is None else Reason.ALREADY_RESOLVED
         _reject_resolution(step, event, Refused(reason, "dispute_id: no such open dispute"))
         return True
-    order = desk.order(event.sender_id, dispute.order_id)
+    order = desk.order(event.shop_id, dispute.order_id)
     if order is None:
         raise NotHeldYet(f"order {dispute.order_id} of a dispute cannot be found")
     hold_ids = store.find_disputed_holds(step.connection, dispute.dispute_key)
     disputed = [hold for hold in desk.holds_of(order) if hold.hold_id in hold_ids]
-    decision = decide_refund(disputed, {refund.seller_id: refund.amount for refund in data.refunds})
+    decision = decide_refund(disputed, {SellerId(refund.seller_id): refund.amount for refund in data.refunds})
     if isinstance(decision, Refused):
         _reject_resolution(step, event, decision)
         return True
@@ -228,7 +229,7 @@ def _resolve_dispute(step: Step, desk: Desk, event: InboundEvent, data: DisputeR
     _free(step, event, order, dispute, freed)
     step.emit(
         answer_id(event),
-        event.sender_id,
+        event.shop_id,
         DisputeAccepted(dispute_id=data.dispute_id, order_id=order.order_id, event_id=event.envelope.id),
     )
     return True
@@ -250,7 +251,7 @@ def _free(
     for hold in freed:
         step.emit(
             derive_id(f"hold_unfrozen:{hold.hold_id}", dispute.dispute_key),
-            event.sender_id,
+            event.shop_id,
             HoldUnfrozen(
                 hold_id=str(hold.hold_id),
                 order_id=order.order_id,
@@ -276,4 +277,4 @@ def _reject_resolution(step: Step, event: InboundEvent, refused: Refused) -> Non
     """
     answer_id = key_id("answer:dispute.resolved", event.envelope.source, event.envelope.id)
     change_answers(step.connection, {event.key: answer_id})
-    step.emit(answer_id, event.sender_id, rejection_of(event, refused.reason, refused.detail))
+    step.emit(answer_id, event.shop_id, rejection_of(event, refused.reason, refused.detail))

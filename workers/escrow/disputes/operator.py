@@ -8,6 +8,7 @@ from sqlalchemy import text
 from infra.books.shops import SHOP_STATE
 from infra.messaging.ingress import InboundEvent
 from infra.unit_of_work import Step
+from ledger.ids import OrderId, SellerId, ShopId
 from schemas.disputes import DisputeResolved, RefundPart, RefundRequested
 from schemas.envelope import Envelope
 from schemas.outgoing import OUTGOING, DisputeRejected, RefundRejected
@@ -21,10 +22,10 @@ from workers.escrow.disputes.refunds import refund_key_of
 class LostRefund:
     """A refund lost in a restore, as the operator and the bank report it; minor units, by seller."""
 
-    shop_id: str
+    shop_id: ShopId
     refund_id: str
-    order_id: str
-    parts: dict[str, int]
+    order_id: OrderId
+    parts: dict[SellerId, int]
     amount_minor: int
     currency: str
 
@@ -74,7 +75,7 @@ class CannotDecide(Exception):
     """The rules refuse an operator's request on a shop's behalf; the message gives the reason."""
 
 
-def ask_for_shop(step: Step, shop_id: str, data: RefundRequested | DisputeResolved) -> UUID | None:
+def ask_for_shop(step: Step, shop_id: ShopId, data: RefundRequested | DisputeResolved) -> UUID | None:
     """
     Request a refund or resolve a dispute for a closing shop, under the same rules as its own events.
 
@@ -135,6 +136,6 @@ def _as_asked(lost: LostRefund) -> InboundEvent:
     return _as_event(lost.shop_id, lost.refund_key, data)
 
 
-def _as_event(shop_id: str, key: UUID, data: RefundRequested | DisputeResolved) -> InboundEvent:
+def _as_event(shop_id: ShopId, key: UUID, data: RefundRequested | DisputeResolved) -> InboundEvent:
     envelope = Envelope(key.hex, f"/shops/{shop_id}", data.TYPE, None)
     return InboundEvent(shop_id, True, envelope, data, data.content_hash())

@@ -5,7 +5,7 @@ from uuid import UUID
 from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import PAYOUT_BANK
 from infra.unit_of_work import Step
-from ledger.ids import derive_id, key_id, refund_attempt_id, refund_part_id
+from ledger.ids import OrderId, SellerId, ShopId, derive_id, key_id, refund_attempt_id, refund_part_id
 from ledger.postings import Posting, PostingKind
 from schemas.disputes import DisputeResolved, RefundRequested
 from schemas.outgoing import HoldRefunded, RefundAccepted
@@ -18,7 +18,7 @@ from workers.escrow.disputes.desk import Desk, answer_again, answer_id, reject
 from workers.refusals import Refused
 
 
-def refund_key_of(shop_id: str, origin: str, refund_id: str) -> UUID:
+def refund_key_of(shop_id: ShopId, origin: str, refund_id: str) -> UUID:
     """
     Derive a refund's key from its business key, as for a payout's id.
 
@@ -35,7 +35,7 @@ def request_refund(step: Step, desk: Desk, event: InboundEvent, data: RefundRequ
             return False
         answer_again(step, event)
         return True
-    order = desk.order(event.sender_id, data.order_id)
+    order = desk.order(event.shop_id, OrderId(data.order_id))
     decision: GiveBack | Refused
     if not event.sender_active:
         decision = Refused(Reason.SHOP_SUSPENDED, "the shop is suspended")
@@ -43,7 +43,7 @@ def request_refund(step: Step, desk: Desk, event: InboundEvent, data: RefundRequ
         decision = Refused(Reason.UNKNOWN_ORDER, "order_id: no such order")
     else:
         decision = decide_refund(
-            desk.holds_of(order), {refund.seller_id: refund.amount for refund in data.refunds}
+            desk.holds_of(order), {SellerId(refund.seller_id): refund.amount for refund in data.refunds}
         )
     if isinstance(decision, Refused) or order is None:
         row = _refund_row(step, event, order, decision, origin="refund", refund_id=data.refund_id)
@@ -54,7 +54,7 @@ def request_refund(step: Step, desk: Desk, event: InboundEvent, data: RefundRequ
     give_back_parts(step, desk, event, order, decision, origin="refund", refund_id=data.refund_id)
     step.emit(
         answer_id(event),
-        event.sender_id,
+        event.shop_id,
         RefundAccepted(refund_id=data.refund_id, order_id=order.order_id, event_id=event.envelope.id),
     )
     return True
@@ -115,17 +115,17 @@ def _refund_row(
     origin: str,
     refund_id: str,
 ) -> store.NewRefund:
-    refund_key = refund_key_of(event.sender_id, origin, refund_id)
+    refund_key = refund_key_of(event.shop_id, origin, refund_id)
     data = event.data
     asked = data.refunds if isinstance(data, RefundRequested | DisputeResolved) else ()
     refused = isinstance(decision, Refused)
     order_id = data.order_id if isinstance(data, RefundRequested) else ""
     return store.NewRefund(
         refund_key=refund_key,
-        shop_id=event.sender_id,
+        shop_id=event.shop_id,
         origin=origin,
         refund_id=refund_id,
-        order_id=order.order_id if order else order_id,
+        order_id=order.order_id if order else OrderId(order_id),
         payment_id=order.payment_id if order else None,
         event_id=event.envelope.id,
         content_hash=event.content_hash,

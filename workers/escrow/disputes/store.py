@@ -9,6 +9,7 @@ from sqlalchemy import Connection, text
 
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import dispute_holds, disputes, refund_parts, refunds
+from ledger.ids import OrderId, ShopId
 from ledger.states import HoldState
 from workers.escrow.disputes.decisions import ProtectedHold, RefundOf
 
@@ -18,8 +19,8 @@ OrderKey = tuple[str, str]  # shop id, order id
 @dataclass(frozen=True, slots=True)
 class Order:
     payment_id: UUID
-    shop_id: str
-    order_id: str
+    shop_id: ShopId
+    order_id: OrderId
     currency: str
     funded: bool
 
@@ -27,9 +28,9 @@ class Order:
 @dataclass(frozen=True, slots=True)
 class NewDispute:
     dispute_key: UUID
-    shop_id: str
+    shop_id: ShopId
     dispute_id: str
-    order_id: str
+    order_id: OrderId
     event_id: str
     content_hash: bytes
     complaint: str
@@ -43,9 +44,9 @@ class Dispute:
     """A dispute as it stands, locked."""
 
     dispute_key: UUID
-    shop_id: str
+    shop_id: ShopId
     dispute_id: str
-    order_id: str
+    order_id: OrderId
     content_hash: bytes
     state: str
     resolution_hash: bytes | None
@@ -54,10 +55,10 @@ class Dispute:
 @dataclass(frozen=True, slots=True)
 class NewRefund:
     refund_key: UUID
-    shop_id: str
+    shop_id: ShopId
     origin: str
     refund_id: str
-    order_id: str
+    order_id: OrderId
     payment_id: UUID | None
     event_id: str
     content_hash: bytes
@@ -71,7 +72,7 @@ class NewRefund:
 
 
 def find_dispute(
-    connection: Connection, shop_id: str, dispute_id: str
+    connection: Connection, shop_id: ShopId, dispute_id: str
 ) -> tuple[str, dict[str, object]] | None:
     """Return the id of the event that opened a dispute, and the event's stored fields."""
     row = connection.execute(
@@ -84,7 +85,9 @@ def find_dispute(
     return row and (row.event_id, {"order_id": row.order_id, "reason": row.complaint})
 
 
-def find_refund(connection: Connection, shop_id: str, refund_id: str) -> tuple[str, dict[str, object]] | None:
+def find_refund(
+    connection: Connection, shop_id: ShopId, refund_id: str
+) -> tuple[str, dict[str, object]] | None:
     """Return which event asked for a refund, and of which order."""
     row = connection.execute(
         text("""

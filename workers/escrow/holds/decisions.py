@@ -8,7 +8,7 @@ from uuid import UUID
 
 from msgspec import Struct
 
-from ledger.ids import derive_ids
+from ledger.ids import OrderId, SellerId, ShopId, derive_ids
 from ledger.money import fee_minor
 from ledger.release import is_backed
 from ledger.states import HoldState
@@ -24,7 +24,7 @@ class Funding(StrEnum):
 class Part(Struct, frozen=True, gc=False, rename={"amount_minor": "amount"}):
     """One seller's share of a payment, in minor units. JSON field names match an order's splits."""
 
-    seller_id: str
+    seller_id: SellerId
     amount_minor: int
 
 
@@ -32,8 +32,8 @@ class Payment(Struct, frozen=True, gc=False):
     """A received payment as the escrow worker reads it, with its shop's current terms."""
 
     payment_id: UUID
-    shop_id: str
-    order_id: str
+    shop_id: ShopId
+    order_id: OrderId
     event_id: str
     currency: str
     protection_days: int
@@ -49,9 +49,9 @@ class NewHold(Struct, frozen=True, gc=False):
 
     hold_id: UUID
     payment_id: UUID
-    shop_id: str
-    order_id: str
-    seller_id: str
+    shop_id: ShopId
+    order_id: OrderId
+    seller_id: SellerId
     amount_minor: int
     fee_bps: int
     currency: str
@@ -111,9 +111,9 @@ class Hold(Struct, frozen=True, gc=False):
     """
 
     hold_id: UUID
-    shop_id: str
-    order_id: str
-    seller_id: str
+    shop_id: ShopId
+    order_id: OrderId
+    seller_id: SellerId
     currency: str
     state: HoldState
     remaining_minor: int

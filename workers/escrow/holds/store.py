@@ -12,7 +12,7 @@ from infra.books.release import AWAITS_DEBIT, FUNDING
 from infra.postgres.arrays import array_of, uuid_array
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
 from infra.postgres.tables import holds
-from ledger.ids import each_once
+from ledger.ids import ShopId, each_once
 from ledger.states import HoldState
 from workers.escrow.holds.decisions import Funding, Hold, NewHold, Part, Payment, Release
 
@@ -41,7 +41,7 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
     return [
         Payment(
             payment_ids[index],
-            intern(shop_id),
+            ShopId(intern(shop_id)),
             order_id,
             event_id,
             intern(currency),

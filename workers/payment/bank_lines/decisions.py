@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from uuid import UUID
 
+from ledger.ids import OrderId, ShopId
+
 
 @dataclass(frozen=True, slots=True)
 class OpenCredit:
@@ -20,7 +22,7 @@ class OpenCredit:
     reference: str
     amount_minor: int
     currency: str
-    shop_id: str | None = None
+    shop_id: ShopId | None = None
     is_nobodys: bool = False
     cash_account: str | None = None
     # Set when a wrong match is undone: the new cause id for postings, and the payments not to match again.
@@ -44,8 +46,8 @@ class UnfundedPayment:
     """
 
     payment_id: UUID
-    shop_id: str
-    order_id: str
+    shop_id: ShopId
+    order_id: OrderId
     reference: str
     amount_minor: int
     currency: str
@@ -242,8 +244,8 @@ class Credited:
     """A locked order's credited amount; minor units. An unconfirmed order has none."""
 
     payment_id: UUID
-    shop_id: str
-    order_id: str
+    shop_id: ShopId
+    order_id: OrderId
     amount_minor: int
     missing_minor: int
     # The shortage that the shop covered; the bank never credited it.

@@ -8,6 +8,7 @@ from uuid import UUID
 from sqlalchemy import Connection, text
 
 from infra.postgres.references import comparable_sql
+from ledger.ids import OrderId, ShopId
 
 
 def find_told(connection: Connection, event_ids: Collection[UUID]) -> set[UUID]:
@@ -25,8 +26,8 @@ class Differing:
     """A credit on the reference of an order of another amount; minor units."""
 
     credit_id: UUID
-    shop_id: str
-    order_id: str
+    shop_id: ShopId
+    order_id: OrderId
     amount_minor: int
     expected_minor: int
     currency: str

@@ -7,7 +7,7 @@ from uuid import UUID
 from infra.rabbitmq.topology import ESCROW_RELEASE, PAYMENT_MATCH
 from infra.unit_of_work import Step
 from ledger.accounts import HOUSE, NO_SELLER
-from ledger.ids import derive_id
+from ledger.ids import ShopId, derive_id
 from ledger.postings import Posting, PostingKind
 from schemas.outgoing import OrderFunded, OrderPaymentDiffers, OrderUnfunded
 from workers.commands import MatchCredits, SettleClaims
@@ -146,7 +146,7 @@ def _tell_unfunded(step: Step, debit: OpenDebit, order: Credited, remaining_mino
 
 
 def debit_posting(
-    kind: PostingKind, debit: told_lines.NewDebit | OpenDebit, owner: str, minor: int | None = None
+    kind: PostingKind, debit: told_lines.NewDebit | OpenDebit, owner: ShopId, minor: int | None = None
 ) -> Posting:
     amount_minor = debit.amount_minor if minor is None else minor
     return Posting(kind, debit.debit_id, owner, NO_SELLER, debit.currency, amount_minor, debit.cash_account)

@@ -9,6 +9,7 @@ from sqlalchemy import Row, text
 
 from infra.unit_of_work import Step
 from ledger.accounts import HOUSE, NO_SELLER
+from ledger.ids import OrderId, ShopId
 from ledger.postings import Posting, PostingKind
 from ledger.references import comparable
 from workers.payment.bank_lines import store
@@ -37,7 +38,9 @@ class Assigned:
     surplus_minor: int = 0
 
 
-def assign_credit(step: Step, *, bank_id: str, statement_line: str, shop_id: str, order_id: str) -> Assigned:
+def assign_credit(
+    step: Step, *, bank_id: str, statement_line: str, shop_id: ShopId, order_id: OrderId
+) -> Assigned:
     """
     Confirm an order by a credit that lies in suspense, as if the credit carried the order's reference.
 
@@ -60,7 +63,9 @@ def assign_credit(step: Step, *, bank_id: str, statement_line: str, shop_id: str
     return _assigned(credit, 0)
 
 
-def accept_credit(step: Step, *, bank_id: str, statement_line: str, shop_id: str, order_id: str) -> Assigned:
+def accept_credit(
+    step: Step, *, bank_id: str, statement_line: str, shop_id: ShopId, order_id: OrderId
+) -> Assigned:
     """
     Confirm an order with a credit of a different amount.
 
@@ -83,7 +88,7 @@ def accept_credit(step: Step, *, bank_id: str, statement_line: str, shop_id: str
 
 
 def combine_credits(
-    step: Step, *, bank_id: str, statement_lines: Sequence[str], shop_id: str, order_id: str
+    step: Step, *, bank_id: str, statement_lines: Sequence[str], shop_id: ShopId, order_id: OrderId
 ) -> list[Assigned]:
     """
     Confirm an order by several credits together, as `accept_credit` does by one.
@@ -124,7 +129,7 @@ def combine_credits(
 
 
 def _lock_both(
-    step: Step, bank_id: str, statement_line: str, shop_id: str, order_id: str
+    step: Step, bank_id: str, statement_line: str, shop_id: ShopId, order_id: OrderId
 ) -> tuple[Row[Any], Row[Any]]:
     """Lock a credit, and then the order that it shall confirm, whose shop's money it may be."""
     credit = step.connection.execute(
@@ -157,7 +162,9 @@ def _lock_both(
     return credit, payment
 
 
-def _refuse_what_is_settled(credit: Row[Any], payment: Row[Any], statement_line: str, order_id: str) -> None:
+def _refuse_what_is_settled(
+    credit: Row[Any], payment: Row[Any], statement_line: str, order_id: OrderId
+) -> None:
     if credit.payment_id is not None:
         raise CannotAssign(f"credit {statement_line} confirms another order already")
     if credit.taken_minor:
@@ -175,7 +182,7 @@ def _two_amounts(credit: Row[Any], payment: Row[Any]) -> str:
     )
 
 
-def _refuse_what_fees_cannot_bear(step: Step, shop_id: str, currency: str, short: int) -> None:
+def _refuse_what_fees_cannot_bear(step: Step, shop_id: ShopId, currency: str, short: int) -> None:
     [bearable] = lock_bearable(step, [(shop_id, currency)]).values()
     if short > bearable:
         raise CannotAssign(

@@ -10,13 +10,14 @@ from uuid import UUID
 from infra.books.platform_balance import find_platform_balance, lock_platform_balance
 from infra.unit_of_work import Step
 from ledger.accounts import AccountKind
+from ledger.ids import ShopId
 from workers.payment.bank_lines import store
 from workers.payment.bank_lines.decisions import Match, decide_shortages, leave_out_freed
 from workers.payment.bank_lines.differing import find_tolerances
 from workers.payment.bank_lines.matching import confirm_matches, tell_differing
 
 # A shop and a currency.
-Purse = tuple[str, str]
+Purse = tuple[ShopId, str]
 
 
 def lock_bearable(step: Step, purses: Iterable[Purse]) -> dict[Purse, int]:

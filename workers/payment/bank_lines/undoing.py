@@ -9,7 +9,7 @@ from sqlalchemy import Row, text
 from infra.rabbitmq.topology import PAYMENT_MATCH
 from infra.unit_of_work import Step
 from ledger.accounts import HOUSE, NO_SELLER
-from ledger.ids import derive_id, match_undone_id
+from ledger.ids import OrderId, ShopId, derive_id, match_undone_id
 from ledger.postings import Posting, PostingKind
 from schemas.outgoing import OrderUnfunded
 from workers.commands import MatchCredits
@@ -25,8 +25,8 @@ class CannotUndo(Exception):
 class Undone:
     """An order that is not confirmed any more, and the credits that lie in suspense again; minor units."""
 
-    shop_id: str
-    order_id: str
+    shop_id: ShopId
+    order_id: OrderId
     credit_ids: tuple[UUID, ...]
     amount_minor: int
     currency: str
@@ -118,7 +118,7 @@ def _free(step: Step, credit: Row[Any], order: Credited) -> UUID:
     return freed
 
 
-def _refuse_what_has_gone_on(step: Step, payment_id: UUID, order_id: str) -> None:
+def _refuse_what_has_gone_on(step: Step, payment_id: UUID, order_id: OrderId) -> None:
     step.connection.execute(
         text("SELECT 1 FROM holds WHERE payment_id = :payment ORDER BY hold_id FOR UPDATE"),
         {"payment": payment_id},

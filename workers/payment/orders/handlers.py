@@ -15,7 +15,7 @@ from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import ESCROW_HOLD
 from infra.unit_of_work import Step, Steps
 from ledger.accounts import NO_SELLER
-from ledger.ids import dated_key_ids, order_answer_id, order_answer_ids
+from ledger.ids import OrderId, ShopId, dated_key_ids, order_answer_id, order_answer_ids
 from ledger.postings import Posting, PostingKind
 from ledger.references import comparable
 from schemas.one_pass import UsualOrder
@@ -69,7 +69,7 @@ def _order(event: InboundEvent) -> OrderPaid | UsualOrder:
 
 def _find_known(connection: Connection, event: InboundEvent) -> Known | None:
     order = _order(event)
-    known = store.find_order(connection, event.sender_id, order.order_id)
+    known = store.find_order(connection, event.shop_id, OrderId(order.order_id))
     if known is None:
         return None
     event_id, content = known
@@ -171,7 +171,7 @@ def _judge_orders(
     """Build the rows of new orders. Ids are deterministic, so an order lost in a restore keeps its id."""
 
     @cache
-    def judge(shop_id: str, asked_days: int | None) -> tuple[str, Reason | None, int]:
+    def judge(shop_id: ShopId, asked_days: int | None) -> tuple[str, Reason | None, int]:
         shop = shops[shop_id]
         decision = decide_payment(
             shop_active=shop.active,
@@ -196,8 +196,8 @@ def _judge_orders(
     return [
         store.NewPayment(
             payment_id,
-            event.sender_id,
-            order.order_id,
+            ShopId(event.sender_id),
+            OrderId(order.order_id),
             event.envelope.id,
             event.content_hash,
             state,

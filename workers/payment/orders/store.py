@@ -13,6 +13,7 @@ from infra.postgres.arrays import text_array
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
 from infra.postgres.references import comparable_sql, prefixes_sql
 from infra.postgres.tables import payments
+from ledger.ids import OrderId, ShopId
 
 _IS_UNKEYED = "state = 'received' AND reference_key IS NULL"
 _REFERENCE = comparable_sql("bank_reference")
@@ -22,8 +23,8 @@ class NewPayment(Struct, frozen=True, gc=False):
     """A row of `payments`; amounts are minor units, `splits` JSON text of {seller_id, amount}."""
 
     payment_id: UUID
-    shop_id: str
-    order_id: str
+    shop_id: ShopId
+    order_id: OrderId
     event_id: str
     content_hash: bytes
     state: str
@@ -48,7 +49,7 @@ class ShopTerms:
     whether any shop has an order of 0.1.0, see `find_unkeyed_repeats`.
     """
 
-    shop_id: str
+    shop_id: ShopId
     active: bool
     protection_days: int
     prefixes: tuple[str, ...]
@@ -142,7 +143,9 @@ def insert_payments(
     }
 
 
-def find_order(connection: Connection, shop_id: str, order_id: str) -> tuple[str, dict[str, object]] | None:
+def find_order(
+    connection: Connection, shop_id: ShopId, order_id: OrderId
+) -> tuple[str, dict[str, object]] | None:
     """Return the id of the event that created an order, and the order's content in field order."""
     row = connection.execute(
         text("""

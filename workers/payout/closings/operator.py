@@ -11,7 +11,7 @@ from infra.books.shops import SHOP_STATE
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import seller_payouts, withdrawals
 from infra.unit_of_work import Step
-from ledger.ids import derive_id, new_id
+from ledger.ids import SellerId, ShopId, derive_id, new_id
 from ledger.postings import MAX_AMOUNT_MINOR
 from ledger.states import WithdrawalState
 from schemas.outgoing import SellerPayoutProposed
@@ -32,12 +32,12 @@ class CannotPaySeller(Exception):
 class Payee:
     """A seller and the destination that money is to go to."""
 
-    shop_id: str
-    seller_id: str
+    shop_id: ShopId
+    seller_id: SellerId
     destination_id: str
 
     @property
-    def seller(self) -> tuple[str, str]:
+    def seller(self) -> tuple[ShopId, SellerId]:
         return self.shop_id, self.seller_id
 
 

@@ -13,7 +13,7 @@ from sqlalchemy import text
 from infra.books.release import COULD_TAKE, IS_OPEN_REVERSAL
 from infra.rabbitmq.topology import PAYOUT_BANK
 from infra.unit_of_work import Step
-from ledger.ids import derive_id
+from ledger.ids import ShopId, derive_id
 from ledger.states import EndVerdict, TransferState
 from workers.commands import SendCreditBack
 from workers.payout.credit_returns.handlers import CREDIT_RETURN
@@ -131,7 +131,7 @@ def end_return(
 def end_refund(
     step: Step,
     *,
-    shop_id: str,
+    shop_id: ShopId,
     origin: str,
     refund_id: str,
     verdict: EndVerdict,

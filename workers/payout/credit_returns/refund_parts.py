@@ -10,7 +10,7 @@ from dataclasses import replace
 from uuid import UUID
 
 from infra.unit_of_work import Step
-from ledger.ids import attempt_suffix, derive_id, refund_part_id
+from ledger.ids import ShopId, attempt_suffix, derive_id, refund_part_id
 from ledger.money import share_out
 from ledger.postings import Posting, PostingKind, moves_cash
 from ledger.states import RefundState, TransferState
@@ -101,7 +101,7 @@ def follow_refunds(step: Step, booked: Sequence[Booked[CreditReturn]]) -> None:
 def _post(  # noqa: PLR0917 - three callers
     step: Step,
     kind: PostingKind,
-    shop_id: str,
+    shop_id: ShopId,
     currency: str,
     causes: Sequence[UUID],
     parts: Sequence[OpenPart],

@@ -10,7 +10,7 @@ from sqlalchemy import Connection, text
 
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import credit_returns
-from ledger.ids import derive_id, refund_part_id
+from ledger.ids import OrderId, SellerId, ShopId, derive_id, refund_part_id
 from ledger.postings import PostingKind
 from ledger.states import TransferState
 from workers.payout.credit_returns.decisions import Returnable
@@ -25,7 +25,7 @@ class OpenPart:
 
     refund_key: UUID
     hold_id: UUID
-    seller_id: str
+    seller_id: SellerId
     open_minor: int
 
 
@@ -42,9 +42,9 @@ class Ending:
     """A refund of which nothing is under way; minor units."""
 
     refund_key: UUID
-    shop_id: str
+    shop_id: ShopId
     refund_id: str
-    order_id: str
+    order_id: OrderId
     event_id: str
     attempt: int
     state: str

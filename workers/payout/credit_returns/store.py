@@ -12,6 +12,7 @@ from infra.books.release import COULD_TAKE, IS_OPEN_REVERSAL
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import credit_returns
 from ledger.accounts import HOUSE, NO_SELLER
+from ledger.ids import ShopId
 from ledger.states import EndVerdict, TransferState
 from workers.payout.refunds.store import RETURN_OF_CREDIT
 from workers.payout.transfers.decisions import Mark
@@ -67,7 +68,7 @@ class CreditReturn:
     # The refund that this return is part of; None for a return from suspense.
     refund_key: UUID | None
     # The owner of the money: the house for a return from suspense.
-    shop_id: str
+    shop_id: ShopId
     end_to_end_id: str
     state: TransferState
     amount_minor: int

@@ -6,6 +6,7 @@ from typing import Final, TypeVar
 from pydantic import ValidationError
 
 from infra.security.sealed import Opener, SealedRefused
+from ledger.ids import ShopId
 from schemas.event_data import Strict
 from schemas.seller_enrolled import (
     BankAccountDestination,
@@ -33,7 +34,7 @@ class SealedProblem(ValueError):
 
 
 def check_sealed(
-    opener: Callable[[], Opener], request: SealedRequest, *, shop_id: str, event_id: str
+    opener: Callable[[], Opener], request: SealedRequest, *, shop_id: ShopId, event_id: str
 ) -> str | None:
     """Return what is wrong with the sealed part of a request, None if nothing is."""
     try:

@@ -9,15 +9,16 @@ from sqlalchemy import Connection, text
 
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import password_attempts
+from ledger.ids import SellerId, ShopId
 from workers.payout.passwords.decisions import Count, Purpose
 
-SellerKey = tuple[str, str]  # shop id, seller id
+SellerKey = tuple[ShopId, SellerId]  # shop id, seller id
 
 
 @dataclass(frozen=True, slots=True)
 class Seller:
-    shop_id: str
-    seller_id: str
+    shop_id: ShopId
+    seller_id: SellerId
     password_hash: str
     failed_attempts: int
     locked_until: datetime | None
@@ -64,8 +65,8 @@ def _read_sellers(connection: Connection, keys: Iterable[SellerKey], locking: st
 @dataclass(frozen=True, slots=True)
 class NewAttempt:
     attempt_id: UUID
-    shop_id: str
-    seller_id: str
+    shop_id: ShopId
+    seller_id: SellerId
     purpose: str
     event_id: str
     answer_id: UUID
@@ -81,8 +82,8 @@ class Attempt:
     """An attempt that is not decided yet, locked."""
 
     attempt_id: UUID
-    shop_id: str
-    seller_id: str
+    shop_id: ShopId
+    seller_id: SellerId
     purpose: Purpose
     event_id: str
     answer_id: UUID
@@ -254,8 +255,8 @@ def take_back_count(connection: Connection, keys: Sequence[SellerKey]) -> None:
 
 def change_password(
     connection: Connection,
-    shop_id: str,
-    seller_id: str,
+    shop_id: ShopId,
+    seller_id: SellerId,
     *,
     password_hash: str,
     password_witness: bytes,

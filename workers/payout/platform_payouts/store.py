@@ -5,7 +5,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from ledger.ids import key_id
+from ledger.ids import ShopId, key_id
 from workers.payout.transfers.decisions import Source
 
 
@@ -13,7 +13,7 @@ from workers.payout.transfers.decisions import Source
 class ShopPayout:
     """A payout of a shop's platform balance; the amount is in minor units."""
 
-    shop_id: str
+    shop_id: ShopId
     reference: str
     source: Source
     amount_minor: int
@@ -36,7 +36,7 @@ class StandingPayout:
     decided_by: str | None
 
 
-def lock_shop_payout(connection: Connection, shop_id: str, reference: str) -> StandingPayout | None:
+def lock_shop_payout(connection: Connection, shop_id: ShopId, reference: str) -> StandingPayout | None:
     """Lock a payout until the transaction ends; None if there is none of that reference."""
     row = connection.execute(
         text("""

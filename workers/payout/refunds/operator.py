@@ -14,7 +14,7 @@ from infra.books.receivables import TAKEN_OFF
 from infra.books.release import AWAITS_DEBIT
 from infra.rabbitmq.topology import ESCROW_RELEASE, PAYOUT_BANK
 from infra.unit_of_work import Step
-from ledger.ids import attempt_suffix, derive_id, refund_attempt_id, refund_part_id
+from ledger.ids import OrderId, ShopId, attempt_suffix, derive_id, refund_attempt_id, refund_part_id
 from ledger.postings import Posting, PostingKind
 from ledger.states import RefundState
 from schemas.outgoing import RefundSettled
@@ -30,7 +30,7 @@ class Remedied:
     """The refund as its new attempt makes it; minor units."""
 
     refund_key: UUID
-    order_id: str
+    order_id: OrderId
     amount_minor: int
     currency: str
     attempt: int
@@ -38,7 +38,7 @@ class Remedied:
     state: RefundState
 
 
-def retry_refund(step: Step, *, shop_id: str, origin: str, refund_id: str) -> Remedied:
+def retry_refund(step: Step, *, shop_id: ShopId, origin: str, refund_id: str) -> Remedied:
     """
     Resubmit a failed refund as a return of the same credit.
 
@@ -62,7 +62,7 @@ def retry_refund(step: Step, *, shop_id: str, origin: str, refund_id: str) -> Re
     return attempt
 
 
-def settle_refund_by_hand(step: Step, *, shop_id: str, origin: str, refund_id: str) -> Remedied:
+def settle_refund_by_hand(step: Step, *, shop_id: ShopId, origin: str, refund_id: str) -> Remedied:
     """
     Book a failed refund as paid another way, and notify the shop that it is settled.
 
@@ -112,7 +112,7 @@ def settle_refund_by_hand(step: Step, *, shop_id: str, origin: str, refund_id: s
     return attempt
 
 
-def _lock_failed(step: Step, shop_id: str, origin: str, refund_id: str) -> Row[tuple[object, ...]]:
+def _lock_failed(step: Step, shop_id: ShopId, origin: str, refund_id: str) -> Row[tuple[object, ...]]:
     named = {"shop": shop_id, "origin": origin, "refund": refund_id}
     # Lock the payment before the refund, in the same order as a chargeback; its state is checked below.
     step.connection.execute(

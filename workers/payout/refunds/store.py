@@ -11,7 +11,7 @@ from sqlalchemy import Connection, text
 
 from infra.books.release import AWAITS_DEBIT
 from ledger.accounts import NO_SELLER
-from ledger.ids import derive_id, refund_attempt_id, refund_part_id
+from ledger.ids import OrderId, SellerId, ShopId, derive_id, refund_attempt_id, refund_part_id
 from ledger.postings import PostingKind
 from ledger.states import EndVerdict, TransferState
 from workers.payout.transfers.decisions import Mark
@@ -71,7 +71,7 @@ _PREFIX_DIGITS: Final = 12
 @dataclass(frozen=True, slots=True)
 class RefundPart:
     hold_id: UUID
-    seller_id: str
+    seller_id: SellerId
     amount_minor: int
 
 
@@ -82,10 +82,10 @@ class Refund:
     refund_key: UUID
     end_to_end_id: str
     state: TransferState
-    shop_id: str
+    shop_id: ShopId
     origin: str
     refund_id: str
-    order_id: str
+    order_id: OrderId
     event_id: str
     amount_minor: int
     currency: str

@@ -7,7 +7,7 @@ from uuid import UUID
 from infra.messaging.ingress import InboundEvent
 from infra.security.sealed import Opener
 from infra.unit_of_work import Step, Steps
-from ledger.ids import derive_id, key_id
+from ledger.ids import SellerId, derive_id, key_id
 from schemas.outgoing import SellerRejected
 from schemas.reasons import Reason
 from schemas.seller_enrolled import SellerEnrolled
@@ -60,33 +60,33 @@ def _book_seller_requests(step: Step, events: Sequence[InboundEvent], opener: Ca
         return
     shops = store.find_active_shops(step.connection, (event.sender_id for event in events))
     sellers = password_store.find_sellers(
-        step.connection, ((event.sender_id, _seller_request(event).seller_id) for event in events)
+        step.connection, ((event.shop_id, SellerId(_seller_request(event).seller_id)) for event in events)
     )
     locked = find_locked(step, sellers)
     attempts: list[password_store.NewAttempt] = []
     for event in events:
         request = _seller_request(event)
         enrolment = request if isinstance(request, SellerEnrolled) else None
-        seller = sellers.get((event.sender_id, request.seller_id))
+        seller = sellers.get((event.shop_id, SellerId(request.seller_id)))
         decision = decide_request(
             shop_active=event.sender_id in shops,
             seller_known=enrolment is not None or seller is not None,
             destination_known=True,
-            locked=(event.sender_id, request.seller_id) in locked,
-            sealed_problem=check_sealed(opener, request, shop_id=event.sender_id, event_id=event.envelope.id),
+            locked=(event.shop_id, SellerId(request.seller_id)) in locked,
+            sealed_problem=check_sealed(opener, request, shop_id=event.shop_id, event_id=event.envelope.id),
         )
         if isinstance(decision, Refused):
             step.emit(
                 _seller_answer(event),
-                event.sender_id,
+                event.shop_id,
                 _seller_rejection(event, decision.reason, decision.detail),
             )
             continue
         attempts.append(
             password_store.NewAttempt(
                 attempt_id=derive_id("password_attempt", _seller_answer(event)),
-                shop_id=event.sender_id,
-                seller_id=request.seller_id,
+                shop_id=event.shop_id,
+                seller_id=SellerId(request.seller_id),
                 purpose=Purpose.ENROLMENT if enrolment else Purpose.PASSWORD_CHANGE,
                 event_id=event.envelope.id,
                 answer_id=_seller_answer(event),

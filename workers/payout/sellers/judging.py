@@ -11,6 +11,7 @@ from infra.security.destinations import destination_context, mask_destination
 from infra.security.encryption import Vault
 from infra.security.witnesses import witness_password
 from infra.unit_of_work import Step
+from ledger.ids import SellerId, ShopId
 from schemas.outgoing import SellerAccepted, SellerRejected
 from schemas.reasons import Reason
 from schemas.seller_enrolled import SealedEnrolment
@@ -90,7 +91,7 @@ class SellerRequests:
 
 
 def _add_destination(step: Step, content: SealedEnrolment, vault: Vault) -> Refused | Proceed:
-    key = (content.shop_id, content.seller_id, content.destination_id)
+    key = (ShopId(content.shop_id), SellerId(content.seller_id), content.destination_id)
     context = destination_context(*key)
     details = content.destination.model_dump_json().encode()
     known = store.find_destinations(step.connection, [key]).get(key)

@@ -11,7 +11,7 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import seller_freezes
 from infra.rabbitmq.topology import PAYOUT_BANK
 from infra.unit_of_work import Step
-from ledger.ids import derive_id, new_id
+from ledger.ids import SellerId, ShopId, derive_id, new_id
 from schemas.outgoing import FreezeReason, SellerFrozen, SellerUnfrozen
 from workers.commands import ResumeWithdrawal, SubmitTransfer
 from workers.payout.pauses import lock_pauses
@@ -30,7 +30,7 @@ class StandingFreeze:
 
 
 def freeze_seller(
-    step: Step, shop_id: str, seller_id: str, *, reason: FreezeReason, is_silent: bool
+    step: Step, shop_id: ShopId, seller_id: SellerId, *, reason: FreezeReason, is_silent: bool
 ) -> StandingFreeze | None:
     """
     Block payouts to a seller; return the new freeze, or None if the same freeze is already active.
@@ -75,7 +75,7 @@ def freeze_seller(
     return freeze
 
 
-def unfreeze_seller(step: Step, shop_id: str, seller_id: str) -> StandingFreeze | None:
+def unfreeze_seller(step: Step, shop_id: ShopId, seller_id: SellerId) -> StandingFreeze | None:
     """
     End a seller's freeze and resume the waiting payouts; return None if the seller is not frozen.
 
@@ -114,7 +114,7 @@ def unfreeze_seller(step: Step, shop_id: str, seller_id: str) -> StandingFreeze 
     return freeze
 
 
-def _find(step: Step, shop_id: str, seller_id: str) -> StandingFreeze | None:
+def _find(step: Step, shop_id: ShopId, seller_id: SellerId) -> StandingFreeze | None:
     row = step.connection.execute(
         text("""
             SELECT freeze_id, reason, is_silent, frozen_at FROM seller_freezes
@@ -134,7 +134,7 @@ def _end(step: Step, freeze: StandingFreeze, now: datetime) -> None:
     )
 
 
-def _is_known(step: Step, shop_id: str, seller_id: str) -> bool:
+def _is_known(step: Step, shop_id: ShopId, seller_id: SellerId) -> bool:
     return bool(
         step.connection.execute(
             text("""

@@ -7,6 +7,7 @@ from sqlalchemy import Connection, text
 
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import destinations, sellers
+from ledger.ids import SellerId, ShopId
 
 
 def find_destinations(
@@ -36,8 +37,8 @@ def find_destinations(
 
 def insert_seller(
     connection: Connection,
-    shop_id: str,
-    seller_id: str,
+    shop_id: ShopId,
+    seller_id: SellerId,
     *,
     password_hash: str,
     password_witness: bytes,

@@ -10,6 +10,7 @@ from sqlalchemy import Connection, text
 from infra.books.postings import SellerCurrency
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import ended_instructions, transfers
+from ledger.ids import SellerId, ShopId
 from ledger.states import EndVerdict, TransferState
 from workers.payout.transfers.decisions import Mark, Source
 
@@ -22,9 +23,9 @@ class Transfer:
     end_to_end_id: str
     state: TransferState
     source: Source
-    shop_id: str
+    shop_id: ShopId
     reference: str
-    seller_id: str
+    seller_id: SellerId
     amount_minor: int
     currency: str
     destination_id: str

@@ -9,7 +9,7 @@ from sqlalchemy import Connection
 from infra.messaging.ingress import InboundEvent
 from infra.security.sealed import Opener
 from infra.unit_of_work import Step, Steps
-from ledger.ids import derive_id
+from ledger.ids import SellerId, derive_id
 from ledger.states import WithdrawalState
 from schemas.outgoing import WithdrawalRejected
 from schemas.reasons import Reason
@@ -61,7 +61,7 @@ def _withdrawal(event: InboundEvent) -> WithdrawalRequested:
 
 
 def _withdrawal_answer(event: InboundEvent) -> UUID:
-    return withdrawal_answer_id(event.sender_id, _withdrawal(event).withdrawal_id)
+    return withdrawal_answer_id(event.shop_id, _withdrawal(event).withdrawal_id)
 
 
 def _withdrawal_rejection(event: InboundEvent, reason: Reason, detail: str) -> OutgoingData:
@@ -79,7 +79,7 @@ def _withdrawal_rejection(event: InboundEvent, reason: Reason, detail: str) -> O
 
 def _find_known(connection: Connection, event: InboundEvent) -> Known | None:
     request = _withdrawal(event)
-    known = store.find_request(connection, event.sender_id, request.withdrawal_id)
+    known = store.find_request(connection, event.shop_id, request.withdrawal_id)
     if known is None:
         return None
     event_id, content = known
@@ -91,7 +91,7 @@ def _book_withdrawals(step: Step, events: Sequence[InboundEvent], opener: Callab
         return
     shops = seller_store.find_active_shops(step.connection, (event.sender_id for event in events))
     sellers = password_store.find_sellers(
-        step.connection, ((event.sender_id, _withdrawal(event).seller_id) for event in events)
+        step.connection, ((event.shop_id, SellerId(_withdrawal(event).seller_id)) for event in events)
     )
     locked = find_locked(step, sellers)
     destinations = seller_store.find_destinations(
@@ -101,13 +101,13 @@ def _book_withdrawals(step: Step, events: Sequence[InboundEvent], opener: Callab
     left_out: list[tuple[InboundEvent, store.NewWithdrawal]] = []
     for event in events:
         request = _withdrawal(event)
-        seller = sellers.get((event.sender_id, request.seller_id))
+        seller = sellers.get((event.shop_id, SellerId(request.seller_id)))
         decision = decide_request(
             shop_active=event.sender_id in shops,
             seller_known=seller is not None,
             destination_known=_destination_key(event) in destinations,
             locked=(event.sender_id, request.seller_id) in locked,
-            sealed_problem=check_sealed(opener, request, shop_id=event.sender_id, event_id=event.envelope.id),
+            sealed_problem=check_sealed(opener, request, shop_id=event.shop_id, event_id=event.envelope.id),
         )
         row = _withdrawal_row(step, event, decision)
         if row.payout_id in rows:
@@ -123,7 +123,7 @@ def _book_withdrawals(step: Step, events: Sequence[InboundEvent], opener: Callab
         if isinstance(decision, Refused):
             step.emit(
                 _withdrawal_answer(event),
-                event.sender_id,
+                event.shop_id,
                 _withdrawal_rejection(event, decision.reason, decision.detail),
             )
         else:
@@ -138,7 +138,7 @@ def _answer_left_out(step: Step, left_out: Sequence[tuple[InboundEvent, store.Ne
     for event in [e for e, r in left_out if known[r.shop_id, r.withdrawal_id] == r.content_hash]:
         answer_id = _withdrawal_answer(event)
         step.answer_again(
-            [*other_event_ids(answer_id), answer_id], shop_id=event.sender_id, event_id=event.envelope.id
+            [*other_event_ids(answer_id), answer_id], shop_id=event.shop_id, event_id=event.envelope.id
         )
     others = [e for e, r in left_out if known[r.shop_id, r.withdrawal_id] != r.content_hash]
     refuse_conflicts(step, others, _withdrawal_rejection, _find_known)
@@ -153,12 +153,12 @@ def _withdrawal_row(step: Step, event: InboundEvent, decision: Refused | Proceed
     request = _withdrawal(event)
     reason = decision.reason if isinstance(decision, Refused) else None
     return store.NewWithdrawal(
-        payout_id=payout_id_of(event.sender_id, request.withdrawal_id),
-        shop_id=event.sender_id,
+        payout_id=payout_id_of(event.shop_id, request.withdrawal_id),
+        shop_id=event.shop_id,
         withdrawal_id=request.withdrawal_id,
         event_id=event.envelope.id,
         content_hash=event.content_hash,
-        seller_id=request.seller_id,
+        seller_id=SellerId(request.seller_id),
         amount_minor=request.amount,
         currency=request.currency,
         destination_id=request.destination_id,

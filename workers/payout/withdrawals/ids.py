@@ -2,13 +2,13 @@
 
 from uuid import UUID
 
-from ledger.ids import derive_id, key_id
+from ledger.ids import ShopId, derive_id, key_id
 from schemas.reasons import Reason
 
 _PENDING_REASONS = (Reason.OVER_LIMIT, Reason.UNDER_REVIEW, Reason.COOLING_OFF)
 
 
-def withdrawal_answer_id(shop_id: str, withdrawal_id: str) -> UUID:
+def withdrawal_answer_id(shop_id: ShopId, withdrawal_id: str) -> UUID:
     """Return the id of the one event that answers a withdrawal for good: accepted or rejected."""
     return key_id("withdrawal_answer", shop_id, withdrawal_id)
 
@@ -28,7 +28,7 @@ def pending_event_id(answer_id: UUID, reason: Reason) -> UUID:
     return derive_id(f"withdrawal_pending:{reason}", answer_id)
 
 
-def payout_id_of(shop_id: str, withdrawal_id: str) -> UUID:
+def payout_id_of(shop_id: ShopId, withdrawal_id: str) -> UUID:
     """
     Derive the payout id from the withdrawal's business key.
 

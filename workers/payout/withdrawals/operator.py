@@ -10,6 +10,7 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import withdrawals
 from infra.rabbitmq.topology import PAYOUT_BANK
 from infra.unit_of_work import Step
+from ledger.ids import SellerId, ShopId
 from ledger.postings import PostingKind
 from ledger.states import TransferState, WithdrawalState
 from schemas.outgoing import WithdrawalAccepted
@@ -46,10 +47,10 @@ from workers.refusals import Refused
 class LostPayout:
     """A payout as an operator remembers it and as the bank has it; minor units."""
 
-    shop_id: str
+    shop_id: ShopId
     withdrawal_id: str
     event_id: str
-    seller_id: str
+    seller_id: SellerId
     destination_id: str
     amount_minor: int
     currency: str

@@ -10,6 +10,7 @@ from sqlalchemy import Connection, text
 from infra.books.freezes import AWAITS_UNFREEZING
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import withdrawals
+from ledger.ids import SellerId, ShopId
 from ledger.states import WithdrawalState
 from schemas.reasons import Reason
 from workers.payout.withdrawals.decisions import Pend, Proposal, Verdict
@@ -20,11 +21,11 @@ class NewWithdrawal:
     """A row of `withdrawals`; the amount is minor units."""
 
     payout_id: UUID
-    shop_id: str
+    shop_id: ShopId
     withdrawal_id: str
     event_id: str
     content_hash: bytes
-    seller_id: str
+    seller_id: SellerId
     amount_minor: int
     currency: str
     destination_id: str
@@ -36,10 +37,10 @@ class NewWithdrawal:
 @dataclass(frozen=True, slots=True)
 class Withdrawal:
     payout_id: UUID
-    shop_id: str
+    shop_id: ShopId
     withdrawal_id: str
     event_id: str
-    seller_id: str
+    seller_id: SellerId
     amount_minor: int
     currency: str
     destination_id: str
@@ -76,7 +77,7 @@ def find_contents(connection: Connection, keys: Iterable[tuple[str, str]]) -> di
 
 
 def find_request(
-    connection: Connection, shop_id: str, withdrawal_id: str
+    connection: Connection, shop_id: ShopId, withdrawal_id: str
 ) -> tuple[str, dict[str, object]] | None:
     """Return which event asked for a withdrawal, and what it said, in the order of its fields."""
     row = connection.execute(
