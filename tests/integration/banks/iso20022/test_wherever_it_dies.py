@@ -24,7 +24,7 @@ from tests.workflow_support.nursery import wait_until
 PLACES = sorted(
     place
     for path in Path(banks.iso20022.__path__[0]).glob("*.py")
-    for place in re.findall(r'reach\("([^"]+)"\)', path.read_text())
+    for place in re.findall(r'failpoint\("([^"]+)"\)', path.read_text())
 )
 
 
