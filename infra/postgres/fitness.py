@@ -10,7 +10,7 @@ from infra.settings import Settings
 
 # Payment, bank-events, escrow, payout, query and relay have a pool each; the exporter reads through one
 # session, operators through some.
-_POOLS = 5
+_POOLS = 6
 _SINGLE_SESSIONS = 4
 # `max_overflow` of a pool.
 _RUSH_SESSIONS = 2

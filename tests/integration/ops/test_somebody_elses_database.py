@@ -203,7 +203,7 @@ def unused_log(set_up: Holdfast, monkeypatch: pytest.MonkeyPatch) -> None:
         (
             "ALTER DATABASE {} CONNECTION LIMIT 9",
             "ALTER DATABASE {} CONNECTION LIMIT -1",
-            "the database's CONNECTION LIMIT leaves 9 sessions, and one process of each kind may take 34",
+            "the database's CONNECTION LIMIT leaves 9 sessions, and one process of each kind may take 40",
         ),
         (
             "ALTER ROLE CURRENT_USER CONNECTION LIMIT 5",
