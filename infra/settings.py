@@ -39,7 +39,7 @@ class Environment(StrEnum):
 
 
 class PausePayoutsOn(StrEnum):
-    """What of a day that has ended pauses payouts: money missing, or also money that nobody can explain."""
+    """The findings of a closed day that pause payouts: a shortfall, or also unexplained money."""
 
     SHORTFALL = "shortfall"
     DIFFERENCE = "difference"

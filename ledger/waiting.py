@@ -54,7 +54,7 @@ class Backing:
 
 @dataclass(frozen=True, slots=True)
 class HoldFacts:
-    """What a hold's money depends on besides its order's."""
+    """The facts about one hold that decide why its money waits, besides the order's backing."""
 
     state: HoldState
     is_due: bool

@@ -23,7 +23,7 @@ _DEEDS: Final = {
 
 
 class SecondPersonNeeded(BadUsage):
-    """What was asked for takes two operators, and one has asked."""
+    """The request needs two operators, and only one has made it."""
 
     def __init__(self, what: str) -> None:
         super().__init__(f"{what} needs two names: give --second-operator")
@@ -31,7 +31,7 @@ class SecondPersonNeeded(BadUsage):
 
 @dataclass(frozen=True, slots=True)
 class Deed:
-    """What an operator moves: `parts` are minor units by seller."""
+    """The money that an operator moves: `parts` are minor units by seller."""
 
     kind: BoundKind
     shop_id: ShopId

@@ -1,4 +1,4 @@
-"""What a command works with: the settings it needs and no others, the database, the broker, the vault."""
+"""A command's resources: only the settings that it needs, the database, the broker, the vault."""
 
 import base64
 import secrets
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 class Need(Flag):
-    """What a command uses; the variables of everything else may be missing."""
+    """The resources that a command uses; the variables of all others may be missing."""
 
     NOTHING = 0
     DATABASE = auto()

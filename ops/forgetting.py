@@ -1,4 +1,4 @@
-"""What is unknown after the database forgot, and how payouts go on."""
+"""Report the data lost in a restore or failover, and how payouts resume."""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,4 @@
-"""What commands print: JSON for programs, tables for people; no stranger's text can forge a line."""
+"""Output of commands: JSON for programs, tables for people; no stranger's text can forge a line."""
 
 import json
 import logging
@@ -22,7 +22,7 @@ READER_GONE: Final = 141
 
 
 class OutputLost(Exception):
-    """What was printed can't be written: nobody reads any more, or the disk is full."""
+    """The output can't be written: its reader is gone, or the disk is full."""
 
     def __init__(self, error: OSError) -> None:
         super().__init__(error.strerror or str(error))

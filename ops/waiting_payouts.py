@@ -1,4 +1,4 @@
-"""What waited while payouts were stopped goes to the bank."""
+"""Submit the instructions that waited while payouts were stopped."""
 
 from infra.rabbitmq.topology import PAYOUT_BANK
 from infra.unit_of_work import Step

@@ -1,4 +1,4 @@
-"""What Holdfast answers to questions. Amounts are minor units, of any size and sign."""
+"""Holdfast's answers to questions. Amounts are minor units, of any size and sign."""
 
 from typing import Annotated, ClassVar, Final, Literal
 

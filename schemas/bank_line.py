@@ -1,4 +1,4 @@
-"""What both kinds of statement line may tell in addition: facts, refused for nothing that they say."""
+"""Optional fields of both kinds of statement line: facts, never refused for their content."""
 
 from enum import StrEnum
 from typing import Annotated, ClassVar

@@ -1,4 +1,4 @@
-"""What every inbound event's `data` has in common."""
+"""The base of every inbound event's `data`."""
 
 import hashlib
 from typing import ClassVar, Final

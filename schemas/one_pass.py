@@ -55,7 +55,7 @@ _Days = Annotated[int, Meta(ge=MIN_PROTECTION_DAYS, le=MAX_PROTECTION_DAYS)]
 
 
 class UsualSplit(Struct, frozen=True, forbid_unknown_fields=True, gc=False):
-    """What `order_paid.Split` says."""
+    """The fields of `order_paid.Split`."""
 
     seller_id: str
     amount: _Amount
@@ -85,7 +85,7 @@ class _Event(Struct, frozen=True, forbid_unknown_fields=True, gc=False):
 
 
 class UsualOrder(Struct, frozen=True, omit_defaults=True, gc=False):
-    """What `OrderPaid` says, of an order that was read in one pass: the same names, values and hash."""
+    """`OrderPaid` as the fast reader returns it: the same names, values and hash."""
 
     order_id: str
     buyer_id: str

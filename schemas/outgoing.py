@@ -292,7 +292,7 @@ class RefundFailed(RefundAccepted):
 
 
 class UsualHeldPart(Struct, frozen=True, gc=False):
-    """What `HeldPart` says."""
+    """The fields of `HeldPart`."""
 
     hold_id: UUID
     seller_id: str
@@ -301,7 +301,7 @@ class UsualHeldPart(Struct, frozen=True, gc=False):
 
 
 class UsualOrderHeld(Struct, frozen=True, gc=False):
-    """What `OrderHeld` says; `release_at` is in UTC."""
+    """The fields of `OrderHeld`; `release_at` is in UTC."""
 
     order_id: str
     event_id: str
@@ -312,7 +312,7 @@ class UsualOrderHeld(Struct, frozen=True, gc=False):
 
 
 class UsualHoldReleased(Struct, frozen=True, gc=False, omit_defaults=True):
-    """What `HoldReleased` says; `released_at` is in UTC."""
+    """The fields of `HoldReleased`; `released_at` is in UTC."""
 
     hold_id: UUID
     order_id: str

@@ -1,4 +1,4 @@
-"""What a platform may ask: balances, a statement, the state of an order or withdrawal, events again."""
+"""A platform's questions: balances, a statement, the state of an order or withdrawal, events again."""
 
 from datetime import timedelta
 from typing import Annotated, ClassVar, Final, Self

@@ -1,4 +1,4 @@
-"""What the `data` of every event that Holdfast publishes has in common."""
+"""The base of the `data` of every event that Holdfast publishes."""
 
 from typing import ClassVar
 

@@ -65,7 +65,7 @@ class Failure(Enum):
 
 
 class PublishOutcome(StrEnum):
-    """What became of one message that was to be published."""
+    """The result of publishing one message."""
 
     CONFIRMED = "confirmed"
     REFUSED = "refused"

@@ -24,7 +24,7 @@ _SCOPES: Sequence[frozenset[str]] = (
 
 @dataclass(frozen=True, slots=True)
 class Rights:
-    """What the management API shows of one vhost's users; only an administrator may read it."""
+    """One vhost's users as the management API shows them; only an administrator may read them."""
 
     permissions: Sequence[dict[str, Any]]
     topic_permissions: Sequence[dict[str, Any]]

@@ -42,7 +42,7 @@ _ENCRYPTED_OPENS: Final = Check(
 
 @dataclass(frozen=True, slots=True)
 class _Outcome:
-    """What one audit has found; `signed` is its mark for the next one, else `no_mark` says why not."""
+    """The result of one audit; `signed` is its mark for the next one, else `no_mark` says why not."""
 
     findings: list[Finding]
     coverage: Coverage

@@ -1,4 +1,4 @@
-"""What two operators make of credits that are not what an order waits for; part of `holdfast suspense`."""
+"""Resolve, under dual control, credits whose amount differs from the order's; part of `holdfast suspense`."""
 
 from typing import Annotated, Final
 

@@ -1,4 +1,4 @@
-"""What `holdfast shop limits` and `holdfast seller limits` share."""
+"""Code shared by `holdfast shop limits` and `holdfast seller limits`."""
 
 from dataclasses import replace
 from typing import Annotated

@@ -39,7 +39,7 @@ _ASKING_REASONS = {Reason.WRONG_PASSWORD, Reason.LOCKED}
 
 @dataclass(frozen=True, slots=True)
 class _Word:
-    """What one operator says about one seller, in one transaction."""
+    """One operator's statement about one seller, in one transaction."""
 
     connection: Connection
     shop: ShopId

@@ -29,7 +29,7 @@ app = typer.Typer(help="Messages that could not be processed.", no_args_is_help=
 
 
 class RecordState(StrEnum):
-    """What has become of a recorded message."""
+    """The state of a recorded message."""
 
     OPEN = "open"
     REPLAYED = "replayed"

@@ -1,4 +1,4 @@
-"""What `holdfast shop key` and `holdfast bank key` have in common."""
+"""Code shared by `holdfast shop key` and `holdfast bank key`."""
 
 from collections.abc import Sequence
 from datetime import datetime

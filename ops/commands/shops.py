@@ -90,7 +90,7 @@ app.command("exposure")(show_exposure)
 
 
 class Scope(StrEnum):
-    """What a shop's key is good for."""
+    """The scope of a shop's key."""
 
     ORDERS = "orders"
     SELLERS = "sellers"

@@ -1,1 +1,1 @@
-"""What `holdfast doctor` looks at, one subject a file; each finding is a `Diagnosis`."""
+"""The checks of `holdfast doctor`, one subject a file; each finding is a `Diagnosis`."""

@@ -1,4 +1,4 @@
-"""What the broker shows: whether it answers, its version, its topology, and queues that nobody consumes."""
+"""Check the broker: reachability, version, topology, and queues without a consumer."""
 
 from collections.abc import Iterator, Sequence
 

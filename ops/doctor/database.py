@@ -1,4 +1,4 @@
-"""What the database shows: versions, clock, schema, keys, what waits and what rests."""
+"""Check the database: versions, clock, schema, keys, and work that is waiting or stuck."""
 
 import time
 from collections.abc import Callable, Iterator

@@ -1,4 +1,4 @@
-"""What the server itself has that no session can change; the rest every session sets, or it is refused."""
+"""Check the server's settings that no session can change; each session sets the others itself."""
 
 from sqlalchemy import Connection
 
