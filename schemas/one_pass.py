@@ -116,7 +116,7 @@ class _Form:
     """The pattern of one kind of text, checked on many texts by one match."""
 
     def __init__(self, pattern: str) -> None:
-        self._lines = re.compile(f"{pattern}(?:\n{pattern})*")
+        self._lines = re.compile(f"{pattern}(?:\n{pattern})*+")
 
     def fits(self, texts: Sequence[str]) -> bool:
         lines = "\n".join(texts)
@@ -154,21 +154,16 @@ def read_orders_paid(body: bytes, content_type: str | None) -> OrdersRead | None
     return _values_of(events, [body]) if len({event.source for event in events}) == 1 else None
 
 
-def read_single_orders(bodies: Sequence[bytes]) -> tuple[list[int], OrdersRead]:
+def read_single_orders(bodies: Sequence[bytes]) -> Iterator[tuple[Iterable[int], OrdersRead]]:
     """
     Read many messages of one event each, as `read_orders_paid` would one by one.
 
-    Returns:
-        Positions in `bodies`, ascending, and their events. Messages left to the slow reader are omitted.
+    Yields:
+        Positions in `bodies`, ascending, and their events, in groups that fit the processor's cache. Messages
+        left to the slow reader are omitted.
     """
-    positions: list[int] = []
-    read = OrdersRead([], [])
     for start in range(0, len(bodies), _AT_ONCE):
-        for found, values in _read_together(bodies[start : start + _AT_ONCE], start):
-            positions += found
-            read.envelopes.extend(values.envelopes)
-            read.orders.extend(values.orders)
-    return positions, read
+        yield from _read_together(bodies[start : start + _AT_ONCE], start)
 
 
 def _read_together(bodies: Sequence[bytes], start: int) -> Iterator[tuple[Iterable[int], OrdersRead]]:
@@ -201,13 +196,16 @@ def _values_of(events: Sequence[_Event], bodies: Sequence[bytes]) -> OrdersRead 
     references = [order.bank_reference for order in orders]
     amounts = [order.amount for order in orders]
     days = [order.protection_days for order in orders]
-    times = [order.paid_at for order in orders] + [event.time for event in events if event.time is not None]
+    event_times = [event.time for event in events if event.time is not None]
+    times = [order.paid_at for order in orders]
+    # An event's time is often its order's, and is checked only once then.
+    times += set(event_times).difference(times)
     # msgspec keeps the last of a repeated field, which adds quotes to a body; nothing removes any. So count
     # the strings that the decoded fields account for. A null field is not counted: it must not make room.
     strings = (
         _STRINGS * len(events)
         + _SPLIT_STRINGS * len(seller_ids)
-        + 2 * (len(times) - len(events))
+        + 2 * len(event_times)
         + 2 * len([event for event in events if event.datacontenttype is not None])
         + (len(days) - days.count(None))
     )

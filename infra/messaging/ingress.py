@@ -7,7 +7,7 @@ sender's keys.
 
 import time
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import cache
 
@@ -26,18 +26,16 @@ from infra.rabbitmq.publisher import Publisher
 from infra.rabbitmq.topology import PAYMENT_INTAKE, WORK_QUEUES
 from infra.security.signatures import (
     HMAC_MARK,
+    HmacVerifier,
     Scheme,
     SignatureRefused,
-    VerifyingKey,
-    is_fresh,
     verify,
-    verify_hmac,
 )
 from ledger.ids import ShopId
 from schemas.envelope import SIGNATURE_HEADER, SINGLE_CONTENT_TYPE, Envelope, MalformedMessage, parse_message
 from schemas.event_data import EventData
 from schemas.inbound import INBOUND, InvalidData, hash_of_raw, validate_data
-from schemas.one_pass import UsualOrder, read_orders_paid, read_single_orders
+from schemas.one_pass import OrdersRead, UsualOrder, read_orders_paid, read_single_orders
 from schemas.order_paid import OrderPaid
 from schemas.reasons import QuarantineReason
 
@@ -93,6 +91,14 @@ class _Read(Struct, frozen=True, gc=False):
     scope: str | None
     envelopes: Sequence[Envelope]
     orders: Sequence[UsualOrder] | None
+
+
+class _Shop(Struct, frozen=True, gc=False):
+    """A sender as the fast path needs it; `verifier` is of its most likely HMAC key for orders, if any."""
+
+    shop_id: str
+    active: bool
+    verifier: HmacVerifier | None
 
 
 class _Intake(Struct, frozen=True):
@@ -215,44 +221,51 @@ class Ingress:
             and isinstance(signature := delivery.headers.get(SIGNATURE_HEADER), str)
             and signature.startswith(HMAC_MARK)
         ]
-        found, read = read_single_orders([deliveries[position].body for position in candidates])
-        positions = [candidates[index] for index in found]
-        keys = self._find_hmac_keys(read.envelopes, batch)
-        now_s, max_age_s, max_ahead_s = batch.now.timestamp(), self._max_age_seconds, self._max_ahead_seconds
+        shops: dict[str, _Shop] = {}
         admitted: dict[int, InboundEvent] = {}
-        for position, envelope, order in zip(positions, read.envelopes, read.orders, strict=True):
-            sender_id, is_active, key = keys[envelope.source]
-            headers, body = deliveries[position].headers, deliveries[position].body
-            if key is None or (timestamp := verify_hmac(key, envelope.id, headers, body)) is None:
+        waiting: list[tuple[list[int], OrdersRead]] = []
+        for found, read in read_single_orders([deliveries[position].body for position in candidates]):
+            positions = [candidates[index] for index in found]
+            names = _new_senders(read.envelopes, shops)
+            cached = self._keys.cached_senders(names.values()) if names else {}
+            if len(cached) < len(names):
+                waiting.append((positions, read))
                 continue
-            if is_fresh(now_s - timestamp, max_age_s, max_ahead_s):
-                message = SignedMessage(
-                    envelope.id, timestamp, str(headers[SIGNATURE_HEADER]), key.key_id, body
-                )
-                event = InboundEvent(sender_id, is_active, envelope, order, order.content_hash(), message)
-                admitted[position] = event
-                batch.sent.append((PAYMENT_INTAKE, timestamp))
+            # Verify at once, while the messages are still in the processor's cache.
+            shops |= self._shops_of(names, cached, batch)
+            admitted |= _verify_orders(deliveries, positions, read, shops)
+        if waiting:
+            names = _new_senders((one for _, read in waiting for one in read.envelopes), shops)
+            senders = self._keys.senders(names.values())
+            batch.unknown.update(set(names.values()) - senders.keys())
+            shops |= self._shops_of(names, senders, batch)
+            for positions, read in waiting:
+                admitted |= _verify_orders(deliveries, positions, read, shops)
+            admitted = dict(sorted(admitted.items()))
+        batch.sent.extend(
+            [(PAYMENT_INTAKE, one.message.timestamp) for one in admitted.values() if one.message]
+        )
         return admitted
 
-    def _find_hmac_keys(
-        self, envelopes: Sequence[Envelope], batch: _Intake
-    ) -> dict[str, tuple[str, bool, VerifyingKey | None]]:
-        """Return by source the shop's id, whether it is active, and its most likely HMAC key for orders."""
-        names = {source: one.sender for source, one in {one.source: one for one in envelopes}.items()}
-        senders = self._keys.senders(names.values())
-        batch.unknown.update(set(names.values()) - senders.keys())
-        found: dict[str, tuple[str, bool, VerifyingKey | None]] = {}
+    def _shops_of(
+        self,
+        names: Mapping[str, tuple[str, str]],
+        senders: Mapping[tuple[str, str], SenderRecord],
+        batch: _Intake,
+    ) -> dict[str, _Shop]:
+        """Prepare the verification of these senders' orders; by source, as `names` is."""
+        shops: dict[str, _Shop] = {}
         for source, name in names.items():
             sender, fitted = senders.get(name, _NOBODY), self._fitted.get((name, _OF_ORDERS))
             keys = [
                 key for key in sender.keys if key.scheme is Scheme.HMAC_SHA256 and _OF_ORDERS in key.scopes
             ]
-            found[source] = (
-                name[1],
-                sender.active,
-                max(keys, key=lambda key: key.key_id == fitted, default=None),
+            key = max(keys, key=lambda key: key.key_id == fitted, default=None)
+            verifier = key and HmacVerifier(
+                key, now=batch.now, max_age_s=self._max_age_seconds, max_ahead_s=self._max_ahead_seconds
             )
-        return found
+            shops[source] = _Shop(name[1], sender.active, verifier)
+        return shops
 
     def _admit_each(self, deliveries: Sequence[Delivery], batch: _Intake) -> list[list[InboundEvent]]:
         """Return the authentic events of each delivery; put the rest into quarantine first."""
@@ -364,6 +377,30 @@ class Ingress:
                 for envelope, order in zip(envelopes, read.orders, strict=True)
             ]
         return [_event(sender_id, sender, envelope, message) for envelope in envelopes]
+
+
+def _new_senders(envelopes: Iterable[Envelope], shops: Mapping[str, _Shop]) -> dict[str, tuple[str, str]]:
+    """Return, by source, the senders of these envelopes that are not among `shops`."""
+    by_source = {one.source: one for one in envelopes}
+    return {source: one.sender for source, one in by_source.items() if source not in shops}
+
+
+def _verify_orders(
+    deliveries: Sequence[Delivery], positions: Sequence[int], read: OrdersRead, shops: Mapping[str, _Shop]
+) -> dict[int, InboundEvent]:
+    """Return, by position, the events of the orders whose signature fits."""
+    admitted: dict[int, InboundEvent] = {}
+    for position, envelope, order in zip(positions, read.envelopes, read.orders, strict=True):
+        shop, delivery = shops[envelope.source], deliveries[position]
+        headers, body, verifier = delivery.headers, delivery.body, shop.verifier
+        if verifier is not None and (timestamp := verifier.verify(envelope.id, headers, body)) is not None:
+            message = SignedMessage(
+                envelope.id, timestamp, str(headers[SIGNATURE_HEADER]), verifier.key_id, body
+            )
+            admitted[position] = InboundEvent(
+                shop.shop_id, shop.active, envelope, order, order.content_hash(), message
+            )
+    return admitted
 
 
 @cache

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
-from itertools import chain
 from operator import attrgetter
 from typing import Any, TypeVar
 
@@ -97,7 +96,9 @@ def columns_of(kind: type[Struct], rows: Sequence[Struct]) -> dict[str, Sequence
     """Turn rows of one kind into its columns, one for each field."""
     names = kind.__struct_fields__
     # Slices of one flat list take a quarter of the time of `zip(*rows)`, which keeps an iterator a row.
-    values = list(chain.from_iterable(map(astuple, rows)))
+    values: list[Any] = []
+    for row in map(astuple, rows):
+        values += row
     if len(values) != len(names) * len(rows):
         raise ValueError(f"not every row is a {kind.__name__}")
     return {name: values[place :: len(names)] for place, name in enumerate(names)}

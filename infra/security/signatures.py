@@ -174,7 +174,7 @@ def verify(
         )
     unix_s = int(timestamp)
     age_s = now.timestamp() - unix_s
-    if not is_fresh(age_s, max_age_s, max_ahead_s):
+    if not _is_fresh(age_s, max_age_s, max_ahead_s):
         raise SignatureRefused(
             QuarantineReason.STALE_TIMESTAMP,
             f"{TIMESTAMP_HEADER} is {round(abs(age_s))} s {'old' if age_s > 0 else 'ahead'}",
@@ -185,29 +185,44 @@ def verify(
     return VerifiedSignature(right_key, webhook_id, unix_s, signature)
 
 
-def verify_hmac(key: VerifyingKey, webhook_id: str, headers: Mapping[str, object], body: bytes) -> int | None:
+class HmacVerifier:
     """
-    Return a message's timestamp if it has this id and exactly one signature, by this HMAC key; else None.
+    The fast path for messages with exactly one signature, by one HMAC key; `verify` handles all other cases.
 
-    This is the fast path; `verify` handles all other cases. The caller checks the key's scope and `is_fresh`.
+    Made for one batch. The caller checks the key's scope.
     """
-    timestamp, signature = headers.get(TIMESTAMP_HEADER), headers.get(SIGNATURE_HEADER)
-    if (
-        headers.get(ID_HEADER) == webhook_id
-        and isinstance(timestamp, str)
-        and isinstance(signature, str)
-        and timestamp.isascii()
-        and timestamp.isdecimal()
-        and len(timestamp) <= _MAX_TIMESTAMP_DIGITS
-        and signature.isascii()
-    ):
-        digest = _hmac(key.material, f"{webhook_id}.{timestamp}.".encode() + body)
-        if hmac.compare_digest(HMAC_MARK + _encode(digest), signature):
-            return int(timestamp)
-    return None
+
+    def __init__(self, key: VerifyingKey, *, now: datetime, max_age_s: int, max_ahead_s: int) -> None:
+        self.key_id = key.key_id
+        self._begin = _begun_hmac(key.material).copy
+        self._now_s, self._max_age_s, self._max_ahead_s = now.timestamp(), max_age_s, max_ahead_s
+        # The messages of a batch were signed within a few seconds, so each timestamp is judged once.
+        self._seconds: dict[str, int | None] = {}
+
+    def verify(self, webhook_id: str, headers: Mapping[str, object], body: bytes) -> int | None:
+        """Return a message's timestamp if it has this id, is fresh and is signed by the key; else None."""
+        timestamp, signature = headers.get(TIMESTAMP_HEADER), headers.get(SIGNATURE_HEADER)
+        if headers.get(ID_HEADER) != webhook_id or type(timestamp) is not str or type(signature) is not str:
+            return None
+        try:
+            seconds = self._seconds[timestamp]
+        except KeyError:
+            seconds = self._seconds[timestamp] = self._fresh_seconds(timestamp)
+        if seconds is None or not signature.isascii():
+            return None
+        mac = self._begin()
+        mac.update(f"{webhook_id}.{timestamp}.".encode() + body)
+        expected = HMAC_MARK + binascii.b2a_base64(mac.finalize(), newline=False).decode()
+        return seconds if hmac.compare_digest(expected, signature) else None
+
+    def _fresh_seconds(self, timestamp: str) -> int | None:
+        if not (timestamp.isascii() and timestamp.isdecimal() and len(timestamp) <= _MAX_TIMESTAMP_DIGITS):
+            return None
+        seconds = int(timestamp)
+        return seconds if _is_fresh(self._now_s - seconds, self._max_age_s, self._max_ahead_s) else None
 
 
-def is_fresh(age_s: float, max_age_s: int, max_ahead_s: int) -> bool:
+def _is_fresh(age_s: float, max_age_s: int, max_ahead_s: int) -> bool:
     """Whether a signature of this age, negative where it lies ahead, may still be accepted."""
     return -max_ahead_s <= age_s <= max_age_s
 

@@ -55,10 +55,12 @@ def assert_read_alike_among_others(body: bytes, *, before: int = 1) -> None:
     others = [json.dumps(an_event(id=f"other-{number}")).encode() for number in range(before + 1)]
     bodies = [*others[:before], body, others[before]]
     alone = {place: read_orders_paid(one, SINGLE_CONTENT_TYPE) for place, one in enumerate(bodies)}
-    positions, together = read_single_orders(bodies)
-    assert positions == [place for place, read in alone.items() if read]
-    assert together.envelopes == [read.envelopes[0] for read in alone.values() if read]
-    assert together.orders == [read.orders[0] for read in alone.values() if read]
+    together = [
+        one
+        for places, read in read_single_orders(bodies)
+        for one in zip(places, read.envelopes, read.orders, strict=True)
+    ]
+    assert together == [(place, read.envelopes[0], read.orders[0]) for place, read in alone.items() if read]
 
 
 def assert_same(body: bytes, content_type: str) -> bool:

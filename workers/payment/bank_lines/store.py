@@ -112,7 +112,7 @@ def lock_open_debits(
 
 def _those(texts: Iterable[str]) -> str:
     # Lines without a reference have nothing in common.
-    return text_array(sorted(filter(None, texts)))
+    return text_array(list(filter(None, texts)))
 
 
 def mark_taken_back(

@@ -17,6 +17,8 @@ from schemas.envelope import ID_HEADER, SIGNATURE_HEADER, TIMESTAMP_HEADER
 from tests.integration.infra.keys.gates import Gate, order_from
 
 SECRET = secrets.token_bytes(32)
+# More than the fast path verifies at once.
+MANY = 300
 
 
 @pytest.fixture
@@ -92,8 +94,17 @@ def test_a_secret_counts_for_its_own_shop_and_scope_alone(gate: Gate, shop: str)
 def test_invented_senders_cost_one_query_a_batch(gate: Gate, shop: str) -> None:
     assert gate.admits(order_from(shop, SECRET)) == 1
     before = gate.queries
-    assert gate.admits(*(order_from(f"nobody-{number}", SECRET) for number in range(20))) == 0
+    assert gate.admits(*(order_from(f"nobody-{number}", SECRET) for number in range(MANY))) == 0
     assert gate.queries - before == 1
+
+
+def test_orders_that_waited_for_their_senders_keys_keep_their_place(gate: Gate, shop: str) -> None:
+    assert gate.admits(order_from(shop, SECRET)) == 1
+    newcomer = gate.a_shop()
+    gate.add_key(newcomer, SECRET)
+    orders = [order_from(newcomer, SECRET), *(order_from(shop, SECRET) for _ in range(MANY))]
+    events = gate.ingress.admit(orders)
+    assert [event.envelope.id for event in events] == [order.headers[ID_HEADER] for order in orders]
 
 
 def test_a_public_key_is_no_secret(gate: Gate) -> None:
