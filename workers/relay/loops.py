@@ -18,6 +18,7 @@ from infra.messaging.outbox import (
     bring_near,
     delete_old_answers,
     delete_published,
+    has_leftovers,
     lease_commands,
     lease_events,
 )
@@ -128,6 +129,8 @@ def publish_commands(process: WorkerProcess) -> int:
     """Publish the oldest commands that their own process did not get to publish; return how many."""
     longest = max(MAX_BACK_OFF_SECONDS, _LEASE_SECONDS, process.settings.outbox_grace_seconds)
     with process.engine.begin() as connection:
+        if not has_leftovers(connection, grace_seconds=process.settings.outbox_grace_seconds):
+            return 0
         brought = bring_near(connection, longest_seconds=longest, limit=_ROWS_AT_ONCE)
         rows = lease_commands(
             connection, limit=_ROWS_AT_ONCE, lease_seconds=_LEASE_SECONDS, max_bytes=_BYTES_AT_ONCE
@@ -144,6 +147,8 @@ def publish_events(process: WorkerProcess) -> int:
     Events set aside for a shop that stopped consuming return to the outbox when the shop resumes.
     """
     with process.engine.begin() as connection:
+        if not has_leftovers(connection, grace_seconds=process.settings.outbox_grace_seconds):
+            return 0
         bring_back(connection, limit=process.settings.outbox_max_rows_per_shop)
         rows = lease_events(
             connection,

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 from sqlalchemy import Engine
 
-from infra.messaging.outbox import lease_commands, mark_published
+from infra.messaging.outbox import has_leftovers, lease_commands, mark_published
 from infra.unit_of_work import Steps
 from tests.workflow_support.desk import Desk
 from tests.workflow_support.races import side_by_side
@@ -43,6 +43,17 @@ def test_a_relay_that_was_away_for_a_day_catches_up_in_order_of_age(
         with engine.begin() as connection:
             mark_published(connection, batch)
     assert lease(engine, 10) == []
+
+
+@pytest.mark.parametrize(("due_in", "is_left_over"), [("-1 s", True), ("50 s", False), ("1 day", True)])
+def test_only_a_row_within_its_grace_is_nothing_for_a_relay(
+    engine: Engine, desk: Desk, backlog: list[int], due_in: str, *, is_left_over: bool
+) -> None:
+    desk.execute(f"UPDATE outbox SET next_attempt_at = clock_timestamp() + interval '{due_in}'")
+    with engine.begin() as connection:
+        assert has_leftovers(connection, grace_seconds=60) is is_left_over
+        mark_published(connection, backlog)
+        assert not has_leftovers(connection, grace_seconds=60)
 
 
 def test_relays_side_by_side_share_a_backlog_without_meeting(engine: Engine, backlog: list[int]) -> None:
