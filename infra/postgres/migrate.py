@@ -4,11 +4,11 @@ import math
 
 from alembic import command
 from alembic.config import Config
-from sqlalchemy import Connection, create_engine, text
+from sqlalchemy import Connection, create_engine, event, text
 
 from infra.postgres import revisions
 from infra.postgres.advisory_locks import AdvisoryLock
-from infra.postgres.engine import bound_waits, lift_time_outs
+from infra.postgres.engine import bound_waits, lift_time_outs, withhold_values
 from infra.postgres.session import connection_arguments, prepare_sessions, time_limits
 
 LOCK_TIMEOUT_MS = 5_000
@@ -46,6 +46,7 @@ def migrate(
     )
     prepare_sessions(engine, time_limits(statement_ms=0, lock_ms=lock_timeout_ms, idle_in_transaction_ms=0))
     bound_waits(engine, answer_seconds=_ANSWER_SECONDS, commit_seconds=math.inf)
+    event.listen(engine, "handle_error", withhold_values)
     try:
         with engine.connect() as connection:
             lift_time_outs(connection)
