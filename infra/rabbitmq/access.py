@@ -3,9 +3,9 @@ Broker access control: one RabbitMQ user per process and per external party, wit
 
 The output is a definitions file that RabbitMQ imports. A worker reads its own queues and writes what its
 commands and answers need. A shop writes its event types to `holdfast.inbound` and reads its own queue. The
-operators' user may do everything. The user of `approvals` declares and binds shops' queues, and writes to
-every exchange. Only these two declare objects or write to the default exchange, which reaches every queue.
-These permissions are the first check: every message that moves money still needs a signature.
+operators' user may do everything. The user of `approvals` declares shops' queues and replays messages. Only
+these two declare objects, and only the operators' user writes to the default exchange, which reaches every
+queue. These permissions are the first check: every message that moves money still needs a signature.
 """
 
 import base64
@@ -58,6 +58,7 @@ EVERYTHING = ".*"
 OPERATOR = "holdfast-operator"
 APPROVALS = "holdfast-approvals"
 KEEPER = "relay"
+_SHOP_QUEUES = r"events\.[a-z0-9-]+"
 
 # Per worker: the queues that it consumes, and the other queues that it sends commands to.
 WORKER_QUEUES: Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
@@ -134,10 +135,15 @@ def approvals_user() -> BrokerUser:
     """
     Return the user of the process `approvals`: declares shops' queues, publishes again for operators.
 
-    It writes everywhere and consumes from no queue. Binding a queue takes the right to read the exchange.
+    It writes where `quarantine replay` and `events replay` publish, and consumes from no queue. Binding a
+    queue takes the rights to write to it and to read the exchange.
     """
+    replayed_to = _one_of([INBOUND_EXCHANGE, DELIVER_EXCHANGE, EVENTS_EXCHANGE])
     return BrokerUser(
-        APPROVALS, write=EVERYTHING, read=f"^{_one_of([EVENTS_EXCHANGE])}$", configure=r"^events\.[a-z0-9-]+$"
+        APPROVALS,
+        write=f"^({replayed_to}|{_SHOP_QUEUES})$",
+        read=f"^{_one_of([EVENTS_EXCHANGE])}$",
+        configure=f"^{_SHOP_QUEUES}$",
     )
 
 

@@ -252,6 +252,25 @@ def test_the_relay_sees_how_many_messages_wait_in_a_queue_and_can_do_nothing_to_
         assert not tries(url, act)
 
 
+def test_approvals_adds_shops_and_replays_and_can_do_nothing_else(gate: Gate) -> None:
+    """It could write to every exchange: into any queue, and marks among those that the relay trusts."""
+    url = gate.url(access.approvals_user())
+    assert declare_shop_queue(url, "newcomer") == "events.newcomer"
+    assert tries(url, writes("holdfast.events", "newcomer.order.held"))
+    assert tries(url, writes("holdfast.inbound", "order.paid"))
+    assert tries(url, writes("holdfast.deliver", "escrow.release"))
+    for exchange, key in [
+        ("", "relay.marks"),
+        ("holdfast.marks", ""),
+        ("holdfast.routing", "order.paid"),
+        ("holdfast.dead_letters", "payment.intake.XQ"),
+        ("holdfast.delay.rung.0", "escrow.release"),
+    ]:
+        assert not tries(url, writes(exchange, key)), exchange
+    assert not tries(url, reads("events.newcomer"))
+    assert not tries(url, lambda channel: channel.queue_bind("payment.intake", "holdfast.events", "#"))
+
+
 def listens_to_what_is_kept(channel: Any) -> None:
     channel.basic_qos(prefetch_count=1)
     channel.basic_consume(KEPT_FOR_A_DAY.queue.name, lambda *_: None, arguments={"x-stream-offset": "next"})
