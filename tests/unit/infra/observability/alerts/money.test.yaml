@@ -28,6 +28,9 @@ tests:
       - series: 'holdfast_ledger_imbalance_minor{currency="JPY"}'
         values: '0x5 1 0x14'
     alert_rule_test:
+      - eval_time: 6m
+        alertname: HoldfastLedgerImbalance
+        exp_alerts: []
       - eval_time: 7m
         alertname: HoldfastLedgerImbalance
         exp_alerts: []
