@@ -116,7 +116,8 @@ class _Form:
     """The pattern of one kind of text, checked on many texts by one match."""
 
     def __init__(self, pattern: str) -> None:
-        self._lines = re.compile(f"{pattern}(?:\n{pattern})*+")
+        # Not possessive, though that is faster: Python 3.11.2 then accepts a last text that is cut short.
+        self._lines = re.compile(f"{pattern}(?:\n{pattern})*")
 
     def fits(self, texts: Sequence[str]) -> bool:
         lines = "\n".join(texts)

@@ -35,15 +35,19 @@ def pinned(lock: str) -> str:
 
 
 def interpreters() -> Mapping[int, Path]:
-    """Return one Python 3 of each minor version that works here, on PATH or as pyenv keeps them."""
-    found: dict[int, Path] = {}
+    """Return the oldest Python 3 of each minor version that works here, on PATH or as pyenv keeps them."""
+    working: set[tuple[int, int, Path]] = set()
     for minor, program in _candidates():
-        if minor >= _OLDEST_MINOR and minor not in found:
+        if minor >= _OLDEST_MINOR:
             # One may be there by name only, or unable to make environments.
-            ask = [str(program), "-c", "import venv, ensurepip"]
-            if subprocess.run(ask, check=False, capture_output=True).returncode == 0:  # noqa: S603
-                found[minor] = program
-    return dict(sorted(found.items()))
+            ask = [str(program), "-c", "import sys, venv, ensurepip; print(sys.version_info.micro)"]
+            asked = subprocess.run(ask, check=False, capture_output=True, text=True)  # noqa: S603
+            if asked.returncode == 0:
+                working.add((minor, int(asked.stdout), program))
+    found: dict[int, Path] = {}
+    for minor, _, program in sorted(working):
+        found.setdefault(minor, program)
+    return found
 
 
 def _candidates() -> Iterator[tuple[int, Path]]:

@@ -9,7 +9,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
-from functools import cache
+from functools import cache, partial
 
 from msgspec import Struct, field
 from prometheus_client import Histogram
@@ -254,6 +254,9 @@ class Ingress:
         batch: _Intake,
     ) -> dict[str, _Shop]:
         """Prepare the verification of these senders' orders; by source, as `names` is."""
+        verifier_of = partial(
+            HmacVerifier, now=batch.now, max_age_s=self._max_age_seconds, max_ahead_s=self._max_ahead_seconds
+        )
         shops: dict[str, _Shop] = {}
         for source, name in names.items():
             sender, fitted = senders.get(name, _NOBODY), self._fitted.get((name, _OF_ORDERS))
@@ -261,10 +264,7 @@ class Ingress:
                 key for key in sender.keys if key.scheme is Scheme.HMAC_SHA256 and _OF_ORDERS in key.scopes
             ]
             key = max(keys, key=lambda key: key.key_id == fitted, default=None)
-            verifier = key and HmacVerifier(
-                key, now=batch.now, max_age_s=self._max_age_seconds, max_ahead_s=self._max_ahead_seconds
-            )
-            shops[source] = _Shop(name[1], sender.active, verifier)
+            shops[source] = _Shop(name[1], sender.active, None if key is None else verifier_of(key))
         return shops
 
     def _admit_each(self, deliveries: Sequence[Delivery], batch: _Intake) -> list[list[InboundEvent]]:

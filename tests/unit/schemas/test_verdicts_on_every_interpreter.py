@@ -13,6 +13,7 @@ from hashlib import sha256
 import pytest
 
 from schemas.fields import parse_rfc3339
+from schemas.one_pass import read_orders_paid
 from schemas.unicode_text import NEWER_THAN_UNICODE_14, is_nameable, is_one_line, nfc
 from tests.unit.schemas.recorded_verdicts import CORPUS, messages, verdicts
 
@@ -29,6 +30,16 @@ def test_every_recorded_message_is_judged_as_it_was_recorded() -> None:
         if (now := verdicts(line["content_type"], line["body"].encode("latin-1"))) != line["verdicts"]
     ]
     assert differing == []
+
+
+def test_the_fast_reader_takes_nothing_else_than_was_recorded() -> None:
+    taken = [
+        (line["verdicts"], [f"taken: {order.content_hash().hex()}" for order in read.orders])
+        for line in _LINES
+        if (read := read_orders_paid(line["body"].encode("latin-1"), line["content_type"]))
+    ]
+    assert taken
+    assert [now for _, now in taken] == [recorded for recorded, _ in taken]
 
 
 def test_every_message_of_the_corpus_is_recorded() -> None:
