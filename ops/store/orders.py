@@ -20,25 +20,47 @@ def _has_hold(condition: str) -> str:
                        WHERE h.payment_id = p.payment_id AND ({condition}))"""
 
 
-_FROZEN: Final = _of_shop("holds", "state = 'frozen'")
-_OPEN: Final = " UNION ALL ".join([_of_shop("holds", "state = 'held'"), _FROZEN])
+def _has_payment(condition: str) -> str:
+    return f"EXISTS (SELECT FROM payments AS p WHERE p.payment_id = h.payment_id AND {condition} OFFSET 0)"
+
+
+def _open(condition: str = "true") -> str:
+    """SQL for the shop's orders with an open hold `h` that meets the condition; a state has its own index."""
+    return " UNION ALL ".join(
+        _of_shop("holds AS h JOIN shops AS s USING (shop_id)", f"h.state = '{state}' AND {condition}")
+        for state in ("held", "frozen")
+    )
+
+
+def _under_way(condition: str) -> str:
+    """SQL for the orders of `_open`, and for those that are not held yet or are being refunded."""
+    refunding = _of_shop("refunds", "state NOT IN ('settled', 'rejected')")
+    return " UNION ALL ".join([_open(condition), _UNHELD, refunding])
+
+
 _UNHELD: Final = _of_shop(
     "payments AS p", f"received_at >= :swept AND state = 'received' AND NOT {_has_hold('true')}"
 )
-_UNDER_WAY: Final = " UNION ALL ".join(
-    [_OPEN, _UNHELD, _of_shop("refunds", "state NOT IN ('settled', 'rejected')")]
+# Of a hold `h`. By key (OFFSET 0), so that no plan reads the history to join it with what is open.
+_BESIDE_RELEASED: Final = """EXISTS (
+    SELECT FROM holds AS other WHERE other.payment_id = h.payment_id AND other.state = 'released' OFFSET 0)"""
+_UNFUNDED: Final = (
+    f"CASE WHEN {FUNDING} = 'announced' THEN false ELSE {_has_payment('p.funded_at IS NULL')} END"
 )
 # Candidate orders per filter, found by indexes that exclude the shop's history. Narrowest first.
 _AMONG: Final[Mapping[OrderState | Why, str]] = {
-    Why.DISPUTED: _FROZEN,
+    Why.DISPUTED: _of_shop("holds", "state = 'frozen'"),
     Why.EXPOSURE: _of_shop("holds", "awaits_room AND state = 'held'"),
     OrderState.RECEIVED: _UNHELD,
     OrderState.REJECTED: _of_shop("payments", "state = 'rejected'"),
     OrderState.REFUNDED: _of_shop("holds", "state = 'refunded'"),
-    **dict.fromkeys([OrderState.HELD, OrderState.PARTLY_RELEASED, Why.PERIOD], _OPEN),
-    **dict.fromkeys(
-        [Why.NO_CREDIT, Why.OTHER_AMOUNT, Why.CHARGED_BACK, Why.BANK_DEBIT, Why.PEOPLE], _UNDER_WAY
-    ),
+    OrderState.PARTLY_RELEASED: _open(_BESIDE_RELEASED),
+    Why.PERIOD: _open("h.release_at > statement_timestamp()"),
+    **dict.fromkeys([Why.NO_CREDIT, Why.OTHER_AMOUNT], _under_way(_UNFUNDED)),
+    Why.CHARGED_BACK: _under_way(_has_payment("p.charged_back_at IS NOT NULL")),
+    Why.BANK_DEBIT: _under_way(_has_payment(AWAITS_DEBIT)),
+    Why.PEOPLE: _under_way(f"(h.release_at < statement_timestamp() OR {_UNFUNDED})"),
+    OrderState.HELD: _open(),
 }
 _IS_RELEASED: Final = _has_hold("h.state = 'released'")
 _LACKS_CREDIT: Final = "p.funded_at IS NULL AND NOT " + _has_hold(f"{FUNDING} = 'announced'")
