@@ -25,7 +25,10 @@ from servers import Servers, Written
 _PUBLISHING = ("infra/rabbitmq/publisher.py", "infra/messaging/outbox_publisher.py")
 _PURPOSES = (
     ("check the sender and the signature", ("infra/security/", "infra/keys/senders.py")),
-    ("read and check the event", ("schemas/", "infra/messaging/ingress.py")),
+    (
+        "read and check the event",
+        ("schemas/", "infra/messaging/ingress.py", "infra/messaging/message_reading.py"),
+    ),
     ("decide, make ids and postings", ("ledger/", "workers/")),
     ("write and run SQL", ("infra/postgres/", "infra/books/", "infra/messaging/")),
     ("measure and log", ("infra/observability/", "structlog/")),

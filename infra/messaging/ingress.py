@@ -16,6 +16,7 @@ from prometheus_client import Histogram
 
 from infra.keys.senders import KeyStore, SenderRecord
 from infra.messaging.inbox import inbox_source
+from infra.messaging.message_reading import OF_ORDERS, ORDER_PAID, ReadMessage, read_message
 from infra.messaging.quarantine import Refusal, put_in_quarantine
 from infra.messaging.signed_messages import SignedMessage
 from infra.observability.metrics import INBOUND_WAIT_SECONDS, observe_alike
@@ -23,26 +24,23 @@ from infra.rabbitmq.messages import (
     Delivery,
 )
 from infra.rabbitmq.publisher import Publisher
-from infra.rabbitmq.topology import PAYMENT_INTAKE, WORK_QUEUES
+from infra.rabbitmq.topology import PAYMENT_INTAKE
+from infra.security.hmac_verifier import HmacVerifier
 from infra.security.signatures import (
     HMAC_MARK,
-    HmacVerifier,
     Scheme,
     SignatureRefused,
     verify,
 )
 from ledger.ids import ShopId
-from schemas.envelope import SIGNATURE_HEADER, SINGLE_CONTENT_TYPE, Envelope, MalformedMessage, parse_message
+from schemas.envelope import SIGNATURE_HEADER, SINGLE_CONTENT_TYPE, Envelope
 from schemas.event_data import EventData
 from schemas.inbound import INBOUND, InvalidData, hash_of_raw, validate_data
-from schemas.one_pass import OrdersRead, UsualOrder, read_orders_paid, read_single_orders
-from schemas.order_paid import OrderPaid
+from schemas.one_pass import OrdersRead, UsualOrder, read_single_orders
 from schemas.reasons import QuarantineReason
 
 # As many senders as the key cache holds; only a valid signature adds an entry.
 _MAX_FITTED = 10_000
-# Attribute access on a model class is slow, so read these once.
-_ORDER_PAID, _OF_ORDERS = OrderPaid.TYPE, OrderPaid.SCOPE
 _NOBODY = SenderRecord(active=False, keys=())
 # Refusals that another key of the sender might resolve.
 _OF_KEYS = frozenset({QuarantineReason.BAD_SIGNATURE, QuarantineReason.WRONG_SCOPE})
@@ -80,19 +78,6 @@ class InboundEvent(Struct, frozen=True, gc=False):
         return inbox_source(envelope.source, envelope.type), envelope.id
 
 
-class _Read(Struct, frozen=True, gc=False):
-    """
-    A well-formed message, not yet authenticated.
-
-    `orders` holds the envelopes' payloads if the one-pass parser read the message, else None.
-    """
-
-    sender: tuple[str, str]
-    scope: str | None
-    envelopes: Sequence[Envelope]
-    orders: Sequence[UsualOrder] | None
-
-
 class _Shop(Struct, frozen=True, gc=False):
     """A sender as the fast path needs it; `verifier` is of its most likely HMAC key for orders, if any."""
 
@@ -114,43 +99,6 @@ class _Intake(Struct, frozen=True):
     now: datetime
     sent: list[tuple[str, int]] = field(default_factory=list)
     unknown: set[tuple[str, str]] = field(default_factory=set)
-
-
-def _read(delivery: Delivery) -> _Read | Refusal:
-    """Parse a message and run the checks that need no key."""
-    if delivery.routing_key == _ORDER_PAID and delivery.queue_name == PAYMENT_INTAKE:
-        quick = read_orders_paid(delivery.body, delivery.content_type)
-        if quick is not None:
-            return _Read(quick.envelopes[0].sender, _OF_ORDERS, quick.envelopes, quick.orders)
-    try:
-        envelopes = parse_message(delivery.body, delivery.content_type)
-    except MalformedMessage as error:
-        return Refusal(error.reason, error.detail)
-    first = envelopes[0]
-    model = INBOUND.get(first.type)
-    if model is None:
-        return Refusal(QuarantineReason.UNKNOWN_TYPE, f"type {first.type} is none that we know")
-    misled = _is_misled(delivery, first.type)
-    if misled is not None:
-        return misled
-    sender = first.sender
-    if sender[0] != ("bank" if model.SCOPE is None else "shop"):
-        return Refusal(QuarantineReason.UNKNOWN_SENDER, f"{first.type} does not come from a {sender[0]}")
-    return _Read(sender, model.SCOPE, envelopes, None)
-
-
-def _is_misled(delivery: Delivery, type_: str) -> Refusal | None:
-    """
-    Return a refusal if the event arrived with the wrong routing key or on the wrong queue.
-
-    RabbitMQ copies a message to whatever keys its sender puts into the headers CC and BCC, so that routing
-    key and type agree says nothing of the queue.
-    """
-    if delivery.routing_key != type_:
-        return Refusal(QuarantineReason.ROUTING_KEY_MISMATCH, f"routing key is not the type {type_}")
-    if type_ not in WORK_QUEUES[delivery.queue_name]:
-        return Refusal(QuarantineReason.WRONG_QUEUE, f"{delivery.queue_name} takes no {type_}")
-    return None
 
 
 class Ingress:
@@ -214,7 +162,7 @@ class Ingress:
         candidates = [
             position
             for position, delivery in enumerate(deliveries)
-            if delivery.routing_key == _ORDER_PAID
+            if delivery.routing_key == ORDER_PAID
             and delivery.queue_name == PAYMENT_INTAKE
             and delivery.content_type == SINGLE_CONTENT_TYPE
             and delivery.attempt == 0
@@ -259,9 +207,9 @@ class Ingress:
         )
         shops: dict[str, _Shop] = {}
         for source, name in names.items():
-            sender, fitted = senders.get(name, _NOBODY), self._fitted.get((name, _OF_ORDERS))
+            sender, fitted = senders.get(name, _NOBODY), self._fitted.get((name, OF_ORDERS))
             keys = [
-                key for key in sender.keys if key.scheme is Scheme.HMAC_SHA256 and _OF_ORDERS in key.scopes
+                key for key in sender.keys if key.scheme is Scheme.HMAC_SHA256 and OF_ORDERS in key.scopes
             ]
             key = max(keys, key=lambda key: key.key_id == fitted, default=None)
             shops[source] = _Shop(name[1], sender.active, None if key is None else verifier_of(key))
@@ -269,10 +217,10 @@ class Ingress:
 
     def _admit_each(self, deliveries: Sequence[Delivery], batch: _Intake) -> list[list[InboundEvent]]:
         """Return the authentic events of each delivery; put the rest into quarantine first."""
-        read = [(delivery, _read(delivery)) for delivery in deliveries]
+        read = [(delivery, read_message(delivery)) for delivery in deliveries]
         # One batched lookup, so any number of forged sender names costs one query.
         senders = self._keys.senders(
-            {one.sender for _, one in read if isinstance(one, _Read)} - batch.unknown
+            {one.sender for _, one in read if isinstance(one, ReadMessage)} - batch.unknown
         )
         verdicts = [
             one if isinstance(one, Refusal) else self._judge(delivery, one, senders, batch)
@@ -299,7 +247,7 @@ class Ingress:
 
     def _judge_again(
         self,
-        read: "Sequence[tuple[Delivery, _Read | Refusal]]",
+        read: "Sequence[tuple[Delivery, ReadMessage | Refusal]]",
         verdicts: "list[list[InboundEvent] | Refusal]",
         senders: Mapping[tuple[str, str], SenderRecord],
         batch: _Intake,
@@ -315,7 +263,7 @@ class Ingress:
         doubted = {
             position: one
             for position, ((_, one), verdict) in enumerate(zip(read, verdicts, strict=True))
-            if isinstance(one, _Read) and isinstance(verdict, Refusal) and verdict.reason in _OF_KEYS
+            if isinstance(one, ReadMessage) and isinstance(verdict, Refusal) and verdict.reason in _OF_KEYS
         }
         if not doubted:
             return verdicts
@@ -331,7 +279,7 @@ class Ingress:
     def _judge(
         self,
         delivery: Delivery,
-        read: _Read,
+        read: ReadMessage,
         senders: Mapping[tuple[str, str], SenderRecord],
         batch: _Intake,
     ) -> list[InboundEvent] | Refusal:

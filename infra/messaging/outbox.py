@@ -168,29 +168,6 @@ _WRITE_OUTBOX = text("""
 """)
 
 
-def has_leftovers(connection: Connection, *, grace_seconds: float) -> bool:
-    """
-    Return whether a relay may have something to publish, bring near or bring back.
-
-    Usually every unpublished row is within its grace period, and this is all that a relay needs to ask.
-    """
-    return bool(
-        connection.execute(
-            text("""
-                SELECT EXISTS (SELECT FROM full_queues) OR EXISTS (SELECT FROM set_aside_events) OR (
-                    SELECT outbox_id FROM outbox
-                    WHERE published_at IS NULL
-                      AND (next_attempt_at <= statement_timestamp()
-                           OR next_attempt_at > statement_timestamp() + make_interval(secs => :grace))
-                    -- In the order of the index, so that no plan reads the table to find none.
-                    ORDER BY shop_id, next_attempt_at LIMIT 1
-                ) IS NOT NULL
-            """),
-            {"grace": grace_seconds},
-        ).scalar_one()
-    )
-
-
 def bring_near(connection: Connection, *, longest_seconds: float, limit: int) -> int:
     """
     Make rows due that a fast clock scheduled beyond the longest backoff; return how many.

@@ -34,7 +34,7 @@ _MAX_SIGNATURES = 10
 # Enough to try two signatures against each of a sender's eight keys.
 MAX_CHECKS: Final = 16
 _MAX_HEADER_CHARACTERS = 4096
-_MAX_TIMESTAMP_DIGITS = 12
+MAX_TIMESTAMP_DIGITS = 12
 
 
 class InvalidKey(ValueError):
@@ -154,7 +154,7 @@ def verify(
         SignatureRefused: with the reason for quarantine.
     """
     webhook_id, timestamp, signature = (_text(headers, name) for name in _HEADERS)
-    if not (timestamp.isdecimal() and len(timestamp) <= _MAX_TIMESTAMP_DIGITS):
+    if not (timestamp.isdecimal() and len(timestamp) <= MAX_TIMESTAMP_DIGITS):
         raise SignatureRefused(QuarantineReason.BAD_SIGNATURE, f"{TIMESTAMP_HEADER} is not Unix seconds")
     signed = f"{webhook_id}.{timestamp}.".encode() + body
     # Stop at the first matching key that has the scope.
@@ -174,7 +174,7 @@ def verify(
         )
     unix_s = int(timestamp)
     age_s = now.timestamp() - unix_s
-    if not _is_fresh(age_s, max_age_s, max_ahead_s):
+    if not is_fresh(age_s, max_age_s, max_ahead_s):
         raise SignatureRefused(
             QuarantineReason.STALE_TIMESTAMP,
             f"{TIMESTAMP_HEADER} is {round(abs(age_s))} s {'old' if age_s > 0 else 'ahead'}",
@@ -185,44 +185,7 @@ def verify(
     return VerifiedSignature(right_key, webhook_id, unix_s, signature)
 
 
-class HmacVerifier:
-    """
-    The fast path for messages with exactly one signature, by one HMAC key; `verify` handles all other cases.
-
-    Made for one batch. The caller checks the key's scope.
-    """
-
-    def __init__(self, key: VerifyingKey, *, now: datetime, max_age_s: int, max_ahead_s: int) -> None:
-        self.key_id = key.key_id
-        self._begin = _begun_hmac(key.material).copy
-        self._now_s, self._max_age_s, self._max_ahead_s = now.timestamp(), max_age_s, max_ahead_s
-        # The messages of a batch were signed within a few seconds, so each timestamp is judged once.
-        self._seconds: dict[str, int | None] = {}
-
-    def verify(self, webhook_id: str, headers: Mapping[str, object], body: bytes) -> int | None:
-        """Return a message's timestamp if it has this id, is fresh and is signed by the key; else None."""
-        timestamp, signature = headers.get(TIMESTAMP_HEADER), headers.get(SIGNATURE_HEADER)
-        if headers.get(ID_HEADER) != webhook_id or type(timestamp) is not str or type(signature) is not str:
-            return None
-        try:
-            seconds = self._seconds[timestamp]
-        except KeyError:
-            seconds = self._seconds[timestamp] = self._fresh_seconds(timestamp)
-        if seconds is None or not signature.isascii():
-            return None
-        mac = self._begin()
-        mac.update(f"{webhook_id}.{timestamp}.".encode() + body)
-        expected = HMAC_MARK + binascii.b2a_base64(mac.finalize(), newline=False).decode()
-        return seconds if hmac.compare_digest(expected, signature) else None
-
-    def _fresh_seconds(self, timestamp: str) -> int | None:
-        if not (timestamp.isascii() and timestamp.isdecimal() and len(timestamp) <= _MAX_TIMESTAMP_DIGITS):
-            return None
-        seconds = int(timestamp)
-        return seconds if _is_fresh(self._now_s - seconds, self._max_age_s, self._max_ahead_s) else None
-
-
-def _is_fresh(age_s: float, max_age_s: int, max_ahead_s: int) -> bool:
+def is_fresh(age_s: float, max_age_s: int, max_ahead_s: int) -> bool:
     """Whether a signature of this age, negative where it lies ahead, may still be accepted."""
     return -max_ahead_s <= age_s <= max_age_s
 
@@ -363,13 +326,13 @@ class _Signatures:
 
 
 def _hmac(secret: bytes, signed: bytes) -> bytes:
-    mac = _begun_hmac(secret).copy()
+    mac = begun_hmac(secret).copy()
     mac.update(signed)
     return mac.finalize()
 
 
 @lru_cache(maxsize=16_384)
-def _begun_hmac(secret: bytes) -> HMAC:
+def begun_hmac(secret: bytes) -> HMAC:
     """Cache the keyed HMAC state: key setup costs more than hashing a message."""
     return HMAC(secret, SHA256())
 

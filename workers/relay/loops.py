@@ -18,7 +18,6 @@ from infra.messaging.outbox import (
     bring_near,
     delete_old_answers,
     delete_published,
-    has_leftovers,
     lease_commands,
     lease_events,
 )
@@ -38,6 +37,7 @@ from workers.relay.high_water import HighWater
 from workers.relay.reconciler import RECONCILED_QUEUES, ask_for_returns, report_what_waits_for_people, sweep
 from workers.relay.replay import replay_next
 from workers.relay.sealed_messages import SealedBodies
+from workers.relay.store import has_leftovers
 
 log = structlog.get_logger(__name__)
 

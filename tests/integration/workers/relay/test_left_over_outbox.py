@@ -5,11 +5,12 @@ from collections.abc import Iterator
 import pytest
 from sqlalchemy import Engine
 
-from infra.messaging.outbox import has_leftovers, lease_commands, mark_published
+from infra.messaging.outbox import lease_commands, mark_published
 from infra.unit_of_work import Steps
 from tests.workflow_support.desk import Desk
 from tests.workflow_support.races import side_by_side
 from workers.commands import CollectReturns
+from workers.relay.store import has_leftovers
 
 BACKLOG = 60
 
