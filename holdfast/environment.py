@@ -57,6 +57,11 @@ class Environment:
             for name, value in values.items()
         }
         self.settings: Settings = settings or load_settings(**unused)
+        if settings is None and Resource.BROKER in resources:
+            # Only commands that use the broker import pika.
+            from infra.rabbitmq.amqp import parse_broker_url  # noqa: PLC0415
+
+            parse_broker_url(str(self.settings.broker_url))
 
     @contextmanager
     def engine(self) -> Iterator[Engine]:

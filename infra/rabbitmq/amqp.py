@@ -6,7 +6,7 @@ import struct
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import parse_qs, urlsplit
 
 import pika
 import pika.data
@@ -14,6 +14,7 @@ import pika.exceptions
 import pika.spec
 
 from infra.rabbitmq.pika_internals import ConnectorError, decode_properties_as
+from infra.settings import SettingsError
 from infra.tls import CA_FILE_PARAMETER, split_ca_file, verifying_context
 
 HEARTBEAT_SECONDS = 30
@@ -44,6 +45,13 @@ CONNECTION_ERRORS: tuple[type[BaseException], ...] = (
     OSError,
     AssertionError,
 )
+
+
+class BadBrokerUrl(SettingsError, ValueError):
+    """The broker's URL cannot open a connection; the message contains no password and no parameter value."""
+
+    def __init__(self, cause: str) -> None:
+        super().__init__(f"HOLDFAST_BROKER_URL: {cause}")
 
 
 class GuardedProperties(pika.spec.BasicProperties):
@@ -113,6 +121,33 @@ def can_be_written(headers: Mapping[str, object]) -> bool:
     return sum(map(len, encoded)) <= MAX_HEADER_BYTES
 
 
+def parse_broker_url(broker_url: str) -> pika.URLParameters:
+    """
+    Parse the broker's URL and load its certificate authorities, without connecting.
+
+    The settings cannot check this: processes that use no broker need not have its `cacertfile`.
+
+    Raises:
+        BadBrokerUrl: the URL or its `cacertfile` is unusable.
+    """
+    url, ca_file = split_ca_file(broker_url)
+    parts = urlsplit(url)
+    if parts.username is not None and parts.password is None:
+        raise BadBrokerUrl("names a user but no password (example: amqps://USER:PASSWORD@host/holdfast)")
+    try:
+        parameters = pika.URLParameters(url)
+    except Exception:  # noqa: BLE001 - pika evaluates some values as Python literals, and quotes them
+        names = ", ".join(parse_qs(parts.query))
+        cause = f"has an unknown or invalid parameter among: {names}" if names else "is not an AMQP URL"
+        raise BadBrokerUrl(cause) from None
+    if parameters.ssl_options is not None:
+        try:
+            parameters.ssl_options = pika.SSLOptions(verifying_context(ca_file), parameters.host)
+        except OSError as error:
+            raise BadBrokerUrl(f"cannot load {CA_FILE_PARAMETER} {ca_file}: {error.strerror}") from error
+    return parameters
+
+
 def connection_parameters(broker_url: str, *, name: str) -> pika.URLParameters:
     """
     Parameters for one connection.
@@ -122,20 +157,12 @@ def connection_parameters(broker_url: str, *, name: str) -> pika.URLParameters:
     the host that the URL names; there is no way to leave that out.
 
     Raises:
-        ValueError: a URL that can't be used, or a `cacertfile` that can't be read.
+        BadBrokerUrl: a URL that can't be used, or a `cacertfile` that can't be read.
     """
     # pika logs a dozen errors per lost connection; Holdfast logs one line per state change.
     logging.getLogger("pika").setLevel(logging.CRITICAL)
     decode_properties_as(GuardedProperties)
-    url, ca_file = split_ca_file(broker_url)
-    if urlsplit(url).username is not None and urlsplit(url).password is None:
-        raise ValueError("HOLDFAST_BROKER_URL names a user but no password")
-    parameters = pika.URLParameters(url)
-    if parameters.ssl_options is not None:
-        try:
-            parameters.ssl_options = pika.SSLOptions(verifying_context(ca_file), parameters.host)
-        except OSError as error:
-            raise ValueError(f"{CA_FILE_PARAMETER} of the broker's URL: {ca_file}: {error}") from error
+    parameters = parse_broker_url(broker_url)
     parameters.heartbeat = HEARTBEAT_SECONDS
     parameters.socket_timeout = SOCKET_TIMEOUT_SECONDS
     parameters.stack_timeout = SOCKET_TIMEOUT_SECONDS * 2

@@ -37,6 +37,7 @@ from infra.postgres.rights_check import find_surplus_rights
 from infra.postgres.roles import role_name
 from infra.postgres.rollup_horizon import foreign_ledger_problem
 from infra.rabbitmq import supervisor
+from infra.rabbitmq.amqp import parse_broker_url
 from infra.rabbitmq.batches import BatchHandler, MessagesDeferred
 from infra.rabbitmq.broker import HoldfastBroker
 from infra.rabbitmq.messages import DEFERRED_HEADER, Delivery, Failure
@@ -210,6 +211,7 @@ def run_worker(
     """
     try:
         settings = load_settings()
+        parse_broker_url(str(settings.broker_url))
     except SettingsError as error:
         write_exit_message(f"holdfast {name}: {error}")
         return 2

@@ -2,9 +2,11 @@
 
 import pytest
 
+from holdfast.doctor.environment import check_settings
 from infra.database_hosts import database_place
 from infra.rabbitmq.amqp import connection_parameters
-from infra.settings import SettingsError, load_settings
+from infra.settings import SettingsError, load_settings, variable_of
+from workers.runtime.process import run_worker
 
 GOOD = {
     "broker_url": "amqp://u:p@broker/holdfast",
@@ -56,3 +58,23 @@ def test_the_last_at_sign_ends_a_broker_password():
 def test_a_broker_user_without_a_password_is_refused():
     with pytest.raises(ValueError, match="no password"):
         connection_parameters("amqp://u@broker/holdfast", name="test")
+
+
+@pytest.mark.parametrize(
+    ("url", "cause"),
+    [
+        ("amqp://u@broker.invalid", "names a user but no password"),
+        ("amqp://u:@broker.invalid", "names a user but no password"),
+        ("amqp://u:hidden@broker.invalid?hartbeat=5", "has an unknown or invalid parameter among: hartbeat"),
+        ("amqp://u:p@broker.invalid?tcp_options={hidden", "has an unknown or invalid parameter among: tcp_"),
+        ("amqps://u:hidden@broker.invalid?cacertfile=/nowhere.pem", "cannot load cacertfile /nowhere.pem"),
+    ],
+)
+def test_workers_and_doctor_name_an_unusable_broker_url(url, cause, monkeypatch, capfd):
+    for name, value in (GOOD | {"broker_url": url, "database_url": "postgresql://u:p@db.invalid/x"}).items():
+        monkeypatch.setenv(variable_of(name), value)
+    assert run_worker("payment", pytest.fail) == 2
+    [diagnosis] = check_settings()
+    for message in (capfd.readouterr().err, diagnosis.detail):
+        assert f"HOLDFAST_BROKER_URL: {cause}" in message
+        assert "hidden" not in message

@@ -133,7 +133,7 @@ def test_a_broker_under_another_name_is_refused(broker: str, ca: ThrowawayCa) ->
 
 
 def test_a_missing_authority_file_is_named(broker: str) -> None:
-    with pytest.raises(ValueError, match=r"cacertfile of the broker.s URL: /nowhere\.pem"):
+    with pytest.raises(ValueError, match=r"HOLDFAST_BROKER_URL: cannot load cacertfile /nowhere\.pem"):
         apply(f"{broker}?cacertfile=/nowhere.pem", 1)
 
 
