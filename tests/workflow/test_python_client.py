@@ -136,6 +136,25 @@ def test_reused_id_with_other_content_does_not_get_the_stored_answer(shop):
         client.request("order.paid", shop.order(amount=2000), event_id="e-1")
 
 
+def test_reused_id_does_not_get_an_answer_that_is_still_on_its_way_for_other_content(shop):
+    client, first = shop.client(), shop.order()
+    client.request("order.paid", first, event_id="e-1")
+    same = first | {"paid_at": first["paid_at"].isoformat().replace("+00:00", "Z")}
+    assert client.request("order.paid", same, event_id="e-1").type == "order.held"
+    client.publish("order.paid", first, event_id="e-1")
+    other = shop.client()
+    with pytest.raises(Rejected, match="conflicting_duplicate"):
+        other.wait(other.publish("order.paid", shop.order("o-2"), event_id="e-1"))
+
+
+def test_store_without_the_optional_method_works(shop):
+    class Minimal(SqliteStore):
+        add_request = None
+
+    with closing(Minimal(":memory:")) as store:
+        assert shop.client(store=store).request("order.paid", shop.order()).type == "order.held"
+
+
 def test_answer_that_another_client_received_is_found_and_an_interrupted_event_is_repeated(shop):
     sender, other = shop.client(), shop.client()
     event_id = sender.publish("order.paid", shop.order())

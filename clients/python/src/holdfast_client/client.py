@@ -1,12 +1,14 @@
 """Publishes a shop's events and receives Holdfast's."""
 
+import hashlib
 import json
 import math
 import os
 import re
 import time
 import uuid
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Self
 
@@ -74,6 +76,8 @@ class Client:
         if isinstance(store, str | os.PathLike):
             store = self._own_store = SqliteStore(store)
         self._store = store
+        # The ids that this client last published with other content than they first had.
+        self._reused_ids: set[str] = set()
 
     def __enter__(self) -> Self:
         return self
@@ -144,6 +148,11 @@ class Client:
         except Unavailable as error:
             error.event_id = event_id
             raise
+        self._reused_ids.discard(event_id)
+        if (add_request := getattr(self._store, "add_request", None)) is not None:
+            digest = _digest(data)
+            if add_request(event_id, type_, digest) != digest:
+                self._reused_ids.add(event_id)
         return event_id
 
     def wait(self, event_id: str) -> Event:
@@ -156,7 +165,7 @@ class Client:
             BadSignature: a message in the queue cannot be verified.
         """
         deadline = self._deadline()
-        while not (answers := self._store.answers(event_id)):
+        while not (answers := self._answers(event_id)):
             if time.monotonic() > deadline:
                 raise NoAnswer(event_id, self._timeout_seconds)
             try:
@@ -194,6 +203,13 @@ class Client:
                 if time.monotonic() >= deadline:
                     return
                 time.sleep(_IDLE_POLL_SECONDS)
+
+    def _answers(self, event_id: str) -> Sequence[Event]:
+        """Return the stored answers to an event; one for its id's earlier content may arrive at any time."""
+        answers = self._store.answers(event_id)
+        if event_id in self._reused_ids:
+            return [one for one in answers if one.data.get("reason") == "conflicting_duplicate"]
+        return answers
 
     def _deadline(self) -> float:
         return time.monotonic() + self._timeout_seconds
@@ -244,6 +260,16 @@ class Client:
         self._store.add([Event(one) for one in (content if isinstance(content, list) else [content])])
         channel.basic_ack(method.delivery_tag)
         return True
+
+
+def _digest(data: Mapping[str, object]) -> str:
+    """Hash an event's content as Holdfast compares it: fields in any order, and times as instants."""
+    content = json.loads(_json(dict(data)))
+    for name, value in content.items():
+        if name.endswith("_at") and isinstance(value, str):
+            with suppress(ValueError, OverflowError):
+                content[name] = datetime.fromisoformat(value).astimezone(UTC).isoformat()
+    return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()
 
 
 def _json(value: Mapping[str, object]) -> bytes:

@@ -19,6 +19,12 @@ _SCHEMA = """
     );
     CREATE INDEX IF NOT EXISTS events_by_request ON events (answer_to);
     CREATE INDEX IF NOT EXISTS events_unhandled ON events (position) WHERE NOT handled;
+    CREATE TABLE IF NOT EXISTS requests (
+        id TEXT NOT NULL,
+        type TEXT NOT NULL,
+        digest TEXT NOT NULL,
+        PRIMARY KEY (id, type)
+    );
 """
 
 
@@ -26,7 +32,9 @@ class EventStore(Protocol):
     """
     Durable storage for a shop's events.
 
-    All clients of a shop must share one store, because any of them may receive another's answer.
+    All clients of a shop must share one store, because any of them may receive another's answer. A store may
+    also have `add_request`, as `SqliteStore` does. Without it, an id that is reused with other content may
+    get the earlier content's answer, if that had not been received yet.
     """
 
     def add(self, events: Sequence[Event]) -> None:
@@ -66,6 +74,15 @@ class SqliteStore:
     def unlink_answers(self, event_id: str) -> None:
         with self._database:
             self._database.execute("UPDATE events SET answer_to = NULL WHERE answer_to = ?", [event_id])
+
+    def add_request(self, event_id: str, type_: str, digest: str) -> str:
+        """Record the digest of a published event unless its id and type have one; return the first digest."""
+        with self._database:
+            self._database.execute(
+                "INSERT OR IGNORE INTO requests VALUES (?, ?, ?)", [event_id, type_, digest]
+            )
+            query = "SELECT digest FROM requests WHERE id = ? AND type = ?"
+            return str(self._database.execute(query, [event_id, type_]).fetchone()[0])
 
     def next_unhandled(self) -> Event | None:
         return next(iter(self._select("NOT handled ORDER BY position LIMIT 1")), None)
