@@ -109,7 +109,7 @@ def compare_transfers(known: Sequence[KnownTransfer], listed: Sequence[ListedTra
                     " `holdfast recover import payout`; for a refund whose money is no longer held, run"
                     " `holdfast clawback add`",
                 )
-        elif (mine.amount_minor, mine.currency) != (transfer.amount_minor, transfer.currency):
+        elif _differs_in_amount(mine, transfer):
             yield Decision(
                 DiscrepancyKind.OTHER_AMOUNT,
                 transfer.end_to_end_id,
@@ -132,6 +132,13 @@ def compare_transfers(known: Sequence[KnownTransfer], listed: Sequence[ListedTra
                 f"{money(transfer_.amount_minor, transfer_.currency)}, {transfer_.state} here",
                 "ask the bank: either it has lost the transfer, or Holdfast is connected to a different bank",
             )
+
+
+def _differs_in_amount(mine: KnownTransfer, theirs: ListedTransfer) -> bool:
+    # A rejected attempt moved no money, and its amount is not kept: the refund may have changed since.
+    if mine.state in {GIVEN_UP, ABANDONED} and theirs.word is BankStatus.REJECTED:
+        return False
+    return (mine.amount_minor, mine.currency) != (theirs.amount_minor, theirs.currency)
 
 
 def may_be_old(decision: Decision) -> bool:

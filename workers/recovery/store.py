@@ -1,14 +1,18 @@
 """SQL that describes a restored database: its transfers, unmatched credits and last messages."""
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Sequence
 from datetime import datetime
 from typing import Any
 from uuid import UUID
 
 from sqlalchemy import Connection, Row, select, text
 
+from infra.postgres.arrays import uuid_array
+from infra.postgres.lookups import lookup_sql
 from infra.postgres.tables import refunds, withdrawals
-from ledger.ids import refund_attempt_id
+from ledger.ids import derive_id, refund_attempt_id, refund_part_id
+from ledger.postings import PostingKind
 from workers.recovery.decisions import ABANDONED, GIVEN_UP, SETTLED_BY_HAND, KnownTransfer, OpenCredit
 
 
@@ -35,33 +39,67 @@ def find_known_transfers(connection: Connection) -> list[KnownTransfer]:
                 FROM credit_returns
             """)
         )
-    ] + [known for row in connection.execute(text(_REFUNDS)) for known in _attempts(row)]
+    ] + _find_refund_attempts(connection)
 
 
 _REFUNDS = f"""
-    SELECT r.refund_key, r.end_to_end_id, r.amount_minor, r.attempt,
+    SELECT r.refund_key, r.end_to_end_id, coalesce(r.open_minor, r.amount_minor) AS open_minor, r.attempt,
            -- A split refund is sent as `credit_returns`, and a card refund is made at the provider.
            NOT r.by_credits AND p.provider IS NULL AS is_one_transfer,
            CASE WHEN r.state = 'failed' AND (r.sent_at IS NULL OR r.refused_at IS NOT NULL) THEN '{ABANDONED}'
                 WHEN r.state = 'failed' THEN '{GIVEN_UP}'
-                WHEN r.state = 'settled' AND EXISTS (
-                    SELECT FROM operator_actions AS o
-                    WHERE o.action = 'refund_settled_by_hand'
-                      AND o.details ->> 'end_to_end_id' = r.end_to_end_id) THEN '{SETTLED_BY_HAND}'
                 ELSE r.state END AS state,
-           coalesce(r.currency, '') AS currency
+           coalesce(r.currency, '') AS currency,
+           -- Otherwise its only attempt was for the requested amount.
+           CASE WHEN r.attempt > 0 OR r.open_minor IS NOT NULL THEN ARRAY(
+               SELECT hold_id FROM refund_parts WHERE refund_key = r.refund_key) END AS hold_ids
     FROM refunds AS r LEFT JOIN payments AS p ON p.payment_id = r.payment_id
+"""
+_SETTLED_BY_HAND = """
+    SELECT details ->> 'end_to_end_id' FROM operator_actions WHERE action = 'refund_settled_by_hand'
 """
 
 
-def _attempts(row: Row[Any]) -> Iterator[KnownTransfer]:
-    """Yield a refund's attempts as transfers; each has its own id, and earlier ones are abandoned."""
-    last = row.end_to_end_id or refund_attempt_id(row.refund_key, row.attempt)
-    if row.is_one_transfer:
-        yield KnownTransfer(last, row.state, row.amount_minor, row.currency)
-    for attempt in range(row.attempt):
-        id_ = refund_attempt_id(row.refund_key, attempt)
-        yield KnownTransfer(id_, ABANDONED, row.amount_minor, row.currency)
+def _find_refund_attempts(connection: Connection) -> list[KnownTransfer]:
+    """
+    Return refunds' attempts as transfers; each has its own id, and earlier ones are abandoned.
+
+    A partial return or a chargeback changes what a refund has left to send, so an attempt that was paid takes
+    its amount from the ledger.
+    """
+    rows = connection.execute(text(_REFUNDS)).all()
+    by_hand = set(connection.scalars(text(_SETTLED_BY_HAND)))
+    paid = _sum_postings(connection, PostingKind.REFUND_SETTLED, rows)
+    returned = _sum_postings(connection, PostingKind.REFUND_RETURNED, rows)
+    known = []
+    for row in rows:
+        for attempt in range(row.attempt + row.is_one_transfer):
+            id_ = refund_attempt_id(row.refund_key, attempt)
+            state = row.state if attempt == row.attempt else ABANDONED
+            if id_ in by_hand:
+                state = SETTLED_BY_HAND
+            elif id_ in paid and id_ not in returned:
+                # The refund itself is `failed` if more became due after this payment.
+                state = "settled"
+            known.append(KnownTransfer(id_, state, paid.get(id_, row.open_minor), row.currency))
+    return known
+
+
+def _sum_postings(connection: Connection, kind: PostingKind, rows: Sequence[Row[Any]]) -> Counter[str]:
+    """Sum the postings of one kind for refunds that have `hold_ids`, by their attempts' end-to-end ids."""
+    attempts = {
+        derive_id(kind, refund_part_id(row.refund_key, hold_id, attempt)): refund_attempt_id(
+            row.refund_key, attempt
+        )
+        for row in rows
+        for hold_id in row.hold_ids or ()
+        for attempt in range(row.attempt + 1)
+    }
+    query = lookup_sql("postings", "posting_id, amount_minor", {"posting_id": "CAST(:ids AS uuid[])"})
+    sums = Counter[str]()
+    for posting_id, amount_minor in connection.execute(text(query), {"ids": uuid_array(attempts)}):
+        sums[attempts[posting_id]] += amount_minor
+    return sums
 
 
 def find_open_credits(connection: Connection) -> list[OpenCredit]:
