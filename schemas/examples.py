@@ -191,6 +191,8 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     "hold.frozen": {**_OF_HOLD, "amount": 1000, "currency": "EUR", "dispute_id": "x-1"},
     "hold.unfrozen": {**_OF_HOLD, "amount": 600, "currency": "EUR", "dispute_id": "x-1"},
     "hold.refunded": {**_OF_HOLD, "amount": 400, "currency": "EUR", "dispute_id": "x-1"},
+    "hold.reduced": {**_OF_HOLD, "amount": 250, "currency": "EUR"},
+    "hold.restored": {**_OF_HOLD, "amount": 250, "currency": "EUR"},
     "dispute.accepted": {"dispute_id": "x-1", "order_id": "o-1", "event_id": "e-2"},
     "dispute.rejected": {
         "dispute_id": "x-2",

@@ -299,6 +299,26 @@ class HoldRefunded(HoldFrozen):
     TYPE: ClassVar[str] = "hold.refunded"
 
 
+class HoldReduced(OutgoingData):
+    """A partial chargeback took `amount` from this hold. Released money gets `seller.debited` instead."""
+
+    TYPE: ClassVar[str] = "hold.reduced"
+    hold_id: str
+    order_id: str
+    seller_id: str
+    amount: int
+    currency: str
+
+
+class HoldRestored(HoldReduced):
+    """One `hold.reduced` is reversed, and `amount` is held again.
+
+    If the hold was released meanwhile, the shop gets `seller.debit_reversed` instead.
+    """
+
+    TYPE: ClassVar[str] = "hold.restored"
+
+
 class DisputeAccepted(_Answer):
     TYPE: ClassVar[str] = "dispute.accepted"
     dispute_id: str
@@ -436,6 +456,8 @@ OUTGOING: dict[str, type[OutgoingData]] = {
         HoldFrozen,
         HoldUnfrozen,
         HoldRefunded,
+        HoldReduced,
+        HoldRestored,
         DisputeAccepted,
         DisputeRejected,
         RefundAccepted,

@@ -302,7 +302,7 @@ def _event_ids(
     ]
     ids += [
         derive_id(what, row["part_id"])
-        for what in ("seller_debit_reversed", "seller_debt_paid")
+        for what in ("hold_reduced", "hold_restored", "seller_debit_reversed", "seller_debt_paid")
         for row in states["taken_parts"]
     ]
     for row in states["disputes"]:

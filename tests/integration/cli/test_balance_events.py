@@ -1,4 +1,4 @@
-"""A shop that follows its events misses no change to what a seller can withdraw or owes."""
+"""A shop that follows its events misses no change to what is held for a seller, withdrawable or owed."""
 
 import json
 from datetime import UTC, datetime
@@ -22,7 +22,9 @@ def test_every_transaction_that_moves_a_sellers_balance_emits_an_event_about_the
                     SELECT FROM events AS e
                     WHERE (e.shop_id, e.data ->> 'seller_id', e.xact) = (p.shop_id, p.seller_id, p.xact)))
                 FROM postings AS p
-                WHERE ARRAY[p.debit, p.credit] && ARRAY['available', 'in_payout', 'receivable']
+                WHERE ARRAY[p.debit, p.credit] && ARRAY['available', 'in_payout', 'receivable', 'held']
+                  -- `order.held` and `order.closed` cover all of an order's sellers.
+                  AND p.kind NOT IN ('held', 'hold_cancelled')
                 GROUP BY p.kind
             """)
         ).all()

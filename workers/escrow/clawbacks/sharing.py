@@ -22,7 +22,7 @@ from ledger.accounts import NO_SELLER
 from ledger.ids import derive_id
 from ledger.money import fee_minor
 from ledger.postings import Posting, PostingKind
-from schemas.outgoing import SellerDebitReversed
+from schemas.outgoing import HoldReduced, HoldRestored, SellerDebitReversed
 from workers.escrow.clawbacks.decisions import fee_in, spread
 from workers.escrow.clawbacks.part_store import (
     AdjustableHold,
@@ -153,6 +153,8 @@ def _take_off(allocation: Allocation, order: PartialChargebackOrder, reason: str
     for taken in parts:
         kind = PostingKind.HELD_TAKEN_BACK if taken.refund_key is None else PostingKind.REFUND_TAKEN_BACK
         _post(allocation, taken, kind, taken.amount_minor)
+        if taken.refund_key is None:
+            _emit(allocation, taken, "hold_reduced", HoldReduced)
     return [
         _clawback(hold, share, reason) for hold, share in zip(released, off_sellers, strict=True) if share
     ]
@@ -201,6 +203,7 @@ def _put_back(allocation: Allocation, parts: Sequence[TakenPart]) -> None:
             _lift(hold, part)
             hold.state = "frozen" if hold.is_disputed else "held"
             _post(allocation, part, PostingKind.HELD_RESTORED, part.amount_minor)
+            _emit(allocation, part, "hold_restored", HoldRestored)
     returned: dict[UUID, tuple[int, int] | None] = dict.fromkeys(part.part_id for part in parts)
     mark_parts_returned(
         allocation.work.connection, returned | _release_late(allocation, late), now=allocation.work.now
@@ -254,6 +257,21 @@ def _release_late(allocation: Allocation, parts: Sequence[TakenPart]) -> dict[UU
                 ),
             )
     return returned
+
+
+def _emit(allocation: Allocation, part: TakenPart, name: str, event_type: type[HoldReduced]) -> None:
+    hold = allocation.holds[part.hold_id]
+    allocation.work.emit(
+        derive_id(name, part.part_id),
+        hold.key.shop_id,
+        event_type(
+            hold_id=str(hold.hold_id),
+            order_id=hold.order_id,
+            seller_id=hold.key.seller_id,
+            amount=part.amount_minor,
+            currency=hold.key.currency,
+        ),
+    )
 
 
 def _post(allocation: Allocation, part: TakenPart, kind: PostingKind, minor: int) -> None:

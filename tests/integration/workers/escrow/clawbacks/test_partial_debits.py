@@ -69,6 +69,19 @@ def test_partial_debit_reduces_open_holds_and_the_rest_is_released_with_its_fee(
     }
 
 
+def test_the_shop_learns_what_each_hold_loses_and_regains(harness: Harness) -> None:
+    def changes(emitted, type_):
+        data = [event.data for event in emitted if event.type == type_]
+        assert {(one["order_id"], one["currency"]) for one in data} == {(order["order_id"], "CNY")}
+        return sorted((one["seller_id"], one["amount"]) for one in data)
+
+    order, line = paid_order(harness, harness.a_shop(), splits={"a": 6_000, "b": 4_000})
+    assert changes(taken(harness, order, line, 4_001), "hold.reduced") == [("a", 2_401), ("b", 1_600)]
+    assert changes(taken(harness, order, line, 1_000), "hold.reduced") == [("a", 600), ("b", 400)]
+    restored = changes(comes_again(harness, order, 5_001), "hold.restored")
+    assert restored == [("a", 600), ("a", 2_401), ("b", 400), ("b", 1_600)]
+
+
 def test_a_part_that_comes_again_before_the_release_is_back_on_its_hold(harness: Harness) -> None:
     shop = harness.a_shop()
     order, line = paid_order(harness, shop)
@@ -76,7 +89,7 @@ def test_a_part_that_comes_again_before_the_release_is_back_on_its_hold(harness:
     taken(harness, order, line, 1_000)
     assert types(comes_again(harness, order, 4_000)) == ["order.payment_differs"]
     emitted = comes_again(harness, order, 5_000)
-    assert types(emitted) == ["order.funded"]
+    assert types(emitted) == ["hold.restored", "hold.restored", "order.funded"]
     released = the(released_now(harness, shop, order), "hold.released").data
     assert (released["amount"], "taken_back" in released) == (10_000, False)
     assert balance(harness.engine, shop) == {"bank_cash": -10_000, "received": 10_000}
@@ -133,7 +146,9 @@ def test_when_nothing_is_left_the_order_waits_for_a_credit_of_the_whole(harness:
     assert not is_funded(harness, order)
     assert released_now(harness, shop, order) == []
     assert types(comes_again(harness, order, 6_000)) == ["order.payment_differs"]
-    assert types(comes_again(harness, order, 10_000)) == ["hold.released", "hold.released", "order.funded"]
+    assert types(comes_again(harness, order, 10_000)) == [
+        *("hold.released", "hold.released", "hold.restored", "hold.restored", "order.funded")
+    ]
     assert balance(harness.engine, shop, "a")["available"] == 6_000
 
 
@@ -227,7 +242,7 @@ def test_a_debit_that_could_be_of_an_order_holds_it_back_until_somebody_knows(ha
     assert types(released_now(harness, shop, other)) == ["hold.released"]
     # The bank says later which credit it was: nothing is booked twice, and the rest goes on.
     emitted = harness.send_bank_events(bank_debited(debit | {"takes_back": line}))
-    assert types(emitted) == ["hold.released", "order.unfunded", "refund.settled"]
+    assert types(emitted) == ["hold.reduced", "hold.released", "order.unfunded", "refund.settled"]
     assert the(emitted, "hold.released").data["amount"] == 5_900
 
 
