@@ -12,7 +12,9 @@ class PlatformBalance:
 
     `recovered` includes sellers' outstanding debts and clawbacks for charged-back credits; that money is not
     at the bank. `lost` is money that left without a backing credit. `reserve` is withheld by payment
-    providers, and `overdrawn` is what they have debited beyond the lines that are booked.
+    providers, and `overdrawn` is what they have debited beyond the lines that are booked. `unbooked` is what
+    they have deducted in lines that await operators, and `reimbursed` is the manually settled card refunds
+    that they may still deduct. `over_netted` is in `fees` but owed to buyers.
     """
 
     fees_minor: int
@@ -22,12 +24,21 @@ class PlatformBalance:
     lost_minor: int
     reserve_minor: int = 0
     overdrawn_minor: int = 0
+    over_netted_minor: int = 0
+    unbooked_minor: int = 0
+    reimbursed_minor: int = 0
+
+    @property
+    def cover_minor(self) -> int:
+        """The part of the shop's fees and recovered money from which providers' deductions can be booked."""
+        absent_minor = self.owed_minor + self.lost_minor + self.reserve_minor + self.over_netted_minor
+        return self.fees_minor + self.recovered_minor - absent_minor
 
     @property
     def left_minor(self) -> int:
         """The part of the shop's fees and recovered money that is backed by cash at the bank."""
-        absent_minor = self.owed_minor + self.lost_minor + self.reserve_minor + self.overdrawn_minor
-        return self.fees_minor + self.recovered_minor - absent_minor
+        # An unbooked line may be the cause of the overdraft, and must not count twice.
+        return self.cover_minor - max(self.overdrawn_minor, self.unbooked_minor) - self.reimbursed_minor
 
     def payable_minor(self, source: str) -> int:
         """Return how much of the account `source` can be paid to the shop without using others' money."""

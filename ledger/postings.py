@@ -23,6 +23,7 @@ class PostingKind(StrEnum):
     SHORTAGE_BORNE = "shortage_borne"  # cause: credit
     SHORTAGE_RETURNED = "shortage_returned"  # cause: bank debit
     SHORTAGE_REFUNDED = "shortage_refunded"  # cause: part of a refund
+    SHORTAGE_REPAID = "shortage_repaid"  # cause: the same
     CREDIT_SUSPENDED = "credit_suspended"  # cause: credit
     CREDIT_CLAIMED = "credit_claimed"  # cause: credit
     CREDIT_TAKEN_BACK = "credit_taken_back"  # cause: bank debit
@@ -107,6 +108,7 @@ ACCOUNTS_OF: dict[PostingKind, tuple[AccountKind, AccountKind]] = {
     PostingKind.SHORTAGE_BORNE: (_K.FEES, _K.INCOMING),
     PostingKind.SHORTAGE_RETURNED: (_K.INCOMING, _K.FEES),
     PostingKind.SHORTAGE_REFUNDED: (_K.REFUNDABLE, _K.FEES),
+    PostingKind.SHORTAGE_REPAID: (_K.FEES, _K.REFUNDABLE),
     PostingKind.CREDIT_SUSPENDED: (_K.BANK_CASH, _K.SUSPENSE),
     PostingKind.CREDIT_CLAIMED: (_K.SUSPENSE, _K.BANK_CASH),
     PostingKind.CREDIT_TAKEN_BACK: (_K.SUSPENSE, _K.BANK_CASH),

@@ -346,7 +346,10 @@ class RefundSettled(RefundAccepted):
 
 
 class RefundFailed(RefundAccepted):
-    """The bank rejected or returned the refund with `reason`. `refund_id` is as in `refund.settled`."""
+    """The bank rejected or returned the refund with `reason`. `refund_id` is as in `refund.settled`.
+
+    With `order_paid_again`, the refund had been netted against an underpayment that the buyer has now paid.
+    """
 
     TYPE: ClassVar[str] = "refund.failed"
 

@@ -33,6 +33,12 @@ TAKEN_OFF: Final = """(
     SELECT coalesce(sum(t.amount_minor), 0) FROM taken_parts AS t
     WHERE t.payment_id = p.payment_id AND t.returned_at IS NULL
 )"""
+# For a funded payment `p`, in minor units: by how much its refunds' netted amounts exceed its shortage. It is
+# positive after the order was charged back and paid again with less of a shortage.
+OVER_NETTED: Final = """((
+    SELECT coalesce(sum(netted.borne_minor), 0) FROM refunds AS netted
+    WHERE (netted.shop_id, netted.order_id) = (p.shop_id, p.order_id)
+) - p.short_minor)"""
 # Every reversal of an order's money, by a bank's debit or in a provider's settlement.
 CHARGEBACKS: Final = """(
     SELECT payment_id, reason, received_at FROM bank_debits WHERE payment_id IS NOT NULL

@@ -10,6 +10,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.journal.debts import OVER_NETTED
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import lookup_sql
@@ -23,7 +24,10 @@ _PLATFORM_BALANCE: Final = """
                coalesce(-sum(net_minor) FILTER (WHERE account = 'receivable'), 0) AS owed,
                coalesce(-sum(net_minor) FILTER (WHERE account = 'provider_reserve'), 0) AS reserve,
                greatest(-sum(net_minor) FILTER (WHERE account = 'clearing'), 0) AS overdrawn,
-               coalesce(-sum(net_minor) FILTER (WHERE account = 'incoming'), 0) AS incoming
+               coalesce(-sum(net_minor) FILTER (WHERE account = 'incoming'), 0) AS incoming,
+               -- These are rare, and finding them is costly.
+               bool_or(kind = 'shortage_refunded') AS has_netted,
+               bool_or(kind = 'card_refund_reimbursed') AS has_reimbursed
         FROM balance_lines WHERE (shop_id, currency) = (:shop, :currency)
     ),
     protected AS (
@@ -57,17 +61,66 @@ _PLATFORM_BALANCE: Final = """
     )
     SELECT fees, recovered, owed, reserve, overdrawn,
            incoming - protected.minor - received.minor - going_back.minor - off.minor AS lost,
-           charged_back.minor AS charged_back
+           charged_back.minor AS charged_back,
+           CASE WHEN has_netted THEN {over_netted} ELSE 0 END AS over_netted,
+           {unbooked} AS unbooked, CASE WHEN has_reimbursed THEN {reimbursed} ELSE 0 END AS reimbursed
     FROM balances, protected, received, going_back, off, charged_back
 """
+_OVER_NETTED: Final = f"""(
+    SELECT coalesce(sum(greatest({OVER_NETTED}, 0)), 0)
+    FROM (SELECT DISTINCT payment_id FROM bank_debits WHERE payment_id IS NOT NULL) AS d
+    CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = d.payment_id OFFSET 0) AS p
+    WHERE (p.shop_id, p.currency) = (:shop, :currency) AND p.funded_at IS NOT NULL
+)"""
+# The provider has kept this money, and the shop bears it unless operators find its order.
+_UNBOOKED: Final = """(
+    SELECT coalesce(-sum(l.gross_minor), 0)
+    FROM providers AS v JOIN settlements AS s USING (provider)
+    CROSS JOIN LATERAL (
+        SELECT * FROM settlement_lines
+        WHERE settlement_key = s.settlement_key AND (state <> 'applied' OR is_fee_open) OFFSET 0
+    ) AS l
+    WHERE (v.shop_id, s.currency) = (:shop, :currency) AND l.gross_minor < 0
+      AND (l.state = 'review' OR l.state = 'waiting' AND l.is_for_shop)
+)"""
+# A shop may have made a manually settled refund at its provider too. The amount is withheld for as long as a
+# report may take to show a refund, and then while a reported line awaits its bank entry. Once operators have
+# that line, it is `unbooked` or booked instead.
+_REIMBURSED: Final = """(
+    SELECT coalesce(sum(greatest(manual.minor - lines.decided, 0)), 0)
+    FROM (
+        SELECT payment_id, sum(coalesce(open_minor, amount_minor)) AS minor, max(ended_at) AS settled_at
+        FROM refunds WHERE (shop_id, currency) = (:shop, :currency) AND attempt > 0 GROUP BY payment_id
+    ) AS manual
+    CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = manual.payment_id OFFSET 0) AS p
+    CROSS JOIN LATERAL (
+        SELECT coalesce(-sum(l.gross_minor) FILTER (WHERE l.state = 'review' OR l.is_for_shop), 0) AS decided,
+               bool_or(l.state = 'waiting' AND NOT EXISTS (
+                   SELECT FROM settlements AS s JOIN settlements AS other USING (provider, settlement_id)
+                   WHERE s.settlement_key = l.settlement_key AND other.settlement_key <> s.settlement_key
+                     AND other.booked_at IS NOT NULL)) AS is_reported
+        FROM settlement_lines AS l
+        WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference) AND l.kind = 'refund'
+    ) AS lines
+    WHERE p.provider IS NOT NULL
+      AND (manual.settled_at > statement_timestamp() - interval '14 days' OR lines.is_reported)
+)"""
 _OF_ALL_ORDERS: Final = _PLATFORM_BALANCE.format(
-    holds="holds", payment_of_hold="JOIN payments AS p ON p.payment_id = h.payment_id", payments="payments"
+    holds="holds",
+    payment_of_hold="JOIN payments AS p ON p.payment_id = h.payment_id",
+    payments="payments",
+    over_netted=_OVER_NETTED,
+    unbooked=_UNBOOKED,
+    reimbursed=_REIMBURSED,
 )
 _BY_PAYMENT: Final = {"payment_id": "CAST(:payments AS uuid[])"}
 _OF_SOME_ORDERS: Final = _PLATFORM_BALANCE.format(
     holds=f"({lookup_sql('holds', '*', _BY_PAYMENT)})",
     payment_of_hold=", LATERAL (SELECT * FROM payments WHERE payment_id = h.payment_id OFFSET 0) AS p",
     payments=f"({lookup_sql('payments', '*', _BY_PAYMENT)})",
+    over_netted=_OVER_NETTED,
+    unbooked="0",
+    reimbursed="0",
 )
 
 
@@ -82,7 +135,8 @@ def find_platform_balance(
     hold or a refund is not counted again.
 
     This reads all of the shop's open holds. With `among` it reads only those of these distinct payments, and
-    counts every other unfunded order as lost: the result is then a lower bound.
+    counts every other unfunded order as lost. It then reads no settlement lines either, so use only
+    `cover_minor`, which is a lower bound.
     """
     statement = _OF_ALL_ORDERS if among is None else _OF_SOME_ORDERS
     values = {"shop": shop_id, "currency": currency, "payments": uuid_array(among or ())}
@@ -95,6 +149,9 @@ def find_platform_balance(
         lost_minor=int(row.lost),
         reserve_minor=int(row.reserve),
         overdrawn_minor=int(row.overdrawn),
+        over_netted_minor=int(row.over_netted),
+        unbooked_minor=int(row.unbooked),
+        reimbursed_minor=int(row.reimbursed),
     )
 
 

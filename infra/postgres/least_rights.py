@@ -212,7 +212,7 @@ KINDS: Final[Mapping[str, tuple[str, Mapping[str, tuple[str, ...]]]]] = {
                 *(_K.HELD, _K.RELEASED, _K.FEE_TAKEN, _K.REFUND_RESERVED, _K.CLAIM_TAKEN, _K.CLAIM_OWED),
                 *(_K.CLAIM_PAID, _K.FEE_RETURNED, _K.CLAIM_RETURNED, _K.CLAIM_WAIVED, _K.FEE_RESTORED),
                 *(_K.HELD_TAKEN_BACK, _K.HELD_RESTORED, _K.PART_RELEASED, _K.PART_FEE_TAKEN),
-                *(_K.REFUND_TAKEN_BACK, _K.REFUND_RESTORED),
+                *(_K.REFUND_TAKEN_BACK, _K.REFUND_RESTORED, _K.SHORTAGE_REPAID),
                 *(_K.REFUND_RECOVERED, _K.HOLD_CANCELLED, _K.REFUND_CANCELLED),
             ),
             "payout": (

@@ -171,8 +171,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "bank_debits": "r",
         "bank_credits": "r",
         "card_movements": "r",
-        "settlements": "r",
-        "settlement_lines": "r",
+        **_SETTLEMENTS,
         "exposure_bounds": "r",
         "credit_owners": "r",
         # To compute whether a shop can return its fee on a refund after the release.

@@ -319,8 +319,8 @@ def _event_ids(
         ids.append(key_id("answer:refund.requested", shop_id, row["refund_id"]))
         ids += [derive_id(f"hold_refunded:{hold_id}", row["refund_key"]) for hold_id in hold_ids]
         ids += [
-            derive_id(name + attempt_suffix(attempt), row["refund_key"])
-            for name in ("refund.settled:settled", "refund.failed:failed", "refund.failed:returned")
+            derive_id(f"refund.{name}{attempt_suffix(attempt)}", row["refund_key"])
+            for name in ("settled:settled", "failed:failed", "failed:returned", "failed:paid_again")
             for attempt in range(row["attempt"] + 1)
         ]
     return ids

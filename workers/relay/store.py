@@ -11,7 +11,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from accounting.journal.debts import CHARGEBACKS, MAKES_A_CLAWBACK
+from accounting.journal.debts import CHARGEBACKS, MAKES_A_CLAWBACK, OVER_NETTED
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.sweep_marks import ALL_TIME, Window, next_window, set_mark
 from workers.escrow.holds.release_conditions_store import AWAITS_DEBIT, IS_BACKED
@@ -195,7 +195,7 @@ def find_unsettled_claims(connection: Connection, *, grace_seconds: float, limit
     Return payments whose clawbacks (`claims`) still disagree with the bank after the grace period.
 
     Three cases: charged back, but the released money is not clawed back; confirmed again, but still clawed
-    back; or a partial debit or credit is not yet allocated.
+    back or netted; or a partial debit or credit is not yet allocated.
     """
     return [
         row.payment_id
@@ -211,6 +211,8 @@ def find_unsettled_claims(connection: Connection, *, grace_seconds: float, limit
                              AND h.state = 'released' AND {MAKES_A_CLAWBACK}
                     WHEN p.missing_minor <> p.shared_minor
                         THEN d.received_at < statement_timestamp() - make_interval(secs => :grace)
+                    WHEN {OVER_NETTED} > 0
+                        THEN p.funded_at < statement_timestamp() - make_interval(secs => :grace)
                     ELSE p.missing_minor = 0
                          AND p.funded_at < statement_timestamp() - make_interval(secs => :grace)
                          AND EXISTS (SELECT FROM claims AS c WHERE c.hold_id = h.hold_id

@@ -126,7 +126,8 @@ _NO_BALANCE_IS_NEGATIVE = f"""
               '{PostingKind.FEES_PAYOUT_RETURNED}', '{PostingKind.SHORTAGE_BORNE}',
               '{PostingKind.SHORTAGE_RETURNED}', '{PostingKind.SHORTAGE_REFUNDED}',
               '{PostingKind.DIFFERENCE_BORNE}', '{PostingKind.PROVIDER_FEE}',
-              '{PostingKind.PROVIDER_FEE_RETURNED}', '{PostingKind.DEPOSIT_RETURNED}'))
+              '{PostingKind.PROVIDER_FEE_RETURNED}', '{PostingKind.DEPOSIT_RETURNED}',
+              '{PostingKind.SHORTAGE_REPAID}'))
         GROUP BY 1, 2, 3, 4
     ) AS balances
 """

@@ -64,12 +64,14 @@ _REFUNDS_ADD_UP = f"""
                                                             '{PostingKind.CARD_REFUND_SETTLED}',
                                                             '{PostingKind.CARD_REFUND_REIMBURSED}',
                                                             '{PostingKind.SHORTAGE_REFUNDED}')) AS settled,
-                   sum(amount_minor) FILTER (WHERE kind = '{PostingKind.REFUND_RETURNED}') AS returned
+                   sum(amount_minor) FILTER (WHERE kind IN ('{PostingKind.REFUND_RETURNED}',
+                                                            '{PostingKind.SHORTAGE_REPAID}')) AS returned
             FROM postings
             WHERE kind IN ('{PostingKind.REFUND_RESERVED}', '{PostingKind.REFUND_SETTLED}',
                            '{PostingKind.REFUND_RETURNED}', '{PostingKind.SHORTAGE_REFUNDED}',
                            '{PostingKind.REFUND_RECOVERED}', '{PostingKind.REFUND_CANCELLED}',
-                           '{PostingKind.CARD_REFUND_SETTLED}', '{PostingKind.CARD_REFUND_REIMBURSED}')
+                           '{PostingKind.CARD_REFUND_SETTLED}', '{PostingKind.CARD_REFUND_REIMBURSED}',
+                           '{PostingKind.SHORTAGE_REPAID}')
             GROUP BY cause_id
         ) AS booked ON booked.cause_id = part.cause_id
         GROUP BY part.refund_key

@@ -9,10 +9,12 @@ from functools import partial
 from typing import Any
 
 import pytest
+from sqlalchemy.event import listen
 
 from accounting.actions.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
 from infra.postgres.namespace import lock_seed
+from infra.postgres.roles import grant_roles, role_name
 from infra.settings import read_schema
 from tests.integration.cli.command_runs import Holdfast, Ran, books_are_right
 from tests.workflow_support.banks import NO_ANSWER, REJECTED, SETTLED, ScriptedBank
@@ -27,9 +29,12 @@ from tests.workflow_support.events import (
     order_paid,
     refund_requested,
 )
-from tests.workflow_support.harness import EmittedEvent, Harness, ask_about_ended
+from tests.workflow_support.harness import EmittedEvent, Harness, ask_about_ended, database_engine
 from tests.workflow_support.races import met_at_a_lock
+from workers.messages import SettleClaims
+from workers.payment.statement_entries.handlers import receive_bank_events
 from workers.payment.statement_entries.suspense import accept_credit
+from workers.relay.reconciler import sweep
 
 BY_TWO = ("--why", "the buyer's bank took a fee", "--operator", "ada", "--second-operator", "grace")
 
@@ -244,6 +249,86 @@ def test_a_netted_order_that_is_charged_back_can_be_accepted_again(shop):
         assert find_platform_balance(connection, shop.id, "CNY").payable_minor("fees") == 100
     assert shop.accepts(shop.gets(order, 8_000)[1], order).exit_code == 0
     assert shop.fees == 100
+
+
+def a_netted_order_charged_back(make_harness, shop, paid):
+    """Return the bank and an order of 100.00 with a refund `r-1` of 20.00, underpaid and then reversed."""
+    bank = ScriptedBank()
+    shop.harness = make_harness(bank)
+    order = order_data(splits={"s-1": 9_000, "s-2": 1_000})
+    shop.is_paid(order)
+    parts = {"s-1": 1_000, "s-2": 1_000}
+    shop.harness.send_buyer_requests(refund_requested(shop.id, order, parts, refund_id="r-1"))
+    accept_and_charge_back(shop, order, paid)
+    return bank, order
+
+
+def accept_and_charge_back(shop, order, paid):
+    _, line = shop.gets(order, paid)
+    assert shop.accepts(line, order).exit_code == 0
+    shop.harness.send_bank_events(bank_debited(debit_data(order, amount=paid, takes_back=line)))
+
+
+def retry_refund(shop):
+    ran = shop.holdfast("refund", "retry", "--shop", shop.id, "--refund", "r-1", *BY_TWO)
+    assert ran.exit_code == 0, ran.err
+    shop.harness.relay()
+
+
+@pytest.mark.parametrize(
+    ("paid", "paid_again", "sent"),
+    [(8_000, 10_000, [2_000]), (8_500, 10_000, [500, 1_500]), (8_000, 9_200, [1_200])],
+)
+def test_a_netted_sum_is_owed_to_the_buyer_who_pays_it_after_a_chargeback(
+    make_harness, shop, *, paid, paid_again, sent
+):
+    bank, order = a_netted_order_charged_back(make_harness, shop, paid)
+    _, line = shop.gets(order, paid_again)
+    if paid_again < 10_000:
+        assert shop.accepts(line, order).exit_code == 0
+    assert shop.fees == 100
+    trace = shop.holdfast("trace", "--shop", shop.id, "--order", order["order_id"], "--json").json
+    assert [one["data"]["reason"] for one in trace["events"] if one["type"] == "refund.failed"] == [
+        "order_paid_again"
+    ]
+    books_are_right(shop.holdfast)
+    retry_refund(shop)
+    assert ([one.amount_minor for one in bank.submitted], shop.fees) == (sent, 100)
+
+
+def test_a_netted_sum_is_not_payable_to_the_shop_until_the_overdue_scan_restores_it(make_harness, shop):
+    _, order = a_netted_order_charged_back(make_harness, shop, 8_000)
+    receive_bank_events(shop.harness.transactions, [bank_credited(credit_data(order))])
+    shop.harness.commands = []
+    with shop.harness.engine.connect() as connection:
+        assert find_platform_balance(connection, shop.id, "CNY").payable_minor("fees") == 100
+    sweep(shop.harness.transactions, grace_seconds=0, queue_depth=lambda _queue: 0)
+    shop.harness.run()
+    assert shop.fees == 100
+
+
+def test_the_escrow_role_may_restore_a_netted_sum(make_harness, shop, database_url):
+    _, order = a_netted_order_charged_back(make_harness, shop, 8_000)
+    receive_bank_events(shop.harness.transactions, [bank_credited(credit_data(order))])
+    commands, shop.harness.commands = shop.harness.commands, []
+    with shop.harness.engine.begin() as connection:
+        grant_roles(connection)
+    with database_engine(database_url) as engine:
+        listen(engine, "begin", lambda one: one.exec_driver_sql(f"SET LOCAL ROLE {role_name('escrow')}"))
+        Harness(engine).handle(*(row for row in commands if row.command == SettleClaims.NAME))
+        with engine.connect() as connection:
+            assert find_platform_balance(connection, shop.id, "CNY").fees_minor == 100
+
+
+def test_a_netted_sum_that_is_paid_in_two_steps_is_refunded_in_two(make_harness, shop):
+    bank, order = a_netted_order_charged_back(make_harness, shop, 8_000)
+    accept_and_charge_back(shop, order, 9_200)
+    shop.gets(order, 10_000)
+    retry_refund(shop)
+    sweep(shop.harness.transactions, grace_seconds=0, queue_depth=lambda _queue: 0)
+    shop.harness.run()
+    retry_refund(shop)
+    assert ([one.amount_minor for one in bank.submitted], shop.fees) == ([1_200, 800], 100)
 
 
 def a_surplus(shop: Shop, *, amount: int = 11_000) -> tuple[dict[str, Any], str]:

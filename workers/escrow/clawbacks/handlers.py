@@ -1,22 +1,28 @@
 """Reconcile clawbacks (`claims`) with the bank's credits and debits, one transaction per batch."""
 
 from collections.abc import Sequence
+from uuid import UUID
 
 import structlog
 
 from accounting.journal.debts import lock_debts
 from accounting.journal.postings import lock_available
-from accounting.journal.unit_of_work import Transactions
+from accounting.journal.unit_of_work import Transactions, UnitOfWork
+from infra.observability.metrics import REFUNDS, begin_at_zero
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
-from workers.escrow.clawbacks.part_store import lock_partial_chargebacks
+from workers.escrow.clawbacks.part_store import lock_partial_chargebacks, lock_refund_parts
 from workers.escrow.clawbacks.sharing import Allocation
 from workers.escrow.clawbacks.store import find_clawbacks_to_book, find_obsolete
+from workers.escrow.holds.resume import wake
 from workers.escrow.holds.store import lock_holds_of_payments, mark_backing
 from workers.messages import SettleClaims
+from workers.payout.refunds.netting import reverse_netting
+from workers.payout.refunds.store import find_over_netted
 from workers.runtime.actors import batch_actor
 
 log = structlog.get_logger(__name__)
+begin_at_zero(REFUNDS, ["failed"])
 
 
 @batch_actor(queue=ESCROW_RELEASE, message=SettleClaims)
@@ -26,7 +32,8 @@ def settle_claims(transactions: Transactions, commands: Sequence[SettleClaims]) 
 
     After a full chargeback, released money is clawed back once and held money waits. A partial chargeback is
     deducted from holds and refunds, and the rest is clawed back. If the money is credited again, the
-    clawbacks are reversed. Decisions use the current rows, so late and duplicate commands are safe.
+    clawbacks are reversed, and so is the netting of a refund against a shortage that is now paid. Decisions
+    use the current rows, so late and duplicate commands are safe.
     """
     payment_ids = sorted({payment_id for command in commands for payment_id in command.payment_ids})
     with transactions.begin("settle_claims") as work:
@@ -34,6 +41,7 @@ def settle_claims(transactions: Transactions, commands: Sequence[SettleClaims]) 
         parted = lock_partial_chargebacks(work.connection, payment_ids)
         lock_holds_of_payments(work.connection, payment_ids)
         mark_backing(work.connection, payment_ids)
+        reopened = _reopen_netted_refunds(work, payment_ids, [order.payment_id for order in parted])
         unclaimed = find_clawbacks_to_book(work.connection, payment_ids)
         allocation = Allocation(work, parted) if parted else None
         undecided = allocation.undecided if allocation else set()
@@ -53,3 +61,18 @@ def settle_claims(transactions: Transactions, commands: Sequence[SettleClaims]) 
         log.warning("charged_back_money_claimed", claims=made)
     if obsolete:
         log.info("claims_returned", claims=len(obsolete))
+    if reopened:
+        REFUNDS.labels(result="failed").inc(reopened)
+        log.error("netted_refunds_reopened", refunds=reopened, do="see `holdfast refund list --state failed`")
+
+
+def _reopen_netted_refunds(work: UnitOfWork, payment_ids: Sequence[UUID], parted: Sequence[UUID]) -> int:
+    over_netted = [order.payment_id for order in find_over_netted(work.connection, payment_ids)]
+    if not over_netted:
+        return 0
+    # Together with the refunds that the allocation locks next, to keep the key order.
+    lock_refund_parts(work.connection, [*over_netted, *parted])
+    reopened = reverse_netting(work, find_over_netted(work.connection, over_netted))
+    if reopened:
+        wake(work, over_netted)
+    return reopened

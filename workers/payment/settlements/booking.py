@@ -181,9 +181,8 @@ def _lock_orders(work: UnitOfWork, payment_ids: Sequence[UUID]) -> list[UUID]:
 
 def _read_cover(work: UnitOfWork, shop_id: ShopId, currency: str, among: Collection[UUID] | None) -> Cover:
     balance = find_platform_balance(work.connection, shop_id, currency, among=among)
-    # Paying a fee reduces an overdraft of `clearing`, so the overdraft must not prevent it.
-    own_minor = balance.left_minor + balance.overdrawn_minor
-    return Cover(store.find_clearing(work.connection, shop_id, currency), balance.fees_minor, own_minor)
+    clearing_minor = store.find_clearing(work.connection, shop_id, currency)
+    return Cover(clearing_minor, balance.fees_minor, balance.cover_minor)
 
 
 def _reverse_credit(work: UnitOfWork, shop_id: ShopId, currency: str) -> bool:

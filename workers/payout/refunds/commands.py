@@ -129,7 +129,8 @@ class SettleRefund(_FailedRefundCommand):
     state how you paid and under which reference.
 
     It also ends a card refund that the shop will not make at its provider. The shop must repay the buyer
-    itself, and the reserved amount goes to its platform balance. That always needs two operators.
+    itself, and the reserved amount goes to its platform balance, payable after 14 days. That always needs two
+    operators.
     """
 
     policy = Policy("refund settle", Approval.TWO_ABOVE_LIMIT, "a refund")

@@ -7,17 +7,18 @@ The escrow and bank events workers call these functions in their own transaction
 import re
 from abc import ABC
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, fields, replace
 from datetime import datetime
 from typing import Any, Final
 from uuid import UUID
 
 from sqlalchemy import Connection, case, func, select, text, update
 
-from accounting.journal.debts import TAKEN_OFF
+from accounting.journal.debts import OVER_NETTED, TAKEN_OFF
 from infra.postgres.arrays import uuid_array
 from infra.postgres.bulk import insert_rows
-from infra.postgres.tables import refund_parts, refunds
+from infra.postgres.lookups import lookup_sql
+from infra.postgres.tables import postings, refund_parts, refunds
 from ledger.accounts import NO_SELLER
 from ledger.ids import OrderId, SellerId, ShopId, derive_id, refund_attempt_id, refund_part_id
 from ledger.postings import PostingKind
@@ -328,7 +329,8 @@ def lock_orders(connection: Connection, refund_keys: Iterable[UUID]) -> dict[UUI
     """
     Lock the credits of orders paid by several credits or by a short one; return payment ids by refund key.
 
-    Only refunds that have not been submitted are considered.
+    Only refunds that have not been submitted are considered. A refund that was split once is split again,
+    because an earlier attempt's credit return may still bounce.
     """
     found = {
         row.refund_key: row.payment_id
@@ -339,6 +341,8 @@ def lock_orders(connection: Connection, refund_keys: Iterable[UUID]) -> dict[UUI
                 WHERE r.refund_key = ANY(CAST(:keys AS uuid[])) AND r.state IN ('waiting', 'ready')
                   AND p.funded_at IS NOT NULL AND {_KNOWS_CREDITS}
                   AND (p.short_minor > 0
+                       OR r.attempt > 0
+                          AND EXISTS (SELECT FROM credit_returns AS b WHERE b.refund_key = r.refund_key)
                        OR (SELECT count(*) FROM bank_credits AS c WHERE c.payment_id = p.payment_id) > 1)
             """),
             {"keys": list(refund_keys)},
@@ -416,6 +420,67 @@ def mark_split(connection: Connection, refund_key: UUID, *, borne_minor: int, no
         """),
         {"key": refund_key, "borne": borne_minor, "now": now},
     )
+
+
+@dataclass(frozen=True, slots=True)
+class OverNetted:
+    """A funded order whose refunds were netted by `excess_minor` more than its present shortage."""
+
+    payment_id: UUID
+    shop_id: ShopId
+    order_id: OrderId
+    excess_minor: int
+
+
+@dataclass(frozen=True, slots=True)
+class NettedRefund:
+    """A refund of which `borne_minor` went to the shop, for the shortage that it had covered."""
+
+    refund_key: UUID
+    shop_id: ShopId
+    refund_id: str
+    order_id: OrderId
+    event_id: str
+    state: str
+    attempt: int
+    currency: str
+    borne_minor: int
+
+
+def find_over_netted(connection: Connection, payment_ids: Sequence[UUID]) -> list[OverNetted]:
+    """Return the over-netted orders among these locked payments."""
+    rows = connection.execute(
+        text(f"""
+            SELECT p.payment_id, p.shop_id, p.order_id, CAST({OVER_NETTED} AS bigint)
+            FROM ({lookup_sql("payments", "*", {"payment_id": "CAST(:ids AS uuid[])"})}) AS p
+            WHERE p.funded_at IS NOT NULL AND {OVER_NETTED} > 0
+        """),
+        {"ids": uuid_array(payment_ids)},
+    )
+    return [OverNetted(*row) for row in rows]
+
+
+def find_netted_refunds(connection: Connection, order: OverNetted) -> list[NettedRefund]:
+    """Return an order's netted refunds that are not at the bank, newest first; the caller has locked them."""
+    r = refunds.c
+    query = (
+        select(*r[tuple(field.name for field in fields(NettedRefund))])
+        .filter_by(shop_id=order.shop_id, order_id=order.order_id)
+        .where(r.borne_minor > 0, r.state.in_(("waiting", "ready", "settled", "failed")))
+        .order_by(r.requested_at.desc(), r.refund_key)
+    )
+    return [NettedRefund(*row) for row in connection.execute(query)]
+
+
+def has_postings(connection: Connection, kind: PostingKind, cause_ids: Iterable[UUID]) -> bool:
+    """Return whether any of these causes has a posting of this kind."""
+    ids = [derive_id(kind, cause_id) for cause_id in cause_ids]
+    return connection.scalar(select(postings.c.posting_id).where(postings.c.posting_id.in_(ids))) is not None
+
+
+def reduce_borne(connection: Connection, refund_key: UUID, amount_minor: int) -> None:
+    borne_minor = refunds.c.borne_minor - amount_minor
+    connection.execute(update(refunds).filter_by(refund_key=refund_key).values(borne_minor=borne_minor))
 
 
 def read_parts(connection: Connection, refund_keys: Collection[UUID]) -> list[OpenPart]:

@@ -276,6 +276,38 @@ def test_a_refund_that_the_shop_paid_itself_goes_to_the_shop_and_costs_the_selle
     assert (shop.balances(), shop.surplus()) == ({"bank_cash": -18_000, "held": 17_000, "fees": 1_000}, 0)
 
 
+def payable(shop):
+    with shop.harness.engine.connect() as connection:
+        return find_platform_balance(connection, shop.id, shop.currency).payable_minor("fees")
+
+
+@pytest.mark.parametrize("days", [13, 15])
+def test_a_manually_settled_refund_is_not_payable_while_the_provider_may_deduct_it(shop, days):
+    order, other = shop.order(), shop.order()
+    shop.settle(line("payment", order))
+    shop.command(refund_by_hand(shop, order, 3_000))
+    shop.harness.execute(
+        "UPDATE refunds SET ended_at = ended_at - make_interval(days => :days) WHERE shop_id = :shop",
+        days=days,
+        shop=shop.id,
+    )
+    assert payable(shop) == (1_000 if days < 14 else 4_000)
+    settlement_id = shop.report(late := line("refund", order, -3_000), line("payment", other))
+    assert payable(shop) == 1_000
+    shop.entry(7_000, settlement_id)
+    assert (payable(shop), shop.credited(other)) == (1_000, [0])
+    named = {"name": shop.provider, "settlement": settlement_id, "line": late["line_id"]}
+    shop.command(ResolveLine(**named, to_shop=True, why="x"))
+    assert (payable(shop), shop.credited(other)) == (1_000, [10_000])
+
+
+def test_a_deduction_in_manual_review_is_not_payable_and_counts_once(shop):
+    shop.settle(line("other", gross=-300))
+    assert payable(shop) == 700
+    shop.settle(line("other", gross=-100), line("payment", shop.order()))
+    assert payable(shop) == 600
+
+
 def test_a_larger_refund_in_the_dashboard_still_reverses_an_order_that_the_shop_refunded_itself(shop):
     order, other = shop.order(), shop.order()
     shop.settle(line("payment", order))
@@ -446,14 +478,9 @@ def test_a_reserve_is_no_cash_and_binds_the_shops_own_money(shop):
         -1_500,
         0,
     )
-
-    def payable():
-        with shop.harness.engine.connect() as connection:
-            return find_platform_balance(connection, shop.id, shop.currency).payable_minor("fees")
-
-    assert payable() == 100
+    assert payable(shop) == 100
     shop.settle(line("reserve", gross=1_500))
-    assert (payable(), shop.surplus()) == (1_600, 0)
+    assert (payable(shop), shop.surplus()) == (1_600, 0)
 
 
 def test_a_negative_settlement_is_carried_forward(shop):
