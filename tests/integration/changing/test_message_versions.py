@@ -44,10 +44,11 @@ def test_commands_of_an_older_release_are_still_executed(messages: dict[str, Any
 _OPT_IN_VALUES = {"order.status_reported.state": {"cancelled"}, "seller.debited.cause": {"refund"}}
 
 
-def _without_new_values(field, schema):
+def _without_new_values(field, schema, released):
     if field not in _OPT_IN_VALUES:
         return schema
-    return schema | {"enum": [value for value in schema["enum"] if value not in _OPT_IN_VALUES[field]]}
+    new = _OPT_IN_VALUES[field] - set(released["enum"])
+    return schema | {"enum": [value for value in schema["enum"] if value not in new]}
 
 
 def test_shops_still_find_every_field_that_a_release_promised(messages: dict[str, Any]) -> None:
@@ -55,6 +56,7 @@ def test_shops_still_find_every_field_that_a_release_promised(messages: dict[str
     for type_, promised in messages["outgoing"].items():
         schema = OUTGOING[type_].model_json_schema(mode="serialization")["properties"]
         for name, emitted in promised["fields"].items():
-            assert _without_new_values(f"{type_}.{name}", schema.get(name)) == emitted, f"{type_}: {name}"
+            field = f"{type_}.{name}"
+            assert _without_new_values(field, schema.get(name), emitted) == emitted, field
         for name in promised["required"]:
             assert OUTGOING[type_].model_fields[name].is_required(), f"{type_}: {name} must always be there"
