@@ -17,6 +17,7 @@ from tests.chaos.world import World
 # For a bank that has just been killed to come back, on a busy machine.
 _BANK_SECONDS = 120
 _COMMIT_SECONDS = 30.0
+_HOLDS_SECONDS = 180.0
 _MERCY = 5
 
 Tell = Callable[[str], None]
@@ -185,10 +186,13 @@ class Faults:
 
     def _stop_across_release(self) -> None:
         """Buyers dispute held orders while no worker runs; those confirmed in time must be accepted."""
-        deadline = time.monotonic() + _COMMIT_SECONDS
-        # The workers may still be recovering from the fault before.
-        while not self._world.find_holds_due_soon() and time.monotonic() < deadline:
+        deadline = time.monotonic() + _HOLDS_SECONDS
+        # The workers may still be recovering, and the holds found may be due before all workers are killed.
+        while not (self._world.find_holds_due_soon() and self._dispute_without_workers()):
+            assert time.monotonic() < deadline, "no order was held, so none could be disputed"
             time.sleep(0.5)
+
+    def _dispute_without_workers(self) -> int:
         with self._world.workers_down():
             holds = self._world.find_holds_due_soon()
             for shop_id, order_id, release_at in holds:
@@ -196,6 +200,7 @@ class Faults:
             self._tell(f"{len(holds)} held orders are disputed")
             waits = [(release_at - datetime.now(UTC)).total_seconds() for _, _, release_at in holds]
             time.sleep(max([0, *waits]) + 1)
+        return len(holds)
 
     def _bank_behaves(self, behaviour: str) -> None:
         # It may be on its way back up.
