@@ -64,6 +64,7 @@ WORK_QUEUES: Mapping[str, tuple[str, ...]] = {
         "events.requested",
     ),
 }
+QUEUE_OF_EVENT: Mapping[str, str] = {type_: queue for queue, types in WORK_QUEUES.items() for type_ in types}
 # Unprocessable messages wait in these queues until the relay records them. A message that fails here is
 # retried indefinitely: these queues have no dead-letter queue.
 RECORDED_QUEUES = (QUARANTINE_QUEUE, ORPHANS_QUEUE, *map(dead_letter_queue, WORK_QUEUES))

@@ -17,7 +17,7 @@ from infra.rabbitmq.topology import (
     PAYMENT_BANK,
     PAYMENT_INTAKE,
     PAYOUT_SELLER,
-    WORK_QUEUES,
+    QUEUE_OF_EVENT,
 )
 from ledger.references import comparable
 from schemas.bank_debited import BankDebited
@@ -36,7 +36,6 @@ from workers.recovery.replay.store import is_replay_open
 
 # The queues whose events other work waits for.
 AWAITED_QUEUES: Final = (PAYMENT_INTAKE, PAYMENT_BANK, ESCROW_DISPUTE, PAYOUT_SELLER)
-_QUEUE_OF: Final = {type_: queue for queue, types in WORK_QUEUES.items() for type_ in types}
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,7 +166,9 @@ def _pending_event(
         else subjects_of(event.sender_id, data)
     )
     signature = event.message.signature if event.message else ""
-    return store.PendingEvent(event.key, type_, _QUEUE_OF[type_], signature, subjects, awaits, has_failed)
+    return store.PendingEvent(
+        event.key, type_, QUEUE_OF_EVENT[type_], signature, subjects, awaits, has_failed
+    )
 
 
 def _debited_subjects(connection: Connection, bank_id: str, debit: BankDebited) -> list[str]:

@@ -11,6 +11,7 @@ from accounting.journal.unit_of_work import Transactions
 from infra.messaging.queue_progress import NEVER, advance_watermarks, find_watermarks
 from infra.postgres.engine import read_now
 from infra.postgres.polling import poll
+from infra.rabbitmq.kept_inbound import kept_inbound
 from infra.rabbitmq.messages import Delivery, dead_letter_queue
 from infra.rabbitmq.probes import Probe, probe_message
 from infra.rabbitmq.queue_depth import QueueDepth
@@ -18,6 +19,7 @@ from infra.rabbitmq.topology import WORK_QUEUES
 from workers.messages import COMMANDS
 from workers.ordering import store
 from workers.ordering.handlers import AWAITED_QUEUES, record_failure
+from workers.recovery.replay.coverage import may_need_replay
 from workers.recovery.replay.store import is_replay_open
 from workers.runtime.process import WorkerProcess
 
@@ -32,14 +34,19 @@ _DISCARDED_SECONDS = 5.0
 _COMMANDS_AT_ONCE = 500
 
 
-def resume_commands(transactions: Transactions) -> tuple[int, dict[str, datetime]]:
+def resume_commands(
+    transactions: Transactions, *, replays_automatically: bool = False
+) -> tuple[int, dict[str, datetime]]:
     """
     Update how far each queue is processed, and send the deferred commands that are now ready.
 
     Return how many were sent, and that position (watermark) for each queue.
     """
     with transactions.begin("resume_deferred") as work:
-        advance_watermarks(work.connection)
+        # An empty queue says nothing about events lost in a failover. Once requested, the replay holds back
+        # releases and withdrawals itself.
+        if not (replays_automatically and may_need_replay(work.connection)):
+            advance_watermarks(work.connection)
         watermarks = find_watermarks(work.connection)
         ready = store.take_ready_commands(work.connection, watermarks, limit=_COMMANDS_AT_ONCE)
         for deferred in ready:
@@ -73,6 +80,7 @@ class DeferredWork:
     def __init__(self, process: WorkerProcess) -> None:
         self._process = process
         self._queues = QueueDepth(str(process.settings.broker_url))
+        self._replays = process.settings.replay_by_itself and kept_inbound(process.settings) is not None
         self._probed_at = self._tidied_at = self._hurry_until = -math.inf
 
     def run_once(self) -> bool:
@@ -95,7 +103,7 @@ class DeferredWork:
             if time.monotonic() - self._tidied_at >= _DISCARDED_SECONDS:
                 self._tidied_at = time.monotonic()
                 store.delete_discarded_events(connection)
-        resumed, watermarks = resume_commands(process.transactions)
+        resumed, watermarks = resume_commands(process.transactions, replays_automatically=self._replays)
         behind = [
             queue
             for queue, since in awaited.items()

@@ -1,7 +1,9 @@
 """Messages replayed together are independent, and those that depend on a release are replayed separately."""
 
 import json
+from dataclasses import replace
 from datetime import UTC, datetime
+from itertools import combinations
 from typing import Any
 
 import pytest
@@ -14,9 +16,10 @@ from workers.recovery.replay.windows import (
     Kind,
     RequestedWithdrawal,
     RetainedMessage,
-    first_window,
     latest,
     parse_retained,
+    split_into_stages,
+    split_into_windows,
 )
 
 SIGNED_AT = 1_795_000_000
@@ -54,29 +57,57 @@ def withdrawal(seller: str, number: int = 1) -> RetainedMessage:
     return kept("withdrawal.requested", data, event_id=f"e-{seller}-{number}")
 
 
-def test_orders_that_have_nothing_to_do_with_each_other_are_one_window() -> None:
+def debit() -> RetainedMessage:
+    return kept("bank.debited", {"statement_line": "l-1"}, event_id="e-debit")
+
+
+def windows(messages):
+    return [window for stage in split_into_stages(messages) for window in split_into_windows(stage)]
+
+
+def test_independent_orders_are_one_window() -> None:
     orders = [order(f"o-{number}") for number in range(5)]
-    assert first_window(orders) == orders
+    assert windows(orders) == [orders]
 
 
 def test_a_dispute_comes_after_its_order_and_alone() -> None:
-    messages = [order("o-1"), dispute("o-1"), order("o-2")]
-    assert first_window(messages) == messages[:1]
-    assert first_window(messages[1:]) == messages[1:2]
+    messages = [order("o-1"), dispute("o-1"), dispute("o-3"), order("o-2")]
+    assert windows(messages) == [[message] for message in messages]
 
 
 def test_a_seller_is_enrolled_before_they_withdraw() -> None:
     enrolled = kept("seller.enrolled", {"seller_id": "s-1"}, event_id="e-s")
-    assert first_window([enrolled, withdrawal("s-1")]) == [enrolled]
+    assert windows([enrolled, withdrawal("s-1")]) == [[enrolled], [withdrawal("s-1")]]
 
 
 def test_withdrawals_of_one_seller_come_one_after_another() -> None:
-    messages = [withdrawal("s-1"), withdrawal("s-2"), withdrawal("s-1", 2)]
-    assert first_window(messages) == messages[:2]
+    first, second, other = withdrawal("s-1"), withdrawal("s-1", 2), withdrawal("s-2")
+    assert windows([first, second, other]) == [[first, other], [second]]
 
 
 def test_the_same_event_twice_is_two_windows() -> None:
-    assert len(first_window([order("o-1"), order("o-1")])) == 1
+    assert windows([order("o-1"), order("o-1"), order("o-2")]) == [
+        [order("o-1"), order("o-2")],
+        [order("o-1")],
+    ]
+
+
+def test_withdrawals_between_orders_add_one_window_for_all_sellers() -> None:
+    orders = [order(f"o-{number}") for number in range(100)]
+    withdrawals = [withdrawal(f"s-{number}") for number in range(100)]
+    assert windows([one for pair in zip(orders, withdrawals, strict=True) for one in pair]) == [
+        orders,
+        withdrawals,
+    ]
+
+
+def test_a_debit_does_not_take_the_money_of_an_earlier_withdrawal() -> None:
+    assert windows([withdrawal("s-1"), debit()]) == [[withdrawal("s-1")], [debit()]]
+
+
+def test_a_forged_timestamp_does_not_count() -> None:
+    forged = kept("order.paid", {"order_id": "o-2"}, **{"webhook-timestamp": str(SIGNED_AT + 3_600)})
+    assert latest([order("o-1"), forged], lambda one: one != forged) == datetime.fromtimestamp(SIGNED_AT, UTC)
 
 
 def test_withdrawal_names_its_seller_and_signing_time() -> None:
@@ -85,14 +116,14 @@ def test_withdrawal_names_its_seller_and_signing_time() -> None:
         Kind.WITHDRAWAL,
         (RequestedWithdrawal("acme", "s-1", "EUR", 5),),
     )
-    assert latest([asked]) == datetime.fromtimestamp(SIGNED_AT, UTC)
+    assert latest([asked], lambda _: True) == datetime.fromtimestamp(SIGNED_AT, UTC)
 
 
 def test_what_can_t_be_read_depends_on_nothing() -> None:
     garbage = parse_retained(
         KeptMessage(0, Delivery("q", "holdfast.inbound", "order.paid", b"{", "text/plain"))
     )
-    assert (garbage.kind, garbage.events, garbage.signed_at) == (Kind.FACT, (), None)
+    assert (garbage.kind, garbage.events, garbage.signed_at) == (Kind.INFLOW, (), None)
 
 
 @pytest.mark.parametrize("seller", ["\x00", "\ud800", "", "x" * 65, 5, None])
@@ -114,12 +145,25 @@ def test_no_external_timestamp_breaks_a_replay(text: str) -> None:
     assert read.signed_at is None or read.signed_at.tzinfo is UTC
 
 
-@given(st.lists(st.sampled_from([order("o-1"), order("o-2"), dispute("o-1"), withdrawal("s-1")]), min_size=1))
-def test_windows_are_all_messages_in_their_order(messages: list[RetainedMessage]) -> None:
-    left, heard = list(messages), []
-    while left:
-        window = first_window(left)
-        assert window, "it goes on"
-        heard += window
-        left = left[len(window) :]
-    assert heard == messages
+_SAMPLES = [order("o-1"), order("o-2"), dispute("o-1"), debit(), withdrawal("s-1"), withdrawal("s-2")]
+
+
+def may_overtake(later, earlier):
+    kinds = (later.kind, earlier.kind)
+    return later.subjects.isdisjoint(earlier.subjects) and (
+        set(kinds) <= {Kind.INFLOW, Kind.FACT}
+        or kinds in {(Kind.INFLOW, Kind.WITHDRAWAL), (Kind.WITHDRAWAL, Kind.WITHDRAWAL)}
+    )
+
+
+@given(st.lists(st.sampled_from(_SAMPLES)))
+def test_windows_hold_every_message_once_and_after_those_it_depends_on(samples) -> None:
+    messages = [
+        replace(one, message=replace(one.message, offset=offset)) for offset, one in enumerate(samples)
+    ]
+    placed = sorted(
+        (one.message.offset, position) for position, window in enumerate(windows(messages)) for one in window
+    )
+    assert [offset for offset, _ in placed] == list(range(len(messages)))
+    for (earlier, first), (later, second) in combinations(placed, 2):
+        assert first < second or may_overtake(messages[later], messages[earlier])

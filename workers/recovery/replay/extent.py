@@ -1,19 +1,19 @@
 """The extent of a replay: where it starts in the stream, and which messages the database lacks."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime, timedelta
 from hashlib import sha256
 
 from sqlalchemy import Engine
 
-from infra.rabbitmq.kept_inbound import KeptMessage, KeptReader
+from infra.rabbitmq.kept_inbound import KeptReader
 from workers.recovery.replay import store
 from workers.recovery.replay.windows import RetainedMessage, parse_retained
 
 # Allows for clock skew, and for messages that arrived earlier and were still queued at the restore point.
 MARGIN = timedelta(seconds=60)
-WINDOW_MESSAGES = 500
-WINDOW_BYTES = 8 << 20
+_READ_MESSAGES = 2_000
+_READ_BYTES = 8 << 20
 
 
 class Extent:
@@ -36,15 +36,9 @@ class Extent:
         Such a message was delayed by retries or a backlog and processed along with much later messages, so it
         was lost with them.
         """
-        offset = oldest
-        while offset < margin:
-            messages = self._reader.read(offset, end=margin, most=WINDOW_MESSAGES, most_bytes=WINDOW_BYTES)
-            if not messages:
-                break
-            left = self.find_unknown(messages, margin)
-            if left:
-                return left[0].message.offset
-            offset = messages[-1].offset + 1
+        for unknown, _ in self.read_unknown(oldest, end=margin, margin=margin):
+            if unknown:
+                return unknown[0].message.offset
             go_on()
         return margin
 
@@ -57,29 +51,36 @@ class Extent:
         """
         if oldest < first:
             return True
-        kept = self._reader.read(first, end=last + 1, most=WINDOW_MESSAGES, most_bytes=WINDOW_BYTES)
+        kept = self._reader.read(first, end=last + 1, most=_READ_MESSAGES, most_bytes=_READ_BYTES)
         keys = [key for message in kept for key in parse_retained(message).events]
         with self._engine.connect() as connection:
             return store.has_taken_in_by(connection, keys, self._since)
 
-    def find_unknown(self, messages: Sequence[KeptMessage], margin: int) -> list[RetainedMessage]:
+    def read_unknown(
+        self, offset: int, *, end: int, margin: int
+    ) -> Iterator[tuple[list[RetainedMessage], int]]:
         """
-        Filter out the messages that the database has, so that their answers are not re-published.
+        Read the stream in chunks; yield the messages of each that the database lacks, and the next offset.
 
-        Before the margin, also filter out unreadable messages and those recorded as unprocessable.
+        Before the margin, a message that is recorded as unprocessable counts as known.
         """
-        recalled = [parse_retained(message) for message in messages]
-        keys = [key for one in recalled for key in one.events]
+        while offset < end:
+            messages = self._reader.read(offset, end=end, most=_READ_MESSAGES, most_bytes=_READ_BYTES)
+            if not messages:
+                # Only end-of-stream markers remain, or retention has deleted the messages meanwhile.
+                return
+            offset = messages[-1].offset + 1
+            left = self.leave_out_known([parse_retained(message) for message in messages])
+            old = {one.message.offset: _digest(one) for one in left if one.message.offset < margin}
+            with self._engine.connect() as connection:
+                recorded = store.find_recorded_bodies(connection, list(old.values()))
+            yield [one for one in left if old.get(one.message.offset) not in recorded], offset
+
+    def leave_out_known(self, messages: Sequence[RetainedMessage]) -> list[RetainedMessage]:
+        """Drop the messages whose events are all in the inbox, so that their answers are not re-published."""
         with self._engine.connect() as connection:
-            known = store.find_taken_in(connection, keys)
-            left = [one for one in recalled if not one.events or not known.issuperset(one.events)]
-            old = [one for one in left if one.message.offset < margin]
-            recorded = store.find_recorded_bodies(connection, [_digest(one) for one in old if one.events])
-        return [
-            one
-            for one in left
-            if one.message.offset >= margin or (one.events and _digest(one) not in recorded)
-        ]
+            known = store.find_taken_in(connection, [key for one in messages for key in one.events])
+        return [one for one in messages if not one.events or not known.issuperset(one.events)]
 
 
 def _digest(one: RetainedMessage) -> bytes:

@@ -14,6 +14,7 @@ from uuid import UUID
 
 import pika.exceptions
 import structlog
+from msgspec import structs
 from sqlalchemy import Connection
 
 from infra.failpoints import failpoint
@@ -24,22 +25,30 @@ from infra.rabbitmq.exchange_names import ROUTING_EXCHANGE
 from infra.rabbitmq.kept_inbound import KeptMessage, KeptReader, kept_inbound
 from infra.rabbitmq.messages import Outgoing, PublishOutcome, foreign_headers
 from infra.rabbitmq.queue_depth import QueueDepth
-from infra.rabbitmq.topology import ESCROW_RELEASE, WORK_QUEUES
+from infra.rabbitmq.topology import ESCROW_RELEASE, QUEUE_OF_EVENT, WORK_QUEUES
 from ledger.states import ReplayState
 from workers.messages import ReleaseHold
-from workers.recovery.data_loss_store import Loss, find_open_loss, mark_replayed
 from workers.recovery.replay import store
-from workers.recovery.replay.extent import MARGIN, WINDOW_BYTES, WINDOW_MESSAGES, Extent
+from workers.recovery.replay.coverage import end_loss, request_automatically
+from workers.recovery.replay.extent import Extent
 from workers.recovery.replay.lease import LEASE_SECONDS, Lease, ReplayStopped
 from workers.recovery.replay.outcomes import Awaited
 from workers.recovery.replay.store import Progress, Replay
-from workers.recovery.replay.windows import Kind, RetainedMessage, first_window, latest
+from workers.recovery.replay.windows import (
+    Kind,
+    RetainedMessage,
+    latest,
+    split_into_stages,
+    split_into_windows,
+)
 from workers.runtime.process import WorkerProcess
 
 log = structlog.get_logger(__name__)
 
 _POLL_SECONDS = 0.05
 _AGAIN_SECONDS = 1.0
+# Few enough for the broker to confirm within the publish timeout.
+_PUBLISH_AT_ONCE = 250
 _RELEASE_SECONDS = 30.0
 # A withdrawal of money that is held again waits for the release if the release is due within this time.
 _NEAR = timedelta(minutes=2)
@@ -52,7 +61,7 @@ def replay_next(process: WorkerProcess, stopping: threading.Event) -> bool:
         return False
     with process.engine.begin() as connection:
         if process.settings.replay_by_itself:
-            _request_automatically(connection)
+            request_automatically(connection)
         # Every relay sets the gauge, because the relay running the replay may be failing.
         REPLAYING.set(store.is_replay_open(connection))
         leased = store.lease_replay(connection, lease_seconds=LEASE_SECONDS)
@@ -65,33 +74,6 @@ def replay_next(process: WorkerProcess, stopping: threading.Event) -> bool:
     except ReplayStopped:
         return False
     return True
-
-
-def _request_automatically(connection: Connection) -> None:
-    """Request a replay automatically, once per detected data loss."""
-    loss = find_open_loss(connection)
-    if loss is None or loss.since is None:
-        return
-    newest = store.find_newest_replay(connection)
-    if newest is None or newest.asked_at < loss.found_at or not _covers(newest, loss):
-        store.ask_for_replay(
-            connection,
-            since=loss.since,
-            asked_by="holdfast",
-            why="a high-water mark shows that the database lost data",
-        )
-
-
-def _end_loss(connection: Connection, done: Replay) -> None:
-    """Mark the open data loss as replayed if the replay covered it completely."""
-    loss = find_open_loss(connection)
-    if loss is not None and done.is_complete and not done.not_taken and _covers(done, loss):
-        mark_replayed(connection, loss.forgotten_id, by=done.asked_by)
-
-
-def _covers(replay: Replay, loss: Loss) -> bool:
-    """Return whether a replay covers a whole loss; an open loss grows if more data is lost."""
-    return loss.since is not None and replay.since - MARGIN <= loss.since and loss.until <= replay.asked_at
 
 
 class _Replaying:
@@ -172,57 +154,51 @@ class _Replaying:
         skips: Callable[[RetainedMessage], bool],
     ) -> None:
         """
-        Replay one window at a time, from the stored offset to the last offset fixed at the start.
+        Replay one stage at a time, from the stored offset to the last offset fixed at the start.
 
-        Each window costs a round trip through the workers, so a message that this pass `skips` ends none.
+        A relay that takes over repeats the unfinished stage, without the messages that were processed.
         """
-        reader = self._reader
-        if reader is None:
+        if self._reader is None:
             return
-        replay = self._now()
-        offset, last = replay.next_offset or 0, -1 if replay.last_offset is None else replay.last_offset
-        extent = self._extent(reader)
-        margin = extent.find_margin()
-        while offset <= last:
-            messages = reader.read(offset, end=last + 1, most=WINDOW_MESSAGES, most_bytes=WINDOW_BYTES)
-            if not messages:
-                # Only end-of-stream markers remain, or retention has deleted the messages meanwhile.
-                return
-            left = extent.find_unknown(messages, margin)
-            while left := [one for one in left if not skips(one)]:
-                window = first_window(left)
-                left = left[len(window) :]
-                offset = left[0].message.offset if left else messages[-1].offset + 1
-                self._advance(replace(replay_window(window), next_offset=offset))
-            offset = messages[-1].offset + 1
-            self._advance(Progress(next_offset=offset))
+        replay, extent = self._now(), self._extent(self._reader)
+        first, end = replay.next_offset or 0, 0 if replay.last_offset is None else replay.last_offset + 1
+        for unknown, next_offset in extent.read_unknown(first, end=end, margin=extent.find_margin()):
+            for stage in split_into_stages(one for one in unknown if not skips(one)):
+                done = Progress(next_offset=stage[-1].message.offset + 1)
+                for window in split_into_windows(stage):
+                    # Workers may have processed a copy meanwhile, from an earlier window or their backlog.
+                    if left := extent.leave_out_known([one for one in window if not skips(one)]):
+                        done = done.plus(replay_window(left))
+                self._advance(replace(done, reached_at=latest(stage, self._is_authentic)))
+            self._advance(Progress(next_offset=next_offset))
 
     def _find_deferred(self) -> None:
         """On taking over a replay, find the sellers with deferred withdrawals, to defer their later ones."""
-        reader, replay = self._reader, self._now()
-        offset, end = replay.first_offset or 0, replay.next_offset or 0
-        if reader is None or offset >= end:
+        replay = self._now()
+        first, end = replay.first_offset or 0, replay.next_offset or 0
+        if self._reader is None or first >= end:
             return
-        extent = self._extent(reader)
-        margin = extent.find_margin()
-        while offset < end:
-            messages = reader.read(offset, end=end, most=WINDOW_MESSAGES, most_bytes=WINDOW_BYTES)
-            if not messages:
-                return
-            self._put_off.update(_sellers(extent.find_unknown(messages, margin)))
-            offset = messages[-1].offset + 1
+        extent = self._extent(self._reader)
+        for unknown, _ in extent.read_unknown(first, end=end, margin=extent.find_margin()):
+            self._put_off.update(_sellers(unknown))
             self._go_on()
+
+    def _is_authentic(self, message: RetainedMessage) -> bool:
+        """Verify a message's signature, so that a forged timestamp cannot let releases run ahead."""
+        delivery = message.message.delivery
+        queue = QUEUE_OF_EVENT.get(delivery.routing_key)
+        return bool(queue and self._process.ingress.authenticate(structs.replace(delivery, queue_name=queue)))
 
     def _is_put_off(self, message: RetainedMessage) -> bool:
         """Return whether a message has only withdrawals that wait behind their sellers' deferred ones."""
         return bool(message.withdrawals) and self._put_off.issuperset(_sellers([message]))
 
     def _replay_in_order(self, window: Sequence[RetainedMessage]) -> Progress:
-        kind, reached = window[0].kind, latest(window)
-        if kind is Kind.FACT:
-            return replace(self._publish(window), reached_at=reached)
+        kind = window[0].kind
+        if kind in {Kind.INFLOW, Kind.FACT}:
+            return self._publish(window)
         # The outcome depends on the holds released by that time, so release those first.
-        self._advance(Progress(reached_at=reached))
+        self._advance(Progress(reached_at=latest(window, self._is_authentic)))
         if kind is Kind.DISPUTE_OR_REFUND:
             # A refund after release also needs the balance that its sellers had then.
             orders, refunding = _named(window, "order_id"), _named(window, "seller_id")
@@ -275,10 +251,19 @@ class _Replaying:
 
     def _publish(self, window: Sequence[RetainedMessage]) -> Progress:
         """Re-publish a batch of messages, and wait until each has been processed or has failed."""
-        messages = [_again(one.message) for one in window]
         with self._process.engine.connect() as connection:
             awaited = Awaited(connection, window)
         failpoint("replay: before publish")
+        for start in range(0, len(window), _PUBLISH_AT_ONCE):
+            self._send([_again(one.message) for one in window[start : start + _PUBLISH_AT_ONCE]])
+        failpoint("replay: published")
+        REPLAYED.inc(len(window))
+        sent_at = time.monotonic()
+        while (not_taken := self._look(awaited)) is None:
+            self._pause(since=sent_at)
+        return Progress(published=len(window), not_taken=not_taken)
+
+    def _send(self, messages: Sequence[Outgoing]) -> None:
         while messages:
             self._go_on()
             outcomes = self._process.publisher.publish(
@@ -291,12 +276,6 @@ class _Replaying:
             ]
             if messages:
                 self._stopping.wait(_AGAIN_SECONDS)
-        failpoint("replay: published")
-        REPLAYED.inc(len(window))
-        while (not_taken := self._look(awaited)) is None:
-            self._go_on()
-            self._stopping.wait(_POLL_SECONDS)
-        return Progress(published=len(window), not_taken=not_taken)
 
     def _look(self, awaited: Awaited) -> int | None:
         with self._process.engine.connect() as connection:
@@ -311,13 +290,17 @@ class _Replaying:
             self._wait(lambda connection: not find(connection), seconds=_RELEASE_SECONDS)
 
     def _wait(self, holds: Callable[[Connection], bool], *, seconds: float) -> None:
-        deadline = time.monotonic() + seconds
-        while time.monotonic() < deadline:
+        began = time.monotonic()
+        while time.monotonic() < began + seconds:
             with self._process.engine.connect() as connection:
                 if holds(connection):
                     return
-            self._go_on()
-            self._stopping.wait(_POLL_SECONDS)
+            self._pause(since=began)
+
+    def _pause(self, *, since: float) -> None:
+        """Pause for a tenth of the wait so far, so that polling takes little time from the workers."""
+        self._go_on()
+        self._stopping.wait(min(max(_POLL_SECONDS, (time.monotonic() - since) / 10), _AGAIN_SECONDS))
 
     def _go_on(self) -> None:
         """Raise `ReplayStopped` if the relay is stopping or has lost its lease."""
@@ -333,7 +316,7 @@ class _Replaying:
         def finish(connection: Connection) -> Replay:
             store.finish_replay(connection, self._replay.replay_id)
             done = store.find_replay(connection, self._replay.replay_id)
-            _end_loss(connection, done)
+            end_loss(connection, done)
             return done
 
         done = self._lease.write(finish)

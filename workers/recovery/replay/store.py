@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Final
 from uuid import UUID
@@ -52,6 +52,15 @@ class Progress:
     published: int = 0
     not_taken: int = 0
     withheld: int = 0
+
+    def plus(self, other: "Progress") -> "Progress":
+        """Return this position with the counts of both."""
+        return replace(
+            self,
+            published=self.published + other.published,
+            not_taken=self.not_taken + other.not_taken,
+            withheld=self.withheld + other.withheld,
+        )
 
 
 _COLUMNS = """replay_id, since, asked_by, asked_at, state, first_offset, last_offset, next_offset,

@@ -1,12 +1,12 @@
 """
-Pure rules that split replayed messages into batches, called windows.
+Pure rules that split replayed messages into stages, and each stage into windows.
 
-The messages of a window are processed concurrently, in any order, so none may depend on another. Messages
-whose outcome depends on earlier releases get windows of their own kind.
+A window costs one round trip through the workers, which process its messages concurrently and in any order.
+A stage is a run of consecutive messages that may be regrouped into few windows without changing an outcome.
 """
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import Enum
@@ -15,15 +15,14 @@ from typing import TypeGuard
 from infra.messaging.inbox import inbox_source
 from infra.rabbitmq.kept_inbound import KeptMessage
 from ledger.ids import SellerId, ShopId
+from schemas.bank_credited import BankCredited
 from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
 from schemas.envelope import TIMESTAMP_HEADER, Envelope, MalformedMessage, parse_message
 from schemas.fields import EXTERNAL_ID_PATTERN, unanchored
+from schemas.order_paid import OrderPaid
 from schemas.order_updates import OrderCancelled
 from schemas.withdrawal_requested import WithdrawalRequested
 
-_DISPUTES_AND_REFUNDS = frozenset(
-    {DisputeOpened.TYPE, DisputeResolved.TYPE, RefundRequested.TYPE, OrderCancelled.TYPE}
-)
 _EXTERNAL_ID = re.compile(unanchored(EXTERNAL_ID_PATTERN) + r"\Z")
 # The end of the year 9999, the latest representable time.
 _MOST_SECONDS = 253_402_300_799
@@ -32,12 +31,32 @@ _MOST_SECONDS = 253_402_300_799
 class Kind(Enum):
     """The past state on which a message's outcome depends."""
 
+    INFLOW = "inflow"
+    """The outcome does not depend on releases, and the message cannot make a withdrawal fail."""
     FACT = "fact"
-    """The outcome does not depend on releases."""
+    """The outcome does not depend on releases, but the message may affect a withdrawal."""
     DISPUTE_OR_REFUND = "recourse"
     """The outcome depends on whether a hold had been released."""
     WITHDRAWAL = "withdrawal"
     """The outcome depends on the withdrawable balance at the time."""
+
+
+_KINDS = {
+    OrderPaid.TYPE: Kind.INFLOW,
+    BankCredited.TYPE: Kind.INFLOW,
+    DisputeOpened.TYPE: Kind.DISPUTE_OR_REFUND,
+    DisputeResolved.TYPE: Kind.DISPUTE_OR_REFUND,
+    RefundRequested.TYPE: Kind.DISPUTE_OR_REFUND,
+    OrderCancelled.TYPE: Kind.DISPUTE_OR_REFUND,
+    WithdrawalRequested.TYPE: Kind.WITHDRAWAL,
+}
+# For each kind, the kinds that may not follow it in the same stage.
+_ENDS_A_STAGE_AFTER = {
+    Kind.INFLOW: {Kind.DISPUTE_OR_REFUND},
+    Kind.FACT: {Kind.DISPUTE_OR_REFUND},
+    Kind.WITHDRAWAL: {Kind.DISPUTE_OR_REFUND, Kind.FACT},
+    Kind.DISPUTE_OR_REFUND: set(Kind),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,15 +87,10 @@ def parse_retained(message: KeptMessage) -> RetainedMessage:
     try:
         envelopes = parse_message(delivery.body, delivery.content_type)
     except MalformedMessage:
-        return RetainedMessage(message, Kind.FACT, (), frozenset(), (), None)
-    type_ = envelopes[0].type
+        return RetainedMessage(message, Kind.INFLOW, (), frozenset(), (), None)
     return RetainedMessage(
         message,
-        Kind.DISPUTE_OR_REFUND
-        if type_ in _DISPUTES_AND_REFUNDS
-        else Kind.WITHDRAWAL
-        if type_ == WithdrawalRequested.TYPE
-        else Kind.FACT,
+        _KINDS.get(envelopes[0].type, Kind.FACT),
         tuple((inbox_source(envelope.source, envelope.type), envelope.id) for envelope in envelopes),
         frozenset(subject for envelope in envelopes for subject in _subjects(envelope)),
         tuple(withdrawal for envelope in envelopes for withdrawal in _withdrawals(envelope)),
@@ -84,22 +98,51 @@ def parse_retained(message: KeptMessage) -> RetainedMessage:
     )
 
 
-def first_window(messages: Sequence[RetainedMessage]) -> Sequence[RetainedMessage]:
-    """Return the longest prefix of the messages that may be processed concurrently."""
-    kind = messages[0].kind
-    if kind is Kind.DISPUTE_OR_REFUND:
-        return messages[:1]
-    known: set[tuple[str, ...]] = set()
-    for position, message in enumerate(messages):
-        if message.kind is not kind or not known.isdisjoint(message.subjects):
-            return messages[:position]
-        known |= message.subjects
-    return messages
+def split_into_stages(messages: Iterable[RetainedMessage]) -> Iterator[list[RetainedMessage]]:
+    """
+    Split messages into consecutive runs whose withdrawals may be processed after their other messages.
+
+    A dispute or refund is a stage of its own, because it must find the holds as they were at its time.
+    """
+    stage: list[RetainedMessage] = []
+    ends_at: set[Kind] = set()
+    for message in messages:
+        if message.kind in ends_at:
+            yield stage
+            stage, ends_at = [], set()
+        stage.append(message)
+        ends_at |= _ENDS_A_STAGE_AFTER[message.kind]
+    if stage:
+        yield stage
 
 
-def latest(messages: Iterable[RetainedMessage]) -> datetime | None:
-    """Return the latest signing time of these messages, which approximates when the last one arrived."""
-    return max((message.signed_at for message in messages if message.signed_at is not None), default=None)
+def split_into_windows(stage: Sequence[RetainedMessage]) -> list[list[RetainedMessage]]:
+    """Return a stage's windows, with its withdrawals last; messages about one subject keep their order."""
+    withdrawals = [one for one in stage if one.kind is Kind.WITHDRAWAL]
+    others = [one for one in stage if one.kind is not Kind.WITHDRAWAL]
+    return [*_separate_subjects(others), *_separate_subjects(withdrawals)]
+
+
+def _separate_subjects(messages: Iterable[RetainedMessage]) -> list[list[RetainedMessage]]:
+    """Put each message into the first window after those that hold one of its subjects."""
+    windows: list[list[RetainedMessage]] = []
+    free_from: dict[tuple[str, ...], int] = {}
+    for message in messages:
+        position = max((free_from.get(subject, 0) for subject in message.subjects), default=0)
+        if position == len(windows):
+            windows.append([])
+        windows[position].append(message)
+        free_from |= dict.fromkeys(message.subjects, position + 1)
+    return windows
+
+
+def latest(
+    messages: Iterable[RetainedMessage], is_authentic: Callable[[RetainedMessage], bool]
+) -> datetime | None:
+    """Return the latest signing time of the authentic messages, which approximates the last one's arrival."""
+    signed = [(message.signed_at, message) for message in messages if message.signed_at is not None]
+    signed.sort(key=lambda pair: pair[0], reverse=True)
+    return next((signed_at for signed_at, message in signed if is_authentic(message)), None)
 
 
 def _subjects(envelope: Envelope) -> Iterable[tuple[str, ...]]:

@@ -1,5 +1,6 @@
 """Data loss is detected at once when the database is behind the high-water mark kept in the broker."""
 
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -12,8 +13,11 @@ from msgspec import structs
 from sqlalchemy import Engine, text
 
 from accounting.actions.store import Action, record_actions
+from infra.messaging.queue_progress import store_report
+from infra.postgres.engine import read_now
 from infra.rabbitmq import declaring
 from infra.rabbitmq.mark_stream import MarksInMemory, MarkStream
+from infra.rabbitmq.probes import Probe, ProbeReport
 from tests.workflow_support.events import order_data, order_paid
 from tests.workflow_support.harness import DAY_SECONDS, Harness, database_engine
 from tests.workflow_support.wal_functions import refuse_wal_function
@@ -21,6 +25,8 @@ from workers.payout.pauses.store import find_stopped
 from workers.recovery.data_loss_detection import HighWater
 from workers.recovery.data_loss_store import Loss, end_losses, find_losses
 from workers.recovery.high_water_store import find_forgotten_actions, find_newest
+from workers.recovery.replay.coverage import request_automatically
+from workers.relay.deferred_work import resume_commands
 
 
 class Copies:
@@ -302,3 +308,39 @@ def test_without_streams_payouts_continue_on_another_server_only_if_a_surviving_
         relay._engine = engine
         (relay if relay_survives else HighWater(engine, MarksInMemory())).compare_and_mark()
         assert (is_stopped(engine), len(losses(engine))) == (stops, stops)
+
+
+def is_dispute_queue_processed(engine):
+    """Let the queue's only consumer report that it is idle, and return whether releases may rely on that."""
+    with engine.begin() as connection:
+        now = read_now(connection)
+        store_report(
+            connection, ProbeReport("escrow.dispute", UUID(int=1), time.monotonic() - 60, Probe(now, now, 1))
+        )
+    harness = Harness(engine)
+    try:
+        _, watermarks = resume_commands(harness.transactions, replays_automatically=True)
+    finally:
+        harness.close()
+    return watermarks.get("escrow.dispute") == now
+
+
+@pytest.mark.parametrize("has_lost_data", [True, False])
+def test_releases_and_withdrawals_wait_until_a_loss_is_ruled_out_or_its_replay_requested(
+    copies, has_lost_data
+):
+    first = copies.names[0]
+    with copies.engine(first) as engine:
+        copies.relay(engine).compare_and_mark()
+        assert is_dispute_queue_processed(engine)
+    promoted = copies.copy(first)
+    if has_lost_data:
+        with copies.engine(first) as engine:
+            copies.relay(engine).compare_and_mark()
+    with copies.engine(promoted) as engine:
+        assert not is_dispute_queue_processed(engine)
+        copies.relay(engine).compare_and_mark()
+        assert is_dispute_queue_processed(engine) != has_lost_data
+        with engine.begin() as connection:
+            request_automatically(connection)
+        assert is_dispute_queue_processed(engine)

@@ -20,7 +20,7 @@ from infra.rabbitmq.publisher import Publisher
 from infra.rabbitmq.topology import KEPT_FOR_A_DAY
 from infra.settings import Settings
 from tests.workflow_support.broken_servers import eventually
-from tests.workflow_support.events import fresh
+from tests.workflow_support.events import dispute_opened, fresh, order_data, register_signers
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
 from workers.recovery.replay import extent as replay_extent
 from workers.recovery.replay import store as replays
@@ -53,14 +53,18 @@ class Site:
             "time": "2026-12-01T08:00:00Z",
             "data": data or {"order_id": event_id},
         }
-        body = json.dumps(envelope).encode()
+        self.publish_body(type_, json.dumps(envelope).encode())
+        return event_id
+
+    def publish_body(self, type_: str, body: bytes, headers: dict[str, str] | None = None) -> None:
         with pika.BlockingConnection(pika.URLParameters(self.broker_url)) as connection:
             channel = connection.channel()
             channel.confirm_delivery()
-            properties = pika.BasicProperties(content_type="application/cloudevents+json", message_id="m")
+            properties = pika.BasicProperties(
+                content_type="application/cloudevents+json", message_id="m", headers=headers
+            )
             channel.basic_publish("holdfast.inbound", type_, body, properties, mandatory=True)
         self.bodies.append(body)
-        return event_id
 
     def take_in(self, event_id: str) -> None:
         self.write(
@@ -87,7 +91,7 @@ class Site:
             connection.execute(text(statement), values)
 
     def replayed(self, wanted: int) -> list[str]:
-        """Replay from now, with no margin; return the ids that were published."""
+        """Replay from now, with no margin; return the published ids, or the bodies of unreadable messages."""
         came = len(self.bodies)
         reader = KeptReader(self.broker_url, KEPT_FOR_A_DAY.queue.name)
 
@@ -148,7 +152,7 @@ class Site:
         with pika.BlockingConnection(pika.URLParameters(self.broker_url)) as connection:
             channel = connection.channel()
             while (got := channel.basic_get(_QUEUE, auto_ack=True))[2] is not None:
-                found.append(json.loads(got[2])["id"])
+                found.append(json.loads(got[2])["id"] if got[2].endswith(b"}") else got[2].decode())
         return found
 
 
@@ -190,6 +194,41 @@ def test_messages_recorded_as_unreadable_or_forged_are_not_replayed_forever(site
     site.record(site.bodies[0])
     assert site.replayed(1) == [forgotten]
     assert forged != forgotten
+
+
+def test_an_unreadable_message_is_replayed_if_its_quarantine_record_was_lost(site):
+    for body in (b'{"recorded', b'{"lost'):
+        site.publish_body("order.paid", body)
+    site.record(b'{"recorded')
+    order = site.publish()
+    assert site.replayed(2) == ['{"lost', order]
+
+
+@pytest.mark.parametrize("is_forged", [False, True])
+def test_only_an_authentic_timestamp_lets_releases_advance(site, is_forged):
+    shop = fresh("shop")
+    message = dispute_opened(shop, order_data(), dispute_id="d-1").message
+    with site.engine.begin() as connection:
+        connection.execute(text("INSERT INTO shops (shop_id) VALUES (:shop)"), {"shop": shop})
+        register_signers(connection)
+    headers = {
+        "webhook-id": message.webhook_id,
+        "webhook-timestamp": str(message.timestamp - is_forged),
+        "webhook-signature": message.signature,
+    }
+    site.publish_body("dispute.opened", message.body, headers)
+    ask(site)
+    stopping = threading.Event()
+    replaying = threading.Thread(target=replay_next, args=(site.process, stopping))
+    replaying.start()
+    try:
+        eventually(lambda: site._count("escrow.dispute") == 2)
+    finally:
+        stopping.set()
+        replaying.join(30)
+    with site.engine.connect() as connection:
+        limit, since = replays.find_release_limit(connection), replays.find_newest_replay(connection).since
+    assert limit == (since if is_forged else datetime.fromtimestamp(message.timestamp, UTC))
 
 
 def test_orders_around_a_deferred_withdrawal_are_published_together(site):
