@@ -25,6 +25,7 @@ from infra.keys.senders import KeyStore
 from infra.messaging.commands import Command
 from infra.messaging.ingress import InboundEvent
 from infra.messaging.outbox import CommandRow, EventsRow, OutboxRow, lease_commands, lease_events
+from infra.messaging.queue_progress import NEVER
 from infra.postgres.clock import DatabaseClock
 from infra.postgres.engine import create_database_engine
 from infra.settings import Settings
@@ -43,6 +44,7 @@ from workers.escrow.clawbacks import handlers as clawback_handlers
 from workers.escrow.disputes import handlers as dispute_handlers
 from workers.escrow.holds import handlers as escrow
 from workers.messages import COMMANDS, CollectReturns, HoldFunds, ReleaseHold
+from workers.ordering.handlers import AWAITED_QUEUES
 from workers.payment.orders import handlers as payment_
 from workers.payment.settlements.handlers import apply_settlements
 from workers.payment.statement_entries import handlers as payment
@@ -56,6 +58,7 @@ from workers.payout.transfers import handlers as transfer_handlers
 from workers.payout.transfers.life_cycle import TransferTools
 from workers.payout.withdrawals import handlers as withdrawal_handlers
 from workers.payout.worker import requests_by_purpose
+from workers.relay.deferred_work import resume_commands
 from workers.relay.reconciler import sweep
 
 DAY_SECONDS = 86_400
@@ -108,12 +111,13 @@ class Harness:
         self.clock = DatabaseClock(engine, max_offset_seconds=clock_max_offset_seconds)
         # There are no queues, so nothing is ever behind unless a test says so.
         self.processed_until = datetime.max.replace(tzinfo=UTC)
+        self._behind: set[str] = set()
         self.transactions = Transactions(
             engine,
             after_commit=self._collect,
             grace_seconds=2.0,
             clock=self.clock,
-            watermarks=lambda *_: self.processed_until,
+            watermarks=lambda _, queues: self.processed_until if self._behind.isdisjoint(queues) else NEVER,
         )
         # The cheapest argon2id there is: the tests are about counting, not about cost.
         self.password_tools = password_handlers.PasswordTools(
@@ -314,6 +318,22 @@ class Harness:
             # In the order of their coming, so that a run can be repeated.
             for name in dict.fromkeys(row.command for row in batch):
                 self.handle(*[row for row in batch if row.command == name])
+
+    @contextmanager
+    def backlog(self, queue: str) -> Iterator[None]:
+        """Treat a queue as behind during the block; then handle the commands that waited for it."""
+        self._behind.add(queue)
+        try:
+            yield
+        finally:
+            self._behind.remove(queue)
+        self.execute(
+            "INSERT INTO queue_progress SELECT unnest(CAST(:queues AS text[])), clock_timestamp()"
+            " ON CONFLICT (queue) DO UPDATE SET processed_until = excluded.processed_until",
+            queues=list(AWAITED_QUEUES),
+        )
+        resume_commands(self.transactions)
+        self.run()
 
     def relay(self) -> None:
         """Publish what was left in the outbox, as the relay does, and handle what follows."""

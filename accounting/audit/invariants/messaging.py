@@ -17,11 +17,6 @@ _REPORTED_REASON = (
     " THEN 'under_review' ELSE w.pending_reason END"
 )
 _WITHDRAWAL_ANSWER: Final = key_id("withdrawal_answer", "shop_id", "withdrawal_id")
-# The reason for waiting that the shop of a withdrawal `w` receives.
-_REPORTED_REASON = (
-    "CASE WHEN (w.pending_reason, w.over_limit) = ('over_limit', 'password_changed')"
-    " THEN 'under_review' ELSE w.pending_reason END"
-)
 _WITHDRAWAL_ANSWER_OF_W: Final = key_id("withdrawal_answer", "w.shop_id", "w.withdrawal_id")
 
 _ORDER_FUNDED: Final = derived_id("'order_funded'", "coalesce(c.combined_with, c.match_id, c.credit_id)")

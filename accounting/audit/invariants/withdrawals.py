@@ -97,10 +97,13 @@ _REVIEWS_WERE_APPROVED = f"""
                 OR r.verdict IS DISTINCT FROM CASE w.state WHEN 'rejected' THEN 'reject' ELSE 'approve' END
                 OR {is_same_person("r.proposed_by", "r.decided_by")} END AS broken
     FROM withdrawals AS w LEFT JOIN withdrawal_reviews AS r ON r.payout_id = w.payout_id
+    LEFT JOIN postings AS repaid
+        ON repaid.cause_id = w.payout_id AND repaid.kind = '{PostingKind.DEBT_REPAID}'
     -- A cooling-off alone needs no review, unless the withdrawal was rejected or a review was begun.
     WHERE (w.over_limit IS NOT NULL AND NOT (w.state = 'pending' AND w.pending_reason = 'cooling_off')
            OR w.state = 'rejected' AND w.pending_reason IS NOT NULL)
       AND w.reason IS DISTINCT FROM 'unknown_destination'
+      AND (w.reason IS DISTINCT FROM 'insufficient_funds' OR repaid.posting_id IS NULL)
 """
 
 # The incremental audit also reads all attempts, because it reads all destinations.

@@ -48,6 +48,7 @@ from workers.payout.withdrawals.processing import (
     accept,
     cancel,
     emit_cooling_off,
+    find_needed_for_debts,
 )
 from workers.recovery.restore_reconciliation import may_have_been_paid
 from workers.refusals import Refused
@@ -141,6 +142,11 @@ class ApproveWithdrawal(_ReviewWithdrawal):
             raise CommandFailed(
                 f"withdrawal {self.withdrawal} cools off until {pending.until:%Y-%m-%d %H:%M:%S} UTC and"
                 " then continues automatically; it can only be rejected"
+            )
+        if find_needed_for_debts(connection, [pending.withdrawal]):
+            raise CommandFailed(
+                f"cannot approve withdrawal {self.withdrawal}: seller {pending.withdrawal.seller_id} has"
+                " incurred a debt since. Reject it, which pays the debt and makes the rest withdrawable"
             )
         return pending
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from functools import partial
+from typing import Final
 from uuid import UUID
 
 from sqlalchemy import Connection
@@ -29,11 +30,21 @@ from workers.payout.sellers import store as seller_store
 from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import AwaitReview, Reserve, WaitUntil, decide_resumption
 from workers.payout.withdrawals.ids import other_event_ids, payout_id_of, withdrawal_answer_id
-from workers.payout.withdrawals.processing import accept, emit_cooling_off, set_timer
+from workers.payout.withdrawals.processing import (
+    accept,
+    cancel,
+    emit_cooling_off,
+    find_needed_for_debts,
+    set_timer,
+)
 from workers.refusals import Refused
 from workers.runtime.actors import batch_actor
 from workers.runtime.intake import Known, first_difference, refuse_conflicts, take_in
 from workers.runtime.rounds import in_rounds
+
+_NEEDED_FOR_DEBT: Final = Refused(
+    Reason.INSUFFICIENT_FUNDS, "the seller incurred a debt while the withdrawal was pending"
+)
 
 
 @batch_actor(queue=PAYOUT_WITHDRAWAL, message=InboundEvent, name="withdrawal_requested")
@@ -219,8 +230,8 @@ def resume_withdrawals(transactions: Transactions, commands: Sequence[ResumeWith
     """
     Resume withdrawals after their cooling-off or a freeze; a timer that fires early is rescheduled.
 
-    Balance, password and limits were checked at reservation and are not checked again. A withdrawal that
-    cools off while its seller is frozen is accepted, but its transfer is not submitted yet.
+    Password and limits are not checked again, but a withdrawal is rejected if its seller now has a debt. One
+    that cools off while its seller is frozen is accepted, but its transfer is not submitted yet.
     """
     payout_ids = {payout_id for command in commands for payout_id in command.payout_ids}
     with transactions.begin("resume_withdrawals") as work:
@@ -245,4 +256,7 @@ def resume_withdrawals(transactions: Transactions, commands: Sequence[ResumeWith
                     set_timer(work, pending.withdrawal, decision)
                 case AwaitReview():
                     pass
-        accept(work, ready)
+        needed = {one.payout_id: one for one in find_needed_for_debts(work.connection, ready)}
+        for withdrawal in needed.values():
+            cancel(work, withdrawal, _NEEDED_FOR_DEBT)
+        accept(work, [one for one in ready if one.payout_id not in needed])

@@ -2,7 +2,7 @@
 Accept, defer or reject a withdrawal after its password check.
 
 Funds are reserved as soon as the password is verified, even for a pending withdrawal. They cannot be spent
-twice, and resuming needs no second balance check. See docs/decisions.md.
+twice, so resuming checks only for a debt incurred meanwhile. See docs/decisions.md.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -11,6 +11,9 @@ from datetime import timedelta
 from typing import Final
 from uuid import UUID
 
+from sqlalchemy import Connection
+
+from accounting.journal.debts import lock_standing_debts
 from accounting.journal.netting import repay_from_payouts
 from accounting.journal.postings import SellerCurrency, lock_available
 from accounting.journal.unit_of_work import UnitOfWork, milliseconds_until
@@ -183,6 +186,27 @@ def accept(work: UnitOfWork, accepted: Sequence[store.Withdrawal]) -> None:
     for withdrawal in accepted:
         work.emit(_answer_id(withdrawal), withdrawal.shop_id, WithdrawalAccepted(**_facts(withdrawal)))
     work.command_for_each(PAYOUT_BANK, payout_ids, lambda ids: SubmitTransfer(payout_ids=ids))
+
+
+def find_needed_for_debts(
+    connection: Connection, pending: Sequence[store.Withdrawal]
+) -> list[store.Withdrawal]:
+    """
+    Return the locked pending withdrawals whose funds must pay a debt that arose during their wait.
+
+    One that the bank may have paid before a data loss is left out, since its funds may be gone.
+    """
+    debts = lock_standing_debts(connection, map(balance_key, pending)) if pending else {}
+    if not any(debts.values()) or may_have_lost_data(connection):
+        return []
+    unsent = set(store.find_requested_after_data_loss(connection, [one.payout_id for one in pending]))
+    needed: list[store.Withdrawal] = []
+    for withdrawal in pending:
+        key = balance_key(withdrawal)
+        if withdrawal.payout_id in unsent and debts.get(key, 0) > 0:
+            debts[key] -= withdrawal.amount_minor
+            needed.append(withdrawal)
+    return needed
 
 
 def pend(work: UnitOfWork, waiting: Sequence[tuple[store.Withdrawal, Pend]]) -> None:

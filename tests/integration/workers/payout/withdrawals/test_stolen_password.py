@@ -7,8 +7,8 @@ import pytest
 
 from accounting.audit.run import run_audit
 from holdfast.cli import app as cli
-from infra.messaging.queue_progress import NEVER
 from infra.postgres.deployment import ensure_day_length
+from infra.rabbitmq.topology import PAYOUT_SELLER
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     ACCEPTED,
     COOLING_OFF,
@@ -28,7 +28,6 @@ from workers.payout.transfers.handlers import submit_transfers
 from workers.query.status import find_withdrawal_statuses
 from workers.recovery.decisions import compare_transfers
 from workers.recovery.store import find_known_transfers
-from workers.relay.deferred_work import resume_commands
 from workers.relay.reconciler import sweep
 
 UNDER_REVIEW = ("withdrawal.pending", "under_review")
@@ -250,14 +249,8 @@ def test_removal_racing_the_end_of_the_cooling_off_either_pays_or_gives_back(har
 
 def test_an_enrolment_does_not_overtake_an_earlier_password_change(harness, platform):
     seller, new = harness.a_seller(platform), "a new and long password"
-    caught_up, harness.processed_until = harness.processed_until, NEVER
-    try:
+    with harness.backlog(PAYOUT_SELLER):
         change = platform.changes_password(seller, old=PASSWORD, new=new)
         assert harness.send_seller_requests(change) == []
         assert harness.send_seller_requests(platform.enrols(seller, password=new, destination_id="new")) == []
-    finally:
-        harness.processed_until = caught_up
-    harness.execute("INSERT INTO queue_progress VALUES ('payout.seller', clock_timestamp())")
-    resume_commands(harness.transactions)
-    harness.run()
     assert [event.type for event in harness.emitted] == ["seller.accepted", "seller.accepted"]

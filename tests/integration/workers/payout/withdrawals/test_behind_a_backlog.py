@@ -1,0 +1,213 @@
+"""Releases and withdrawals wait for earlier events in a queue that is behind, and those take effect first."""
+
+import pytest
+
+from accounting.audit.run import run_audit
+from holdfast.cli import app as cli
+from infra.postgres.deployment import ensure_day_length
+from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYMENT_BANK, PAYOUT_SELLER
+from tests.integration.workers.payout.withdrawals.withdrawal_support import (
+    ACCEPTED,
+    COOLING_OFF,
+    NEW_PASSWORD,
+    OVER_LIMIT,
+    let_time_pass,
+    money,
+    set_limits,
+    withdrawal_answers,
+)
+from tests.workflow_support.events import (
+    PASSWORD,
+    bank_credited,
+    bank_debited,
+    credit_data,
+    debit_data,
+    order_data,
+    order_paid,
+    register_signers,
+)
+from tests.workflow_support.harness import DAY_SECONDS
+from workers.query.gauges import read_gauges
+
+INSUFFICIENT_FUNDS = ("withdrawal.rejected", "insufficient_funds")
+
+
+@pytest.fixture(autouse=True)
+def _audit_passes(engine):
+    with engine.begin() as connection:
+        ensure_day_length(connection, DAY_SECONDS)
+    yield
+    with engine.begin() as connection:
+        register_signers(connection)
+    with engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
+        failed = {one.check.name for one in run_audit(connection) if one.violations}
+    # No relay extends the chain here.
+    assert failed <= {"postings_are_chained_in_time"}
+
+
+@pytest.fixture
+def seller(harness, platform):
+    return harness.a_seller(platform)
+
+
+@pytest.fixture
+def order(harness, platform, seller):
+    return harness.released_order(platform.shop, splits={seller: 10_000})
+
+
+@pytest.fixture
+def earlier(request, harness, platform, seller, order):
+    """Return the queue of the named event, and a function that processes it."""
+    return {
+        "password change": (
+            PAYOUT_SELLER,
+            lambda: harness.send_seller_requests(
+                platform.changes_password(seller, old=PASSWORD, new=NEW_PASSWORD)
+            ),
+        ),
+        "removal": (
+            PAYOUT_SELLER,
+            lambda: harness.send_seller_requests(platform.removes_destination(seller, "d-1")),
+        ),
+        "debit": (PAYMENT_BANK, lambda: harness.send_bank_events(bank_debited(debit_data(order)))),
+    }[request.param]
+
+
+@pytest.fixture
+def review(platform, database_url, monkeypatch):
+    monkeypatch.setenv("HOLDFAST_DATABASE_URL", database_url)
+    return lambda verdict, operator: cli.main(
+        ["withdrawal", verdict, platform.shop, "w", "--why", "checked", "--operator", operator]
+    )
+
+
+def a_due_hold(harness, platform, seller):
+    order = order_data(splits={seller: 10_000})
+    harness.send_orders(order_paid(platform.shop, order))
+    harness.send_bank_events(bank_credited(credit_data(order)))
+    harness.pass_protection(platform.shop, order["order_id"])
+    return order
+
+
+def cool_off(harness, platform, seller, *amounts):
+    """Let withdrawals cool off until their timers are due."""
+    harness.send_seller_requests(platform.changes_password(seller, old=PASSWORD, new=NEW_PASSWORD))
+    harness.send_seller_requests(platform.changes_password(seller, old=NEW_PASSWORD, new=PASSWORD))
+    for amount in amounts:
+        request = platform.withdraws(seller, amount)
+        assert withdrawal_answers(harness.seller_withdraws(request)) == [COOLING_OFF]
+    let_time_pass(harness, seller)
+    harness.emitted.clear()
+
+
+def test_a_release_waits_for_an_earlier_bank_debit(harness, platform, seller):
+    order = a_due_hold(harness, platform, seller)
+    with harness.backlog(PAYMENT_BANK):
+        harness.fire_timers("release_hold")
+        harness.send_bank_events(bank_debited(debit_data(order)))
+    assert harness.value("SELECT state FROM holds WHERE seller_id = :s", s=seller) == "held"
+
+
+def test_the_metric_names_the_queue_that_a_release_waits_for(harness, platform, seller):
+    def awaited():
+        with harness.engine.begin() as connection:
+            gauges = {family.name: family for family in read_gauges(connection)}
+        samples = gauges["holdfast_oldest_deferred_seconds"].samples
+        return [sample.labels["waits_for"] for sample in samples if sample.value > 0]
+
+    a_due_hold(harness, platform, seller)
+    harness.execute("DELETE FROM queue_progress")
+    harness.execute("INSERT INTO queue_progress VALUES (:queue, clock_timestamp())", queue=PAYMENT_BANK)
+    with harness.backlog(ESCROW_DISPUTE):
+        harness.fire_timers("release_hold")
+        assert awaited() == [ESCROW_DISPUTE]
+    assert (awaited(), money(harness, platform, seller)) == ([], (10_000, 0))
+
+
+def test_a_withdrawal_waits_for_an_earlier_enrolment(harness, platform):
+    harness.released_order(platform.shop, splits={"new": 10_000})
+    request = platform.withdraws("new", 4_000)
+    with harness.backlog(PAYOUT_SELLER):
+        harness.seller_withdraws(request)
+        harness.send_seller_requests(platform.enrols("new"))
+    harness.seller_withdraws(request)
+    assert withdrawal_answers(harness.emitted) == [COOLING_OFF]
+
+
+@pytest.mark.parametrize(
+    ("earlier", "reason"),
+    [
+        ("password change", "wrong_password"),
+        ("removal", "unknown_destination"),
+        ("debit", "insufficient_funds"),
+    ],
+    indirect=["earlier"],
+)
+def test_a_withdrawal_waits_for_an_earlier_event(harness, platform, seller, earlier, reason):
+    queue, process = earlier
+    with harness.backlog(queue):
+        harness.seller_withdraws(platform.withdraws(seller, 4_000))
+        process()
+    harness.fire_timers("check_password")
+    assert withdrawal_answers(harness.emitted) == [("withdrawal.rejected", reason)]
+    assert harness.bank.submitted == []
+
+
+@pytest.mark.parametrize(
+    ("earlier", "answer"),
+    [
+        ("password change", ("withdrawal.pending", "under_review")),
+        ("removal", ("withdrawal.rejected", "unknown_destination")),
+        ("debit", INSUFFICIENT_FUNDS),
+    ],
+    indirect=["earlier"],
+)
+def test_the_end_of_a_cooling_off_waits_for_an_earlier_event(harness, platform, seller, earlier, answer):
+    queue, process = earlier
+    cool_off(harness, platform, seller, 4_000)
+    with harness.backlog(queue):
+        harness.fire_timers("resume_withdrawal")
+        process()
+    harness.fire_timers("resume_withdrawal")
+    assert withdrawal_answers(harness.emitted) == [answer]
+    assert harness.bank.submitted == []
+
+
+def test_only_as_many_pending_withdrawals_are_rejected_as_the_debt_needs(harness, platform, seller, order):
+    small = harness.released_order(platform.shop, splits={seller: 2_000})
+    cool_off(harness, platform, seller, 6_000, 6_000)
+    harness.send_bank_events(bank_debited(debit_data(small)))
+    assert sorted(withdrawal_answers(harness.fire_timers("resume_withdrawal"))) == [
+        ACCEPTED,
+        INSUFFICIENT_FUNDS,
+    ]
+    assert money(harness, platform, seller) == (4_000, 6_000)
+
+
+def test_a_debt_does_not_reject_what_the_bank_may_have_paid_before_a_data_loss(
+    harness, platform, seller, order
+):
+    cool_off(harness, platform, seller, 4_000)
+    harness.send_bank_events(bank_debited(debit_data(order)))
+    harness.execute(
+        "INSERT INTO forgotten (forgotten_id, forgotten_until, server)"
+        " VALUES (gen_random_uuid(), clock_timestamp(), '{}')"
+    )
+    emitted = harness.fire_timers("resume_withdrawal")
+    harness.execute("DELETE FROM forgotten")
+    assert withdrawal_answers(emitted) == [ACCEPTED]
+
+
+def test_operators_cannot_approve_a_withdrawal_of_charged_back_money(
+    harness, platform, order, review, capsys
+):
+    seller = order["splits"][0]["seller_id"]
+    set_limits(harness, platform.shop, seller, per_withdrawal=1)
+    request = platform.withdraws(seller, 4_000, withdrawal_id="w")
+    assert withdrawal_answers(harness.seller_withdraws(request)) == [OVER_LIMIT]
+    assert review("approve", "ada") == 0
+    harness.send_bank_events(bank_debited(debit_data(order)))
+    assert review("approve", "grace") == 1
+    assert "has incurred a debt" in capsys.readouterr().err
+    assert [review("reject", operator) for operator in ("ada", "grace")] == [0, 0]
+    assert harness.value("SELECT owed_minor FROM receivables WHERE seller_id = :s", s=seller) == 0
