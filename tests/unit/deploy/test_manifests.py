@@ -9,6 +9,7 @@ import kubernetes_validate
 import pytest
 
 from holdfast.deploy.installation import CONTAINER_CA_FILE
+from infra.rabbitmq.topology import MAX_MESSAGE_BYTES
 from infra.settings import Settings
 from tests.unit.deploy.deployment_files import (
     WRITTEN,
@@ -62,6 +63,10 @@ def test_compose_files_fit_the_compose_schema(tmp_path) -> None:
     command = [sys.executable, "-m", "check_jsonschema", "--builtin-schema", "vendor.compose-spec"]
     done = subprocess.run([*command, *files], capture_output=True, text=True, check=False, timeout=60)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_the_compose_broker_has_the_message_size_limit_that_verify_demands():
+    assert f"-rabbit max_message_size {MAX_MESSAGE_BYTES}\n" in WRITTEN["servers.yaml"]
 
 
 def test_every_kustomization_lists_all_files_of_its_folder() -> None:
