@@ -219,3 +219,28 @@ def test_a_withdrawal_waits_for_an_earlier_bank_debit_and_its_clawback(system):
         shop.wait_for_event("order.unfunded", order_id=order["order_id"])
         wait_until(lambda: not sql(system, "SELECT FROM deferred_commands"), what="the check is sent on")
     shop.wait_for_event("withdrawal.rejected", withdrawal_id=withdrawal, reason="insufficient_funds")
+
+
+def test_every_dispute_lost_in_a_restore_beats_the_release(system):
+    shop = system.a_shop("--funding", "announced")
+    orders = [an_order() for _ in range(3)]
+    lost = [shop.message(shop.event("dispute.opened", dispute_of(order))) for order in orders]
+    since = datetime.now(UTC)
+    with stopped(system, "relay"):
+        shop.publish(shop.message(*[shop.event("order.paid", order) for order in orders], batch=True))
+        held = shop.wait_for_events(lambda event: event.type == "order.held", len(orders))
+        release_at = max(datetime.fromisoformat(event.data["release_at"]) for event in held)
+        with stopped(system, "escrow"):
+            shop.publish(*lost)
+            with closing(pika.BlockingConnection(pika.URLParameters(system.broker_url))) as line:
+                line.channel().queue_purge(ESCROW_DISPUTE)
+            wait_until(lambda: datetime.now(UTC) > release_at, what="the period is over")
+            request = (
+                "INSERT INTO replays (since, reached_at, asked_by, why) VALUES (%s, %s, 'ada', 'restored')"
+            )
+            sql(system, request, since, since)
+    answers = shop.wait_for_events(lambda event: event.type.startswith("dispute."), len(orders))
+    assert {event.type for event in answers} == {"dispute.accepted"}
+    wait_until(
+        lambda: not sql(system, "SELECT FROM replays WHERE state <> 'finished'"), what="the replay ends"
+    )

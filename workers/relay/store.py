@@ -16,7 +16,7 @@ from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.sweep_marks import ALL_TIME, Window, next_window, set_mark
 from workers.escrow.holds.release_conditions_store import AWAITS_DEBIT, IS_BACKED
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING, is_frozen_sql
-from workers.recovery.replay.store import waits_for_replay
+from workers.recovery.replay.store import find_release_limit, waits_for_replay
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ def find_overdue_holds(
     Return releasable holds whose timer is overdue by more than the grace period, oldest first.
 
     Excluded: holds that wait for the bank's credit (which triggers their release) or for their shop's
-    releases without a credit to fall, and holds that were just rescheduled.
+    releases without a credit to fall, holds that a replay has not reached, and those just rescheduled.
     """
     return [
         row.hold_id
@@ -65,6 +65,7 @@ def find_overdue_holds(
                 JOIN shops AS s ON s.shop_id = h.shop_id
                 WHERE h.state = 'held' AND h.release_at > :after AND h.release_at <= :until
                   AND h.release_at < statement_timestamp() - make_interval(secs => :grace)
+                  AND h.release_at <= coalesce(CAST(:reached AS timestamptz), 'infinity')
                   AND (h.rearmed_at IS NULL
                        OR h.rearmed_at < statement_timestamp() - make_interval(secs => :grace)
                        -- Recorded while the clock was ahead; it has since been set back.
@@ -72,7 +73,13 @@ def find_overdue_holds(
                   AND {IS_BACKED} AND NOT (h.awaits_room IS TRUE AND p.funded_at IS NULL)
                 ORDER BY h.release_at LIMIT :limit
             """),
-            {"grace": grace_seconds, "limit": limit, "after": due.after, "until": due.until},
+            {
+                "grace": grace_seconds,
+                "limit": limit,
+                "after": due.after,
+                "until": due.until,
+                "reached": find_release_limit(connection),
+            },
         )
     ]
 

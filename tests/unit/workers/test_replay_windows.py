@@ -16,10 +16,10 @@ from workers.recovery.replay.windows import (
     Kind,
     RequestedWithdrawal,
     RetainedMessage,
+    first_window,
     latest,
     parse_retained,
     split_into_stages,
-    split_into_windows,
 )
 
 SIGNED_AT = 1_795_000_000
@@ -62,7 +62,13 @@ def debit() -> RetainedMessage:
 
 
 def windows(messages):
-    return [window for stage in split_into_stages(messages) for window in split_into_windows(stage)]
+    found = []
+    for stage in split_into_stages(messages):
+        while stage:
+            found.append(first_window(stage))
+            for message in found[-1]:
+                stage.remove(message)
+    return found
 
 
 def test_independent_orders_are_one_window() -> None:
@@ -105,6 +111,13 @@ def test_a_debit_does_not_take_the_money_of_an_earlier_withdrawal() -> None:
     assert windows([withdrawal("s-1"), debit()]) == [[withdrawal("s-1")], [debit()]]
 
 
+def test_a_debit_overtakes_neither_its_order_nor_its_credit() -> None:
+    credit, again = (
+        kept("bank.credited", {"statement_line": line}, event_id=line) for line in ("l-0", "l-2")
+    )
+    assert windows([order("o-1"), credit, debit(), again]) == [[order("o-1"), credit], [debit()], [again]]
+
+
 def test_a_forged_timestamp_does_not_count() -> None:
     forged = kept("order.paid", {"order_id": "o-2"}, **{"webhook-timestamp": str(SIGNED_AT + 3_600)})
     assert latest([order("o-1"), forged], lambda one: one != forged) == datetime.fromtimestamp(SIGNED_AT, UTC)
@@ -114,7 +127,7 @@ def test_withdrawal_names_its_seller_and_signing_time() -> None:
     asked = withdrawal("s-1")
     assert (asked.kind, asked.withdrawals) == (
         Kind.WITHDRAWAL,
-        (RequestedWithdrawal("acme", "s-1", "EUR", 5),),
+        (RequestedWithdrawal("acme", "s-1", "EUR", 5, datetime.fromtimestamp(SIGNED_AT, UTC)),),
     )
     assert latest([asked], lambda _: True) == datetime.fromtimestamp(SIGNED_AT, UTC)
 
@@ -145,7 +158,15 @@ def test_no_external_timestamp_breaks_a_replay(text: str) -> None:
     assert read.signed_at is None or read.signed_at.tzinfo is UTC
 
 
-_SAMPLES = [order("o-1"), order("o-2"), dispute("o-1"), debit(), withdrawal("s-1"), withdrawal("s-2")]
+_SAMPLES = [
+    order("o-1"),
+    order("o-2"),
+    dispute("o-1"),
+    debit(),
+    withdrawal("s-1"),
+    withdrawal("s-2"),
+    kept("seller.enrolled", {"seller_id": "s-1"}),
+]
 
 
 def may_overtake(later, earlier):

@@ -57,8 +57,9 @@ log = structlog.get_logger(__name__)
 
 # The broker times this delay, so clock skew does not affect it.
 _CLOCK_PAUSE = timedelta(seconds=60)
-# Delay before a timer is retried while events lost in a restore are being replayed.
-_REPLAY_PAUSE = timedelta(seconds=5)
+# Delay before a timer is retried while events lost in a restore are being replayed. The replay requests the
+# releases that it needs sooner.
+_REPLAY_PAUSE = timedelta(seconds=30)
 _HELD, _RELEASED = PostingKind.HELD, PostingKind.RELEASED
 _FEE_TAKEN, _DEBT_PAID = PostingKind.FEE_TAKEN, PostingKind.CLAIM_PAID
 

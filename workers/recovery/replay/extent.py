@@ -36,9 +36,12 @@ class Extent:
         Such a message was delayed by retries or a backlog and processed along with much later messages, so it
         was lost with them.
         """
+        with self._engine.connect() as connection:
+            # A full quarantine keeps no record, so an unreadable message may lack one without any loss.
+            has_overflowed = store.find_recorded(connection).counted > 0
         for unknown, _ in self.read_unknown(oldest, end=margin, margin=margin):
-            if unknown:
-                return unknown[0].message.offset
+            if lost := [one for one in unknown if one.events or not has_overflowed]:
+                return lost[0].message.offset
             go_on()
         return margin
 
@@ -70,17 +73,18 @@ class Extent:
                 # Only end-of-stream markers remain, or retention has deleted the messages meanwhile.
                 return
             offset = messages[-1].offset + 1
-            left = self.leave_out_known([parse_retained(message) for message in messages])
+            left = leave_out_known(self._engine, [parse_retained(message) for message in messages])
             old = {one.message.offset: _digest(one) for one in left if one.message.offset < margin}
             with self._engine.connect() as connection:
                 recorded = store.find_recorded_bodies(connection, list(old.values()))
             yield [one for one in left if old.get(one.message.offset) not in recorded], offset
 
-    def leave_out_known(self, messages: Sequence[RetainedMessage]) -> list[RetainedMessage]:
-        """Drop the messages whose events are all in the inbox, so that their answers are not re-published."""
-        with self._engine.connect() as connection:
-            known = store.find_taken_in(connection, [key for one in messages for key in one.events])
-        return [one for one in messages if not one.events or not known.issuperset(one.events)]
+
+def leave_out_known(engine: Engine, messages: Sequence[RetainedMessage]) -> list[RetainedMessage]:
+    """Drop the messages whose events are all in the inbox, so that their answers are not re-published."""
+    with engine.connect() as connection:
+        known = store.find_taken_in(connection, [key for one in messages for key in one.events])
+    return [one for one in messages if not one.events or not known.issuperset(one.events)]
 
 
 def _digest(one: RetainedMessage) -> bytes:

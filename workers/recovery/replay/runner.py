@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 from uuid import UUID
 
 import pika.exceptions
@@ -30,16 +31,17 @@ from ledger.states import ReplayState
 from workers.messages import ReleaseHold
 from workers.recovery.replay import store
 from workers.recovery.replay.coverage import end_loss, request_automatically
-from workers.recovery.replay.extent import Extent
+from workers.recovery.replay.extent import Extent, leave_out_known
 from workers.recovery.replay.lease import LEASE_SECONDS, Lease, ReplayStopped
 from workers.recovery.replay.outcomes import Awaited
 from workers.recovery.replay.store import Progress, Replay
 from workers.recovery.replay.windows import (
     Kind,
+    RequestedWithdrawal,
     RetainedMessage,
+    first_window,
     latest,
     split_into_stages,
-    split_into_windows,
 )
 from workers.runtime.process import WorkerProcess
 
@@ -52,6 +54,8 @@ _PUBLISH_AT_ONCE = 250
 _RELEASE_SECONDS = 30.0
 # A withdrawal of money that is held again waits for the release if the release is due within this time.
 _NEAR = timedelta(minutes=2)
+
+_Replay = Callable[[Sequence[RetainedMessage]], Progress]
 
 
 def replay_next(process: WorkerProcess, stopping: threading.Event) -> bool:
@@ -99,11 +103,12 @@ class _Replaying:
             return
         if self._state() is ReplayState.IN_ORDER:
             self._find_deferred()
-            self._go_through(self._replay_in_order, skips=self._is_put_off)
+            self._go_through(self._replay_stage, skips=self._is_put_off)
             self._lease.write(lambda connection: store.begin_deferred(connection, replay.replay_id))
         if self._state() is ReplayState.DEFERRED:
+            self._put_off.clear()
             self._near_until = time.monotonic() + _NEAR.total_seconds()
-            self._go_through(self._replay_deferred, skips=lambda one: one.kind is not Kind.WITHDRAWAL)
+            self._go_through(self._replay_deferred_stage, skips=lambda one: one.kind is not Kind.WITHDRAWAL)
         self._finish()
 
     def _begin(self) -> bool:
@@ -147,12 +152,7 @@ class _Replaying:
     def _extent(self, reader: KeptReader) -> Extent:
         return Extent(self._process.engine, reader, self._replay.since)
 
-    def _go_through(
-        self,
-        replay_window: Callable[[Sequence[RetainedMessage]], Progress],
-        *,
-        skips: Callable[[RetainedMessage], bool],
-    ) -> None:
+    def _go_through(self, replay_stage: _Replay, *, skips: Callable[[RetainedMessage], bool]) -> None:
         """
         Replay one stage at a time, from the stored offset to the last offset fixed at the start.
 
@@ -164,13 +164,21 @@ class _Replaying:
         first, end = replay.next_offset or 0, 0 if replay.last_offset is None else replay.last_offset + 1
         for unknown, next_offset in extent.read_unknown(first, end=end, margin=extent.find_margin()):
             for stage in split_into_stages(one for one in unknown if not skips(one)):
-                done = Progress(next_offset=stage[-1].message.offset + 1)
-                for window in split_into_windows(stage):
-                    # Workers may have processed a copy meanwhile, from an earlier window or their backlog.
-                    if left := extent.leave_out_known([one for one in window if not skips(one)]):
-                        done = done.plus(replay_window(left))
+                done = replace(replay_stage(stage), next_offset=stage[-1].message.offset + 1)
                 self._advance(replace(done, reached_at=latest(stage, self._is_authentic)))
             self._advance(Progress(next_offset=next_offset))
+
+    def _in_windows(self, stage: Sequence[RetainedMessage], replay_window: _Replay) -> Progress:
+        """Replay a stage's messages, dropping before each window those that no longer need one."""
+        done, left = Progress(), list(stage)
+        while left := leave_out_known(
+            self._process.engine, [one for one in left if not self._is_put_off(one)]
+        ):
+            window = first_window(left)
+            done = done.plus(replay_window(window))
+            replayed = {one.message.offset for one in window}
+            left = [one for one in left if one.message.offset not in replayed]
+        return done
 
     def _find_deferred(self) -> None:
         """On taking over a replay, find the sellers with deferred withdrawals, to defer their later ones."""
@@ -193,9 +201,18 @@ class _Replaying:
         """Return whether a message has only withdrawals that wait behind their sellers' deferred ones."""
         return bool(message.withdrawals) and self._put_off.issuperset(_sellers([message]))
 
-    def _replay_in_order(self, window: Sequence[RetainedMessage]) -> Progress:
+    def _replay_stage(self, stage: Sequence[RetainedMessage]) -> Progress:
+        """Replay a stage of the first pass."""
+        # The holds that fall due during the stage: its earlier withdrawals must not take their money.
+        coming: list[UUID] = []
+        if (sellers := _sellers(stage)) and (until := latest(stage, self._is_authentic)):
+            with self._process.engine.connect() as connection:
+                coming = store.find_coming_holds(connection, sellers, until=until)
+        return self._in_windows(stage, partial(self._replay_in_order, coming=coming))
+
+    def _replay_in_order(self, window: Sequence[RetainedMessage], *, coming: Sequence[UUID]) -> Progress:
         kind = window[0].kind
-        if kind in {Kind.INFLOW, Kind.FACT}:
+        if kind not in {Kind.DISPUTE_OR_REFUND, Kind.WITHDRAWAL}:
             return self._publish(window)
         # The outcome depends on the holds released by that time, so release those first.
         self._advance(Progress(reached_at=latest(window, self._is_authentic)))
@@ -207,15 +224,24 @@ class _Replaying:
             )
             return self._publish(window)
         sellers = _sellers(window)
-        withdrawals = [one for message in window for one in message.withdrawals]
+        withdrawals = _withdrawals(window)
         with self._process.engine.connect() as connection:
             # A release waits for the queues of disputes and bank events, so ask only where it matters.
-            short = store.find_sellers_needing_release(connection, withdrawals) - self._put_off
+            short = store.find_sellers_needing_release(connection, withdrawals, coming=coming) - self._put_off
         self._release(lambda connection: store.find_due_holds(connection, sellers=sorted(short)))
-        covered = self._find_covered(window)
+        covered = self._find_covered(window, coming=coming)
         self._put_off.update(set(sellers) - set(_sellers(covered)))
         # Withdrawals behind a deferred one are deferred too, to keep each seller's order of arrival.
         return self._publish([one for one in covered if self._put_off.isdisjoint(_sellers([one]))])
+
+    def _replay_deferred_stage(self, stage: Sequence[RetainedMessage]) -> Progress:
+        """Replay a stage of the second pass; withdrawals that nothing can cover take no window."""
+        with self._process.engine.connect() as connection:
+            possible = set(store.find_possible(connection, _withdrawals(stage)))
+        done = self._in_windows(
+            [one for one in stage if possible.issuperset(one.withdrawals)], self._replay_deferred
+        )
+        return done.plus(_withhold([one for one in stage if not possible.issuperset(one.withdrawals)]))
 
     def _replay_deferred(self, window: Sequence[RetainedMessage]) -> Progress:
         """
@@ -231,26 +257,25 @@ class _Replaying:
             missing = [withdrawal for withdrawal in withdrawals if withdrawal not in covered]
             return not store.have_money_soon(connection, missing, within=_NEAR)
 
-        withdrawals = [withdrawal for one in window for withdrawal in one.withdrawals]
+        withdrawals = _withdrawals(window)
         # One deadline for the whole pass, so that a withdrawal that is never covered cannot delay every later
         # one.
         self._wait(nothing_comes, seconds=self._near_until - time.monotonic())
         covered = self._find_covered(window)
-        withheld = [one for one in window if one not in covered]
-        for one in withheld:
-            log.warning("replay_withholds_withdrawal", events=[id_ for _, id_ in one.events])
-        return replace(self._publish(covered), withheld=len(withheld))
+        return self._publish(covered).plus(_withhold([one for one in window if one not in covered]))
 
-    def _find_covered(self, window: Sequence[RetainedMessage]) -> list[RetainedMessage]:
+    def _find_covered(
+        self, window: Sequence[RetainedMessage], *, coming: Sequence[UUID] = ()
+    ) -> list[RetainedMessage]:
         """Return the messages whose withdrawals are covered by withdrawable money now."""
         with self._process.engine.connect() as connection:
-            covered = store.find_covered(
-                connection, [withdrawal for one in window for withdrawal in one.withdrawals]
-            )
+            covered = store.find_covered(connection, _withdrawals(window), coming=coming)
         return [one for one in window if covered.issuperset(one.withdrawals)]
 
     def _publish(self, window: Sequence[RetainedMessage]) -> Progress:
         """Re-publish a batch of messages, and wait until each has been processed or has failed."""
+        if not window:
+            return Progress()
         with self._process.engine.connect() as connection:
             awaited = Awaited(connection, window)
         failpoint("replay: before publish")
@@ -261,6 +286,7 @@ class _Replaying:
         sent_at = time.monotonic()
         while (not_taken := self._look(awaited)) is None:
             self._pause(since=sent_at)
+        log.info("replay_window_done", messages=len(window), seconds=round(time.monotonic() - sent_at, 1))
         return Progress(published=len(window), not_taken=not_taken)
 
     def _send(self, messages: Sequence[Outgoing]) -> None:
@@ -361,4 +387,14 @@ def _named(window: Sequence[RetainedMessage], field: str) -> list[tuple[str, str
 
 
 def _sellers(window: Sequence[RetainedMessage]) -> list[tuple[str, str]]:
-    return [(withdrawal.shop_id, withdrawal.seller_id) for one in window for withdrawal in one.withdrawals]
+    return [(withdrawal.shop_id, withdrawal.seller_id) for withdrawal in _withdrawals(window)]
+
+
+def _withdrawals(window: Sequence[RetainedMessage]) -> list[RequestedWithdrawal]:
+    return [withdrawal for one in window for withdrawal in one.withdrawals]
+
+
+def _withhold(messages: Sequence[RetainedMessage]) -> Progress:
+    for one in messages:
+        log.warning("replay_withholds_withdrawal", events=[id_ for _, id_ in one.events])
+    return Progress(withheld=len(messages))

@@ -171,7 +171,8 @@ def advance_replay(connection: Connection, replay_id: int, progress: Progress) -
         text("""
             UPDATE replays SET next_offset = coalesce(:next, next_offset), published = published + :published,
                    not_taken = not_taken + :not_taken, withheld = withheld + :withheld,
-                   reached_at = greatest(reached_at, least(CAST(:reached AS timestamptz), asked_at))
+                   -- `least` ignores a null, which would lift the limit altogether.
+                   reached_at = greatest(reached_at, least(coalesce(:reached, reached_at), asked_at))
             WHERE replay_id = :id
         """),
         {
@@ -314,7 +315,8 @@ _RELEASABLE = f"""
 
 _GIVEN = """
     unnest(CAST(:shops AS text[]), CAST(:sellers AS text[]), CAST(:currencies AS text[]),
-           CAST(:amounts AS numeric[])) WITH ORDINALITY AS g (shop_id, seller_id, currency, amount, place)
+           CAST(:amounts AS numeric[]), CAST(:times AS timestamptz[]))
+        WITH ORDINALITY AS g (shop_id, seller_id, currency, amount, signed_at, place)
 """
 
 
@@ -359,7 +361,9 @@ def have_money_soon(
     the replay was requested is not held yet, or if a credit waits to be matched with its order. A withdrawal
     that exceeds all of these together does not wait.
     """
-    withdrawals = _find_possible(connection, withdrawals)
+    withdrawals = find_possible(connection, withdrawals)
+    if not withdrawals:
+        return False
     return bool(
         connection.execute(
             text(f"""
@@ -379,57 +383,100 @@ def have_money_soon(
             """),
             {"within": within, **_given(withdrawals)},
         ).scalar_one()
-    ) or bool(withdrawals and find_matchable_credits(connection, grace_seconds=0, limit=1))
+    ) or bool(find_matchable_credits(connection, grace_seconds=0, limit=1))
 
 
-def _find_possible(
+def find_possible(
     connection: Connection, withdrawals: Sequence[RequestedWithdrawal]
 ) -> list[RequestedWithdrawal]:
     """Return the withdrawals that would be covered if all current and pending holds were released."""
+    if not withdrawals:
+        return []
     return [
         withdrawals[row.place - 1]
         for row in connection.execute(
             text(f"""
-                SELECT g.place
-                FROM {_GIVEN} LEFT JOIN available_balances AS b USING (shop_id, seller_id, currency)
-                WHERE g.amount <= coalesce(b.available_minor, 0)
-                    + coalesce((
-                        SELECT sum(h.amount_minor - h.refunded_minor) FROM holds AS h
-                        WHERE h.state = 'held'
-                          AND (h.shop_id, h.seller_id, h.currency) = (g.shop_id, g.seller_id, g.currency)), 0)
-                    + coalesce((
-                        SELECT sum(p.amount_minor) FROM payments AS p
-                        WHERE p.state = 'received' AND (p.shop_id, p.currency) = (g.shop_id, g.currency)
-                          AND p.received_at >= (SELECT min(asked_at) FROM replays WHERE state <> 'finished')
-                          AND NOT EXISTS (SELECT FROM holds AS h WHERE h.payment_id = p.payment_id)), 0)
+                WITH given AS (SELECT * FROM {_GIVEN}), held AS MATERIALIZED (
+                    SELECT shop_id, seller_id, currency, sum(amount_minor - refunded_minor) AS minor
+                    FROM holds
+                    WHERE state = 'held' AND (shop_id, seller_id) IN (SELECT shop_id, seller_id FROM given)
+                    GROUP BY shop_id, seller_id, currency
+                ), unheld AS MATERIALIZED (
+                    SELECT shop_id, currency, sum(amount_minor) AS minor FROM payments AS p
+                    WHERE state = 'received'
+                      AND received_at >= (SELECT min(asked_at) FROM replays WHERE state <> 'finished')
+                      AND NOT EXISTS (SELECT FROM holds AS h WHERE h.payment_id = p.payment_id)
+                    GROUP BY shop_id, currency
+                )
+                SELECT place FROM given
+                LEFT JOIN available_balances AS b USING (shop_id, seller_id, currency)
+                LEFT JOIN held USING (shop_id, seller_id, currency)
+                LEFT JOIN unheld USING (shop_id, currency)
+                WHERE amount <= coalesce(b.available_minor, 0) + coalesce(held.minor, 0)
+                                + coalesce(unheld.minor, 0)
             """),
             _given(withdrawals),
         )
     ]
 
 
+def find_coming_holds(
+    connection: Connection, sellers: Sequence[tuple[str, str]], *, until: datetime
+) -> list[UUID]:
+    """Return these sellers' holds that the replay has not reached yet, and that are due by `until`."""
+    return list(
+        connection.scalars(
+            text("""
+                SELECT hold_id FROM holds
+                WHERE state = 'held' AND release_at <= :until
+                  AND release_at > (SELECT reached_at FROM replays WHERE state = 'in_order')
+                  AND (shop_id, seller_id) IN (
+                      SELECT * FROM unnest(CAST(:shops AS text[]), CAST(:sellers AS text[])))
+            """),
+            {
+                "until": until,
+                "shops": [shop for shop, _ in sellers],
+                "sellers": [seller for _, seller in sellers],
+            },
+        )
+    )
+
+
 def find_covered(
-    connection: Connection, withdrawals: Sequence[RequestedWithdrawal]
+    connection: Connection, withdrawals: Sequence[RequestedWithdrawal], *, coming: Sequence[UUID] = ()
 ) -> set[RequestedWithdrawal]:
-    """Return the withdrawals of which the whole amount is withdrawable."""
+    """
+    Return the withdrawals of which the whole amount is withdrawable.
+
+    Money from one of the `coming` holds counts only for withdrawals that were signed once it was due.
+    """
     return {
         withdrawals[row.place - 1]
         for row in connection.execute(
             text(f"""
+                WITH released AS MATERIALIZED (
+                    SELECT h.* FROM unnest(CAST(:coming AS uuid[])) AS given (hold_id)
+                    JOIN holds AS h USING (hold_id) WHERE h.state = 'released'
+                )
                 SELECT g.place FROM {_GIVEN} JOIN available_balances AS b USING (shop_id, seller_id, currency)
-                WHERE b.available_minor >= g.amount
+                WHERE b.available_minor >= g.amount + (
+                    SELECT coalesce(sum(h.amount_minor - h.refunded_minor - h.fee_minor), 0)
+                    FROM released AS h
+                    WHERE (h.shop_id, h.seller_id, h.currency) = (g.shop_id, g.seller_id, g.currency)
+                      AND h.release_at > g.signed_at)
             """),
-            _given(withdrawals),
+            {"coming": list(coming), **_given(withdrawals)},
         )
     }
 
 
 def find_sellers_needing_release(
-    connection: Connection, withdrawals: Sequence[RequestedWithdrawal]
+    connection: Connection, withdrawals: Sequence[RequestedWithdrawal], *, coming: Sequence[UUID] = ()
 ) -> set[tuple[str, str]]:
     """Return the (shop, seller) keys for whom releasing holds could change these withdrawals' outcomes."""
     counts = Counter((one.shop_id, one.seller_id) for one in withdrawals)
-    short = set(_find_possible(connection, withdrawals)) - find_covered(connection, withdrawals)
+    covered = find_covered(connection, withdrawals, coming=coming)
+    short = find_possible(connection, [one for one in withdrawals if one not in covered])
     # Several withdrawals of one seller may each be covered, but not together.
     several = {seller for seller, count in counts.items() if count > 1}
     return {*several, *((one.shop_id, one.seller_id) for one in short)}
@@ -441,6 +488,7 @@ def _given(withdrawals: Sequence[RequestedWithdrawal]) -> dict[str, object]:
         "sellers": [withdrawal.seller_id for withdrawal in withdrawals],
         "currencies": [withdrawal.currency for withdrawal in withdrawals],
         "amounts": [withdrawal.amount_minor for withdrawal in withdrawals],
+        "times": [withdrawal.signed_at for withdrawal in withdrawals],
     }
 
 

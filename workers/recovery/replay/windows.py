@@ -16,11 +16,13 @@ from infra.messaging.inbox import inbox_source
 from infra.rabbitmq.kept_inbound import KeptMessage
 from ledger.ids import SellerId, ShopId
 from schemas.bank_credited import BankCredited
+from schemas.bank_debited import BankDebited
 from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
 from schemas.envelope import TIMESTAMP_HEADER, Envelope, MalformedMessage, parse_message
 from schemas.fields import EXTERNAL_ID_PATTERN, unanchored
 from schemas.order_paid import OrderPaid
 from schemas.order_updates import OrderCancelled
+from schemas.provider_settled import ProviderSettled
 from schemas.withdrawal_requested import WithdrawalRequested
 
 _EXTERNAL_ID = re.compile(unanchored(EXTERNAL_ID_PATTERN) + r"\Z")
@@ -35,6 +37,8 @@ class Kind(Enum):
     """The outcome does not depend on releases, and the message cannot make a withdrawal fail."""
     FACT = "fact"
     """The outcome does not depend on releases, but the message may affect a withdrawal."""
+    DEBIT_OR_SETTLEMENT = "debit_or_settlement"
+    """The outcome depends on the orders and credits before it, and later credits' outcomes on it."""
     DISPUTE_OR_REFUND = "recourse"
     """The outcome depends on whether a hold had been released."""
     WITHDRAWAL = "withdrawal"
@@ -44,18 +48,21 @@ class Kind(Enum):
 _KINDS = {
     OrderPaid.TYPE: Kind.INFLOW,
     BankCredited.TYPE: Kind.INFLOW,
+    BankDebited.TYPE: Kind.DEBIT_OR_SETTLEMENT,
+    ProviderSettled.TYPE: Kind.DEBIT_OR_SETTLEMENT,
     DisputeOpened.TYPE: Kind.DISPUTE_OR_REFUND,
     DisputeResolved.TYPE: Kind.DISPUTE_OR_REFUND,
     RefundRequested.TYPE: Kind.DISPUTE_OR_REFUND,
     OrderCancelled.TYPE: Kind.DISPUTE_OR_REFUND,
     WithdrawalRequested.TYPE: Kind.WITHDRAWAL,
 }
-# For each kind, the kinds that may not follow it in the same stage.
-_ENDS_A_STAGE_AFTER = {
-    Kind.INFLOW: {Kind.DISPUTE_OR_REFUND},
-    Kind.FACT: {Kind.DISPUTE_OR_REFUND},
-    Kind.WITHDRAWAL: {Kind.DISPUTE_OR_REFUND, Kind.FACT},
-    Kind.DISPUTE_OR_REFUND: set(Kind),
+# For each kind, the kinds that may follow it in the same stage.
+_MAY_FOLLOW: dict[Kind, set[Kind]] = {
+    Kind.INFLOW: {Kind.INFLOW, Kind.FACT, Kind.WITHDRAWAL},
+    Kind.FACT: {Kind.INFLOW, Kind.FACT, Kind.WITHDRAWAL},
+    Kind.WITHDRAWAL: {Kind.INFLOW, Kind.WITHDRAWAL},
+    Kind.DEBIT_OR_SETTLEMENT: {Kind.DEBIT_OR_SETTLEMENT},
+    Kind.DISPUTE_OR_REFUND: set(),
 }
 
 
@@ -67,6 +74,7 @@ class RequestedWithdrawal:
     seller_id: SellerId
     currency: str
     amount_minor: int
+    signed_at: datetime | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,13 +96,14 @@ def parse_retained(message: KeptMessage) -> RetainedMessage:
         envelopes = parse_message(delivery.body, delivery.content_type)
     except MalformedMessage:
         return RetainedMessage(message, Kind.INFLOW, (), frozenset(), (), None)
+    signed_at = _signed_at(delivery.headers.get(TIMESTAMP_HEADER))
     return RetainedMessage(
         message,
         _KINDS.get(envelopes[0].type, Kind.FACT),
         tuple((inbox_source(envelope.source, envelope.type), envelope.id) for envelope in envelopes),
         frozenset(subject for envelope in envelopes for subject in _subjects(envelope)),
-        tuple(withdrawal for envelope in envelopes for withdrawal in _withdrawals(envelope)),
-        _signed_at(delivery.headers.get(TIMESTAMP_HEADER)),
+        tuple(withdrawal for envelope in envelopes for withdrawal in _withdrawals(envelope, signed_at)),
+        signed_at,
     )
 
 
@@ -105,35 +114,30 @@ def split_into_stages(messages: Iterable[RetainedMessage]) -> Iterator[list[Reta
     A dispute or refund is a stage of its own, because it must find the holds as they were at its time.
     """
     stage: list[RetainedMessage] = []
-    ends_at: set[Kind] = set()
+    allowed = set(Kind)
     for message in messages:
-        if message.kind in ends_at:
+        if message.kind not in allowed:
             yield stage
-            stage, ends_at = [], set()
+            stage, allowed = [], set(Kind)
         stage.append(message)
-        ends_at |= _ENDS_A_STAGE_AFTER[message.kind]
+        allowed &= _MAY_FOLLOW[message.kind]
     if stage:
         yield stage
 
 
-def split_into_windows(stage: Sequence[RetainedMessage]) -> list[list[RetainedMessage]]:
-    """Return a stage's windows, with its withdrawals last; messages about one subject keep their order."""
-    withdrawals = [one for one in stage if one.kind is Kind.WITHDRAWAL]
-    others = [one for one in stage if one.kind is not Kind.WITHDRAWAL]
-    return [*_separate_subjects(others), *_separate_subjects(withdrawals)]
+def first_window(stage: Sequence[RetainedMessage]) -> list[RetainedMessage]:
+    """
+    Return the messages of a stage that may be processed next.
 
-
-def _separate_subjects(messages: Iterable[RetainedMessage]) -> list[list[RetainedMessage]]:
-    """Put each message into the first window after those that hold one of its subjects."""
-    windows: list[list[RetainedMessage]] = []
-    free_from: dict[tuple[str, ...], int] = {}
-    for message in messages:
-        position = max((free_from.get(subject, 0) for subject in message.subjects), default=0)
-        if position == len(windows):
-            windows.append([])
-        windows[position].append(message)
-        free_from |= dict.fromkeys(message.subjects, position + 1)
-    return windows
+    Withdrawals come last, and messages about one subject keep their order.
+    """
+    window: list[RetainedMessage] = []
+    earlier: set[tuple[str, ...]] = set()
+    for message in [one for one in stage if one.kind is not Kind.WITHDRAWAL] or stage:
+        if earlier.isdisjoint(message.subjects):
+            window.append(message)
+        earlier |= message.subjects
+    return window
 
 
 def latest(
@@ -159,14 +163,14 @@ def _subjects(envelope: Envelope) -> Iterable[tuple[str, ...]]:
                     yield ("seller_id", envelope.source, seller_id)
 
 
-def _withdrawals(envelope: Envelope) -> Iterable[RequestedWithdrawal]:
+def _withdrawals(envelope: Envelope, signed_at: datetime | None) -> Iterable[RequestedWithdrawal]:
     data = envelope.data
     if envelope.type != WithdrawalRequested.TYPE or not isinstance(data, dict):
         return
     seller, currency, amount = data.get("seller_id"), data.get("currency"), data.get("amount")
     # A boolean is an int in Python, and no amount.
     if _is_id(seller) and _is_id(currency) and isinstance(amount, int) and not isinstance(amount, bool):
-        yield RequestedWithdrawal(ShopId(envelope.sender[1]), SellerId(seller), currency, amount)
+        yield RequestedWithdrawal(ShopId(envelope.sender[1]), SellerId(seller), currency, amount, signed_at)
 
 
 def _is_id(value: object) -> TypeGuard[str]:

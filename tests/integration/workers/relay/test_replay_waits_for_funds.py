@@ -4,7 +4,15 @@ from datetime import timedelta
 
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
 from tests.workflow_support.harness import Harness
-from workers.recovery.replay.store import find_covered, have_money_soon
+from workers.recovery.replay.store import (
+    ask_for_replay,
+    begin_replay,
+    find_coming_holds,
+    find_covered,
+    find_newest_replay,
+    give_up_replay,
+    have_money_soon,
+)
 from workers.recovery.replay.windows import RequestedWithdrawal
 
 
@@ -39,3 +47,24 @@ def test_a_hold_that_waits_for_the_exposure_limit_is_not_waited_for(harness: Har
     assert comes()
     harness.execute("UPDATE holds SET awaits_room = true WHERE shop_id = :shop", shop=shop)
     assert not comes()
+
+
+def test_a_withdrawal_is_not_covered_by_a_release_that_came_after_it(harness):
+    """It was rejected then, and a later refund or chargeback may have used the money."""
+    shop, order, second = harness.a_shop(), order_data(splits={"s-1": 10_000}), timedelta(seconds=1)
+    harness.send_orders(order_paid(shop, order))
+    harness.send_bank_events(bank_credited(credit_data(order)))
+    harness.pass_protection(shop, order["order_id"])
+    due = harness.value("SELECT release_at FROM holds WHERE shop_id = :shop", shop=shop)
+    with harness.engine.begin() as connection:
+        ask_for_replay(connection, since=due - 2 * second, asked_by="ada", why="restored")
+        replay_id = find_newest_replay(connection).replay_id
+        begin_replay(connection, replay_id, first_offset=0, last_offset=0, is_complete=True)
+        coming = find_coming_holds(connection, [(shop, "s-1")], until=due + second)
+        give_up_replay(connection)
+    harness.fire_timers("release_hold")
+    before, after = (
+        RequestedWithdrawal(shop, "s-1", "CNY", 10_000, at) for at in (due - second, due + second)
+    )
+    with harness.engine.connect() as connection:
+        assert find_covered(connection, [before, after], coming=coming) == {after}

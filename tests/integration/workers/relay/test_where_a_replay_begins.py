@@ -205,11 +205,10 @@ def test_an_unreadable_message_is_replayed_if_its_quarantine_record_was_lost(sit
 
 
 @pytest.mark.parametrize("is_forged", [False, True])
-def test_only_an_authentic_timestamp_lets_releases_advance(site, is_forged):
-    shop = fresh("shop")
+def test_only_an_authentic_timestamp_lets_releases_advance(site, harness, is_forged):
+    shop = harness.a_shop()
     message = dispute_opened(shop, order_data(), dispute_id="d-1").message
     with site.engine.begin() as connection:
-        connection.execute(text("INSERT INTO shops (shop_id) VALUES (:shop)"), {"shop": shop})
         register_signers(connection)
     headers = {
         "webhook-id": message.webhook_id,
@@ -316,3 +315,11 @@ def test_a_lease_is_renewed_in_the_background_and_never_for_long(site: Site) -> 
 
     with Lease(site.engine, replay.replay_id, held_until):
         assert eventually(seconds_left) <= 5
+
+
+def test_progress_without_a_time_leaves_the_release_limit(site):
+    ask(site)
+    with site.engine.begin() as connection:
+        replay = replays.find_newest_replay(connection)
+        replays.advance_replay(connection, replay.replay_id, replays.Progress(next_offset=7))
+        assert replays.find_release_limit(connection) == replay.since

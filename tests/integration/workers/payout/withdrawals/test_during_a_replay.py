@@ -9,7 +9,7 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     money,
     withdrawal_answers,
 )
-from tests.workflow_support.events import order_data, order_paid
+from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
 from workers.recovery.replay.store import (
     ask_for_replay,
     find_not_taken_in,
@@ -88,6 +88,21 @@ def test_the_overdue_scan_leaves_withdrawals_that_wait_for_the_replay(harness, p
 
     begin_replay(harness)
     harness.seller_withdraws(platform.withdraws(seller, 7_000))
+    assert overdue() == 0
+    end_replay(harness)
+    assert overdue() == 1
+    harness.run()
+
+
+def test_the_overdue_scan_leaves_holds_that_the_replay_has_not_reached(harness, platform, seller):
+    def overdue():
+        return sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _queue: 0)["overdue_holds"]
+
+    order = order_data(splits={seller: 5_000})
+    harness.send_orders(order_paid(platform.shop, order))
+    harness.send_bank_events(bank_credited(credit_data(order)))
+    begin_replay(harness)
+    harness.pass_protection(platform.shop, order["order_id"])
     assert overdue() == 0
     end_replay(harness)
     assert overdue() == 1
