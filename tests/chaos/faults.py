@@ -19,6 +19,7 @@ _BANK_SECONDS = 120
 _COMMIT_SECONDS = 30.0
 _HOLDS_SECONDS = 180.0
 _MERCY = 5
+_LAGGING_FAILOVER = "PostgreSQL killed, a standby that lagged promoted"
 
 Tell = Callable[[str], None]
 
@@ -34,12 +35,13 @@ class Faults:
         self._draw = draw
         self._note = note
         self._tell = tell
+        self._loses_data = False
         self.all: dict[str, Callable[[], None]] = {
             "PostgreSQL killed with -9": self._kill_database,
             "PostgreSQL read-only": self._refuse_writes,
             "PostgreSQL frozen": self._freeze_database,
             "PostgreSQL killed, its synchronous standby promoted": self._fail_over,
-            "PostgreSQL killed, a standby that lagged promoted": self._fail_over_lagging,
+            _LAGGING_FAILOVER: self._fail_over_lagging,
             "a broker node killed with -9": self._kill_node,
             "a broker node stopped": self._stop_node,
             "a broker node partitioned away": self._partition_node,
@@ -57,6 +59,7 @@ class Faults:
     def inflict(self, stopping: threading.Event, *, only: Sequence[str] = ()) -> None:
         """Go through the faults in a drawn order, again and again."""
         names = sorted(only or self.all)
+        self._loses_data = _LAGGING_FAILOVER in names
         while not stopping.is_set():
             for name in self._draw.sample(names, len(names)):
                 if stopping.is_set():
@@ -144,8 +147,14 @@ class Faults:
     def _kill_broker(self) -> None:
         self._world.kills["RabbitMQ node"] += len(self._world.cluster.nodes)
         self._world.cluster.kill()
+        # RabbitMQ confirms messages before its streams are back, and no replay can restore those; see
+        # docs/backup.md. A run without data loss lets the shops publish from the first moment.
+        if self._loses_data:
+            self._world.outside_cable.unplug()
         self._pause(0.5, 1)
         self._world.cluster.start()
+        self._world.wait_for_stream()
+        self._world.outside_cable.plug()
 
     def _cut_commits(self) -> None:
         cable = self._world.database_cable

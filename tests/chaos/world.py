@@ -10,6 +10,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -18,6 +19,9 @@ import psycopg
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.errors import LocalServiceError
 from holdfast.sandbox.rabbitmq import RabbitMQCluster
+from infra.rabbitmq.amqp import CONNECTION_ERRORS
+from infra.rabbitmq.kept_inbound import KeptReader
+from infra.rabbitmq.topology import KEPT_FOR_A_DAY
 from tests.chaos.cables import Address, Cable
 from tests.workflow_support.postgres_pair import Member, PostgresPair, eventually
 from tests.workflow_support.system import DAY_SECONDS, Process, System
@@ -209,6 +213,18 @@ class World:
                 return connection.execute(query, [self._cut_off_at]).fetchone()[0] > 2
 
         eventually(has_marks, "a relay writes marks", poll_seconds=0.5)
+
+    def wait_for_stream(self) -> None:
+        """Wait until every node stores messages in the inbound stream."""
+
+        def stores(url: str) -> bool:
+            with contextlib.suppress(*CONNECTION_ERRORS):
+                KeptReader(url, KEPT_FOR_A_DAY.queue.name).find_end()
+                return True
+            return False
+
+        for node in self.cluster.nodes:
+            eventually(partial(stores, node.url()), "the inbound stream is back", poll_seconds=0.5)
 
     def fail_over_lagging(self) -> None:
         self.fail_over()
