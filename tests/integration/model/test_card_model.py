@@ -174,7 +174,7 @@ class Cards(RuleBasedStateMachine):
             with self.engine.connect() as connection:
                 balance = find_platform_balance(connection, self.shop.id, "CNY")
             assert (self.shop.surplus(), balance.overdrawn_minor) == (0, 0)
-            assert min(balance.fees_minor, balance.left_minor) >= 0
+            assert min(balance.fees_minor, balance.cover_minor) >= 0
         assert self.harness.bank.submitted == []
 
     def teardown(self):
