@@ -104,7 +104,8 @@ class _Replaying:
         if self._state() is ReplayState.IN_ORDER:
             self._find_deferred()
             self._go_through(self._replay_stage, skips=self._is_put_off)
-            self._lease.write(lambda connection: store.begin_deferred(connection, replay.replay_id))
+            if self._put_off:
+                self._lease.write(lambda connection: store.begin_deferred(connection, replay.replay_id))
         if self._state() is ReplayState.DEFERRED:
             self._put_off.clear()
             self._near_until = time.monotonic() + _NEAR.total_seconds()
@@ -164,8 +165,7 @@ class _Replaying:
         first, end = replay.next_offset or 0, 0 if replay.last_offset is None else replay.last_offset + 1
         for unknown, next_offset in extent.read_unknown(first, end=end, margin=extent.find_margin()):
             for stage in split_into_stages(one for one in unknown if not skips(one)):
-                done = replace(replay_stage(stage), next_offset=stage[-1].message.offset + 1)
-                self._advance(replace(done, reached_at=latest(stage, self._is_authentic)))
+                self._advance(replace(replay_stage(stage), next_offset=stage[-1].message.offset + 1))
             self._advance(Progress(next_offset=next_offset))
 
     def _in_windows(self, stage: Sequence[RetainedMessage], replay_window: _Replay) -> Progress:
@@ -224,11 +224,7 @@ class _Replaying:
             )
             return self._publish(window)
         sellers = _sellers(window)
-        withdrawals = _withdrawals(window)
-        with self._process.engine.connect() as connection:
-            # A release waits for the queues of disputes and bank events, so ask only where it matters.
-            short = store.find_sellers_needing_release(connection, withdrawals, coming=coming) - self._put_off
-        self._release(lambda connection: store.find_due_holds(connection, sellers=sorted(short)))
+        self._release_for(_withdrawals(window), coming=coming)
         covered = self._find_covered(window, coming=coming)
         self._put_off.update(set(sellers) - set(_sellers(covered)))
         # Withdrawals behind a deferred one are deferred too, to keep each seller's order of arrival.
@@ -258,6 +254,7 @@ class _Replaying:
             return not store.have_money_soon(connection, missing, within=_NEAR)
 
         withdrawals = _withdrawals(window)
+        self._release_for(withdrawals)
         # One deadline for the whole pass, so that a withdrawal that is never covered cannot delay every later
         # one.
         self._wait(nothing_comes, seconds=self._near_until - time.monotonic())
@@ -306,6 +303,14 @@ class _Replaying:
     def _look(self, awaited: Awaited) -> int | None:
         with self._process.engine.connect() as connection:
             return awaited.look(connection, has_queued=lambda: any(map(self._depth, WORK_QUEUES)))
+
+    def _release_for(
+        self, withdrawals: Sequence[RequestedWithdrawal], *, coming: Sequence[UUID] = ()
+    ) -> None:
+        """Release due holds only where that matters, because a release waits for other queues."""
+        with self._process.engine.connect() as connection:
+            short = store.find_sellers_needing_release(connection, withdrawals, coming=coming) - self._put_off
+        self._release(lambda connection: store.find_due_holds(connection, sellers=sorted(short)))
 
     def _release(self, find: Callable[[Connection], list[UUID]]) -> None:
         """Request the release of the holds that were due at the time the replay has reached."""
