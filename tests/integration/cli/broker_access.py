@@ -11,7 +11,10 @@ import pika
 def channel(broker_url: str) -> Iterator[Any]:
     connection = pika.BlockingConnection(pika.URLParameters(broker_url))
     try:
-        yield connection.channel()
+        opened = connection.channel()
+        # Without confirms, a queue's depth may not count a published message yet.
+        opened.confirm_delivery()
+        yield opened
     finally:
         connection.close()
 

@@ -135,7 +135,6 @@ def test_doctors_advice_restores_a_missing_shop_queue(registered: Holdfast, brok
     assert registered("topology", "apply", "--json").json["new_shop_queues"] == ["events.acme"]
     assert shops()["ok"]
     with channel(broker_url) as open_channel:
-        open_channel.confirm_delivery()
         open_channel.basic_publish("holdfast.events", "acme.order.held", b"routed", mandatory=True)
         open_channel.queue_purge("events.acme")
 

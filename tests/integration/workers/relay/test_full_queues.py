@@ -125,11 +125,13 @@ def relay(database_url: str, broker_url: str) -> Iterator[Relay]:
         retain_traces_days=90,
     )
     connection = pika.BlockingConnection(pika.URLParameters(broker_url))
+    channel = connection.channel()
+    channel.confirm_delivery()
     yield Relay(
         SimpleNamespace(engine=engine, outbox=outbox, settings=settings),
         engine,
         counting,
-        connection.channel(),
+        channel,
     )
     with engine.begin() as books:
         books.execute(text("TRUNCATE outbox, full_queues, set_aside_events"))
