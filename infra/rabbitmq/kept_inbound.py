@@ -167,7 +167,9 @@ class KeptReader:
         ):
             if method is None or body is None:
                 return
-            channel.basic_ack(method.delivery_tag)
+            # Each acknowledgement waits for the socket, and then for the GIL in a busy process.
+            if method.delivery_tag % max(prefetch // 2, 1) == 0:
+                channel.basic_ack(method.delivery_tag, multiple=True)
             yield method, properties, body
 
     @contextmanager
