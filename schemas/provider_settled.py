@@ -37,12 +37,25 @@ class LineKind(StrEnum):
     """The reason for a line of a report."""
 
     PAYMENT = "payment"
+    CAPTURE_REVERSAL = "capture_reversal"  # the provider takes back a payment that it had reported
     REFUND = "refund"
+    REFUND_REVERSAL = "refund_reversal"  # a refund failed, and the provider returns its amount
     CHARGEBACK = "chargeback"
     CHARGEBACK_REVERSAL = "chargeback_reversal"
     FEE = "fee"
     RESERVE = "reserve"
     OTHER = "other"
+
+
+# The kinds that concern an order, with the sign of their gross amount. Each is followed by its reversal.
+SIGN_OF_KIND: Final = {
+    LineKind.PAYMENT: 1,
+    LineKind.CAPTURE_REVERSAL: -1,
+    LineKind.CHARGEBACK: -1,
+    LineKind.CHARGEBACK_REVERSAL: 1,
+    LineKind.REFUND: -1,
+    LineKind.REFUND_REVERSAL: 1,
+}
 
 
 class SettlementLine(Strict):
@@ -60,9 +73,9 @@ class SettlementLine(Strict):
     def _amounts_agree(self) -> Self:
         if self.gross - self.fee != self.net:
             raise PydanticCustomError("net", "net: it should be gross less fee")
-        if self.kind in {LineKind.PAYMENT, LineKind.CHARGEBACK_REVERSAL} and self.gross <= 0:
+        if SIGN_OF_KIND.get(self.kind) == 1 and self.gross <= 0:
             raise PydanticCustomError("gross", "gross: it should be positive for this kind")
-        if self.kind in {LineKind.REFUND, LineKind.CHARGEBACK} and self.gross >= 0:
+        if SIGN_OF_KIND.get(self.kind) == -1 and self.gross >= 0:
             raise PydanticCustomError("gross", "gross: it should be negative for this kind")
         return self
 
