@@ -107,6 +107,8 @@ class Line:
     counter_account: str = ""
     takes_back: str = ""
     payer: Party = _NO_PARTY
+    # Of a debit that Holdfast did not order.
+    payee_account: str = ""
     settles: str = ""
     returns: str = ""
     # Whether it covers transactions that the entry does not itemize; a camt.054 may list them.
@@ -337,7 +339,7 @@ class _Explanation:
             return replace(line, kind=cost)
         if self.entry.is_reversal or self._is_return(detail):
             return replace(line, kind=DebitKind.REVERSAL, takes_back=self._taken_back(line))
-        return line
+        return replace(line, payee_account=detail.creditor.account)
 
     def _taken_back(self, line: Line) -> str:
         """Return the line id of the credit that a reversal undoes; empty unless exactly one matches."""

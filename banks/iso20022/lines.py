@@ -304,9 +304,9 @@ class LineWriter:
         self._rows, self._open, self._used, self._settled, self._returns = [], [], set(), {}, []
 
     def _provider_account(self, line: Line) -> str:
-        """Return a credit's payer account if it is a provider's. Buyers' accounts are never published."""
-        is_provider = line.is_credit and comparable(line.payer.account) in self._provider_accounts
-        return line.payer.account if is_provider else ""
+        """Return the other party's account if it is a provider's. Buyers' accounts are never published."""
+        account = line.payer.account if line.is_credit else line.payee_account
+        return account if comparable(account) in self._provider_accounts else ""
 
     def _row(self, line: Line, name: str, place: _Place) -> dict[str, Any]:
         data: dict[str, object] = {

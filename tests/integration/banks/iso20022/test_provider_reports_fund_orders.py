@@ -2,7 +2,7 @@
 
 from tests.integration.banks.iso20022.test_provider_reports_are_published import publish
 from tests.workflow_support.cards import CardShop, line, provider_settled
-from tests.workflow_support.events import bank_credited
+from tests.workflow_support.events import bank_credited, bank_debited
 from tests.workflow_support.iso_files import BUYERS, Entry, statement
 from tests.workflow_support.provider_reports import generic
 
@@ -38,3 +38,19 @@ def test_a_credit_without_the_settlements_id_is_recognised_by_the_providers_acco
     harness.send_bank_events(*map(bank_credited, credits_))
     harness.fire_timers("match_credits")
     assert shop.credited(order) == [7_700]
+
+
+def test_a_negative_payout_is_recognised_by_the_account_that_it_went_to(connector, harness):
+    payee = "GB94BARC10201530093459"
+    shop = CardShop(harness, currency="EUR", payer=payee)
+    shop.deposit(2_000)
+    shop.report(line("fee", gross=-1_500))
+    entries = [
+        Entry("15.00", "DBIT", text=["STRIPE"], code="PMNT/RDDT/ESDD", payee=to, servicer_reference=to[:4])
+        for to in (BUYERS, payee)
+    ]
+    connector.receive("statement.xml", statement(entries, opening="30.00"))
+    debits = [event.data for event in publish(connector) if event.type == "bank.debited"]
+    assert [data.get("counter_account") for data in debits] == [None, payee]
+    harness.send_bank_events(*map(bank_debited, debits))
+    assert shop.balances()["fees"] == 500

@@ -103,7 +103,7 @@ def test_foreign_xml_does_not_fill_the_memory(file, monkeypatch):
 @pytest.mark.parametrize(
     ("content", "message"),
     [
-        (b"Date;Name;Amount\n22.12.2026;Ida;12,50\n", "looks like CSV: ask the bank for .* camt.053"),
+        (b"Date;Name;Amount\n22.12.2026;Ida;12,50\n", "like CSV: .* provider, export .* camt.053"),
         ("Account 1\n\nDate\tName\tAmount\n".encode("utf-16"), "looks like CSV"),
         (b"%PDF-1.7\n", "looks like a PDF"),
         (b"<!doctype html><html>", "HTML"),
