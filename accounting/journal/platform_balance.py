@@ -74,7 +74,7 @@ _OVER_NETTED: Final = f"""(
 )"""
 # The provider has kept this money, and the shop bears it unless operators find its order.
 _UNBOOKED: Final = """(
-    SELECT coalesce(-sum(l.gross_minor), 0)
+    SELECT coalesce(sum(CASE WHEN l.is_fee_open THEN greatest(l.fee_minor, 0) ELSE 0 END - l.gross_minor), 0)
     FROM providers AS v JOIN settlements AS s USING (provider)
     CROSS JOIN LATERAL (
         SELECT * FROM settlement_lines

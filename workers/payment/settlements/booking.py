@@ -26,10 +26,10 @@ from workers.ordering.handlers import defer_commands
 from workers.ordering.store import leave_out_deferred
 from workers.payment.orders.store import CardFunding, write_card_funding
 from workers.payment.settlements import store
+from workers.payment.settlements.cover import Cover
 from workers.payment.settlements.decisions import (
     BankEntry,
     CardOrder,
-    Cover,
     Line,
     OrderChange,
     Plan,

@@ -2,8 +2,7 @@
 Pure rules for providers' settlements: which bank entry pays one, and which of its lines can be applied.
 
 A matched settlement's cash is in the shop's `clearing` account, and each applied line moves its amount out.
-Two rules keep other people's money out of a provider's hands: no line takes more out of `clearing` than is in
-it, and the provider's fees and reserves come out of the shop's own platform balance.
+`cover.py` limits how much they may take.
 """
 
 import re
@@ -19,6 +18,7 @@ from msgspec import Struct
 from ledger.ids import OrderId, ShopId, derive_id
 from ledger.states import LineState
 from schemas.provider_settled import LineKind
+from workers.payment.settlements.cover import Cover
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,56 +210,6 @@ class OrderChange(Struct, frozen=True, gc=False):
 
 
 @dataclass(slots=True)
-class Cover:
-    """
-    The balances that settlement lines can draw on, in minor units.
-
-    These are the shop's `clearing` and `fees` accounts, and the part of its platform balance that is at the
-    bank (`own_minor`). The smaller of the last two is the payable platform balance.
-    """
-
-    clearing_minor: int
-    fees_minor: int
-    own_minor: int
-
-    def take_fee(self, fee_minor: int) -> bool:
-        """Charge a provider's fee to the shop (credit it if negative); return False if funds are short."""
-        if fee_minor > max(0, min(self.fees_minor, self.own_minor)) or not self._has(-fee_minor):
-            return False
-        self.clearing_minor += fee_minor
-        self.fees_minor -= fee_minor
-        self.own_minor -= fee_minor
-        return True
-
-    def take_reserve(self, withheld_minor: int) -> bool:
-        """Cover a provider's reserve from the platform balance (free it if negative); False if short."""
-        if withheld_minor > max(0, self.own_minor) or not self._has(-withheld_minor):
-            return False
-        self.clearing_minor += withheld_minor
-        self.own_minor -= withheld_minor
-        return True
-
-    def take_order(self, change: OrderChange) -> bool:
-        """
-        Deduct an order's funding from these balances; return False if its cash or its fee is not covered.
-
-        Money already released for the order counts as available: it lowers the payable balance only until the
-        order is funded.
-        """
-        fee_minor, exposed_minor = max(0, change.fee_minor), change.order.exposed_minor
-        payable_minor = min(self.fees_minor, max(0, self.own_minor) + exposed_minor)
-        if fee_minor > max(0, payable_minor) or not self._has(change.net_minor):
-            return False
-        self.clearing_minor -= change.net_minor
-        self.fees_minor -= fee_minor
-        self.own_minor -= max(0, fee_minor - exposed_minor)
-        return True
-
-    def _has(self, amount_minor: int) -> bool:
-        return amount_minor <= max(0, self.clearing_minor)
-
-
-@dataclass(slots=True)
 class Plan:
     """The changes to settlement lines, fees and orders that one transaction books."""
 
@@ -308,11 +258,8 @@ def decide_lines(
             plan.of_shop.append(line)
     plan.fees = [line for line in unpaid if cover.take_fee(line.fee_minor)]
     for line in unexplained:
-        if line.open_net_minor > 0 and not line.is_suspended:
-            # Set aside even if it is not all there, so that it funds no other order.
-            cover.clearing_minor -= line.open_net_minor
-            if cover.clearing_minor >= 0:
-                plan.to_suspense.append(line)
+        if line.open_net_minor > 0 and not line.is_suspended and cover.set_aside(line.open_net_minor):
+            plan.to_suspense.append(line)
     for change in sorted(changes, key=lambda change: min(0, change.net_minor)):
         if len(plan.orders) < at_once and cover.take_order(change):
             plan.orders.append(change)

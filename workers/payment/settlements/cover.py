@@ -1,0 +1,89 @@
+"""
+Pure rules for the money that a shop's settlement lines may draw on.
+
+Two rules keep other people's money out of a provider's hands. The provider's fees and reserves come out of
+the shop's own platform balance. And no line takes more out of `clearing` than is in it plus that balance.
+
+For example, a settlement of 93.00 has a payment of 100.00 and a refund of 7.00 that is in manual review. With
+a platform balance of 10.00 the order is funded: `clearing` is then -7.00, and the shop can be paid 3.00.
+"""
+
+from dataclasses import dataclass
+from typing import Protocol
+
+
+class _Order(Protocol):
+    @property
+    def exposed_minor(self) -> int: ...
+
+
+class Funding(Protocol):
+    """An order's lines: what they take out of `clearing`, and their open fees."""
+
+    @property
+    def order(self) -> _Order: ...
+    @property
+    def net_minor(self) -> int: ...
+    @property
+    def fee_minor(self) -> int: ...
+
+
+@dataclass(slots=True)
+class Cover:
+    """
+    The balances that settlement lines can draw on, in minor units.
+
+    These are the shop's `clearing` and `fees` accounts, and the part of its platform balance that is at the
+    bank (`own_minor`). The smaller of the last two is the payable platform balance.
+    """
+
+    clearing_minor: int
+    fees_minor: int
+    own_minor: int
+
+    def take_fee(self, fee_minor: int) -> bool:
+        """Charge a provider's fee to the shop (credit it if negative); return False if funds are short."""
+        if fee_minor > self._payable_minor() or not self._has(-fee_minor, self._payable_minor()):
+            return False
+        self.clearing_minor += fee_minor
+        self.fees_minor -= fee_minor
+        self.own_minor -= fee_minor
+        return True
+
+    def take_reserve(self, withheld_minor: int) -> bool:
+        """Cover a provider's reserve from the platform balance (free it if negative); False if short."""
+        if withheld_minor > max(0, self.own_minor) or not self._has(-withheld_minor, self._payable_minor()):
+            return False
+        self.clearing_minor += withheld_minor
+        self.own_minor -= withheld_minor
+        return True
+
+    def take_order(self, change: Funding) -> bool:
+        """
+        Deduct an order's funding from these balances; return False if its cash or its fee is not covered.
+
+        Money already released for the order counts as available: it lowers the payable balance only until the
+        order is funded.
+        """
+        fee_minor, exposed_minor = max(0, change.fee_minor), change.order.exposed_minor
+        if fee_minor > max(0, min(self.fees_minor, max(0, self.own_minor) + exposed_minor)):
+            return False
+        left_minor = min(self.fees_minor, self.own_minor + exposed_minor) - fee_minor
+        if not self._has(change.net_minor, max(0, left_minor)):
+            return False
+        self.clearing_minor -= change.net_minor
+        self.fees_minor -= fee_minor
+        self.own_minor -= max(0, fee_minor - exposed_minor)
+        return True
+
+    def set_aside(self, amount_minor: int) -> bool:
+        """Keep an unexplained line's money from all orders; return whether it can move to suspense."""
+        is_there = self._has(amount_minor, self._payable_minor())
+        self.clearing_minor -= amount_minor
+        return is_there
+
+    def _payable_minor(self) -> int:
+        return max(0, min(self.fees_minor, self.own_minor))
+
+    def _has(self, amount_minor: int, overdraft_minor: int) -> bool:
+        return amount_minor <= max(0, self.clearing_minor + overdraft_minor)
