@@ -119,6 +119,19 @@ def read_lines(folder: Path, archive: Archive) -> list[bytes]:
     Raises:
         BadArchive: the file is not the recorded one.
     """
+    lines = gzip.decompress(read_content(folder, archive)).splitlines()
+    if len(lines) != archive.row_count:
+        raise BadArchive(f"{archive.name} has {len(lines)} rows instead of {archive.row_count}")
+    return lines
+
+
+def read_content(folder: Path, archive: Archive) -> bytes:
+    """
+    Return an archive's file, still compressed, after checking its hash.
+
+    Raises:
+        BadArchive: the file is not the recorded one.
+    """
     # A running retention may rename the file between two of these attempts.
     for name in (archive.name, archive.hidden_name, archive.name):
         try:
@@ -130,14 +143,11 @@ def read_lines(folder: Path, archive: Archive) -> list[bytes]:
     raise BadArchive(f"{archive.name} is missing")
 
 
-def _read(path: Path, archive: Archive) -> list[bytes]:
+def _read(path: Path, archive: Archive) -> bytes:
     content = path.read_bytes()
     if hashlib.sha256(content).digest() != archive.file_hash:
         raise BadArchive(f"{archive.name} was changed")
-    lines = gzip.decompress(content).splitlines()
-    if len(lines) != archive.row_count:
-        raise BadArchive(f"{archive.name} has {len(lines)} rows instead of {archive.row_count}")
-    return lines
+    return content
 
 
 def list_files(folder: Path) -> frozenset[str]:

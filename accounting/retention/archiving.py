@@ -24,7 +24,15 @@ from accounting.audit.run import SchemaNotCurrent
 from accounting.audit.signed_checkpoints import NoMark, find_signing_key
 from accounting.audit.verification import verify
 from accounting.retention import store
-from accounting.retention.archive import Archive, BadArchive, compress, read_lines, reveal, write_hidden
+from accounting.retention.archive import (
+    Archive,
+    BadArchive,
+    compress,
+    read_content,
+    read_lines,
+    reveal,
+    write_hidden,
+)
 from accounting.retention.horizon_store import Kind, find_archived_before
 from infra.crypto.chain_heads import sign
 from infra.crypto.encryption import Vault
@@ -40,12 +48,17 @@ _BEGINNING: Final = datetime.fromtimestamp(0, UTC)
 
 @dataclass(slots=True)
 class Outcome:
-    """Row counts by kind; `waiting` rows were archived earlier. `problems` name the files that are bad."""
+    """
+    Row counts by kind; `waiting` rows were archived earlier.
+
+    `problems` name the bad files whose rows still exist, and `lost` those whose rows are deleted.
+    """
 
     archived: Counter[Kind] = field(default_factory=Counter)
     removed: Counter[Kind] = field(default_factory=Counter)
     waiting: Counter[Kind] = field(default_factory=Counter)
     problems: list[str] = field(default_factory=list)
+    lost: list[str] = field(default_factory=list)
 
 
 def apply_retention(
@@ -73,6 +86,7 @@ def apply_retention(
             raise CommandFailed(f"cannot sign archives: {error}") from None
         run = _Run(engine, snapshot, folder, key, _audit(engine, snapshot, vault, connections), rows_a_file)
         try:
+            run.check_only_copies()
             run.remove(cutoffs)
             run.archive(cutoffs)
         except (OSError, BadArchive) as error:
@@ -113,6 +127,18 @@ class _Run:
     rows_a_file: int
     outcome: Outcome = field(default_factory=Outcome)
     contested: store.ContestedIds = field(default_factory=store.ContestedIds)
+
+    def check_only_copies(self) -> None:
+        """
+        Report missing or changed files of rows that earlier runs deleted.
+
+        The run continues: it reads each file back before deleting its rows, and a loss may be permanent.
+        """
+        for archive in store.read_removed(self.snapshot):
+            try:
+                read_content(self.folder, archive)
+            except BadArchive as error:
+                self.outcome.lost.append(str(error))
 
     def remove(self, cutoffs: Mapping[Kind, datetime]) -> None:
         pending = store.find_pending(self.snapshot)

@@ -8,12 +8,13 @@ from accounting.actions.context import Session
 from accounting.actions.errors import CommandFailed
 from accounting.actions.policy import Approval, Policy, Resource
 from accounting.actions.result import Result, Table
-from accounting.retention.archiving import apply_retention
+from accounting.retention.archiving import Outcome, apply_retention
 from accounting.retention.horizon_store import Kind
 from accounting.retention.store import may_archive
 
 # The migration that added archives.
 _REVISION: Final = "0077"
+_FILES_NAMED: Final = 5
 
 
 class RunRetention(PagedCommand):
@@ -62,12 +63,23 @@ class RunRetention(PagedCommand):
         if done.archived or done.removed:
             with session.transaction() as context:
                 context.record("retention_applied", "history", counts)
-        problems = "; ".join(done.problems[:5])
         return Result(
-            {"tables": counts, "problems": done.problems},
+            {"tables": counts, "problems": [*done.lost, *done.problems]},
             Table(
                 ("table", "archived#", "deleted#", "waiting#"),
                 [(kind, *(f"{count:,}" for count in row.values())) for kind, row in counts.items()],
             ),
-            failure=f"rows were kept, because {problems}" if problems else None,
+            failure=_describe_bad_files(done),
         )
+
+
+def _describe_bad_files(done: Outcome) -> str | None:
+    messages = []
+    if done.lost:
+        messages.append(
+            f"deleted rows have lost their only copy in {len(done.lost):,} archive file(s)"
+            f" ({'; '.join(done.lost[:_FILES_NAMED])}): restore them from the folder's backup"
+        )
+    if done.problems:
+        messages.append(f"rows were kept, because {'; '.join(done.problems[:_FILES_NAMED])}")
+    return "; ".join(messages) or None

@@ -242,6 +242,11 @@ def find_pending(connection: Connection) -> list[Archive]:
     return list(_read_archives(connection, "removed_at IS NULL", {}))
 
 
+def read_removed(connection: Connection) -> Iterator[Archive]:
+    """Stream the archives whose rows are deleted, so that their files are the only copies."""
+    return _read_archives(connection, "removed_at IS NOT NULL", {})
+
+
 def find_chained(connection: Connection, archives: Sequence[Archive], *, head_link_id: int) -> set[UUID]:
     """Return the ids of those archives that are in the hash chain up to a link."""
     return set(

@@ -1,7 +1,7 @@
 """After data loss: what operators see, and who may resume payouts."""
 
 from collections.abc import Callable, Iterator
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from typing import Any
 from uuid import UUID
 
@@ -9,15 +9,16 @@ import pytest
 from sqlalchemy import text
 
 from tests.integration.cli.command_runs import Holdfast
+from tests.integration.cli.data_losses import record_a_loss
 from tests.integration.workers.payout.withdrawals.withdrawal_support import a_cooling_withdrawal, money
 from tests.workflow_support.banks import ScriptedBank
 from tests.workflow_support.events import SellersPlatform, order_data, order_paid
 from tests.workflow_support.harness import Harness
 from workers.payout.instructions import BankStatus, ListedTransfer
 from workers.recovery import commands, restore_reconciliation
-from workers.recovery.data_loss_store import find_open_loss, mark_replayed, record_loss
+from workers.recovery.data_loss_store import find_open_loss, mark_replayed
 from workers.recovery.decisions import Decision, DiscrepancyKind
-from workers.recovery.high_water_store import Identity, ListedAction, Mark, find_server, write_mark
+from workers.recovery.high_water_store import ListedAction
 from workers.recovery.restore_reconciliation import resolve_recovered_losses
 from workers.recovery.store import find_known_transfers
 from workers.relay.reconciler import sweep
@@ -50,23 +51,7 @@ def forget(harness: Harness) -> Iterator[Callable[..., UUID]]:
 
     def lose(actions: tuple[ListedAction, ...] | None = ()) -> UUID:
         with harness.engine.begin() as connection:
-            server = find_server(connection)
-            write_mark(connection, server, Identity())
-            lacking = Mark(
-                mark_id=UUID(int=datetime.now(UTC).microsecond + 1),
-                at=server.now + timedelta(seconds=1),
-                server_started_at=server.started_at - timedelta(hours=1),
-                database_oid=server.database_oid,
-                system_identifier="another",
-                timeline=1,
-                lsn="0/1",
-                outbox_id=1_000_000,
-                event_id=None,
-                link_id=0,
-                link_hash=None,
-                actions=actions,
-            )
-            return record_loss(connection, server, Identity(), [lacking]).forgotten_id
+            return record_a_loss(connection, actions)
 
     yield lose
     harness.execute("DELETE FROM forgotten")
