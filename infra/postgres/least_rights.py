@@ -153,7 +153,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "signed_messages": {"u": ("messages", "proven_at")},
         "password_attempts": {"r": _all_but("password_attempts", "sealed")},
     },
-    "query": {"events": {"i": _EVENT_COLUMNS}},
+    "query": {"holdfast_keys": {"r": _PUBLIC_KEYS}, "events": {"i": _EVENT_COLUMNS}},
     "approvals": {
         # The parts of a split entry.
         "bank_credits": {"i": ("credit_id", "collection_account", *_PART_OF_LINE)},

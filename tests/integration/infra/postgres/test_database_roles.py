@@ -135,6 +135,41 @@ def test_columns_alone_are_granted_as_the_page_says(granted_url: str) -> None:
     }
 
 
+_WORKERS = {"payment", "bank_events", "escrow", "payout", "query", "relay"}
+_STAFF = {"approvals", "operator"}
+_READERS_OF_SECRETS = {
+    ("holdfast_keys", "private_encrypted"): set(),
+    ("sealing_keys", "private_encrypted"): {"payout"},
+    ("password_attempts", "sealed"): {"payout"},
+    # Every worker signs its events and verifies HMAC signatures; the audit and re-encryption read the rest.
+    ("signing_keys", "private_encrypted"): _WORKERS | _STAFF,
+    ("sender_keys", "secret_encrypted"): _WORKERS | _STAFF,
+    ("sellers", "password_hash"): {"payout"} | _STAFF,
+    ("destinations", "details_encrypted"): {"payout"} | _STAFF,
+    # An operator's own input, encrypted for the `approvals` process.
+    ("proposals", "sealed"): _STAFF | {"viewer"},
+}
+
+
+def test_each_secret_column_is_readable_by_exactly_these_roles(granted_url):
+    with psycopg.connect(granted_url) as connection:
+        secret_columns = connection.execute("""
+            SELECT table_name, column_name FROM information_schema.columns
+            WHERE table_schema = current_schema()
+              AND column_name ~ '_encrypted$|^sealed$|secret|private|password_hash'
+        """).fetchall()
+        may_read = "SELECT has_column_privilege(%s, %s, %s, 'SELECT')"
+        readers = {
+            column: {
+                process
+                for process in GRANTS
+                if connection.execute(may_read, [role_name(process), *column]).fetchone()[0]
+            }
+            for column in secret_columns
+        }
+    assert readers == _READERS_OF_SECRETS
+
+
 @pytest.mark.parametrize("gauge", GAUGES, ids=lambda gauge: gauge.name)
 def test_the_exporter_may_read_all_that_it_shows(as_role: Callable[[str, str], None], gauge: Gauge) -> None:
     as_role("viewer", gauge.query.replace(":most", "1"))
