@@ -201,5 +201,7 @@ def test_every_table_is_tested_here_or_listed_in_the_threat_model() -> None:
     """A new table is added to `SAFEGUARDS`, gets a check of its own, or is documented as unseen."""
     page = (Path(__file__).parents[3] / "docs" / "security.md").read_text(encoding="utf-8")
     section = page.partition("## What the audit does not see")[2].partition("\n## ")[0]
-    listed = set(re.findall(r"`(\w+)`", section))
-    assert metadata.tables.keys() - SAFEGUARDS.keys() - _MONEY_ROWS.keys() - listed == set()
+    # Each item is "- `table`, `table`: what covers them"; a name in the explanation does not count.
+    items = section.partition("The remaining tables")[2].split("\n- ")[1:]
+    listed = [name for item in items for name in re.findall(r"`(\w+)`", item.partition(": ")[0])]
+    assert sorted(listed) == sorted(metadata.tables.keys() - SAFEGUARDS.keys() - _MONEY_ROWS.keys())

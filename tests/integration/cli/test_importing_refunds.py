@@ -54,21 +54,29 @@ def test_lost_refund_that_is_never_resent_is_imported_once(
 
 
 @pytest.mark.parametrize(
-    ("parts", "released"),
-    [(["s-1=3999"], False), (["s-2=4000"], False), (["s-1=3000", "s-2=1000"], False), (["s-1=4000"], True)],
+    ("parts", "released", "error"),
+    [
+        (["s-1=3999"], False, "parts add up to 39.99 CNY; the bank has 40.00 CNY"),
+        (["s-2=4000"], False, "no longer holds that amount: unknown_seller"),
+        (["s-1=3000", "s-2=1000"], False, "no longer holds that amount: unknown_seller"),
+        (["s-1=4000"], True, "no longer holds that amount: not_refundable"),
+    ],
 )
 def test_mismatched_refund_is_not_imported(
     set_up: Holdfast,
     make_harness: HarnessFactory,
     bank: ListingBank,
+    *,
     parts: list[str],
-    released: bool,  # noqa: FBT001 - a parameter of the test
+    released: bool,
+    error: str,
 ) -> None:
     harness = make_harness(bank)
     shop, refund, named = a_lost_refund(harness, bank, released=released)
     before = balance(harness.engine, shop, "s-1")
     ran = set_up(*named, *[word for part in parts for word in ("--part", part)])
     assert (ran.exit_code, ran.err.count("\n")) == (1, 1)
+    assert error in ran.err
     assert balance(harness.engine, shop, "s-1") == before
     assert harness.value("SELECT count(*) FROM refunds WHERE refund_id = :r", r=refund) == 0
 

@@ -348,16 +348,18 @@ def test_of_several_silent_credits_one_is_named(make_harness: HarnessFactory) ->
 
 
 @pytest.mark.parametrize("again", [False, True])
-def test_a_refund_by_credits_is_ended_by_the_credit_of_which_the_bank_is_silent(
+def test_resolving_a_refund_of_two_credits_fails_only_the_unanswered_one(
     make_harness: HarnessFactory, *, again: bool
 ) -> None:
     before = late_words()
-    harness = make_harness(ScriptedBank(submit=[SETTLED, NO_ANSWER, SETTLED], find=[SETTLED]))
+    bank = ScriptedBank(submit=[SETTLED, NO_ANSWER, SETTLED], find=[SETTLED])
+    harness = make_harness(bank)
     shop, refund_id = a_refund_by_two_credits(harness)
     assert refund_of(harness, shop)[0] == "sending"
     end(harness, shop, refund_id, NOT_MADE)
-    state, open_ = refund_of(harness, shop)
-    assert (state, open_ in {4_000, 6_000}) == ("failed", True)
+    settled, unanswered = (one.amount_minor for one in bank.submitted)
+    assert {settled, unanswered} == {4_000, 6_000}
+    assert refund_of(harness, shop) == ("failed", unanswered)
     if again:
         with harness.transactions.begin("retry") as work:
             retry_refund(work, shop_id=shop, origin="refund", refund_id=refund_id)
