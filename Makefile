@@ -21,7 +21,9 @@ in_parallel = $(if $(HOLDFAST_BROKER_URL)$(HOLDFAST_DATABASE_URL),,--numprocesse
 crashes := $(filter-out %/test_failovers.py %/test_lagging_standby.py %/test_ledgers_from_dumps.py,\
 	$(wildcard tests/crash/test_*.py tests/recovery/test_*.py))
 
-.PHONY: help demo demo-bank test test-crashes test-guides test-install test-console test-deploy test-image test-cluster one model chaos check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract dependencies
+tests_of_dir = $(if $(DIR),$(wildcard tests/unit/$(DIR) tests/integration/$(DIR)))
+
+.PHONY: help demo demo-bank test test-crashes test-guides test-install test-console test-deploy test-image test-cluster one quick model chaos check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract dependencies
 
 help: ## this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -79,6 +81,11 @@ one: ## run one test file on a private RabbitMQ and PostgreSQL (FILE=tests/… T
 	@test -n "$(FILE)" || { echo "which one? make one FILE=tests/…" >&2; exit 2; }
 	@$(set_up) dev
 	$(bin)/pytest --quiet $(FILE) $(if $(TEST),-k "$(TEST)")
+
+quick: ## run one package's unit and handler tests on a PostgreSQL that stays running (DIR=workers/escrow)
+	@test -n "$(tests_of_dir)" || { echo "DIR must name a package that has tests: make quick DIR=workers/escrow" >&2; exit 2; }
+	@$(set_up) dev
+	HOLDFAST_TEST_KEEP_POSTGRES=1 $(bin)/pytest --quiet $(call in_parallel,2) $(tests_of_dir) $(if $(TEST),-k "$(TEST)")
 
 model: ## manual: run the model and property tests on new random examples (EXAMPLES=300 SEED=7; about 20 minutes)
 	@$(set_up) dev

@@ -11,7 +11,6 @@ import os
 import secrets
 import shutil
 import sys
-import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -28,7 +27,8 @@ from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
 from holdfast.sandbox.services import Services, is_private_url, services_in, start_services
 from infra.postgres.migrate import migrate
 from infra.settings import read_schema
-from tests.workflow_support import canaries, schemas, shortcuts
+from tests.workflow_support import canaries, kept_postgres, schemas, shortcuts
+from tests.workflow_support.memory_folders import link_into_memory
 from tests.workflow_support.scheduling import FilesLongestFirst, longest_first
 
 pytest_plugins = ["tests.workflow_support.audited_commands"]
@@ -41,10 +41,6 @@ CHECKOUT = Path(__file__).parent.parent
 LOCAL = CHECKOUT / ".local"
 TEST_RUNS = LOCAL / "test"
 
-# The shared servers keep their data in memory where there is ample space: they run with fsync on, as the
-# product demands, and each dropped database or new queue would wait for the disk.
-_MEMORY = Path("/dev/shm")  # noqa: S108 - in a new private folder
-_AMPLE_BYTES = 6 << 30
 # Several processes start their servers at once, on a machine that may have other work.
 _PATIENCE_SECONDS = 280
 # Characters: the assertion, and some lines before it.
@@ -172,12 +168,7 @@ def run_folder() -> Iterator[Path]:
     """Where the private servers of this run keep their state."""
     _remove_abandoned_runs()
     folder = TEST_RUNS / f"run-{os.getpid()}"
-    if not folder.exists() and os.access(_MEMORY, os.W_OK) and shutil.disk_usage(_MEMORY).free > _AMPLE_BYTES:
-        TEST_RUNS.mkdir(parents=True, exist_ok=True)
-        folder.unlink(missing_ok=True)
-        folder.symlink_to(tempfile.mkdtemp(prefix="holdfast-test-", dir=_MEMORY))
-        # PostgreSQL runs as another user if the tests run as root.
-        folder.chmod(0o711)
+    link_into_memory(folder)
     yield folder.resolve()
     _remove_run(folder)
 
@@ -196,6 +187,10 @@ def _running(services: Services, folder: Path) -> Iterator[None]:
 def databases(run_folder: Path) -> Iterator[Databases]:
     """Create and drop databases on the environment's PostgreSQL, else on a private one."""
     given = _given("HOLDFAST_DATABASE_URL")
+    if given is None and kept_postgres.is_wanted():
+        with kept_postgres.running(LOCAL) as url:
+            yield Databases(url)
+        return
     services = services_in(run_folder, broker=False, database=given is None)
     if services.postgres:
         services.postgres.settings["max_wal_size"] = "256MB"
@@ -221,6 +216,8 @@ def template_in(databases: Databases) -> Iterator[Callable[[str], str]]:
 
         @functools.cache
         def template(schema: str) -> str:
+            if kept_postgres.is_wanted() and _given("HOLDFAST_DATABASE_URL") is None:
+                return kept_postgres.template(databases, schema)
             name = databases.create()
             leaving.callback(databases.drop, name)
             migrate(databases.url(name), schema=schema)
