@@ -41,8 +41,15 @@ class PostingKind(StrEnum):
     SETTLEMENT_DEBITED = "settlement_debited"  # cause: bank debit
     CARD_FUNDED = "card_funded"  # cause: card movement
     CARD_UNFUNDED = "card_unfunded"  # cause: card movement
-    CARD_REFUND_SETTLED = "card_refund_settled"  # cause: part of a refund
-    CARD_REFUND_REIMBURSED = "card_refund_reimbursed"  # cause: the same
+    CARD_REFUND_SETTLED = "card_refund_settled"  # cause: card adjustment, or part of a refund
+    CARD_REFUND_REOPENED = "card_refund_reopened"  # cause: card adjustment
+    CARD_REFUND_OFFSET = "card_refund_offset"  # cause: the same
+    CARD_REFUND_CANCELLED = "card_refund_cancelled"  # cause: the same
+    CARD_SURPLUS_RECEIVED = "card_surplus_received"  # cause: the same
+    CARD_SURPLUS_RETURNED = "card_surplus_returned"  # cause: the same
+    CARD_EXCESS_BORNE = "card_excess_borne"  # cause: the same
+    CARD_EXCESS_RETURNED = "card_excess_returned"  # cause: the same
+    CARD_REFUND_REIMBURSED = "card_refund_reimbursed"  # cause: part of a refund
     PROVIDER_FEE = "provider_fee"  # cause: line of a settlement
     PROVIDER_FEE_RETURNED = "provider_fee_returned"  # cause: the same
     RESERVE_WITHHELD = "reserve_withheld"  # cause: the same
@@ -127,6 +134,13 @@ ACCOUNTS_OF: dict[PostingKind, tuple[AccountKind, AccountKind]] = {
     PostingKind.CARD_FUNDED: (_K.CLEARING, _K.INCOMING),
     PostingKind.CARD_UNFUNDED: (_K.INCOMING, _K.CLEARING),
     PostingKind.CARD_REFUND_SETTLED: (_K.REFUNDABLE, _K.CLEARING),
+    PostingKind.CARD_REFUND_REOPENED: (_K.CLEARING, _K.REFUNDABLE),
+    PostingKind.CARD_REFUND_OFFSET: (_K.REFUNDABLE, _K.INCOMING),
+    PostingKind.CARD_REFUND_CANCELLED: (_K.REFUNDABLE, _K.RECOVERED),
+    PostingKind.CARD_SURPLUS_RECEIVED: (_K.CLEARING, _K.RECEIVED),
+    PostingKind.CARD_SURPLUS_RETURNED: (_K.RECEIVED, _K.CLEARING),
+    PostingKind.CARD_EXCESS_BORNE: (_K.FEES, _K.CLEARING),
+    PostingKind.CARD_EXCESS_RETURNED: (_K.CLEARING, _K.FEES),
     PostingKind.CARD_REFUND_REIMBURSED: (_K.REFUNDABLE, _K.FEES),
     PostingKind.PROVIDER_FEE: (_K.FEES, _K.CLEARING),
     PostingKind.PROVIDER_FEE_RETURNED: (_K.CLEARING, _K.FEES),

@@ -8,6 +8,8 @@ from infra.postgres.revisions import head_revision
 
 # Older workers know no fees per split, periods from delivery, refunds after release or cancelled orders.
 ORDER_LIFECYCLE: Final = "0068"
+# Older workers pair each refund line of a provider with a request, instead of comparing an order's totals.
+CARD_TOTALS: Final = "0078"
 
 
 def ensure_day_length(connection: Connection, day_seconds: int) -> int:

@@ -58,13 +58,14 @@ _REFUND_STATE: Final = _all_but(
     *("end_to_end_id", "requested_at", "attempt", *_ORDER_CONTENT),
 )
 
-_PART_STATE: Final = _all_but("refund_parts", "refund_key", "hold_id", "seller_id", "amount_minor")
+_PART_STATE: Final = ("open_minor",)
 
 _RETURN_STATE: Final = _all_but(
     *("credit_returns", "return_id", "credit_id", "refund_key", "refund_attempt", "amount_minor", "currency"),
     *("end_to_end_id", "created_at"),
 )
 
+_CARD_FUNDING: Final = ("funded_at", "charged_back_at", "missing_minor", "card_rest_minor")
 _SETTLEMENT_MATCH: Final = ("counted_at", "entry_id", "booked_at")
 
 _OF_WORKERS: Final[Mapping[str, Mapping[str, Columns]]] = {
@@ -98,7 +99,8 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "payments": {"u": _PAYMENT_STATE},
         "bank_credits": {"i": _all_but("bank_credits", "part_of", "xact"), "u": _CREDIT_STATE},
         "bank_debits": {"i": _all_but("bank_debits", "xact"), "u": _DEBIT_STATE},
-        "refunds": {"u": ("state", "reason", "ended_at", "touched_at")},
+        "refunds": {"u": ("state", "reason", "ended_at", "touched_at", "open_minor")},
+        "refund_parts": {"u": ("open_minor",)},
         "settlements": {"u": ("lines_received", "received_minor", *_SETTLEMENT_MATCH)},
         "settlement_lines": {
             "i": _all_but("settlement_lines", "is_for_shop"),
@@ -107,7 +109,8 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
     },
     "escrow": {
         **_OF_WORKERS,
-        "payments": {"u": ("shared_minor", "cancelled_at")},
+        # A refund that takes over a card order's chargeback changes the order's funding.
+        "payments": {"u": ("shared_minor", "cancelled_at", *_CARD_FUNDING)},
         "holds": {"u": _all_but("holds", *HOLD_TERMS)},
         "refunds": {"u": _REFUND_STATE},
         "refund_parts": {"u": _PART_STATE},
@@ -206,6 +209,8 @@ KINDS: Final[Mapping[str, tuple[str, Mapping[str, tuple[str, ...]]]]] = {
                 *(_K.SETTLEMENT_RECEIVED, _K.SETTLEMENT_DEBITED, _K.CARD_FUNDED, _K.CARD_UNFUNDED),
                 *(_K.CARD_REFUND_SETTLED, _K.PROVIDER_FEE, _K.PROVIDER_FEE_RETURNED, _K.RESERVE_WITHHELD),
                 *(_K.RESERVE_RELEASED, _K.LINE_SUSPENDED, _K.LINE_CLAIMED),
+                *(_K.CARD_REFUND_REOPENED, _K.CARD_SURPLUS_RECEIVED, _K.CARD_SURPLUS_RETURNED),
+                *(_K.CARD_EXCESS_BORNE, _K.CARD_EXCESS_RETURNED),
                 *_MATCHED,
             ),
             "escrow": (
@@ -213,7 +218,7 @@ KINDS: Final[Mapping[str, tuple[str, Mapping[str, tuple[str, ...]]]]] = {
                 *(_K.CLAIM_PAID, _K.FEE_RETURNED, _K.CLAIM_RETURNED, _K.CLAIM_WAIVED, _K.FEE_RESTORED),
                 *(_K.HELD_TAKEN_BACK, _K.HELD_RESTORED, _K.PART_RELEASED, _K.PART_FEE_TAKEN),
                 *(_K.REFUND_TAKEN_BACK, _K.REFUND_RESTORED, _K.SHORTAGE_REPAID),
-                *(_K.REFUND_RECOVERED, _K.HOLD_CANCELLED, _K.REFUND_CANCELLED),
+                *(_K.REFUND_RECOVERED, _K.HOLD_CANCELLED, _K.REFUND_CANCELLED, _K.CARD_REFUND_OFFSET),
             ),
             "payout": (
                 *(_K.PAYOUT_RESERVED, _K.PAYOUT_SETTLED, _K.PAYOUT_FAILED, _K.PAYOUT_RETURNED),
@@ -234,7 +239,7 @@ OF_OPERATORS: Final = frozenset(
     | {_K.OWN_MONEY_IN, _K.OWN_MONEY_OUT, _K.INCOME_BOOKED, _K.COST_BOOKED}
     | {_K.DIFFERENCE_RETURNED, _K.DIFFERENCE_BORNE, _K.DIFFERENCE_COST}
     | {_K.REPAYMENT_RECEIVED, _K.REPAYMENT_REVERSED, _K.REPAYMENT_NETTED}
-    | {_K.DEPOSIT_RECEIVED, _K.DEPOSIT_RETURNED, _K.CARD_REFUND_REIMBURSED}
+    | {_K.DEPOSIT_RECEIVED, _K.DEPOSIT_RETURNED, _K.CARD_REFUND_REIMBURSED, _K.CARD_REFUND_CANCELLED}
 )
 
 

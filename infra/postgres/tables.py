@@ -745,6 +745,9 @@ payments = Table(
     Column("provider", Text, nullable=True),
     Column("provider_reference", Text, nullable=True),
     Column("settled_by", Uuid, nullable=True),
+    # What the provider's lines leave over: the buyer's surplus, or the shop's cost if negative. Null until
+    # the order is first booked by its totals; see `ledger.card_totals`.
+    Column("card_rest_minor", BigInteger, nullable=True),
     # A provider's reference is unique; also finds the order of a settlement's line.
     Index(
         "payments_provider_reference_key",
@@ -1029,6 +1032,10 @@ refund_parts = Table(
     Column("seller_id", Text, nullable=False),
     Column("amount_minor", BigInteger, nullable=False),
     Column("open_minor", BigInteger, nullable=True),
+    # For a card refund: what the shop paid another way (null in rows of older releases, where it is the open
+    # amount of a later attempt), and what operators returned to the seller.
+    Column("reimbursed_minor", BigInteger, nullable=True),
+    _minor("cancelled_minor"),
     CheckConstraint("amount_minor BETWEEN 1 AND 1000000000000000", name="amount"),
 )
 
@@ -1961,6 +1968,20 @@ card_movements = Table(
     Index(None, "payment_id"),  # the movements of an order
     # Reversals, which cause clawbacks.
     Index("card_movements_reversals_idx", "moved_at", postgresql_where=text("amount_minor < 0")),
+)
+
+# The cause of each posting that changes a card order's refunds, surplus or excess; `kind` is the posting's.
+card_adjustments = Table(
+    "card_adjustments",
+    metadata,
+    Column("adjustment_id", Uuid, primary_key=True),
+    Column("payment_id", Uuid, nullable=False),
+    Column("refund_key", Uuid, nullable=True),
+    Column("kind", Text, nullable=False),
+    Column("amount_minor", BigInteger, nullable=False),
+    _moment("booked_at"),
+    CheckConstraint("amount_minor > 0", name="amount"),
+    Index(None, "payment_id"),  # the adjustments of an order
 )
 
 # One file of rows that retention archived: those of the table `kind`, from `since` to before `until`.

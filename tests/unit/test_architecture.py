@@ -36,7 +36,7 @@ OWNERS = {
     "workers/escrow/holds/": "holds",
     "workers/ordering/": "deferred_commands pending_events",
     "workers/payment/orders/": "payments",
-    "workers/payment/settlements/": "card_movements providers settlement_lines settlements",
+    "workers/payment/settlements/": "card_adjustments card_movements providers settlement_lines settlements",
     "workers/payment/statement_entries/": "bank_credits bank_debits bank_statements",
     "workers/payout/passwords/": "password_attempts password_resets sellers",
     "workers/payout/pauses/": "payout_pauses",
