@@ -2,7 +2,7 @@
 
 import csv
 import json
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict, is_dataclass
 from datetime import datetime
 from io import StringIO
@@ -12,6 +12,12 @@ from schemas.fields import format_rfc3339
 
 # Spreadsheets evaluate a cell that begins with one of these; East Asian locales also the full-width forms.
 _FORMULA_STARTS: Final = (*"=+-@", *"\uff1d\uff0b\uff0d\uff20")
+_CHUNK_CHARACTERS: Final = 64 * 1024
+# Spaces of other widths are part of ordinary text: Japanese uses U+3000, and French U+202F.
+_SPACES: Final = frozenset(map(chr, (0xA0, 0x1680, *range(0x2000, 0x200B), 0x202F, 0x205F, 0x3000)))
+# Joiners shape Persian and Indic words and emoji; the marks set the direction of adjacent punctuation only.
+_SHAPING: Final = frozenset("\u200c\u200d\u200e\u200f\u061c")
+_BLANKS: Final = "".join({" ", *_SPACES, *_SHAPING})
 
 
 def as_json_text(value: Any) -> str:  # noqa: ANN401 - any JSON value
@@ -30,6 +36,20 @@ def write_csv(file: _Writable, columns: Sequence[str], rows: Iterable[Sequence[o
     writer.writerows(map(_csv_cell, row) for row in rows)
 
 
+def csv_chunks(columns: Sequence[str], rows: Iterable[Sequence[object]]) -> Iterator[str]:
+    """Yield the text that `write_csv` writes, a part at a time."""
+    part = StringIO()
+    writer = csv.writer(part)
+    writer.writerow(columns)
+    for row in rows:
+        writer.writerow(map(_csv_cell, row))
+        if part.tell() >= _CHUNK_CHARACTERS:
+            yield part.getvalue()
+            part.seek(0)
+            part.truncate()
+    yield part.getvalue()
+
+
 def as_csv_text(columns: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
     """Return the rows as CSV text."""
     document = StringIO()
@@ -38,15 +58,27 @@ def as_csv_text(columns: Sequence[str], rows: Iterable[Sequence[object]]) -> str
 
 
 def printable(text: str) -> str:
-    """Escape control characters, which could move a terminal's cursor, break a line or set colours."""
-    return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
+    """
+    Escape control characters, which could move a terminal's cursor, break a line or set colours.
+
+    A joiner or direction mark is kept beside a non-ASCII character. In ASCII text it is a disguise.
+    """
+    if text.isprintable():
+        return text
+    return "".join(one if _is_text(text, at) else ascii(one)[1:-1] for at, one in enumerate(text))
+
+
+def _is_text(text: str, at: int) -> bool:
+    if text[at] in _SHAPING:
+        return any(one.isprintable() and not one.isascii() for one in text[max(0, at - 1) : at + 2])
+    return text[at].isprintable() or text[at] in _SPACES
 
 
 def _csv_cell(value: object) -> object:
     if not isinstance(value, str):
         return value
     text = printable(value)
-    return f"'{text}" if text.lstrip().startswith(_FORMULA_STARTS) else text
+    return f"'{text}" if text.lstrip(_BLANKS).startswith(_FORMULA_STARTS) else text
 
 
 def _encode(value: object) -> object:

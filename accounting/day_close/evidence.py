@@ -18,7 +18,7 @@ from typing import Any, Final
 from sqlalchemy import Connection
 
 from accounting.day_close.checks import Verdict
-from accounting.day_close.store import DayRecord, Kind, find_day_records
+from accounting.day_close.store import DayRecord, Kind, find_day_records, find_recorded_days
 from accounting.journal.chain import find_newest_signed_head
 from accounting.safeguarding.store import find_operator_funds_booked
 from infra.crypto.chain_heads import sign, verifies, write_line
@@ -29,7 +29,7 @@ from infra.postgres.engine import read_now
 
 _BEGINS: Final = "holdfast-evidence-1"
 _FILE: Final = re.compile(r"([0-9a-f]{64})  ([\w.-]+)")
-_COLUMNS: Final = ("day", "kind", "bank", "account", "currency", "what", "amount", "id", "since")
+EVIDENCE_COLUMNS: Final = ("day", "kind", "bank", "account", "currency", "what", "amount", "id", "since")
 
 
 class NoEvidence(Exception):
@@ -63,7 +63,7 @@ def write_evidence(connection: Connection, key: OwnKey, day: date | None, folder
     }
     rows = [*_rows(_newest(clients)), *_rows(_newest(accounts)), *_rows_of_month(day, month)]
     name = f"evidence-{day}"
-    files = {f"{name}.json": as_json_text(pack), f"{name}.csv": as_csv_text(_COLUMNS, rows)}
+    files = {f"{name}.json": as_json_text(pack), f"{name}.csv": as_csv_text(EVIDENCE_COLUMNS, rows)}
     lines = [_BEGINS, f"day {day}", f"key {key.kid}"]
     lines += [f"{hashlib.sha256(content.encode()).hexdigest()}  {file}" for file, content in files.items()]
     signed = "".join(f"{line}\n" for line in lines)
@@ -73,6 +73,15 @@ def write_evidence(connection: Connection, key: OwnKey, day: date | None, folder
     path = folder / f"{name}.txt"
     write_whole(path, f"{signed}signature {signature}\n")
     return path
+
+
+def read_evidence_rows(
+    connection: Connection, first: date | None, last: date | None
+) -> Iterator[Sequence[object]]:
+    """Yield the CSV rows of each recorded day from `first` to `last`; reads one day at a time."""
+    for day in find_recorded_days(connection, first, last):
+        for kind in (Kind.SAFEGUARDING, Kind.RECONCILIATION):
+            yield from _rows(_newest(find_day_records(connection, kind, day, day)))
 
 
 def find_faults(path: Path, public_jwks: Mapping[str, Mapping[str, str]]) -> list[str]:

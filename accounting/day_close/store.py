@@ -196,6 +196,13 @@ def find_day_records(
     return [_as_record(row) for row in connection.execute(query).mappings()]
 
 
+def find_recorded_days(connection: Connection, first: date | None, last: date | None) -> list[date]:
+    """Return the days from `first` to `last` inclusive that have any record, oldest first."""
+    day = day_records.c.day
+    query = select(day).where(day.between(first or date.min, last or date.max)).distinct().order_by(day)
+    return list(connection.scalars(query))
+
+
 def _as_record(row: Any) -> DayRecord:  # noqa: ANN401 - a row by the names of its columns
     return DayRecord(
         kind=Kind(row["kind"]),

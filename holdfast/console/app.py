@@ -16,11 +16,14 @@ from holdfast.console.pages import (
     activity,
     approvals,
     bank,
+    lists,
     login,
     overview,
     quarantine,
+    reports,
     search,
     seller,
+    shops,
     suspense,
 )
 from holdfast.console.protection import Protection
@@ -31,6 +34,7 @@ ROUTES: list[BaseRoute] = [
     for module in (login, overview, search, approvals, seller, suspense, bank, quarantine, activity, actions)
     for route in module.ROUTES
 ]
+ROUTES += [*lists.ROUTES, *shops.ROUTES, *reports.ROUTES]
 
 
 def create_app(console: Console) -> ASGIApp:

@@ -9,6 +9,7 @@ from urllib.parse import urlencode
 from markupsafe import Markup
 
 from accounting.amounts import check_currency, parse_amount
+from holdfast.console.labels import LABELS, TONES
 from infra.crypto.destinations import mask_iban
 from infra.documents import printable
 from ledger.money import format_minor
@@ -27,7 +28,12 @@ _ACCOUNT_IN_MESSAGE: Final = re.compile(
 _ROW_OR_CELL: Final = re.compile(r'<t([rdh])\b(?: scope="row")?(?: colspan="([0-9])")?')
 # Stored names that the documentation has replaced.
 _TERMS: Final = {"claim": "clawback", "claims": "clawbacks", "claimed": "clawed back", "bound": "limit"}
-_PATHS: Final = {"entry": ("/entry", "bank"), "file": ("/bank/file", "")}
+_PATHS: Final = {
+    "entry": ("/entry", "bank"),
+    "file": ("/bank/file", ""),
+    "settlement": ("/settlement", "provider"),
+    "shop": ("/shop", ""),
+}
 
 
 def number(amount_minor: int, currency: str) -> str:
@@ -77,6 +83,16 @@ def words(name: str | None) -> str:
     return " ".join(_TERMS.get(word, word) for word in re.split("[_ ]", name or ""))
 
 
+def label(name: str | None, kind: str = "") -> str:
+    """Return the display name of a stored state or name; `kind` is a key of `LABELS`."""
+    return capitalized(LABELS.get(kind, {}).get(name or "") or LABELS[""].get(name or "") or words(name))
+
+
+def tone(state: str) -> str:
+    """Return the CSS class of a state's badge."""
+    return TONES.get(state, "")
+
+
 def capitalized(text: str) -> str:
     return text[:1].upper() + text[1:]
 
@@ -93,14 +109,14 @@ def labelled(rows: Markup, headings: Sequence[str]) -> Markup:
     """Give each cell of rendered rows its column's heading, which narrow screens show beside it."""
     column = 0
 
-    def label(tag: re.Match[str]) -> str:
+    def add_heading(tag: re.Match[str]) -> str:
         nonlocal column
         column = 0 if tag[1] == "r" else column + int(tag[2] or 1)
         if tag[1] != "d" or tag[2]:
             return tag[0]
         return Markup('<td data-label="{}"').format(headings[column - 1].rstrip("#"))
 
-    return Markup(_ROW_OR_CELL.sub(label, rows))  # noqa: S704 - `rows` is already escaped
+    return Markup(_ROW_OR_CELL.sub(add_heading, rows))  # noqa: S704 - `rows` is already escaped
 
 
 def masked(account: object) -> str:

@@ -28,6 +28,7 @@ from holdfast.failures import one_line
 from infra.settings import Settings
 from workers.query.logins import SessionLogin
 from workers.query.paging import BadCursor, plan_for_pages
+from workers.query.reasons import explain
 
 log = structlog.get_logger(__name__)
 
@@ -38,6 +39,7 @@ _FILTERS: Final = (
     *(formats.money, formats.number, formats.moment, formats.age, formats.duration, formats.counted),
     *(formats.words, formats.capitalized, formats.masked, formats.with_code, formats.labelled),
     formats.without_accounts,
+    *(formats.label, formats.tone, explain),
 )
 _TEMPLATES: Final = Environment(
     loader=PackageLoader("holdfast.console"),

@@ -23,13 +23,11 @@ from ledger.postings import PostingKind
 from ledger.references import comparable
 from ledger.states import PaymentState
 from workers.query.bank_trail import find_files
+from workers.query.causes import UNDOING
 from workers.query.history import collect_history, find_events, read_rows, values_of
 from workers.query.status import find_order_statuses
 from workers.query.timeline import History, Row
 
-_UNDOING: Final = frozenset(
-    {PostingKind.PAYMENT_UNFUNDED, PostingKind.CREDIT_SUSPENDED, PostingKind.SHORTAGE_RETURNED}
-)
 _OF_CREDITS: Final = ("order_funded", "order_payment_differs")
 # Columns of optional features; an order that does not use them does not show them.
 _OPTIONAL: Final = frozenset(
@@ -249,9 +247,9 @@ class _Matches:
             derive_id(kind, cause)
             for cause in self.booked
             for kind in PostingKind
-            if cause in self._first or kind not in _UNDOING
+            if cause in self._first or kind not in UNDOING
         ]
-        return booked + [derive_id(kind, cause) for cause in self.undone for kind in _UNDOING]
+        return booked + [derive_id(kind, cause) for cause in self.undone for kind in UNDOING]
 
 
 def _causes(states: dict[str, list[Row]]) -> list[UUID]:

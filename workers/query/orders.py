@@ -101,6 +101,24 @@ _NEEDS: Final[Mapping[OrderState | Why, str]] = {
 }
 
 
+def candidates_sql(wanted: OrderState | Why) -> str:
+    """SQL for a necessary condition of a state or wait reason, on a payment `p` of any shop."""
+    conditions = [_NEEDS.get(wanted, "true")]
+    if wanted in _AMONG:
+        of_each_shop = _AMONG[wanted].replace(":shop", "owner.shop_id")
+        conditions.append(f"""(p.shop_id, p.order_id) IN (
+            SELECT owner.shop_id, among.order_id
+            FROM shops AS owner CROSS JOIN LATERAL ({of_each_shop} OFFSET 0) AS among)""")
+    return " AND ".join(conditions)
+
+
+def read_swept(connection: Connection) -> datetime:
+    """Return the value of `:swept`: the overdue scan found all earlier payments held."""
+    query = "SELECT coalesce(max(settled_until), 'epoch') FROM sweep_marks WHERE what = 'payments'"
+    swept: datetime = connection.execute(text(query)).scalar_one()
+    return swept
+
+
 def find_order_ids(
     connection: Connection,
     shop_id: ShopId,
@@ -129,10 +147,8 @@ def find_order_ids(
                 SELECT FROM payments AS p WHERE p.order_id = among.order_id AND {fits} LIMIT 1
             ) AS fitting
         """
-    # The overdue scan found all earlier payments held. Passed as a value so the planner sees how few remain.
-    swept = connection.scalar(
-        text("SELECT coalesce(max(settled_until), 'epoch') FROM sweep_marks WHERE what = 'payments'")
-    )
+    # Passed as a value so the planner sees how few payments remain.
+    swept = read_swept(connection)
     values = {"shop": shop_id, "after": after, "limit": limit, "seller": seller_id, "swept": swept}
     return list(connection.scalars(text(f"{found} ORDER BY order_id LIMIT :limit"), values))
 

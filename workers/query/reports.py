@@ -1,16 +1,17 @@
-"""Reports for accountants; minor units. Rows are streamed, so read them inside the caller's snapshot."""
+"""Reports for accountants. Rows are streamed, so read them inside the caller's snapshot."""
 
-from collections.abc import Iterator
-from datetime import UTC, datetime
+from collections.abc import Iterable, Iterator
+from datetime import UTC, date, datetime
 from typing import Any, Final
 
 from sqlalchemy import Connection, Row, text
 
+from accounting.day_close.evidence import EVIDENCE_COLUMNS, read_evidence_rows
 from accounting.journal.balances import LINES_AT
-from infra.postgres.engine import lift_time_outs
 from ledger.ids import ShopId
-
-_ROWS_PER_FETCH: Final = 2000
+from schemas.fields import format_rfc3339
+from workers.query.causes import Cause, CauseReader
+from workers.query.exports import Export, Record, read_batches
 
 # A hold counts when it ends, and a clawback when it is made or reversed. A refund after the release is a
 # clawback too. The fee that a clawback returns reduces the fees, so `net` is what the seller was credited.
@@ -41,49 +42,102 @@ _SELLERS: Final = """
         FROM claims CROSS JOIN LATERAL (VALUES (made_at, 1), (returned_at, -1)) AS booked (at, sign)
         WHERE shop_id = :shop
     )
-    SELECT seller_id, currency, CAST(extract(quarter FROM at AT TIME ZONE 'UTC') AS integer) AS quarter,
+    SELECT seller_id AS seller, currency, CAST(extract(year FROM at AT TIME ZONE 'UTC') AS integer) AS year,
+           CAST(extract(quarter FROM at AT TIME ZONE 'UTC') AS integer) AS quarter,
            sum(orders) AS orders, sum(gross) AS gross, sum(fees) AS fees, sum(refunds) AS refunds,
            sum(clawbacks) AS clawbacks, sum(gross - fees - refunds - clawbacks) AS net
-    FROM movements WHERE at >= :start AND at < :end GROUP BY 1, 2, 3 ORDER BY 1, 2, 3
+    FROM movements WHERE at >= :start AND at < :end GROUP BY 1, 2, 3, 4 ORDER BY 1, 2, 3, 4
 """
 
+_OF_SHOP: Final = "(CAST(:shop AS text) IS NULL OR shop_id = :shop)"
 _TRIAL_BALANCE: Final = f"""
     WITH balances AS (
         SELECT currency, shop_id, account, sum(net_minor) AS net FROM {LINES_AT}
-        GROUP BY 1, 2, 3 HAVING sum(moved_minor) > 0
+        WHERE {_OF_SHOP} GROUP BY 1, 2, 3 HAVING sum(moved_minor) > 0
     )
     SELECT currency, shop_id, account, sum(greatest(-net, 0)) AS debit, sum(greatest(net, 0)) AS credit
     FROM balances GROUP BY currency, ROLLUP ((shop_id, account)) ORDER BY 1, 2, 3
 """
 
-_JOURNAL: Final = """
+_JOURNAL: Final = f"""
     SELECT booked_at, posting_id, kind, cause_id, shop_id, seller_id, debit, credit, amount_minor, currency,
            account
-    FROM postings WHERE booked_at >= :start AND booked_at < :end ORDER BY booked_at, posting_id
+    FROM postings WHERE booked_at >= :start AND booked_at < :end AND {_OF_SHOP}
+    ORDER BY booked_at, posting_id
 """
 
 _EARLIEST: Final = datetime.min.replace(tzinfo=UTC)
 _LATEST: Final = datetime.max.replace(tzinfo=UTC)
 
-
-def read_seller_totals(connection: Connection, shop_id: ShopId, year: int) -> Iterator[Row[Any]]:
-    """Yield a shop's totals by seller, currency and quarter (UTC)."""
-    start, end = (datetime(one, 1, 1, tzinfo=UTC) for one in (year, year + 1))
-    return _stream(connection, _SELLERS, shop=shop_id, start=start, end=end)
-
-
-def read_trial_balance(connection: Connection, at: datetime | None) -> Iterator[Row[Any]]:
-    """Yield the balances by currency, shop and account. Each currency ends with a total without either."""
-    return _stream(connection, _TRIAL_BALANCE, at=at or _LATEST)
+_SELLER_AMOUNTS: Final = ("gross", "fees", "refunds", "clawbacks", "net")
+_SIDES: Final = ("debit", "credit")
+_JOURNAL_COLUMNS: Final = (
+    *("booked_at", "posting_id", "kind", "shop", "seller", "account", "counter_account"),
+    *("currency", *_SIDES, "bank_account", "cause_id", "order_id", "withdrawal_id"),
+)
 
 
-def read_journal(connection: Connection, start: datetime | None, end: datetime | None) -> Iterator[Row[Any]]:
-    """Yield all shops' postings from `start` (included) to `end` (excluded), oldest first."""
-    return _stream(connection, _JOURNAL, start=start or _EARLIEST, end=end or _LATEST)
+def report_sellers(
+    connection: Connection, shop_ids: Iterable[ShopId], start: datetime | None, end: datetime | None
+) -> Export:
+    """Return the totals by shop, seller, currency and quarter (UTC), from `start` to `end` (excluded)."""
+    period = {"start": start or _EARLIEST, "end": end or _LATEST}
+    records = (
+        row._asdict() | {"shop": shop_id} | {name: int(getattr(row, name)) for name in _SELLER_AMOUNTS}
+        for shop_id in shop_ids
+        for batch in read_batches(connection, text(_SELLERS), {"shop": shop_id, **period})
+        for row in batch
+    )
+    columns = ("shop", "seller", "year", "quarter", "currency", "orders", *_SELLER_AMOUNTS)
+    return Export(columns, _SELLER_AMOUNTS, records)
 
 
-def _stream(connection: Connection, statement: str, **values: object) -> Iterator[Row[Any]]:
-    lift_time_outs(connection)
-    # The output may go to a pager or a slow pipe.
-    connection.execute(text("SET LOCAL idle_in_transaction_session_timeout = 0"))
-    return iter(connection.execute(text(statement).execution_options(yield_per=_ROWS_PER_FETCH), values))
+def report_trial_balance(connection: Connection, shop_id: ShopId | None, at: datetime | None) -> Export:
+    """Return the balances by currency, shop and account. Each currency ends with a total."""
+    records = (
+        {"shop": row.shop_id, "account": row.account or "total", "currency": row.currency}
+        | {"debit": int(row.debit), "credit": int(row.credit)}
+        for batch in read_batches(connection, text(_TRIAL_BALANCE), {"shop": shop_id, "at": at or _LATEST})
+        for row in batch
+    )
+    return Export(("shop", "account", "currency", *_SIDES), _SIDES, records)
+
+
+def report_journal(
+    connection: Connection, shop_id: ShopId | None, start: datetime | None, end: datetime | None
+) -> Export:
+    """Return a debit line and a credit line for each posting from `start` to `end` (excluded)."""
+    values = {"shop": shop_id, "start": start or _EARLIEST, "end": end or _LATEST}
+    causes = CauseReader(connection)
+    records = (
+        line
+        for batch in read_batches(connection, text(_JOURNAL), values)
+        for posting, cause in zip(batch, causes.name(batch), strict=True)
+        for line in _journal_lines(posting, cause)
+    )
+    return Export(_JOURNAL_COLUMNS, _SIDES, records)
+
+
+def _journal_lines(posting: Row[Any], cause: Cause) -> Iterator[Record]:
+    both = {
+        "booked_at": format_rfc3339(posting.booked_at),
+        "posting_id": posting.posting_id,
+        "kind": posting.kind,
+        "shop": posting.shop_id,
+        "seller": posting.seller_id or None,
+        "currency": posting.currency,
+        "bank_account": posting.account,
+        "cause_id": posting.cause_id,
+        "order_id": cause.order_id,
+        "withdrawal_id": cause.withdrawal_id,
+    }
+    debit, credit, minor = posting.debit, posting.credit, posting.amount_minor
+    yield both | {"account": debit, "counter_account": credit, "debit": minor, "credit": 0}
+    yield both | {"account": credit, "counter_account": debit, "debit": 0, "credit": minor}
+
+
+def report_safeguarding(connection: Connection, first: date | None, last: date | None) -> Export:
+    """Return the rows of each day's signed evidence file, unsigned; like those, in minor units."""
+    columns = tuple("amount_minor" if name == "amount" else name for name in EVIDENCE_COLUMNS)
+    rows = read_evidence_rows(connection, first, last)
+    return Export(columns, (), (dict(zip(columns, row, strict=True)) for row in rows))

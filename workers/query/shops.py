@@ -1,10 +1,11 @@
-"""Reports on a shop: what remains after it closes, and the money released without a bank credit."""
+"""Reports on a shop: its balances, what remains after it closes, and releases without a bank credit."""
 
+from collections import Counter, defaultdict
 from typing import Any
 
-from sqlalchemy import Connection, select, text
+from sqlalchemy import Connection, func, select, text
 
-from infra.postgres.tables import disputes, seller_payouts, shops
+from infra.postgres.tables import disputes, seller_payouts, shop_payouts, shop_tolerances, shops, transfers
 from ledger.ids import ShopId
 
 # Remaining balances. Counts money that is at the bank, not orders that the shop has only announced.
@@ -28,6 +29,35 @@ _REMAINING = """
       AND account IN ('available', 'in_payout', 'fees', 'recovered', 'shop_in_payout', 'clearing')
     GROUP BY 1, 2, 3 HAVING sum(net_minor) > 0
 """
+
+
+def read_shop_balances(connection: Connection, shop_id: ShopId) -> dict[str, Counter[str]]:
+    """Return credits minus debits by currency and account, over all of a shop's sellers; minor units."""
+    query = """SELECT currency, account, sum(net_minor) FROM balance_lines WHERE shop_id = :shop
+               GROUP BY 1, 2 ORDER BY 1"""
+    found: dict[str, Counter[str]] = defaultdict(Counter)
+    for currency, account, net in connection.execute(text(query), {"shop": shop_id}):
+        found[currency][account] = int(net)
+    return dict(found)
+
+
+def find_tolerances(connection: Connection, shop_id: ShopId) -> dict[str, int]:
+    """Return the largest underpayment that a shop accepts automatically, in minor units by currency."""
+    c = shop_tolerances.c
+    query = select(c.currency, c.tolerance_minor).where(c.shop_id == shop_id).order_by(c.currency)
+    return dict(connection.execute(query).all())
+
+
+def find_latest_payouts(connection: Connection, shop_id: ShopId, *, limit: int) -> list[dict[str, Any]]:
+    """Return payouts of a shop's platform balance, latest first, each with its transfer's state if any."""
+    c = shop_payouts.c
+    state = func.coalesce(transfers.c.state, c.state).label("state")
+    query = (
+        select(c.reference, c.source, c.amount_minor, c.currency, c.proposed_at, state)
+        .outerjoin_from(shop_payouts, transfers, transfers.c.payout_id == c.payout_id)
+        .where(c.shop_id == shop_id)
+    )
+    return [row._asdict() for row in connection.execute(query.order_by(c.proposed_at.desc()).limit(limit))]
 
 
 def find_remaining(connection: Connection, shop_id: ShopId) -> list[dict[str, Any]]:

@@ -1,34 +1,26 @@
 """`holdfast report`: CSV in major units for accountants, or JSON in minor units."""
 
 import json
-from collections.abc import Collection, Iterable, Iterator, Sequence
-from datetime import datetime
-from decimal import Decimal
-from typing import Annotated, Any, Final
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from typing import Annotated, Any
 
 import typer
-from sqlalchemy import Row
+from sqlalchemy import Connection
 
 from accounting.actions.errors import BadUsage, unknown
 from accounting.actions.policy import Resource
-from holdfast.cli.options import AsOfOption, JsonOption, ShopOption, parse_instant
+from holdfast.cli.options import AsOfOption, JsonOption, OptionalShopOption, ShopOption, parse_instant
 from holdfast.cli.output import Printed
 from holdfast.environment import Environment
 from infra.documents import write_csv
-from ledger.money import format_minor
-from schemas.currencies import CURRENCY_DIGITS
-from schemas.fields import format_rfc3339
+from ledger.ids import ShopId
 from workers.query import reports
+from workers.query.exports import Export, prepare_export
 from workers.shops.store import is_shop
 
 app = typer.Typer(help="Write reports for accountants, as CSV in major units.", no_args_is_help=True)
-
-_SELLER_AMOUNTS: Final = ("gross", "fees", "refunds", "clawbacks", "net")
-_SIDES: Final = ("debit", "credit")
-_JOURNAL_COLUMNS: Final = (
-    *("booked_at", "posting_id", "kind", "shop", "seller", "account", "counter_account"),
-    *("currency", *_SIDES, "bank_account", "cause_id"),
-)
 
 
 @app.command("sellers")
@@ -39,29 +31,18 @@ def report_sellers(
     json: JsonOption = False,
 ) -> None:
     """Write each seller's quarterly sales, fees, refunds and order count, for tax reports (DAC7, 1099-K)."""
-    with Environment(Resource.DATABASE).reading() as connection:
-        if not is_shop(connection, shop):
-            raise unknown("shop", shop)
-        rows = (
-            (
-                *(shop, row.seller_id, year, row.quarter, row.currency, row.orders),
-                *(int(getattr(row, name)) for name in _SELLER_AMOUNTS),
-            )
-            for row in reports.read_seller_totals(connection, shop, year)
-        )
-        columns = ("shop", "seller", "year", "quarter", "currency", "orders", *_SELLER_AMOUNTS)
-        _write(columns, rows, _SELLER_AMOUNTS, as_json=json)
+    start, end = (datetime(one, 1, 1, tzinfo=UTC) for one in (year, year + 1))
+    with _reading(shop) as connection:
+        _write(reports.report_sellers(connection, [shop], start, end), as_json=json)
 
 
 @app.command("trial-balance")
-def report_trial_balance(as_of: AsOfOption = None, *, json: JsonOption = False) -> None:
+def report_trial_balance(
+    as_of: AsOfOption = None, shop: OptionalShopOption = None, *, json: JsonOption = False
+) -> None:
     """Write the balance of every account of every shop, with totals for each currency."""
-    with Environment(Resource.DATABASE).reading() as connection:
-        rows = (
-            (row.shop_id, row.account or "total", row.currency, int(row.debit), int(row.credit))
-            for row in reports.read_trial_balance(connection, as_of)
-        )
-        _write(("shop", "account", "currency", *_SIDES), rows, _SIDES, as_json=json)
+    with _reading(shop) as connection:
+        _write(reports.report_trial_balance(connection, shop, as_of), as_json=json)
 
 
 def _period_option(name: str, meaning: str) -> Any:  # noqa: ANN401 - typer's own type
@@ -72,40 +53,34 @@ def _period_option(name: str, meaning: str) -> Any:  # noqa: ANN401 - typer's ow
 def report_journal(
     start: Annotated[datetime | None, _period_option("--from", "Start of the period, inclusive")] = None,
     end: Annotated[datetime | None, _period_option("--to", "End of the period, exclusive")] = None,
+    shop: OptionalShopOption = None,
     *,
     json: JsonOption = False,
 ) -> None:
     """Write every posting of every shop as a debit line and a credit line."""
     if start is not None and end is not None and end < start:
         raise BadUsage("--to is earlier than --from")
+    with _reading(shop) as connection:
+        _write(reports.report_journal(connection, shop, start, end), as_json=json)
+
+
+@contextmanager
+def _reading(shop: ShopId | None) -> Iterator[Connection]:
     with Environment(Resource.DATABASE).reading() as connection:
-        rows = (line for posting in reports.read_journal(connection, start, end) for line in _lines(posting))
-        _write(_JOURNAL_COLUMNS, rows, _SIDES, as_json=json)
+        if shop is not None and not is_shop(connection, shop):
+            raise unknown("shop", shop)
+        # The output may go to a pager.
+        prepare_export(connection, idle_seconds=None)
+        yield connection
 
 
-def _lines(posting: Row[Any]) -> Iterator[tuple[object, ...]]:
-    booked_at = format_rfc3339(posting.booked_at)
-    before = (booked_at, posting.posting_id, posting.kind, posting.shop_id, posting.seller_id or None)
-    after = (posting.account, posting.cause_id)
-    yield (*before, posting.debit, posting.credit, posting.currency, posting.amount_minor, 0, *after)
-    yield (*before, posting.credit, posting.debit, posting.currency, 0, posting.amount_minor, *after)
-
-
-def _write(
-    columns: Sequence[str], rows: Iterable[Sequence[Any]], amounts: Collection[str], *, as_json: bool
-) -> None:
-    """Stream rows as CSV or JSON; the columns named in `amounts` are minor units of the row's currency."""
-    output, records = Printed(), (dict(zip(columns, row, strict=True)) for row in rows)
+def _write(export: Export, *, as_json: bool) -> None:
+    output = Printed()
     if not as_json:
-        write_csv(output, columns, (_in_major_units(record, amounts) for record in records))
+        write_csv(output, export.columns, export.in_major_units())
         return
     output.write("[")
-    for number, record in enumerate(records):
-        output.write(f"{',' if number else ''}\n  {json.dumps(record, default=str)}")
+    for number, record in enumerate(export.records):
+        ordered = {name: record[name] for name in export.columns}
+        output.write(f"{',' if number else ''}\n  {json.dumps(ordered, default=str)}")
     output.write("\n]\n")
-
-
-def _in_major_units(record: dict[str, Any], amounts: Collection[str]) -> list[object]:
-    """Return a row's cells. Amounts stay numbers, because text that begins with a minus sign is escaped."""
-    digits = CURRENCY_DIGITS.get(record["currency"], 0)
-    return [Decimal(format_minor(cell, digits)) if name in amounts else cell for name, cell in record.items()]

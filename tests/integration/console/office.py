@@ -193,4 +193,11 @@ def pages_of(books):
         "quarantine": "/quarantine",
         "message": f"/quarantine/message?id={books.message}",
         "activity": "/activity",
+        **{
+            name: f"/{name}?shop=lantern"
+            for name in ("orders", "sellers", "withdrawals", "refunds", "disputes")
+        },
+        "shops": "/shops",
+        "shop": "/shop?id=lantern",
+        "reports": "/reports",
     }

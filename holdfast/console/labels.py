@@ -1,0 +1,86 @@
+"""What the console calls stored states and names. A name that is not listed already reads well as words."""
+
+from collections.abc import Mapping
+from typing import Final
+
+_TRANSFER: Final = {
+    "ready": "queued for the bank",
+    "sending": "being sent",
+    "unknown": "sent, no answer yet",
+    "submitted": "at the bank",
+    "settled": "paid",
+}
+# By the kind of record, because one stored name means different things: a `settled` refund is refunded.
+LABELS: Final[Mapping[str, Mapping[str, str]]] = {
+    "order": {"unpaid": "awaiting funds", "refunding": "refund under way"},
+    "hold": {"frozen": "disputed", "refunded": "no longer held"},
+    "transfer": _TRANSFER,
+    "withdrawal": _TRANSFER | {"checking": "checking the password", "accepted": _TRANSFER["ready"]},
+    "refund": _TRANSFER | {"waiting": "awaiting funds", "settled": "refunded"},
+    "movement": {
+        "released": "order released",
+        "withdrawn": "withdrawal",
+        "claimed": "clawback",
+        "claim_reversed": "clawback reversed",
+        "debt_paid": "debt repaid",
+        "adopted": "withdrawal imported after a restore",
+    },
+    "posting": {
+        "payment_received": "order announced",
+        "payment_funded": "order funded",
+        "payment_unfunded": "funding reversed",
+        "shortage_borne": "underpayment covered by the shop",
+        "shortage_returned": "underpayment cover reversed",
+        "shortage_refunded": "underpayment deducted from the refund",
+        "shortage_repaid": "underpayment deduction reversed",
+        "credit_suspended": "credit put in suspense",
+        "credit_claimed": "credit matched",
+        "credit_taken_back": "credit reversed",
+        "debit_explained": "debit resolved",
+        "credit_sent_back": "credit returned to the payer",
+        "credit_came_again": "returned credit came back",
+        "return_cost_borne": "cost of a return",
+        "line_suspended": "provider line put in suspense",
+        "line_claimed": "provider line matched",
+        "fee_taken": "shop's fee",
+        "part_fee_taken": "shop's fee",
+        "held_taken_back": "chargeback from the hold",
+        "refund_taken_back": "chargeback from the refund",
+        "difference_borne": "bank charge covered by the shop",
+        "difference_cost": "bank charge booked as a cost",
+        "claim_taken": "clawback from the balance",
+        "claim_owed": "clawback booked as debt",
+        "claim_paid": "debt repaid",
+        "claim_returned": "clawback reversed",
+        "claim_waived": "debt waived",
+    },
+    "account": {
+        "incoming": "awaited from buyers",
+        "received": "orders",
+        "bank_cash": "cash at the bank",
+        "available": "withdrawable",
+        "refundable": "owed to the buyer",
+        "receivable": "seller's debt",
+        "recovered": "clawed back",
+        "shop_in_payout": "in payout to the shop",
+        "own_money": "operator's funds",
+    },
+    "": {
+        "ok": "matches",
+        "proposed": "awaits approval",
+        "given": "queued",
+        "done": "executed",
+        "no_account": "cash without account",
+    },
+}
+TONES: Final[Mapping[str, str]] = {
+    state: tone
+    for tone, states in {
+        "good": "ok released settled done read answered replayed resolved booked active enrolled",
+        "bad": "rejected failed returned refused shortfall unexplained no_account unknown unknown_provider"
+        " wrong_format wrong_total refund_failed charged_back overdue locked suspended revoked",
+        "warn": "pending proposed frozen open unpaid disputed refunding waiting in_review cooling_off"
+        " seller_frozen in_debt closing",
+    }.items()
+    for state in states.split()
+}

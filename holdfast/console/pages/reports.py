@@ -1,0 +1,66 @@
+"""The console's reports for accountants and auditors: the same tables as `holdfast report` writes."""
+
+from datetime import UTC, datetime
+from typing import Final
+
+from starlette.responses import Response
+
+from holdfast.console.downloads import Download, Period, read_period, read_shop
+from holdfast.console.web import Visit, page
+from workers.query import reports
+from workers.shops.store import find_shop_ids
+
+_ALL: Final = "all-shops"
+
+
+def show_reports(visit: Visit) -> Response:
+    shop, today = read_shop(visit), datetime.now(UTC).date()
+    with visit.reading() as connection:
+        return visit.render("reports", shops=find_shop_ids(connection), shop=shop, today=today)
+
+
+def download_journal(visit: Visit) -> Response:
+    shop, period = read_shop(visit), read_period(visit)
+    return Download(
+        visit,
+        lambda connection: reports.report_journal(connection, shop, period.start, period.end),
+        *("journal", shop or _ALL, period),
+    )
+
+
+def download_trial_balance(visit: Visit) -> Response:
+    shop, period = read_shop(visit), Period(None, visit.day("to", datetime.now(UTC).date()))
+    return Download(
+        visit,
+        lambda connection: reports.report_trial_balance(connection, shop, period.end),
+        *("trial-balance", shop or _ALL, period.last),
+    )
+
+
+def download_sellers(visit: Visit) -> Response:
+    shop, period = read_shop(visit), read_period(visit)
+    return Download(
+        visit,
+        lambda connection: reports.report_sellers(
+            connection, [shop] if shop else find_shop_ids(connection), period.start, period.end
+        ),
+        *("sellers-report", shop or _ALL, period),
+    )
+
+
+def download_safeguarding(visit: Visit) -> Response:
+    period = read_period(visit)
+    return Download(
+        visit,
+        lambda connection: reports.report_safeguarding(connection, period.first, period.last),
+        *("safeguarding", period),
+    )
+
+
+ROUTES: Final = (
+    page("/reports", show_reports),
+    page("/reports/journal.csv", download_journal),
+    page("/reports/trial-balance.csv", download_trial_balance),
+    page("/reports/sellers.csv", download_sellers),
+    page("/reports/safeguarding.csv", download_safeguarding),
+)

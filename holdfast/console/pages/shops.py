@@ -1,0 +1,54 @@
+"""The console's list of shops, and a shop's page: its balances, terms, limits and keys."""
+
+from typing import Final
+
+from starlette.responses import Response
+
+from accounting.journal.platform_balance import find_platform_balance
+from holdfast.console.web import PageError, Visit, page
+from infra.keys.senders import list_sender_keys
+from infra.postgres.engine import read_now
+from ledger.ids import ShopId
+from workers.payout.pauses.store import find_pauses
+from workers.payout.withdrawals.limit_store import LimitKey, find_limits
+from workers.query.activity import find_actions
+from workers.query.settlements import find_providers
+from workers.query.shops import find_exposure, find_latest_payouts, find_tolerances, read_shop_balances
+from workers.shops.collection.store import find_ownership
+from workers.shops.store import find_shops
+
+_SHOWN: Final = 10
+
+
+def show_shops(visit: Visit) -> Response:
+    with visit.reading() as connection:
+        return visit.render("shops", shops=find_shops(connection))
+
+
+def show_shop(visit: Visit) -> Response:
+    shop = ShopId(visit.need("id"))
+    with visit.reading() as connection:
+        terms = next((one for one in find_shops(connection) if one["shop"] == shop), None)
+        if terms is None:
+            raise PageError.not_found(f"shop {shop}")
+        balances = read_shop_balances(connection, shop)
+        return visit.render(
+            "shop",
+            shop=shop,
+            terms=terms,
+            now=read_now(connection),
+            balances=balances,
+            platform={currency: find_platform_balance(connection, shop, currency) for currency in balances},
+            is_paused=any(pause["shop"] in {None, shop} for pause in find_pauses(connection)),
+            exposure=find_exposure(connection, shop),
+            tolerances=find_tolerances(connection, shop),
+            limits={scope: find_limits(connection, LimitKey(shop, scope)) for scope in ("shop", "sellers")},
+            keys=list_sender_keys(connection, "shop", shop),
+            owned=find_ownership(connection, shop),
+            providers=find_providers(connection, shop),
+            payouts=find_latest_payouts(connection, shop, limit=_SHOWN),
+            actions=find_actions(connection, subject=shop, after=None).items[:_SHOWN],
+        )
+
+
+ROUTES: Final = (page("/shops", show_shops), page("/shop", show_shop))

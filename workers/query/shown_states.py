@@ -1,0 +1,82 @@
+"""
+The states of orders, withdrawals and refunds as operators see them.
+
+They refine the states in shops' answers, which follow the holds: there, an order is `refunded` as soon as a
+refund is accepted, even if the bank then rejects it.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from enum import StrEnum
+from typing import Any, Final
+
+from ledger.states import HoldState, RefundState
+from ledger.waiting import OrderState, Why
+from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING
+from workers.query.status import OrderStatus
+
+_WITHOUT_FUNDS: Final = frozenset({Why.NO_CREDIT, Why.OTHER_AMOUNT, Why.BANK_DEBIT, Why.PEOPLE})
+
+
+class ShownOrder(StrEnum):
+    UNPAID = "unpaid"
+    RECEIVED = "received"  # about to be held
+    HELD = "held"
+    DISPUTED = "disputed"
+    PARTLY_RELEASED = "partly_released"
+    RELEASED = "released"
+    REFUNDING = "refunding"
+    REFUND_FAILED = "refund_failed"
+    REFUNDED = "refunded"
+    CHARGED_BACK = "charged_back"
+    CANCELLED = "cancelled"
+    REJECTED = "rejected"
+
+
+def show_order(status: OrderStatus, refunds: Collection[str], *, is_charged_back: bool) -> ShownOrder:
+    """Return an order's state, given its refunds' states and whether the bank reversed all of its payment."""
+    if status.state in {OrderState.REJECTED, OrderState.CANCELLED}:
+        return ShownOrder(status.state)
+    is_returned = status.state is OrderState.REFUNDED
+    is_open = status.state in {OrderState.RECEIVED, OrderState.HELD}
+    ended = {RefundState.SETTLED, RefundState.REJECTED, RefundState.CANCELLED}
+    ranked = {
+        ShownOrder.CHARGED_BACK: is_charged_back,
+        ShownOrder.REFUND_FAILED: RefundState.FAILED in refunds,
+        ShownOrder.DISPUTED: any(hold.state is HoldState.FROZEN for hold in status.holds),
+        ShownOrder.REFUNDING: is_returned and not ended.issuperset(refunds),
+        ShownOrder.REFUNDED: is_returned and RefundState.SETTLED in refunds,
+        ShownOrder.UNPAID: is_open and not status.is_funded and status.why in _WITHOUT_FUNDS,
+    }
+    # Holds that end without a settled refund were emptied by chargebacks.
+    plain = ShownOrder.CHARGED_BACK if is_returned else ShownOrder(status.state)
+    return next((state for state, applies in ranked.items() if applies), plain)
+
+
+def show_traced_order(status: OrderStatus, states: Mapping[str, Sequence[Mapping[str, Any]]]) -> ShownOrder:
+    """Return the state of an order from the rows of its history."""
+    is_charged_back = any(one["charged_back_at"] for one in states["payments"])
+    return show_order(status, [one["state"] for one in states["refunds"]], is_charged_back=is_charged_back)
+
+
+class ShownWithdrawal(StrEnum):
+    CHECKING = "checking"
+    IN_REVIEW = "in_review"
+    COOLING_OFF = "cooling_off"
+    SELLER_FROZEN = "seller_frozen"
+    ACCEPTED = "accepted"
+    UNKNOWN = "unknown"
+    SUBMITTED = "submitted"
+    SETTLED = "settled"
+    REJECTED = "rejected"
+    FAILED = "failed"
+    RETURNED = "returned"
+
+
+# The `ShownWithdrawal` of a withdrawal `w` with its transfer `t`, if any.
+SHOWN_WITHDRAWAL: Final = f"""
+    CASE WHEN t.state NOT IN ('ready', 'sending') THEN t.state
+         WHEN w.state <> 'pending' THEN w.state
+         WHEN {AWAITS_UNFREEZING} THEN 'seller_frozen'
+         WHEN w.pending_reason = 'cooling_off' THEN 'cooling_off'
+         ELSE 'in_review' END
+"""
