@@ -6,7 +6,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from banks.settlements.csv_files import Row, normalize
-from schemas.provider_settled import LineKind, ReportFormat
+from banks.settlements.row_types import ADYEN_TYPES, STRIPE_CATEGORIES
+from schemas.provider_settled import SIGN_OF_KIND, LineKind, ReportFormat
 
 # Reads a column of the row as signed minor units.
 AmountOf = Callable[[str], int]
@@ -14,12 +15,8 @@ AmountOf = Callable[[str], int]
 # What a spreadsheet makes of a long number, such as 1.8137E+15.
 _ROUNDED: Final = re.compile(r"[0-9](?:[.,][0-9]+)?[Ee]\+[0-9]+")
 _PRINTABLE: Final = re.compile(r"[ -~]{0,128}")
-_SIGNS: Final = {
-    LineKind.PAYMENT: 1,
-    LineKind.CHARGEBACK_REVERSAL: 1,
-    LineKind.REFUND: -1,
-    LineKind.CHARGEBACK: -1,
-}
+_STRIPE_KINDS: Final = {name: kind for kind, names in STRIPE_CATEGORIES.items() for name in names}
+_ADYEN_KINDS: Final = {name.lower(): kind for kind, names in ADYEN_TYPES.items() for name in names}
 
 
 class BadRow(ValueError):
@@ -52,6 +49,8 @@ class Layout:
     required: tuple[str, ...]
     optional: tuple[str, ...]
     amounts: tuple[str, ...]
+    # Columns of the provider's other exports, which are recognised only to say which one to choose.
+    foreign: tuple[str, ...]
     read: Callable[[Row, AmountOf], Entry]
 
 
@@ -67,17 +66,18 @@ def read_id(row: Row, column: str) -> str:
 
 def _fit_sign(kind: LineKind, gross: int) -> LineKind:
     """Return `kind` if the amount's sign fits it; else OTHER (manual review), or FEE for a zero amount."""
-    if kind not in _SIGNS or _SIGNS[kind] * gross > 0:
+    if kind not in SIGN_OF_KIND or SIGN_OF_KIND[kind] * gross > 0:
         return kind
     return LineKind.OTHER if gross else LineKind.FEE
 
 
-def _refuse_conversion(row: Row, paid_in: str, settled_in: str) -> None:
-    if row[paid_in] and row[paid_in].upper() != row[settled_in].upper():
-        raise BadRow(
-            f"{paid_in}: {row[paid_in][:10].upper()} was converted to {row[settled_in].upper()},"
-            " and converted currencies are not supported"
-        )
+def _is_converted(row: Row, paid_in: str, settled_in: str) -> bool:
+    return bool(row[paid_in]) and row[paid_in].upper() != row[settled_in].upper()
+
+
+def _kind_to_book(kind: LineKind, gross: int, *, is_converted: bool) -> LineKind:
+    """Send a converted payment to manual review: its amount says nothing about its order's."""
+    return _fit_sign(LineKind.OTHER if is_converted and kind is LineKind.PAYMENT else kind, gross)
 
 
 def _gross_fee_net(row: Row, amount_of: AmountOf) -> tuple[int, int, int]:
@@ -89,80 +89,58 @@ def _gross_fee_net(row: Row, amount_of: AmountOf) -> tuple[int, int, int]:
     return gross, fee, net
 
 
-_STRIPE_KINDS: Final = {
-    "charge": LineKind.PAYMENT,
-    "refund": LineKind.REFUND,
-    "dispute": LineKind.CHARGEBACK,
-    # A direct debit that failed after it was credited.
-    "charge_failure": LineKind.CHARGEBACK,
-    "dispute_reversal": LineKind.CHARGEBACK_REVERSAL,
-    "fee": LineKind.FEE,
-    "network_cost": LineKind.FEE,
-    "tax": LineKind.FEE,
-    "risk_reserved_funds": LineKind.RESERVE,
-    "connect_reserved_funds": LineKind.RESERVE,
-    "payout_minimum_balance_hold": LineKind.RESERVE,
-    "payout_minimum_balance_release": LineKind.RESERVE,
-}
-
-
 def _read_stripe(row: Row, amount_of: AmountOf) -> Entry:
-    _refuse_conversion(row, "customer_facing_currency", "currency")
     gross, fee, net = _gross_fee_net(row, amount_of)
     category = normalize(row["reporting_category"])
     if not category:
         raise BadRow("reporting_category: it is empty")
     # Another payout, such as an instant one, is a deduction from this one.
     is_payout = category == "payout" and row["source_id"] in ("", row["automatic_payout_id"])
-    kind = None if is_payout else _fit_sign(_STRIPE_KINDS.get(category, LineKind.OTHER), gross)
+    is_converted = _is_converted(row, "customer_facing_currency", "currency")
+    kind = _kind_to_book(_STRIPE_KINDS.get(category, LineKind.OTHER), gross, is_converted=is_converted)
     line_id, reference = read_id(row, "balance_transaction_id"), read_id(row, "payment_intent_id")
-    return Entry(line_id, kind, reference, gross, fee, net)
+    return Entry(line_id, None if is_payout else kind, reference, gross, fee, net)
 
 
-_ADYEN_KINDS: Final = {
-    "settled": LineKind.PAYMENT,
-    "refunded": LineKind.REFUND,
-    "chargeback": LineKind.CHARGEBACK,
-    "secondchargeback": LineKind.CHARGEBACK,
-    "chargebackreversed": LineKind.CHARGEBACK_REVERSAL,
-    "fee": LineKind.FEE,
-    "misccosts": LineKind.FEE,
-    "paymentcost": LineKind.FEE,
-    "invoicededuction": LineKind.FEE,
-    "authorisationschemefee": LineKind.FEE,
-    "depositcorrection": LineKind.RESERVE,
-    "reserveadjustment": LineKind.RESERVE,
-    # Carries a balance from one batch to the next.
-    "balancetransfer": LineKind.RESERVE,
-}
 _ADYEN_AMOUNTS: Final = ("Gross Debit (GC)", "Gross Credit (GC)", "Net Debit (NC)", "Net Credit (NC)")
 _ADYEN_FEES: Final = ("Commission (NC)", "Markup (NC)", "Scheme Fees (NC)", "Interchange (NC)")
 _ADYEN_TOTAL_FEE: Final = "Payment Fees (NC)"
+
+
+def _adyen_gross(amount_of: AmountOf, kind: LineKind, net: int, *, is_converted: bool) -> int:
+    """Return a row's gross amount in the currency of its payout."""
+    fee, total_fee = sum(map(amount_of, _ADYEN_FEES)), amount_of(_ADYEN_TOTAL_FEE)
+    if is_converted:
+        return net + (fee or total_fee)
+    gross = amount_of("Gross Credit (GC)") - amount_of("Gross Debit (GC)")
+    if kind not in SIGN_OF_KIND:
+        # Rows that belong to no payment have only a net amount.
+        return gross or net
+    # The fees of these reversals are whatever the net amount leaves, with either sign.
+    is_checked = kind not in {LineKind.CAPTURE_REVERSAL, LineKind.REFUND_REVERSAL}
+    if is_checked and gross - net not in (fee, total_fee or None):
+        raise BadRow(f"the net amount is not the gross amount less {', '.join(_ADYEN_FEES)}")
+    return gross
 
 
 def _read_adyen(row: Row, amount_of: AmountOf) -> Entry:
     type_ = normalize(row["Type"]).replace("_", "")
     if not type_:
         raise BadRow("Type: it is empty")
-    if row["Gross Debit (GC)"] or row["Gross Credit (GC)"]:
-        _refuse_conversion(row, "Gross Currency", "Net Currency")
-    gross_debit, gross_credit, net_debit, net_credit = map(amount_of, _ADYEN_AMOUNTS)
-    gross, net = gross_credit - gross_debit, net_credit - net_debit
+    has_gross = bool(row["Gross Debit (GC)"] or row["Gross Credit (GC)"])
+    is_converted = has_gross and _is_converted(row, "Gross Currency", "Net Currency")
     kind = _ADYEN_KINDS.get(type_, LineKind.OTHER)
-    if kind in _SIGNS:
-        fees = (sum(map(amount_of, _ADYEN_FEES)), amount_of(_ADYEN_TOTAL_FEE) or None)
-        if gross - net not in fees:
-            raise BadRow(f"the net amount is not the gross amount less {', '.join(_ADYEN_FEES)}")
-    # Rows that belong to no payment have only a net amount.
-    gross = gross if gross or kind in _SIGNS else net
+    net = amount_of("Net Credit (NC)") - amount_of("Net Debit (NC)")
+    # Another acquirer has paid the gross amount of an external row.
+    gross = net if "externally" in type_ else _adyen_gross(amount_of, kind, net, is_converted=is_converted)
     psp_reference, line_id = read_id(row, "Psp Reference"), ""
-    if kind in _SIGNS and psp_reference:
+    if kind in SIGN_OF_KIND and psp_reference:
         modification = read_id(row, "Modification Reference")
         # Without it, two partial refunds of one payment would have one id.
         if modification or kind is LineKind.PAYMENT:
             line_id = f"{type_}:{psp_reference}:{modification}"
-    reference = psp_reference or (read_id(row, "Merchant Reference") if kind in _SIGNS else "")
-    booked_as = None if type_ == "merchantpayout" else _fit_sign(kind, gross)
+    reference = psp_reference or (read_id(row, "Merchant Reference") if kind in SIGN_OF_KIND else "")
+    booked_as = None if type_ == "merchantpayout" else _kind_to_book(kind, gross, is_converted=is_converted)
     return Entry(line_id, booked_as, reference, gross, gross - net, net)
 
 
@@ -173,7 +151,7 @@ def _read_generic(row: Row, amount_of: AmountOf) -> Entry:
         raise BadRow(f"kind: {row['kind'][:40]!r} is not one of {', '.join(LineKind)}") from None
     gross, fee, net = _gross_fee_net(row, amount_of)
     if _fit_sign(kind, gross) is not kind:
-        raise BadRow(f"gross: it must be {'positive' if _SIGNS[kind] > 0 else 'negative'} for a {kind}")
+        raise BadRow(f"gross: it must be {'positive' if SIGN_OF_KIND[kind] > 0 else 'negative'} for a {kind}")
     if not row["line_id"]:
         raise BadRow("line_id: it is empty")
     return Entry(read_id(row, "line_id"), kind, read_id(row, "reference"), gross, fee, net)
@@ -188,6 +166,11 @@ LAYOUTS: Final = (
         required=("automatic_payout_id", "reporting_category", "payment_intent_id", "currency", *_AMOUNTS),
         optional=("balance_transaction_id", "source_id", "customer_facing_currency"),
         amounts=_AMOUNTS,
+        foreign=(
+            *("Created (UTC)", "Created date (UTC)", "Available On (UTC)", "Arrival Date (UTC)", "count"),
+            *("Amount Refunded", "PaymentIntent ID", "Statement Descriptor", "Customer Facing Amount"),
+            *("Transfer Date (UTC)", "Source Type", "Balance Transaction", "Converted Amount", "Charge ID"),
+        ),
         read=_read_stripe,
     ),
     Layout(
@@ -200,6 +183,7 @@ LAYOUTS: Final = (
             *(*_ADYEN_FEES, _ADYEN_TOTAL_FEE),
         ),
         amounts=(*_ADYEN_AMOUNTS, *_ADYEN_FEES, _ADYEN_TOTAL_FEE),
+        foreign=("Company Account", "Record Type", "Journal Type"),
         read=_read_adyen,
     ),
     Layout(
@@ -209,6 +193,7 @@ LAYOUTS: Final = (
         required=("provider", "settlement_id", "line_id", "kind", "reference", "currency", *_AMOUNTS),
         optional=(),
         amounts=_AMOUNTS,
+        foreign=(),
         read=_read_generic,
     ),
 )

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from banks.iso20022.amounts import WrongAmount, decimal_text
+from banks.iso20022.formats import PROVIDER_EXPORTS
 from banks.iso20022.messages import Unreadable
 from banks.settlements.csv_files import (
     Header,
@@ -31,7 +32,7 @@ MAX_REPORT_BYTES: Final = 512 << 20
 # Bank statements in CSV have these columns too, so they identify no report.
 _COMMON_COLUMNS: Final = frozenset({"currency", "type", "reference", "kind", "gross", "fee", "net"})
 _SIGNATURES: Final = {
-    layout: frozenset(map(normalize, (*layout.required, *layout.optional))) - _COMMON_COLUMNS
+    layout: frozenset(map(normalize, (*layout.required, *layout.optional, *layout.foreign))) - _COMMON_COLUMNS
     for layout in LAYOUTS
 }
 # The names under which providers deliver reports; their first word is no provider's name.
@@ -97,6 +98,11 @@ def read_settlements(report: Report, name: str) -> list[Settlement]:
         Unreadable: any row is invalid; the message names its line, the column and the cause.
     """
     layout = report.layout
+    if missing := [one for one in layout.required if normalize(one) not in report.header.columns]:
+        raise Unreadable(
+            f"looks like a report in the {layout.format} format, but lacks the columns {', '.join(missing)}:"
+            f" export {PROVIDER_EXPORTS[layout.format]} with these columns"
+        )
     named = provider_in_name(report, name)
     if layout.format is not ReportFormat.GENERIC and (
         _DEFAULT_NAME.match(name) or not re.fullmatch(OWNER_ID_PATTERN, named)
@@ -125,11 +131,6 @@ def _load_rows(report: Report) -> list[Row]:
     layout = report.layout
     if report.path.stat().st_size > MAX_REPORT_BYTES:
         raise Unreadable(f"is larger than {MAX_REPORT_BYTES >> 20} MiB, the limit for a provider's report")
-    if missing := [name for name in layout.required if normalize(name) not in report.header.columns]:
-        raise Unreadable(
-            f"looks like a report in the {layout.format} format, but lacks the columns {', '.join(missing)}:"
-            " export it again with them"
-        )
     every = read_rows(report.path, report.header, (*layout.required, *layout.optional))
     rows = list(islice(every, MAX_SETTLEMENT_LINES + 1))
     if len(rows) > MAX_SETTLEMENT_LINES:
@@ -203,7 +204,7 @@ def _complete(provider: str, settlement_id: str, format_: ReportFormat, collecte
         raise Unreadable(
             f"the rows of settlement {settlement_id} add up to {decimal_text(net_minor, currency)}"
             f" {currency}, but its payout is {decimal_text(collected.payout_minor, currency)}:"
-            " export the whole report"
+            f" export the whole report{', with source_id' if format_ is ReportFormat.STRIPE else ''}"
         )
     if abs(net_minor) > MAX_AMOUNT_MINOR:
         raise Unreadable(f"settlement {settlement_id} exceeds the largest amount that can be booked")

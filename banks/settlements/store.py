@@ -6,8 +6,12 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, Row, text
 
-# Workers of earlier releases would quarantine the event, so it waits until none can run.
-_IS_KNOWN: Final = "NOT EXISTS (SELECT FROM deployment WHERE coalesce(oldest_code, '') <= '0067')"
+# Workers of earlier releases would quarantine the event, or one with a kind of line that they do not know, so
+# it waits until none can run.
+_IS_KNOWN: Final = """NOT EXISTS (
+    SELECT FROM deployment
+    WHERE coalesce(oldest_code, '') <= '0067'
+       OR oldest_code <= '0077' AND CAST(data AS text) ~ '"kind": "(capture|refund)_reversal"')"""
 
 
 def find_provider_accounts(connection: Connection) -> frozenset[str]:

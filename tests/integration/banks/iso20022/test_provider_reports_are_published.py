@@ -97,3 +97,15 @@ def test_reports_wait_while_workers_of_an_earlier_release_may_run(connector):
     finally:
         connector.execute("DELETE FROM deployment")
     assert len(publish(connector)) == 1
+
+
+def test_only_parts_with_a_new_kind_of_line_wait_for_the_previous_release_to_stop(connector):
+    connector.execute(
+        "INSERT INTO deployment (deployment_id, protection_day_seconds, oldest_code) VALUES (1, 1, '0077')"
+    )
+    try:
+        connector.receive("report.csv", (GENERIC + "cards,s-2,x,refund_reversal,p,5.00,0,5.00,EUR").encode())
+        assert [event.data["settlement_id"] for event in publish(connector)] == ["s-1"]
+    finally:
+        connector.execute("DELETE FROM deployment")
+    assert [event.data["settlement_id"] for event in publish(connector)] == ["s-2"]

@@ -4,12 +4,14 @@ import csv
 import io
 import json
 import re
+from pathlib import Path
 
 import pytest
 
 from banks.iso20022.messages import Unreadable
 from banks.settlements.reports import as_events, read_settlements, recognise
-from schemas.provider_settled import ProviderSettled
+from banks.settlements.row_types import ADYEN_TYPES, STRIPE_CATEGORIES
+from schemas.provider_settled import LineKind, ProviderSettled
 from tests.workflow_support.provider_reports import ADYEN, GENERIC, STRIPE, generic, payments
 
 EACH_FORMAT = pytest.mark.parametrize("report", [STRIPE, ADYEN, GENERIC], ids=["stripe", "adyen", "generic"])
@@ -88,15 +90,10 @@ def test_a_file_that_was_saved_again_gives_the_same_events(read, report, save):
     ("report", "cause"),
     [
         (STRIPE.replace("1231.00", "1231.01"), "line 2: net: 1231.01 is not gross 1250.00 less fee 19.00"),
-        (
-            STRIPE.replace("eur,pi_2", "usd,pi_2"),
-            "line 3: customer_facing_currency: USD was converted to EUR",
-        ),
         (STRIPE.replace("payment_intent_id", "x"), "lacks the columns payment_intent_id"),
         (STRIPE.replace("po_1,txn_2", ",txn_2"), "line 3: automatic_payout_id: it is empty"),
         (STRIPE.replace("description", "net"), "two columns named net"),
         (STRIPE.replace('brass"', "brass"), "is not valid CSV"),
-        (ADYEN.replace("M2,EUR", "M2,GBP"), "line 3: Gross Currency: GBP was converted"),
         (ADYEN.replace("1152.74", "1152.00"), "add up to 1152.74 EUR, but its payout is 1152.00"),
         (ADYEN.replace("1.76", "1.75"), "line 3: the net amount is not the gross amount less"),
         (ADYEN.replace("pi_2", "8.8153E+15"), "line 3: Psp Reference: a spreadsheet has rounded it"),
@@ -143,7 +140,79 @@ def test_equal_rows_without_an_id_are_separate_lines(read):
 
 
 def test_an_unknown_category_is_left_for_manual_review(read):
-    assert ("other", "pi_1", -2000, 0, -2000) in lines_of(read(STRIPE.replace("refund", "topup_reversal")))
+    assert ("other", "pi_1", -2000, 0, -2000) in lines_of(read(STRIPE.replace("refund", "not_invented_yet")))
+
+
+@pytest.mark.parametrize(
+    ("report", "converted"),
+    [
+        (STRIPE, STRIPE.replace("eur,pi_2", "usd,pi_2").replace(",,eur,pi_0", ",,usd,pi_0")),
+        (ADYEN, ADYEN.replace("M2,EUR,,100.50", "M2,KWD,,33.125").replace("M4,EUR,40.00", "M4,JPY,6500")),
+    ],
+    ids=["stripe", "adyen"],
+)
+def test_only_a_converted_payment_is_left_for_manual_review(read, report, converted):
+    expected = [("other", *one[1:]) if one[1] == "pi_2" else one for one in lines_of(read(report))]
+    assert lines_of(read(converted)) == sorted(expected)
+
+
+def documented(column):
+    """Return the (name, kind, sign) of each type in a column of the docs' table."""
+    table = Path("docs/bank-files.md").read_text().split("### Row types")[1].split("\n## ")[0]
+    rows = [row.split("|")[1:] for row in table.splitlines() if row.startswith("| `")]
+    return [
+        (name, row[0].strip(" `"), 1 if "above" in row[1] else -1)
+        for row in rows
+        for name in re.findall(r"`(\w+)`", row[column])
+    ]
+
+
+@pytest.mark.parametrize(("column", "types"), [(2, STRIPE_CATEGORIES), (3, ADYEN_TYPES)])
+def test_the_docs_list_each_row_type_once_with_its_kind(column, types):
+    listed = [(name, kind) for name, kind, _ in documented(column)]
+    assert listed == [(name, kind) for kind, names in types.items() for name in names]
+    assert (len(dict(listed)), set(types)) == (len(listed), set(LineKind))
+
+
+def test_each_row_type_is_read_as_the_docs_say(read):
+    def stripe(name, sign):
+        return f"{STRIPE.splitlines()[0]},source_id\npo_1,t,,eur,{sign * 7},0,{sign * 7},{name},,,pi_1,other"
+
+    def adyen(name, sign):
+        amounts = ",7" if sign > 0 else "7,"
+        return f"{ADYEN.splitlines()[0]}\nA,B,pi_1,o,{name},M1,EUR,{amounts},1,EUR,{amounts},,,,,17"
+
+    for column, report in ((2, stripe), (3, adyen)):
+        for name, kind, sign in documented(column):
+            assert lines_of(read(report(name, sign))) == [(kind, "pi_1", sign * 700, 0, sign * 700)], name
+            [(opposite, *_)] = lines_of(read(report(name, -sign)))
+            assert opposite == (kind if kind in {"fee", "reserve"} else "other"), name
+
+
+def test_money_that_another_acquirer_paid_is_no_line(read):
+    external = "Acme,AcmeShop,pi_9,o,SettledExternallyWithInfo,M9,EUR,,80.00,1,EUR,,,,,,,17\n"
+    assert read(ADYEN + external) == read(ADYEN)
+
+
+@pytest.mark.parametrize(
+    ("header", "export"),
+    [
+        ("id,Created date (UTC),Amount,Amount Refunded,Currency,Status", "Stripe's itemised payout"),
+        ("id,Type,Source,Amount,Fee,Net,Currency,Created (UTC),Available On (UTC)", "Stripe's itemised"),
+        ("reporting_category,currency,count,gross,fee,net", "Stripe's itemised payout"),
+        ("balance_transaction_id,currency,gross,fee,net,reporting_category", "Stripe's itemised payout"),
+        ("Company Account,Merchant Account,Psp Reference,Record Type,Main Amount", "Adyen's settlement"),
+    ],
+)
+def test_a_providers_other_export_is_told_which_one_to_choose(read, header, export):
+    with pytest.raises(Unreadable, match=f"export {export}"):
+        read(f"{header}\n", "My export.csv")
+
+
+def test_the_docs_example_is_a_report_whose_ids_survive_a_spreadsheet(read):
+    example = Path("docs/bank-files.md").read_text().split("```csv\nprovider,")[1].split("```")[0]
+    [data] = read(f"provider,{example}").values()
+    assert data["settlement_id"][0].isalpha()
 
 
 def test_each_settlement_is_cut_into_parts_that_repeat_its_totals(read):
