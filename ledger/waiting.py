@@ -31,6 +31,7 @@ class Why(StrEnum):
     NO_CREDIT = "no_credit"
     OTHER_AMOUNT = "other_amount"
     PROVIDER_FEE = "provider_fee"
+    PROVIDER_DEDUCTION = "provider_deduction"
     CHARGED_BACK = "charged_back"
     BANK_DEBIT = "bank_debit"
     DISPUTED = "disputed"
@@ -49,11 +50,14 @@ class Backing:
     is_charged_back: bool = False
     # An unresolved bank debit may concern the order.
     awaits_debit: bool = False
-    # A credit with the order's reference is in suspense: its amount differs, or it was not matched.
+    # A credit or a provider's line with the order's reference is in review: its amount differs, or it was not
+    # matched.
     has_other_amount: bool = False
     has_unmatched: bool = False
-    # Its provider has paid, but the shop does not cover the provider's fees yet.
+    # Its provider has paid, but the shop's platform balance does not cover what the provider kept.
     awaits_cover: bool = False
+    # What is not covered is a reserve or a deduction without an order, and not a fee.
+    is_cover_for_deduction: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +82,7 @@ def why_unbacked(backing: Backing) -> Why | None:
     if backing.is_backed:
         return None
     if backing.awaits_cover:
-        return Why.PROVIDER_FEE
+        return Why.PROVIDER_DEDUCTION if backing.is_cover_for_deduction else Why.PROVIDER_FEE
     if backing.is_charged_back:
         return Why.CHARGED_BACK
     if backing.awaits_debit:

@@ -114,6 +114,8 @@ Waits = Literal[
     "exposure",
     "seller_frozen",
     "people",
+    "provider_fee",
+    "provider_deduction",
 ]
 
 

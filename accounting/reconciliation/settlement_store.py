@@ -19,11 +19,11 @@ IS_REPLACED: Final = """(s.booked_at IS NULL AND EXISTS (
 IS_WAITING: Final = f"(s.counted_at IS NULL AND {IS_COMPLETE} AND s.format = v.format AND NOT {IS_REPLACED})"
 # For a row of `settlement_lines`: its amount or its fee is not booked yet.
 IS_OPEN_LINE: Final = "(state <> 'applied' OR is_fee_open)"
-# For a payment `p`: a line would fund it, but the shop does not cover the provider's fees yet.
+# For a payment `p`: a line would fund it, but the shop does not cover what the provider kept.
 AWAITS_COVER: Final = """(p.provider IS NOT NULL AND EXISTS (
     SELECT FROM settlement_lines AS l JOIN settlements AS counted USING (settlement_key)
     WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
-      AND coalesce(l.state = 'waiting' AND l.kind IN ('payment', 'chargeback_reversal') AND NOT l.is_for_shop
+      AND coalesce(l.state = 'waiting' AND l.gross_minor > 0 AND l.kind <> 'reserve' AND NOT l.is_for_shop
                    AND counted.counted_at IS NOT NULL, false)
     OFFSET 0))"""
 # For a payment `p`: a complete report has a chargeback or an unexpected refund for it that is not booked.
@@ -46,3 +46,12 @@ PAID_BY_PROVIDER: Final = f"""(v.payer_account = {comparable_sql("c.counter_acco
       AND strpos(upper(concat_ws(' ', c.bank_reference, c.text, c.end_to_end_id)),
                  upper(s.settlement_id)) > 0))"""
 IS_FROM_PROVIDER: Final = f"EXISTS (SELECT FROM providers AS v WHERE {PAID_BY_PROVIDER} OFFSET 0)"
+
+
+def has_line_in_review(condition: str = "true") -> str:
+    """For a payment `p`: a positive line `l` that names it and meets the condition is in manual review."""
+    return f"""(p.provider IS NOT NULL AND EXISTS (
+        SELECT FROM settlement_lines AS l
+        WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
+          AND coalesce(l.state = 'review' AND l.gross_minor > 0 AND NOT l.is_for_shop AND {condition}, false)
+        OFFSET 0))"""

@@ -7,7 +7,7 @@ from typing import Final
 
 from sqlalchemy import Connection, and_, literal_column, or_, select, text
 
-from accounting.reconciliation.settlement_store import AWAITS_COVER
+from accounting.reconciliation.settlement_store import AWAITS_COVER, has_line_in_review
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables import payments
 from ledger.ids import OrderId, SellerId, ShopId
@@ -71,7 +71,9 @@ _AMONG: Final[Mapping[OrderState | Why, str]] = {
     OrderState.PARTLY_RELEASED: _open(_BESIDE_RELEASED),
     Why.PERIOD: _open("h.release_at > statement_timestamp()"),
     **dict.fromkeys([Why.NO_CREDIT, Why.OTHER_AMOUNT], _under_way(_UNFUNDED)),
-    Why.PROVIDER_FEE: _under_way(_has_payment("p.provider IS NOT NULL")),
+    **dict.fromkeys(
+        [Why.PROVIDER_FEE, Why.PROVIDER_DEDUCTION], _under_way(_has_payment("p.provider IS NOT NULL"))
+    ),
     Why.CHARGED_BACK: _under_way(_has_payment("p.charged_back_at IS NOT NULL")),
     Why.BANK_DEBIT: _under_way(_has_payment(AWAITS_DEBIT)),
     Why.PEOPLE: _under_way(f"(h.release_at < statement_timestamp() OR {_UNFUNDED})"),
@@ -79,9 +81,9 @@ _AMONG: Final[Mapping[OrderState | Why, str]] = {
 }
 _IS_RELEASED: Final = _has_hold("h.state = 'released'")
 _LACKS_CREDIT: Final = "p.funded_at IS NULL AND NOT " + _has_hold(f"{FUNDING} = 'announced'")
-_CREDIT_UNMATCHED: Final = f"""EXISTS (
+_CREDIT_UNMATCHED: Final = f"""({has_line_in_review()} OR EXISTS (
     SELECT FROM bank_credits AS c WHERE c.payment_id IS NULL
-        AND {comparable_sql("c.bank_reference")} = {comparable_sql("p.bank_reference")})"""
+        AND {comparable_sql("c.bank_reference")} = {comparable_sql("p.bank_reference")}))"""
 # Further necessary conditions per state or wait reason; `ledger.waiting` makes the final decision.
 _NEEDS: Final[Mapping[OrderState | Why, str]] = {
     OrderState.PARTLY_RELEASED: _IS_RELEASED,
@@ -89,6 +91,7 @@ _NEEDS: Final[Mapping[OrderState | Why, str]] = {
     Why.NO_CREDIT: _LACKS_CREDIT,
     Why.OTHER_AMOUNT: f"{_LACKS_CREDIT} AND {_CREDIT_UNMATCHED}",
     Why.PROVIDER_FEE: AWAITS_COVER,
+    Why.PROVIDER_DEDUCTION: AWAITS_COVER,
     Why.CHARGED_BACK: "p.charged_back_at IS NOT NULL",
     Why.BANK_DEBIT: AWAITS_DEBIT,
     Why.SELLER_FROZEN: _has_hold(

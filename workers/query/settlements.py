@@ -1,13 +1,27 @@
 """Payment providers, their settlements, and the lines that are not booked yet."""
 
+from collections.abc import Collection
 from typing import Any
+from uuid import UUID
 
 from sqlalchemy import Connection, text
 
 from accounting.reconciliation.settlement_store import IS_COMPLETE, IS_OPEN_LINE, IS_REPLACED
+from infra.postgres.arrays import uuid_array
+from infra.postgres.lookups import lookup_sql
 from ledger.ids import ShopId
 
 _OF_SHOP = "(CAST(:shop AS text) IS NULL OR v.shop_id = :shop)"
+# Why a line `l` of a settlement `s` is in manual review.
+_CAUSE = """coalesce((
+    SELECT 'order ' || p.order_id || CASE
+               WHEN p.currency <> s.currency THEN ' is in ' || p.currency
+               WHEN p.cancelled_at IS NOT NULL THEN ' is cancelled'
+               WHEN l.kind = 'other' THEN ': converted, or of no known kind'
+               ELSE ': the amount does not fit' END
+    FROM payments AS p
+    WHERE (p.provider, p.provider_reference) = (l.provider, l.order_reference) AND p.state = 'received'
+), CASE WHEN l.order_reference IS NULL THEN 'it names no order' ELSE 'no order has this reference' END)"""
 
 
 def _read(connection: Connection, query: str, **values: object) -> list[dict[str, Any]]:
@@ -49,15 +63,63 @@ def find_settlements(connection: Connection, shop_id: ShopId | None, *, limit: i
     return _read(connection, query, shop=shop_id, limit=limit)
 
 
-def find_open_lines(connection: Connection, shop_id: ShopId | None, *, limit: int) -> list[dict[str, Any]]:
-    """Return the open lines of matched settlements, those in manual review first; minor units."""
+def find_waiting_for_deductions(connection: Connection, payment_ids: Collection[UUID]) -> set[UUID]:
+    """Of these orders that wait for their shop's cover, return those whose own fees are not the cause."""
+    if not payment_ids:
+        return set()
     query = f"""
+        WITH waiting AS ({lookup_sql("payments", "*", {"payment_id": "CAST(:ids AS uuid[])"})}),
+        {_deducted("SELECT DISTINCT shop_id, currency FROM waiting")}
+        SELECT p.payment_id FROM waiting AS p JOIN deducted USING (shop_id, currency)
+        WHERE deducted.fees_minor >= (
+            SELECT coalesce(sum(fee_minor) FILTER (WHERE is_fee_open AND state = 'waiting'), 0)
+            FROM settlement_lines WHERE (provider, order_reference) = (p.provider, p.provider_reference))
+    """
+    return set(connection.scalars(text(query), {"ids": uuid_array(payment_ids)}))
+
+
+def _deducted(shops: str) -> str:
+    """Return a CTE of those shops and currencies that have an unbooked deduction, with their `fees`."""
+    return f"""deducted AS MATERIALIZED (
+        SELECT shop_id, currency, (
+                   SELECT greatest(sum(net_minor), 0) FROM balance_lines AS b
+                   WHERE (b.shop_id, b.currency, b.account) = (shop.shop_id, shop.currency, 'fees')
+               ) AS fees_minor
+        FROM ({shops}) AS shop
+        WHERE EXISTS (
+            SELECT FROM providers AS v JOIN settlements AS s USING (provider)
+            CROSS JOIN LATERAL (
+                SELECT * FROM settlement_lines
+                WHERE settlement_key = s.settlement_key AND {IS_OPEN_LINE} OFFSET 0
+            ) AS l
+            WHERE (v.shop_id, s.currency) = (shop.shop_id, shop.currency) AND s.counted_at IS NOT NULL
+              AND l.gross_minor < 0
+              AND (l.state = 'review' OR l.state = 'waiting' AND (l.is_for_shop OR l.kind = 'reserve'))
+            OFFSET 0))"""
+
+
+def find_open_lines(connection: Connection, shop_id: ShopId | None, *, limit: int) -> list[dict[str, Any]]:
+    """
+    Return the open lines of matched settlements, those in manual review first; minor units.
+
+    `cause` says why a line is in manual review, and is None for the others.
+    """
+    shops = f"""
+        SELECT DISTINCT v.shop_id, currency FROM settlements JOIN providers AS v USING (provider)
+        WHERE {_OF_SHOP}
+    """
+    query = f"""
+        WITH {_deducted(shops)}
         SELECT s.provider, v.shop_id AS shop, s.settlement_id AS settlement, l.line_id AS line, l.kind,
                l.order_reference AS reference, l.gross_minor AS gross, l.fee_minor AS fee, s.currency,
                CASE WHEN l.is_suspended THEN 'suspense' WHEN l.state = 'review' THEN 'review'
-                    ELSE 'provider_fee' END AS why
+                    WHEN l.state = 'waiting' AND (l.gross_minor < 0 OR deducted.fees_minor >= l.fee_minor)
+                        THEN 'provider_deduction'
+                    ELSE 'provider_fee' END AS why,
+               CASE WHEN l.state = 'review' THEN {_CAUSE} END AS cause
         FROM settlement_lines AS l JOIN settlements AS s USING (settlement_key)
         JOIN providers AS v ON v.provider = s.provider
+        LEFT JOIN deducted ON (deducted.shop_id, deducted.currency) = (v.shop_id, s.currency)
         WHERE {IS_OPEN_LINE} AND s.counted_at IS NOT NULL AND {_OF_SHOP}
         ORDER BY l.state <> 'review', s.counted_at, l.line_id LIMIT :limit
     """

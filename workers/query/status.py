@@ -12,7 +12,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
-from accounting.reconciliation.settlement_store import AWAITS_COVER
+from accounting.reconciliation.settlement_store import AWAITS_COVER, has_line_in_review
 from infra.postgres.references import comparable_sql
 from ledger.ids import SellerId
 from ledger.states import HoldState, TransferState, WithdrawalState
@@ -32,11 +32,13 @@ from ledger.waiting import (
 from workers.escrow.holds.release_conditions_store import AWAITS_DEBIT, IS_BACKED
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING, is_frozen_sql
 from workers.payout.withdrawals.store import REPORTED_REASON
+from workers.query.settlements import find_waiting_for_deductions
 
 # By then the overdue scan has retried several times, so anything still stuck needs an operator.
 _OVERDUE_SECONDS: Final = 900
 # Matching is retried one second after a credit arrives.
 _UNMATCHED_SECONDS: Final = 60
+_HAS_OTHER_PAYMENT: Final = has_line_in_review("l.kind = 'payment'")
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,8 +94,8 @@ def find_order_statuses(
                    p.state = 'rejected' AS is_rejected, p.funded_at IS NOT NULL AS is_funded,
                    p.charged_back_at IS NOT NULL AS is_charged_back, {IS_BACKED} AS is_backed,
                    {AWAITS_DEBIT} AS awaits_debit, {AWAITS_COVER} AS awaits_cover,
-                   coalesce(lying.has_other_amount, false) AS has_other_amount,
-                   coalesce(lying.has_unmatched, false) AS has_unmatched,
+                   coalesce(lying.has_other_amount, {_HAS_OTHER_PAYMENT}) AS has_other_amount,
+                   coalesce(lying.has_unmatched, {has_line_in_review()}) AS has_unmatched,
                    p.received_at < clock_timestamp() - make_interval(secs => :overdue) AS is_overdue
             FROM unnest(CAST(:shops AS text[]), CAST(:orders AS text[])) AS given(shop_id, order_id)
             JOIN payments AS p ON (p.shop_id, p.order_id) = (given.shop_id, given.order_id)
@@ -121,8 +123,14 @@ def find_order_statuses(
         },
     ).all()
     holds = _find_holds(connection, [row.payment_id for row in payments], for_operators=for_operators)
+    deducted = find_waiting_for_deductions(
+        connection, [row.payment_id for row in payments if row.awaits_cover]
+    )
     return {
-        (row.shop_id, row.order_id): _order_status(row, holds.get(row.payment_id, ())) for row in payments
+        (row.shop_id, row.order_id): _order_status(
+            row, holds.get(row.payment_id, ()), is_cover_for_deduction=row.payment_id in deducted
+        )
+        for row in payments
     }
 
 
@@ -164,7 +172,9 @@ def _find_holds(
     return found
 
 
-def _order_status(payment: Row[Any], rows: Sequence[Row[Any]]) -> OrderStatus:
+def _order_status(
+    payment: Row[Any], rows: Sequence[Row[Any]], *, is_cover_for_deduction: bool
+) -> OrderStatus:
     backing = Backing(
         is_backed=payment.is_backed,
         is_charged_back=payment.is_charged_back,
@@ -172,6 +182,7 @@ def _order_status(payment: Row[Any], rows: Sequence[Row[Any]]) -> OrderStatus:
         has_other_amount=payment.has_other_amount,
         has_unmatched=payment.has_unmatched,
         awaits_cover=payment.awaits_cover,
+        is_cover_for_deduction=is_cover_for_deduction,
     )
     holds = tuple(
         HoldStatus(

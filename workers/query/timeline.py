@@ -19,6 +19,7 @@ WAITS: Final[Mapping[str, str]] = {
     Why.NO_CREDIT: "the bank's credit has not arrived",
     Why.OTHER_AMOUNT: "a credit arrived with a different amount",
     Why.PROVIDER_FEE: "the shop's platform balance does not cover the provider's fees",
+    Why.PROVIDER_DEDUCTION: "the shop's platform balance does not cover a provider's reserve or deduction",
     Why.CHARGED_BACK: "the bank reversed the credit, and no new one has arrived",
     Why.BANK_DEBIT: "an unresolved bank debit may concern it",
     Why.DISPUTED: "a dispute is open",

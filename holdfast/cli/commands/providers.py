@@ -63,8 +63,8 @@ def list_lines(*, shop: _ShopOption = None, limit: LimitOption = 100, json: Json
     """
     List the lines of providers' settlement reports that are not booked yet.
 
-    A line waits for manual review (`provider resolve`), or for the shop to cover the provider's fee (`shop
-    deposit`).
+    A line waits for manual review (`provider resolve`), or for the shop to cover what the provider kept
+    (`shop deposit`).
     """
     with Environment(Resource.DATABASE).reading() as connection:
         rows = find_open_lines(connection, shop, limit=limit)
@@ -72,11 +72,12 @@ def list_lines(*, shop: _ShopOption = None, limit: LimitOption = 100, json: Json
         print_json(rows)
         return
     print_table(
-        ("provider", "settlement", "line", "kind", "reference", "gross#", "fee#", "why"),
+        ("provider", "settlement", "line", "kind", "reference", "gross#", "fee#", "why", "cause"),
         [
             (
                 *(row["provider"], row["settlement"], row["line"], row["kind"], row["reference"] or ""),
                 *(money(row["gross"], row["currency"]), money(row["fee"], row["currency"]), row["why"]),
+                row["cause"] or "",
             )
             for row in rows
         ],

@@ -25,6 +25,7 @@ _NEXT_STEPS: Final[Mapping[str, str]] = {
     Why.OTHER_AMOUNT: "see `holdfast suspense list`",
     Why.BANK_DEBIT: "see `holdfast suspense list`",
     Why.PROVIDER_FEE: "see `holdfast provider lines` and `holdfast shop deposit`",
+    Why.PROVIDER_DEDUCTION: "see `holdfast provider lines`, then `provider resolve` or `shop deposit`",
     Why.EXPOSURE: "see `holdfast shop exposure`",
     Why.SELLER_FROZEN: "see `holdfast seller show`",
     "over_limit": "`holdfast withdrawal approve` or `reject`",

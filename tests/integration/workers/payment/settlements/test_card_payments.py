@@ -458,7 +458,7 @@ def test_a_stray_payment_goes_to_the_shop_less_its_fee(shop):
 def test_a_reserve_is_no_cash_and_binds_the_shops_own_money(shop):
     order = shop.order()
     shop.settle(line("payment", order), line("reserve", gross=-1_500))
-    assert (shop.why(order), shop.surplus()) == ("provider_fee", 0)
+    assert (shop.why(order), shop.surplus()) == ("provider_deduction", 0)
     shop.deposit(600)
     assert (shop.credited(order), shop.balances()["provider_reserve"], shop.surplus()) == (
         [10_000],

@@ -3,13 +3,22 @@
 import pytest
 
 from accounting.journal.platform_balance import find_platform_balance
+from infra.postgres.roles import grant_roles
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
+from tests.integration.workers.query.test_queries import _ask, _tools
 from tests.workflow_support.cards import CardShop, line
 from workers.payment.settlements.commands import ResolveLine
+from workers.query.orders import find_order_ids
 from workers.query.settlements import find_open_lines
 
 # Safeguarding is by currency, so each shop has its own.
 _CURRENCIES = iter(sorted(CURRENCY_DIGITS.keys() - WITHDRAWN_CURRENCIES - {"CNY"}, reverse=True))
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _roles(engine):
+    with engine.begin() as connection:
+        grant_roles(connection)
 
 
 @pytest.fixture
@@ -85,3 +94,28 @@ def test_a_late_order_is_funded_while_a_deduction_is_covered(shop):
     assert (shop.balances()["suspense"], shop.surplus()) == (10_000, 0)
     shop.order(**{name: late[name] for name in ("order_id", "provider_reference")})
     assert (shop.credited(late), payable(shop), shop.surplus()) == ([10_000], 300, 0)
+
+
+@pytest.mark.parametrize(
+    ("payment", "others", "why"),
+    [
+        ({"fee": 1_001}, [], "provider_fee"),
+        ({}, [line("fee", gross=-1_001)], "provider_fee"),
+        ({}, [earlier_refund(1_001)], "provider_deduction"),
+        ({"fee": 200}, [earlier_refund(801)], "provider_deduction"),
+        ({"fee": 1_001}, [earlier_refund(1)], "provider_fee"),
+        ({}, [line("reserve", gross=-1_001)], "provider_deduction"),
+        ({"gross": 9_999}, [], "other_amount"),
+        ({"kind": "other"}, [], "people"),
+    ],
+)
+def test_the_shop_and_operators_are_told_why_a_card_order_waits(shop, payment, others, why):
+    order, harness = shop.order(), shop.harness
+    settle(shop, line(**{"kind": "payment", "order": order} | payment), *others)
+    answer = _ask(harness, _tools(harness), shop.id, "order.status_requested", order_id=order["order_id"])
+    assert (answer.data["why"], answer.data["holds"][0]["why"]) == (why, why)
+    with harness.engine.connect() as connection:
+        listed = find_order_ids(connection, shop.id, seller_id=None, state=None, why=why, after="", limit=9)
+    assert listed == [order["order_id"]]
+    [own] = [one for one in open_lines(shop) if one["reference"] == order["provider_reference"]]
+    assert own["why"] == (why if why.startswith("provider") else "suspense")

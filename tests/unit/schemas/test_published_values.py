@@ -1,0 +1,56 @@
+"""A published schema lists every value that the code can send; otherwise the event cannot be built."""
+
+import pytest
+
+from ledger.movements import MovementKind
+from ledger.states import HoldState, TransferState, WithdrawalState
+from ledger.waiting import OrderState, Why, WithdrawalFacts, judge_withdrawal
+from schemas.outgoing import OUTGOING, FreezeReason
+from workers.escrow.clawbacks.booking import _REPORTED_CAUSES
+
+_WITHDRAWAL_STATES = {
+    judge_withdrawal(WithdrawalFacts(state, None, transfer, is_stopped=False))
+    for state in WithdrawalState
+    for transfer in (None, *TransferState)
+}
+# Where the values of each field with a closed list come from.
+SOURCES = {
+    ("order.status_reported", "state"): OrderState,
+    ("order.status_reported", "why"): Why,
+    ("order.status_reported", "holds.state"): HoldState,
+    ("order.status_reported", "holds.why"): Why,
+    ("withdrawal.status_reported", "state"): _WITHDRAWAL_STATES,
+    ("statement.reported", "movements.kind"): MovementKind,
+    ("seller.debited", "cause"): _REPORTED_CAUSES.values(),
+    ("seller.frozen", "reason"): FreezeReason,
+    ("seller.unfrozen", "reason"): FreezeReason,
+}
+
+
+def closed_lists(schema, definitions, path=()):
+    """Yield the path and values of each field in a JSON schema that allows only listed values."""
+    if "$ref" in schema:
+        schema = definitions[schema["$ref"].rpartition("/")[2]]
+    if "enum" in schema or "const" in schema:
+        yield ".".join(path), set(schema.get("enum") or [schema["const"]])
+    for name, field in schema.get("properties", {}).items():
+        yield from closed_lists(field, definitions, (*path, name))
+    for inner in (*schema.get("anyOf", ()), *filter(None, [schema.get("items")])):
+        yield from closed_lists(inner, definitions, path)
+
+
+PUBLISHED = {
+    (type_, path): values
+    for type_, model in OUTGOING.items()
+    for schema in [model.model_json_schema()]
+    for path, values in closed_lists(schema, schema.get("$defs", {}))
+}
+
+
+def test_each_field_with_a_closed_list_names_its_source():
+    assert PUBLISHED.keys() == SOURCES.keys()
+
+
+@pytest.mark.parametrize("field", SOURCES, ids=" ".join)
+def test_a_field_lists_exactly_the_values_of_its_source(field):
+    assert PUBLISHED[field] == set(SOURCES[field])
