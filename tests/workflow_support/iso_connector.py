@@ -35,7 +35,7 @@ settle_seconds = 0
 """
 TABLES = (
     "payment_files, transfers, returns, announced_returns, received_files, lines, statements, open_batches,"
-    " breakdowns, settlement_parts"
+    " breakdowns, extracts, settlement_parts"
 )
 
 
