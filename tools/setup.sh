@@ -4,7 +4,7 @@
 #   tools/setup.sh runtime    what `make demo` and `make up` need
 #   tools/setup.sh dev        the same, and the tools of `make test`
 #   tools/setup.sh guides     what `make up` needs, and PHP, Java and Go with the libraries of the examples
-#   tools/setup.sh console    what `make up` needs, and Chromium, Playwright and axe-core
+#   tools/setup.sh console    what `make up` needs, and Chromium, Playwright, axe-core and nginx
 #   tools/setup.sh cluster    what `make up` needs, the tests' Python packages, and Patroni and etcd
 #   tools/setup.sh bench      the same as dev, and what the benchmarks compare with
 #   tools/setup.sh checks     what `make check` needs: no RabbitMQ, no PostgreSQL
@@ -336,6 +336,12 @@ if [ "$purpose" = console ] && ! command -v chromium >/dev/null; then
     if ! can_install; then fail "chromium is missing; install it, as root: apt-get install chromium fonts-liberation"; fi
     packages+=(chromium fonts-liberation)
 fi
+# The console is tested behind the most common reverse proxy.
+system_nginx=''
+if [ "$purpose" = console ] && ! PATH=$PATH:/usr/sbin command -v nginx >/dev/null; then
+    if ! can_install; then fail "nginx is missing; install it, as root: apt-get install nginx"; fi
+    packages+=(nginx) system_nginx=nginx
+fi
 
 if [ "$purpose" = guides ]; then
     languages=()
@@ -387,7 +393,7 @@ if [ ${#packages[@]} -gt 0 ]; then
     if can_install; then
         install_or_fail "${packages[@]}"
         # Debian would also start them at the next boot.
-        for one in "${cluster_packages[@]}"; do
+        for one in "${cluster_packages[@]}" $system_nginx; do
             if [ -e "/etc/init.d/${one%-server}" ]; then update-rc.d "${one%-server}" disable; fi
         done
     else

@@ -5,11 +5,14 @@ import os
 import secrets
 from dataclasses import dataclass
 from ipaddress import IPv4Network, IPv6Network, ip_network
+from typing import Final
 from urllib.parse import quote, urlencode
 
 from infra.database_hosts import BadDatabaseUrl, conninfo_of
 from infra.production import is_loopback
 from infra.settings import ENCRYPTION_KEY_BYTES, Settings, SettingsError, load_settings, read_secret
+
+_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +24,8 @@ class Exposure:
     is_https: bool
     # If there are any, only they may connect, and they name the client in `X-Forwarded-For`.
     proxies: tuple[IPv4Network | IPv6Network, ...]
+    # The `Origin` that forms must have, as browsers write it; None accepts that of the request's `Host`.
+    origin: str | None = None
 
 
 def with_login(database_url: str, login: str, password: str) -> str:
@@ -89,4 +94,6 @@ def read_exposure(settings: Settings) -> Exposure:
         raise SettingsError("HOLDFAST_CONSOLE_URL: must have only a scheme, a host and a port")
     if url.scheme != "https" and (has_tls or proxies or not is_loopback(url.host or "")):
         raise SettingsError("HOLDFAST_CONSOLE_URL: must be https, except on loopback without TLS")
-    return Exposure((url.host or "").strip("[]"), url.scheme == "https", proxies)
+    port = "" if url.port == _DEFAULT_PORTS[url.scheme] else f":{url.port}"
+    origin = f"{url.scheme}://{url.host}{port}"
+    return Exposure((url.host or "").strip("[]"), url.scheme == "https", proxies, origin)

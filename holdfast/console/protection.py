@@ -1,8 +1,9 @@
 """Checks of every request before it is routed, and the security headers of every response."""
 
+import re
 from collections.abc import Mapping
 from http import HTTPStatus
-from ipaddress import ip_address
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -26,6 +27,17 @@ HEADERS: Final[Mapping[str, str]] = {
     "Cross-Origin-Opener-Policy": "same-origin",
     "Cross-Origin-Resource-Policy": "same-origin",
 }
+_WITH_PORT: Final = re.compile(r"\[(.*)\](?::[0-9]+)?|([^:]*):[0-9]+")
+
+
+def _read_address(text: str) -> IPv4Address | IPv6Address | None:
+    """Parse an address without its port, which some proxies add and which changes with each connection."""
+    found = _WITH_PORT.fullmatch(text)
+    try:
+        address = ip_address((found[1] or found[2] or "") if found else text)
+    except ValueError:
+        return None
+    return (address.ipv4_mapped or address) if isinstance(address, IPv6Address) else address
 
 
 class Protection:
@@ -48,21 +60,40 @@ class Protection:
         given = Headers(scope=scope)
         refusal = self._refuse(scope, given)
         if refusal is None and self._exposure.proxies:
-            # The proxy appends the address that it saw; the client may have written the earlier ones.
-            forwarded = ",".join(given.getlist("x-forwarded-for")).rpartition(",")[2].strip()
-            scope["client"] = (forwarded or scope["client"][0], 0)
+            scope["client"] = (self._find_client(scope["client"][0], given), 0)
         await (refusal or self._app)(scope, receive, send_with_headers)
+
+    def _find_client(self, peer: str, headers: Headers) -> str:
+        """
+        Return the last address in `X-Forwarded-For` that is not a listed proxy.
+
+        Each proxy appends the address that it saw, so the client may have written any earlier one.
+        """
+        client = peer
+        for entry in reversed(",".join(headers.getlist("x-forwarded-for")).split(",")):
+            if (address := _read_address(entry.strip())) is None:
+                break
+            client = str(address)
+            if not self._is_proxy(client):
+                break
+        return client
+
+    def _is_proxy(self, text: str) -> bool:
+        address = _read_address(text)
+        return address is not None and any(address in network for network in self._exposure.proxies)
 
     def _refuse(self, scope: Scope, headers: Headers) -> PlainTextResponse | None:
         exposure, host = self._exposure, headers.get("host", "")
-        if exposure.proxies and not any(ip_address(scope["client"][0]) in one for one in exposure.proxies):
+        if exposure.proxies and not self._is_proxy(scope["client"][0]):
             return PlainTextResponse("Open the console through its proxy.\n", HTTPStatus.FORBIDDEN)
         if not self._is_own(host):
             message = "Unknown host. Open the address in HOLDFAST_CONSOLE_URL.\n"
             return PlainTextResponse(message, HTTPStatus.MISDIRECTED_REQUEST)
-        own_origin = f"{'https' if exposure.is_https else 'http'}://{host}"
+        # A proxy may drop the port from `Host`, so the configured address decides.
+        own_origin = exposure.origin or f"{'https' if exposure.is_https else 'http'}://{host}"
         if scope["method"] == "POST" and headers.get("origin", own_origin) != own_origin:
-            return PlainTextResponse("The form was sent from another site.\n", HTTPStatus.FORBIDDEN)
+            message = f"The form was sent from another site. Open the console at {own_origin}.\n"
+            return PlainTextResponse(message, HTTPStatus.FORBIDDEN)
         return None
 
     def _is_own(self, host: str) -> bool:

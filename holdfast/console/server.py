@@ -24,6 +24,9 @@ log = structlog.get_logger(__name__)
 _NAME: Final = "console"
 _SWEEP_SECONDS: Final = 5.0
 _MAX_CONNECTIONS: Final = 500
+# Longer than load balancers keep idle connections, which is up to 600 s. A balancer that reuses a connection
+# just as the console closes it answers 502.
+_KEEP_ALIVE_SECONDS: Final = 650
 
 
 @contextmanager
@@ -48,6 +51,7 @@ def serving(console: Console) -> Iterator[tuple[str, threading.Thread]]:
         lifespan="off",
         ws="none",
         limit_concurrency=_MAX_CONNECTIONS,
+        timeout_keep_alive=_KEEP_ALIVE_SECONDS,
         timeout_graceful_shutdown=int(settings.drain_seconds),
     )
     config.load()

@@ -4,6 +4,7 @@ Logins. PostgreSQL checks the password, and every request runs on the operator's
 Credentials exist only in the engine of a session, in this process's memory.
 """
 
+import re
 import secrets
 import threading
 import time
@@ -40,9 +41,13 @@ _NO_OPERATOR: Final = (
     "This login is not a registered operator. An admin adds it with `holdfast operator add`."
 )
 # Errors of a connection attempt have no SQLSTATE, so they are recognised by the server's or libpq's message.
-_NO_CONNECT: Final = "permission denied for database"
-_BAD_CREDENTIALS: Final = ("authentication failed", "not permitted to log in", "no pg_hba.conf entry")
+# The server translates its messages, so only their untranslated parts count.
+_NO_CONNECT: Final = re.compile(r"\bCONNECT\b", re.ASCII)
 _UNCHECKED: Final = "authentication method requirement"
+# PgBouncer's message names no login, and is always in English.
+_POOLER_REFUSED: Final = "authentication failed"
+# PostgreSQL ignores what follows the 63rd byte of a name.
+_MAX_NAME_BYTES: Final = 63
 
 
 class LoginRefused(Exception):
@@ -67,6 +72,21 @@ class Session:
     notice: str = ""
     # Actions that were shown for confirmation, by a random id.
     unconfirmed: dict[str, object] = field(default_factory=dict)
+
+
+def _explain(failure: str, login: str) -> str | None:
+    """
+    Return why a connection attempt was refused; None if the login is not the cause.
+
+    In every language, PostgreSQL quotes a login that has the wrong password or may not log in.
+    """
+    name = re.escape(login.encode()[:_MAX_NAME_BYTES].decode(errors="ignore"))
+    is_quoted = re.search(rf"[^\w\s.]\s?{name}\s?[^\w\s.]", failure) is not None
+    if _POOLER_REFUSED in failure or (is_quoted and "too many connections" not in failure):
+        return _WRONG
+    if _UNCHECKED in failure:
+        return "PostgreSQL did not check the password. Require scram-sha-256 in pg_hba.conf."
+    return _NO_OPERATOR if _NO_CONNECT.search(failure) else None
 
 
 class Sessions:
@@ -121,7 +141,7 @@ class Sessions:
         if session is None:
             return None
         try:
-            operator = self._identify(session.engine)
+            operator = self._identify(session.engine, session.login)
         except LoginRefused as refusal:
             log.warning("console_session_revoked", login=session.login, because=str(refusal))
             self.end(session)
@@ -148,8 +168,7 @@ class Sessions:
         # libpq would replace an empty value from the environment or a password file.
         if not all(0 < len(one) <= _MAX_CREDENTIAL_CHARACTERS for one in (login, password)):
             raise LoginRefused(_WRONG)
-        # PostgreSQL ignores what follows the 63rd byte of a name.
-        attempt = self._count_attempt(login.encode()[:63].hex(), address)
+        attempt = self._count_attempt(login.encode()[:_MAX_NAME_BYTES].hex(), address)
         own = {
             "database_url": with_login(self._settings.database_url, login, password),
             "database_pool_size": 1,
@@ -158,7 +177,7 @@ class Sessions:
             self._settings.model_copy(update=own), application_name="holdfast-console"
         )
         try:
-            operator = self._identify(engine)
+            operator = self._identify(engine, login)
         except LoginRefused as refusal:
             engine.dispose()
             # Not the login: people type their password into that field.
@@ -188,7 +207,7 @@ class Sessions:
             self._failures.append(attempt)
         return attempt
 
-    def _identify(self, engine: Engine) -> SessionLogin:
+    def _identify(self, engine: Engine, login: str) -> SessionLogin:
         try:
             with engine.connect() as connection:
                 found = read_session_login(connection)
@@ -197,15 +216,10 @@ class Sessions:
             is_hidden = (
                 isinstance(error.orig, UndefinedTable) and self._settings.database_schema != PUBLIC_SCHEMA
             )
-            if is_hidden or isinstance(error.orig, InsufficientPrivilege) or _NO_CONNECT in str(error.orig):
+            if is_hidden or isinstance(error.orig, InsufficientPrivilege):
                 raise LoginRefused(_NO_OPERATOR) from None
-            if isinstance(error, OperationalError) and _UNCHECKED in str(error.orig):
-                message = "PostgreSQL did not check the password. Require scram-sha-256 in pg_hba.conf."
+            if isinstance(error, OperationalError) and (message := _explain(str(error.orig), login)):
                 raise LoginRefused(message) from None
-            if isinstance(error, OperationalError) and any(
-                one in str(error.orig) for one in _BAD_CREDENTIALS
-            ):
-                raise LoginRefused(_WRONG) from None
             raise
         if (refusal := self._refusal_of(found)) is not None:
             raise LoginRefused(refusal)

@@ -35,6 +35,8 @@ log = structlog.get_logger(__name__)
 _Call = TypeVar("_Call", bound="Call")
 
 MAX_FORM_BYTES: Final = 16 * 1024
+# A dispute has a field for each seller of its order.
+_MAX_FIELDS: Final = 500
 _FILTERS: Final = (
     *(formats.money, formats.number, formats.moment, formats.age, formats.duration, formats.counted),
     *(formats.words, formats.capitalized, formats.masked, formats.with_code, formats.labelled),
@@ -235,7 +237,7 @@ async def _read_body(request: Request) -> bytes:
 
 def _parse(encoded: bytes) -> dict[str, str]:
     try:
-        pairs = parse_qsl(encoded.decode(), errors="strict", max_num_fields=30)
+        pairs = parse_qsl(encoded.decode(), errors="strict", max_num_fields=_MAX_FIELDS)
     except ValueError:
         raise PageError("The request is not valid. Start again from the menu.") from None
     if any("\0" in name + value for name, value in pairs):

@@ -12,6 +12,7 @@ from infra.postgres.lookups import lookup_sql
 from ledger.ids import ShopId
 
 _OF_SHOP = "(CAST(:shop AS text) IS NULL OR v.shop_id = :shop)"
+_OF_SETTLEMENT = "(CAST(:only AS text) IS NULL OR (s.provider, s.settlement_id) = (:provider, :only))"
 # Why a line `l` of a settlement `s` is in manual review.
 _CAUSE = """coalesce((
     SELECT 'order ' || p.order_id || CASE
@@ -36,8 +37,14 @@ def find_providers(connection: Connection, shop_id: ShopId | None) -> list[dict[
     return _read(connection, query, shop=shop_id)
 
 
-def find_settlements(connection: Connection, shop_id: ShopId | None, *, limit: int) -> list[dict[str, Any]]:
-    """Return settlements, the latest first, with their state and their number of open lines; minor units."""
+def find_settlements(
+    connection: Connection, shop_id: ShopId | None, *, limit: int, only: tuple[str, str] | None = None
+) -> list[dict[str, Any]]:
+    """
+    Return settlements, the latest first, with their state and their number of open lines; minor units.
+
+    `only` is a provider and a settlement's id, which several versions of a report may share.
+    """
     query = f"""
         SELECT s.provider, v.shop_id AS shop, s.settlement_id AS settlement, s.net_minor AS net, s.currency,
                s.line_count AS lines, open_.lines AS open_lines,
@@ -58,9 +65,10 @@ def find_settlements(connection: Connection, shop_id: ShopId | None, *, limit: i
             SELECT count(*) AS lines FROM settlement_lines
             WHERE settlement_key = s.settlement_key AND {IS_OPEN_LINE}
         ) AS open_
-        WHERE {_OF_SHOP} ORDER BY s.received_at DESC, s.settlement_id LIMIT :limit
+        WHERE {_OF_SHOP} AND {_OF_SETTLEMENT} ORDER BY s.received_at DESC, s.settlement_id LIMIT :limit
     """
-    return _read(connection, query, shop=shop_id, limit=limit)
+    provider, settlement_id = only or (None, None)
+    return _read(connection, query, shop=shop_id, limit=limit, provider=provider, only=settlement_id)
 
 
 def find_waiting_for_deductions(connection: Connection, payment_ids: Collection[UUID]) -> set[UUID]:
@@ -98,7 +106,14 @@ def _deducted(shops: str) -> str:
             OFFSET 0))"""
 
 
-def find_open_lines(connection: Connection, shop_id: ShopId | None, *, limit: int) -> list[dict[str, Any]]:
+def find_open_lines(
+    connection: Connection,
+    shop_id: ShopId | None,
+    *,
+    limit: int,
+    only: tuple[str, str] | None = None,
+    line_id: str | None = None,
+) -> list[dict[str, Any]]:
     """
     Return the open lines of matched settlements, those in manual review first; minor units.
 
@@ -120,7 +135,10 @@ def find_open_lines(connection: Connection, shop_id: ShopId | None, *, limit: in
         FROM settlement_lines AS l JOIN settlements AS s USING (settlement_key)
         JOIN providers AS v ON v.provider = s.provider
         LEFT JOIN deducted ON (deducted.shop_id, deducted.currency) = (v.shop_id, s.currency)
-        WHERE {IS_OPEN_LINE} AND s.counted_at IS NOT NULL AND {_OF_SHOP}
+        WHERE {IS_OPEN_LINE} AND s.counted_at IS NOT NULL AND {_OF_SHOP} AND {_OF_SETTLEMENT}
+          AND l.line_id = coalesce(:line, l.line_id)
         ORDER BY l.state <> 'review', s.counted_at, l.line_id LIMIT :limit
     """
-    return _read(connection, query, shop=shop_id, limit=limit)
+    provider, settlement_id = only or (None, None)
+    wanted = {"provider": provider, "only": settlement_id, "line": line_id}
+    return _read(connection, query, shop=shop_id, limit=limit, **wanted)

@@ -11,12 +11,14 @@ from sqlalchemy import (
     case,
     cast,
     column,
+    false,
     func,
     literal,
     null,
     select,
     table,
     text,
+    true,
     union_all,
 )
 
@@ -33,6 +35,7 @@ from infra.postgres.tables import (
 from ledger.ids import OrderId, ShopId
 from workers.query.filters import equal_to
 from workers.query.paging import follows
+from workers.query.quoted_orders import QuotedOrder, find_quoted_orders
 from workers.query.reference_hints import likeness
 
 _HINTS: Final = 5
@@ -103,6 +106,8 @@ class SuspenseFilter:
     bank_id: str | None = None
     shop_id: ShopId | None = None
     statement_line: str | None = None
+    # Whether to include lines of providers' settlements, which are in suspense but on no bank statement.
+    has_provider_lines: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +141,8 @@ class SuspenseEntry:
     # Unfunded orders of about that time with the same amount, as `shop/order`; the owner's only, if known.
     fits: list[str]
     hints: list[Hint]
+    # Every order whose whole reference is in the entry's reference or text, paid or not.
+    quoted: list[QuotedOrder]
 
     @property
     def key(self) -> tuple[object, ...]:
@@ -181,6 +188,7 @@ def _open_lines(only: SuspenseFilter) -> Subquery:
             text("settlement_lines.state = 'review' AND settlement_lines.is_suspended"),
             s.settlement_key == line.settlement_key,
             providers.c.provider == s.provider,
+            true() if only.has_provider_lines else false(),
         ),
     ).subquery("lines")
     of = lines.c
@@ -215,20 +223,31 @@ def find_suspense(
     # Otherwise the planner inlines it, and repeats the pass for each entry.
     waiting = text(_WAITING).columns().cte("waiting").prefix_with("MATERIALIZED")
     query = text(_WITH_HINTS).columns().add_cte(page.limit(limit).offset(offset).cte("open_"), waiting)
-    rows = connection.execute(query, {"apart": _MAX_APART, "since": since}).mappings()
-    return [_with_hints(**row) for row in rows]
+    rows = connection.execute(query, {"apart": _MAX_APART, "since": since}).mappings().all()
+    texts = [(row["bank_reference"], row["text"] or "") if row["kind"] == "credit" else () for row in rows]
+    quoted = find_quoted_orders(connection, texts)
+    return [_with_hints(orders, **row) for row, orders in zip(rows, quoted, strict=True)]
 
 
-def _with_hints(near: list[dict[str, Any]] | None, **entry: Any) -> SuspenseEntry:  # noqa: ANN401 - a row
-    """Add up to five orders with the same amount, and up to five with a similar reference."""
-    orders, quoted = near or [], (entry["bank_reference"], entry["text"] or "")
+def _with_hints(
+    quoted: list[QuotedOrder],
+    near: list[dict[str, Any]] | None,
+    **entry: Any,  # noqa: ANN401 - a row
+) -> SuspenseEntry:
+    """Add the quoted orders, up to five with the same amount, and up to five with a similar reference."""
+    orders, texts = near or [], (entry["bank_reference"], entry["text"] or "")
+    payable: list[dict[str, Any]] = [
+        {"shop": one.shop, "order": one.order, "reference": one.reference, "amount": one.amount}
+        for one in quoted
+        if one.is_unpaid and one.currency == entry["currency"] and entry["shop_id"] in {None, one.shop}
+    ]
     fits = [f"{one['shop']}/{one['order']}" for one in orders if one["amount"] == entry["amount_minor"]]
     hints = [
         Hint(**one, like=like)
-        for one in orders
-        if (like := likeness(quoted[0], one["reference"]) or likeness(quoted[1], one["reference"]))
+        for one in (*payable, *(one for one in orders if one not in payable))
+        if (like := likeness(texts[0], one["reference"]) or likeness(texts[1], one["reference"]))
     ]
-    return SuspenseEntry(**entry, fits=fits[:_HINTS], hints=hints[:_HINTS])
+    return SuspenseEntry(**entry, fits=fits[:_HINTS], hints=hints[: max(_HINTS, len(payable))], quoted=quoted)
 
 
 def sum_suspense(connection: Connection, only: SuspenseFilter) -> list[SuspenseTotal]:

@@ -1,26 +1,32 @@
 """Everything that waits for an operator. Each kind is read from a small partial index or a small table."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, field
 from datetime import datetime
 from enum import StrEnum
-from typing import Final
+from typing import Any, Final
 
-from sqlalchemy import Connection, DateTime, RowMapping, Text, column, select, text
+from sqlalchemy import Connection, DateTime, Text, column, select, text
 from sqlalchemy.types import NullType
 
 from accounting.day_close.store import NEWEST_RECORDS
+from accounting.reconciliation.settlement_store import IS_REPLACED
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
+from workers.query.deposits import MissingDeposit, find_missing_deposits
 from workers.query.paging import Page, read_page
 
 # Counts stop here, so that a flood of one kind does not slow down the list of all kinds.
 COUNT_AT_MOST: Final = 1_000
+# Banks close no statement from Good Friday to Easter Monday.
+LONGEST_WEEKEND_DAYS: Final = 5
 
 
 class TaskKind(StrEnum):
     """A kind of work for operators, the most urgent first."""
 
     DATA_LOSS = "data_loss"
+    FAILED_AUDIT = "failed_audit"
+    STOPPED_PROCESSES = "stopped_processes"
     UNRECONCILED = "unreconciled"
     PAUSED = "paused"
     UNPROCESSED = "unprocessed"
@@ -28,7 +34,11 @@ class TaskKind(StrEnum):
     UNKNOWN_TRANSFERS = "unknown_transfers"
     REVIEWS = "reviews"
     FAILED_REFUNDS = "failed_refunds"
+    CARD_REFUNDS = "card_refunds"
+    DEPOSITS = "deposits"
+    SETTLEMENTS = "settlements"
     SUSPENSE = "suspense"
+    MISSING_STATEMENTS = "missing_statements"
     BANK_FILES = "bank_files"
     DISPUTES = "disputes"
     QUARANTINE = "quarantine"
@@ -42,41 +52,81 @@ class Task:
 
     kind: TaskKind
     count: int
-    since: datetime
+    since: datetime | None
+    deposits: Sequence[MissingDeposit] = ()
+
+
+_TEXT_COLUMNS: Final = ("what", "shop", "id", "currency", "variant")
+
+
+def _object(**members: str) -> str:
+    pairs = ", ".join(f"'{name}', {value}" for name, value in members.items())
+    return f"jsonb_build_object({pairs})"
 
 
 def _cases(source: str, since: str, key: str, **given: str) -> str:
-    """SQL for the cases of one kind. `what`, `shop` and `id` name the record that a case is about."""
-    columns = {
-        name: f"CAST({given.get(name, 'NULL')} AS text)" for name in ("what", "shop", "id", "currency")
-    }
+    """
+    SQL for the cases of one kind. `what`, `shop` and `id` name the record that a case is about.
+
+    `target` has the values that identify the case to the commands that finish it. Where those commands differ
+    within a kind, `variant` says which apply.
+    """
+    columns = {name: f"CAST({given.get(name, 'NULL')} AS text)" for name in _TEXT_COLUMNS}
+    columns["target"] = given.get("target", _object())
     columns |= {"amount": given.get("amount", "CAST(NULL AS bigint)"), "detail": given.get("detail", "''")}
     listed = ", ".join(f"{value} AS {name}" for name, value in columns.items())
     return f"SELECT {since} AS since, CAST({key} AS text) AS key, {listed} FROM {source}"
 
 
-def _without_outcome(table: str, since: str, amount: str = "amount_minor") -> str:
+def _without_outcome(table: str, since: str, **given: str) -> str:
     """SQL for bank instructions with a conflicting bank response, or without any status for too long."""
     return _cases(
         f"""{table} WHERE t.state IN ('sending', 'unknown', 'submitted') AND (
-            doubted_at IS NOT NULL OR t.state <> 'submitted'
+            t.doubted_at IS NOT NULL OR t.state <> 'submitted'
             AND {since} < statement_timestamp() - make_interval(secs => :unknown_seconds))""",
         since,
-        "end_to_end_id",
+        "t.end_to_end_id",
         what="'transfer'",
-        id="end_to_end_id",
-        amount=amount,
-        currency="currency",
-        detail="""CASE WHEN doubted_at IS NULL THEN 'no status from the bank'
+        id="t.end_to_end_id",
+        detail="""CASE WHEN t.doubted_at IS NULL THEN 'no status from the bank'
                        ELSE 'the bank reports another amount, or denies it' END""",
+        **{"amount": "t.amount_minor", "currency": "t.currency"} | given,
     )
 
 
 _MONEY: Final = {"shop": "shop_id", "amount": "amount_minor", "currency": "currency"}
 _IS_LIVE: Final = "expires_at > statement_timestamp()"
+_REFUND: Final = "jsonb_build_object('shop', t.shop_id, t.origin, t.refund_id)"
+_SETTLEMENT: Final = {
+    "what": "'settlement'",
+    "shop": "v.shop_id",
+    "id": "s.settlement_id",
+    "currency": "s.currency",
+    "target": _object(name="s.provider", settlement="s.settlement_id"),
+}
 _CASES: Final[Mapping[TaskKind, str]] = {
     TaskKind.DATA_LOSS: _cases(
         "forgotten WHERE state <> 'ended'", "found_at", "forgotten_id", detail="state"
+    ),
+    TaskKind.FAILED_AUDIT: _cases(
+        """(SELECT * FROM operator_actions WHERE action = 'audited_in_full' ORDER BY acted_at DESC LIMIT 1)
+           AS newest WHERE details -> 'ok' = 'false'""",
+        "acted_at",
+        "action_id",
+        detail="'the last full audit failed'",
+    ),
+    # Every process keeps a connection under its name, which any login can see.
+    TaskKind.STOPPED_PROCESSES: _cases(
+        """(SELECT unnest(CAST(:processes AS text[])) AS name
+            UNION SELECT 'bank' WHERE EXISTS (
+                SELECT FROM connector.received_files
+                WHERE received_at > statement_timestamp() - interval '30 days')) AS expected
+           WHERE NOT EXISTS (
+               SELECT FROM pg_catalog.pg_stat_activity
+               WHERE datname = current_database() AND application_name = 'holdfast-' || name)""",
+        "CAST(NULL AS timestamptz)",
+        "name",
+        detail="name",
     ),
     TaskKind.UNRECONCILED: _cases(
         f"""({NEWEST_RECORDS}) AS newest WHERE verdict <> 'ok' AND NOT EXISTS (
@@ -100,9 +150,31 @@ _CASES: Final[Mapping[TaskKind, str]] = {
     ),
     TaskKind.UNKNOWN_TRANSFERS: " UNION ALL ".join(
         (
-            _without_outcome("transfers AS t JOIN payouts USING (payout_id)", "t.created_at"),
-            _without_outcome("refunds AS t", "requested_at"),
-            _without_outcome("credit_returns AS t", "created_at"),
+            _without_outcome(
+                "transfers AS t JOIN payouts USING (payout_id)",
+                "t.created_at",
+                variant="CASE source WHEN 'seller' THEN 'withdrawal' ELSE 'shop_payout' END",
+                target="""jsonb_build_object('shop', shop_id,
+                    CASE source WHEN 'seller' THEN 'withdrawal' ELSE 'reference' END, reference)""",
+                **_MONEY,
+            ),
+            _without_outcome(
+                "refunds AS t",
+                "requested_at",
+                shop="shop_id",
+                variant="'refund'",
+                target=_object(shop="shop_id", refund="refund_id", dispute="nullif(origin, 'refund')"),
+            ),
+            _without_outcome(
+                """credit_returns AS t JOIN bank_credits AS c USING (credit_id)
+                   LEFT JOIN refunds AS r USING (refund_key)""",
+                "t.created_at",
+                shop="r.shop_id",
+                variant="CASE WHEN refund_key IS NULL THEN 'return' ELSE 'refund' END",
+                target=f"""CASE WHEN refund_key IS NULL THEN {_object(bank="bank_id", entry="statement_line")}
+                           ELSE jsonb_build_object('shop', r.shop_id, 'refund', refund_id,
+                               'line', statement_line, 'dispute', nullif(origin, 'refund')) END""",
+            ),
         )
     ),
     TaskKind.REVIEWS: _cases(
@@ -114,16 +186,73 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         detail="""'seller ' || seller_id
                   || CASE over_limit WHEN 'password_changed' THEN ': ' ELSE ': limit ' END
                   || replace(over_limit, '_', ' ')""",
+        target=_object(shop="shop_id", withdrawal="withdrawal_id"),
         **_MONEY,
     ),
     TaskKind.FAILED_REFUNDS: _cases(
-        "refunds WHERE state = 'failed' AND coalesce(open_minor, 1) > 0",
+        "refunds AS t WHERE state = 'failed' AND coalesce(open_minor, 1) > 0",
         "touched_at",
         "refund_key",
         what="'order'",
         id="order_id",
         detail="'refund ' || refund_id || coalesce(': ' || reason, '')",
+        target=_REFUND,
         **_MONEY | {"amount": "coalesce(open_minor, amount_minor)"},
+    ),
+    TaskKind.CARD_REFUNDS: _cases(
+        """refunds AS t JOIN payments AS p USING (payment_id)
+           WHERE t.state IN ('waiting', 'ready') AND coalesce(t.open_minor, 1) > 0 AND p.provider IS NOT NULL
+             AND p.charged_back_at IS NULL AND t.requested_at < statement_timestamp() - interval '14 days'""",
+        "t.requested_at",
+        "refund_key",
+        what="'order'",
+        shop="t.shop_id",
+        id="t.order_id",
+        amount="coalesce(t.open_minor, t.amount_minor)",
+        currency="t.currency",
+        detail="'refund ' || refund_id || ' at ' || provider",
+        target=_REFUND,
+    ),
+    TaskKind.SETTLEMENTS: _cases(
+        """(SELECT settlement_key, count(*) AS lines, sum(gross_minor) AS gross_minor FROM settlement_lines
+            WHERE state = 'review' AND NOT is_for_shop GROUP BY settlement_key) AS l
+           JOIN settlements AS s USING (settlement_key) JOIN providers AS v USING (provider)
+           WHERE s.counted_at IS NOT NULL""",
+        "s.counted_at",
+        "settlement_key",
+        amount="CAST(gross_minor AS bigint)",
+        detail="lines || CASE lines WHEN 1 THEN ' line' ELSE ' lines' END || ' in review'",
+        **_SETTLEMENT,
+    )
+    + " UNION ALL "
+    + _cases(
+        f"""settlements AS s LEFT JOIN providers AS v USING (provider)
+            WHERE s.counted_at IS NULL AND NOT {IS_REPLACED}
+              AND s.received_at < statement_timestamp() - interval '5 days'""",
+        "s.received_at",
+        "settlement_key",
+        amount="s.net_minor",
+        detail="'not matched to a bank entry'",
+        **_SETTLEMENT,
+    ),
+    TaskKind.MISSING_STATEMENTS: _cases(
+        f"""bank_accounts AS a CROSS JOIN LATERAL (
+                SELECT max(last_day) AS day FROM bank_statements
+                WHERE (bank_id, account_key) = (a.bank_id, a.account_key)
+            ) AS newest
+            WHERE a.ended_at IS NULL AND a.purpose = 'clients'
+              AND coalesce(day, CAST(a.added_at AS date)) < current_date - {LONGEST_WEEKEND_DAYS}""",
+        "coalesce(CAST(day + 1 AS timestamptz), a.added_at)",
+        "a.bank_id || '/' || a.account_key",
+        detail="""a.currency || ' account …' || right(a.account_key, 4) || ' at ' || a.bank_id
+                  || coalesce(' has no statement after ' || day, ' has no statement yet')""",
+    )
+    + " UNION ALL "
+    + _cases(
+        "bank_statements WHERE closed_at IS NULL AND received_at < statement_timestamp() - interval '1 hour'",
+        "received_at",
+        "bank_id || '/' || statement_id",
+        detail="'statement ' || statement_id || ' of ' || last_day || ' at ' || bank_id || ' lacks entries'",
     ),
     TaskKind.SUSPENSE: _cases(f"bank_credits WHERE {IS_OPEN_CREDIT}", "received_at", "credit_id")
     + " UNION ALL "
@@ -135,6 +264,8 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         what="'file'",
         id="file",
         detail="'refused: ' || coalesce(sentence, '')",
+        variant="'refused'",
+        target=_object(file="file"),
     )
     + " UNION ALL "
     + _cases(
@@ -146,6 +277,8 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         amount="amount_minor",
         currency="currency",
         detail="'payment held at the bank: ' || hold_reason",
+        variant="'held'",
+        target=_object(file="message_id", payment="end_to_end_id"),
     ),
     TaskKind.DISPUTES: _cases(
         """disputes WHERE state = 'open'
@@ -156,6 +289,7 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         shop="shop_id",
         id="order_id",
         detail="'dispute ' || dispute_id || ': ' || complaint",
+        target=_object(shop="shop_id", dispute="dispute_id"),
     ),
     TaskKind.QUARANTINE: _cases("recorded_messages WHERE state = 'open'", "first_seen_at", "record_id"),
     TaskKind.LOCKED_SELLERS: _cases(
@@ -166,8 +300,9 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         shop="shop_id",
         id="seller_id",
         detail="failed_attempts || ' wrong passwords'",
+        target=_object(shop="shop_id", seller="seller_id"),
     ),
-    TaskKind.FULL_QUEUES: _cases("full_queues", "since", "shop_id", detail="'shop ' || shop_id"),
+    TaskKind.FULL_QUEUES: _cases("full_queues", "since", "shop_id", shop="shop_id"),
 }
 
 
@@ -177,8 +312,10 @@ class Overdue:
 
     unknown_seconds: int
     dispute_seconds: int
+    # The processes that must be running, besides the bank connector where it is in use.
+    processes: list[str] = field(default_factory=list)
 
-    def values(self, sql: str) -> dict[str, int]:
+    def values(self, sql: str) -> dict[str, object]:
         return {name: getattr(self, name) for name in self.__slots__ if f":{name}" in sql}
 
 
@@ -189,14 +326,21 @@ def find_tasks(connection: Connection, overdue: Overdue) -> list[Task]:
         for kind, cases in _CASES.items()
     )
     found = {kind: rest for kind, *rest in connection.execute(text(sql), overdue.values(sql))}
+    deposits = find_missing_deposits(connection)
+    found[TaskKind.DEPOSITS] = [len(deposits), min((one.since for one in deposits), default=None), deposits]
     return [Task(kind, *found[kind]) for kind in TaskKind if found[kind][0]]
 
 
 def find_cases(
     connection: Connection, kind: TaskKind, overdue: Overdue, after: str | None
-) -> Page[RowMapping]:
+) -> Page[Mapping[Any, Any]]:
     """Return the cases of one kind, the oldest first; `amount` is in minor units."""
-    others = [column(name, NullType) for name in ("what", "shop", "id", "currency", "amount", "detail")]
+    if kind is TaskKind.DEPOSITS:
+        blank = dict.fromkeys(_TEXT_COLUMNS) | {"detail": "missing deposit"}
+        deposits = find_missing_deposits(connection)
+        return Page([blank | asdict(one) | {"target": {"shop": one.shop}} for one in deposits])
+    others = [column(name, NullType) for name in (*_TEXT_COLUMNS, "target", "amount", "detail")]
     cases = text(_CASES[kind]).bindparams(**overdue.values(_CASES[kind]))
     table = cases.columns(column("since", DateTime(timezone=True)), column("key", Text), *others)
-    return read_page(connection, select(table.subquery("cases")), ("since", "key"), after)
+    found = read_page(connection, select(table.subquery("cases")), ("since", "key"), after)
+    return Page(found.items, found.next)

@@ -10,12 +10,14 @@ from accounting.day_close.store import DayRecord, Kind, find_day_records, find_n
 from banks.iso20022.file_store import find_bank_file, find_bank_files
 from holdfast.console.web import PageError, Visit, page
 from workers.payout.pauses.store import find_pauses
+from workers.query.deposits import find_missing_deposits
 from workers.query.paging import Page
-from workers.query.settlements import find_settlements
+from workers.query.settlements import find_open_lines, find_settlements
 
 _DAYS_A_PAGE: Final = 14
 _FILES_A_PAGE: Final = 15
 _SETTLEMENTS_SHOWN: Final = 15
+_LINES_SHOWN: Final = 200
 
 
 def show_bank(visit: Visit) -> Response:
@@ -70,4 +72,22 @@ def show_file(visit: Visit) -> Response:
     return visit.render("bank_file", file=file)
 
 
-ROUTES: Final = (page("/bank", show_bank), page("/bank/day", show_day), page("/bank/file", show_file))
+def show_settlement(visit: Visit) -> Response:
+    only = (visit.need("provider"), visit.need("id"))
+    with visit.reading() as connection:
+        versions = find_settlements(connection, None, limit=_SETTLEMENTS_SHOWN, only=only)
+        if not versions:
+            raise PageError.not_found(f"settlement {visit.need('id')}")
+        one = next((one for one in versions if one["state"] != "replaced"), versions[0])
+        lines = find_open_lines(connection, None, limit=_LINES_SHOWN, only=only)
+        deposits = find_missing_deposits(connection) if lines else []
+    deposit = next((it for it in deposits if (it.shop, it.currency) == (one["shop"], one["currency"])), None)
+    return visit.render("settlement", one=one, lines=lines, deposit=deposit)
+
+
+ROUTES: Final = (
+    page("/bank", show_bank),
+    page("/bank/day", show_day),
+    page("/bank/file", show_file),
+    page("/settlement", show_settlement),
+)

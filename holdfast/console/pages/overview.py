@@ -1,7 +1,7 @@
 """The console's overview page, and the list of cases behind each item of its to-do list."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, timedelta
 from typing import Final
 
@@ -10,11 +10,14 @@ from starlette.responses import Response
 from holdfast.console.charts import Chart, bar_chart
 from holdfast.console.readings import Reading
 from holdfast.console.web import PageError, Visit, page
+from holdfast.launcher.catalogue import PROCESSES
 from workers.query.overview import COMING_DAYS, PAST_DAYS, find_bank_checks, read_totals
-from workers.query.tasks import COUNT_AT_MOST, Overdue, TaskKind, find_cases, find_tasks
+from workers.query.tasks import COUNT_AT_MOST, LONGEST_WEEKEND_DAYS, Overdue, TaskKind, find_cases, find_tasks
 
-# Banks close no statement from Good Friday to Easter Monday.
-_LONGEST_WEEKEND: Final = timedelta(days=5)
+# Without the exporter only the metrics stop, and not every installation collects them.
+_REQUIRED_PROCESSES: Final = [
+    name for name, one in PROCESSES.items() if not one.optional and name != "exporter"
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,11 +28,19 @@ class _Wording:
     advice: str
     screen: str | None = None
     is_urgent: bool = False
+    # The forms that finish a case, each with its button's label, by the case's variant.
+    forms: Mapping[str | None, Mapping[str, str]] = field(default_factory=dict)
 
 
 _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     TaskKind.DATA_LOSS: _Wording(
         "Recover from data loss", "Payouts are stopped. Start with `holdfast recover report`.", is_urgent=True
+    ),
+    TaskKind.FAILED_AUDIT: _Wording(
+        "Investigate a failed audit", "Pause payouts. `holdfast audit --full` names the rows.", is_urgent=True
+    ),
+    TaskKind.STOPPED_PROCESSES: _Wording(
+        "Start stopped processes", "They are not connected to the database.", is_urgent=True
     ),
     TaskKind.UNRECONCILED: _Wording(
         "Explain a difference to the bank", "A closed day does not match the ledger.", "/bank", is_urgent=True
@@ -38,27 +49,68 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
         "Resume paused payouts", "Nothing is sent to the bank meanwhile.", "/bank", is_urgent=True
     ),
     TaskKind.UNPROCESSED: _Wording(
-        "Start the approvals process", "Operators' requests are not being executed.", is_urgent=True
+        "Check the approvals process", "Operators' requests are not being executed.", is_urgent=True
     ),
     TaskKind.PROPOSALS: _Wording(
         "Approve or reject proposals", "Each needs a second operator.", "/approvals"
     ),
     TaskKind.UNKNOWN_TRANSFERS: _Wording(
         "Ask the bank about transfers",
-        "Then record the outcome with `holdfast withdrawal resolve` or `holdfast refund resolve`.",
+        "Then record whether it paid them.",
+        forms={
+            "withdrawal": {"withdrawal-resolve": "Record outcome"},
+            "shop_payout": {"shop-payout-resolve": "Record outcome"},
+            "refund": {"refund-resolve": "Record outcome"},
+            "return": {"suspense-resolve": "Record outcome"},
+        },
     ),
-    TaskKind.REVIEWS: _Wording("Review withdrawals", "Two operators approve or reject each."),
+    TaskKind.REVIEWS: _Wording(
+        "Review withdrawals",
+        "Two operators approve or reject each.",
+        forms={None: {"approve-withdrawal": "Approve", "reject-withdrawal": "Reject"}},
+    ),
     TaskKind.FAILED_REFUNDS: _Wording(
-        "Complete failed refunds", "Use `holdfast refund retry` or `holdfast refund settle`."
+        "Complete failed refunds",
+        "Send them again, or record that you paid the buyer another way.",
+        forms={None: {"refund-retry": "Retry", "refund-settle": "Settle by hand"}},
+    ),
+    TaskKind.CARD_REFUNDS: _Wording(
+        "Follow up card refunds",
+        "No provider has reported them after 14 days. Ask the shop to make them.",
+        forms={None: {"refund-settle": "Settle by hand"}},
+    ),
+    TaskKind.DEPOSITS: _Wording(
+        "Ask shops for a deposit",
+        "Their card orders wait until the provider's fees are covered.",
+        forms={None: {"shop-deposit": "Book deposit"}},
+    ),
+    TaskKind.SETTLEMENTS: _Wording(
+        "Resolve provider settlements", "A line matches no order, or the bank entry is overdue."
     ),
     TaskKind.SUSPENSE: _Wording("Match bank entries", "They belong to no order yet.", "/suspense"),
-    TaskKind.BANK_FILES: _Wording("Check bank files", "A file was refused, or the bank holds a payment."),
-    TaskKind.DISPUTES: _Wording("Follow up overdue disputes", "Ask the shop to resolve them."),
+    TaskKind.MISSING_STATEMENTS: _Wording(
+        "Ask the bank for statements", "Without them, nobody checks that the money is there."
+    ),
+    TaskKind.BANK_FILES: _Wording(
+        "Check bank files",
+        "A file was refused, or the bank holds a payment.",
+        forms={
+            "refused": {"bank-files-retry": "Read again"},
+            "held": {"bank-files-cancel": "Mark as failed"},
+        },
+    ),
+    TaskKind.DISPUTES: _Wording(
+        "Follow up overdue disputes",
+        "Ask the shop to resolve them, or decide for it.",
+        forms={None: {"dispute-resolve": "Resolve"}},
+    ),
     TaskKind.QUARANTINE: _Wording(
         "Replay or discard messages", "They could not be processed.", "/quarantine"
     ),
     TaskKind.LOCKED_SELLERS: _Wording(
-        "Check locked sellers", "Unlock them once their shop has verified them."
+        "Check locked sellers",
+        "Unlock them once their shop has verified them.",
+        forms={None: {"unlock": "Unlock", "seller-reset-password": "Reset password"}},
     ),
     TaskKind.FULL_QUEUES: _Wording(
         "Contact shops that do not read events", "Their queues are full or missing."
@@ -68,13 +120,14 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
 
 def _overdue(visit: Visit) -> Overdue:
     settings = visit.console.settings
-    return Overdue(settings.end_unknown_after_seconds, settings.dispute_alarm_seconds)
+    return Overdue(settings.end_unknown_after_seconds, settings.dispute_alarm_seconds, _REQUIRED_PROCESSES)
 
 
 def show_overview(visit: Visit) -> Response:
     with visit.reading() as connection:
         totals = read_totals(connection)
         tasks = find_tasks(connection, _overdue(visit))
+        stopped = find_cases(connection, TaskKind.STOPPED_PROCESSES, _overdue(visit), None).items
         checks = find_bank_checks(connection, [one.currency for one in totals])
     reading = visit.console.readings.latest(visit.session.engine)
     largest = max(totals, key=lambda one: one.owed_to_sellers, default=None)
@@ -82,10 +135,11 @@ def show_overview(visit: Visit) -> Response:
     return visit.render(
         "overview",
         totals=totals,
+        stopped=stopped,
         tasks=[(task, _WORDINGS[task.kind]) for task in tasks],
         most=COUNT_AT_MOST,
         checks=checks,
-        recent=datetime.now(UTC).date() - _LONGEST_WEEKEND,
+        recent=datetime.now(UTC).date() - timedelta(days=LONGEST_WEEKEND_DAYS),
         reading=reading,
         charts=_charts(reading, charted.currency) if reading and charted else None,
     )

@@ -1,16 +1,21 @@
 """The console's suspense page: unmatched statement entries, beside the orders they probably pay."""
 
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from typing import Final
 
 from starlette.responses import Response
 
 from holdfast.console.web import Visit, page
+from workers.query.deposits import find_missing_deposits
+from workers.query.form_figures import find_waiting_settlements
 from workers.query.orders import recent_since
 from workers.query.paging import page_of
 from workers.query.suspense import SuspenseEntry, SuspenseFilter, find_suspense, sum_suspense
 
 _A_PAGE: Final = 20
-_MOST_CANDIDATES: Final = 5
+# Lines of providers' settlements are resolved on their settlement's page.
+_EVERY_ENTRY: Final = SuspenseFilter(has_provider_lines=False)
 _LIKENESS: Final = {
     "same": "same reference",
     "within": "its reference is in the text",
@@ -20,31 +25,86 @@ _LIKENESS: Final = {
 }
 
 
+@dataclass(frozen=True, slots=True)
+class _Candidate:
+    """An order that a credit may pay, and why; one that is not `is_payable` is shown without a button."""
+
+    shop: str
+    order: str
+    amount_minor: int
+    currency: str
+    why: str
+    is_payable: bool = True
+    is_likely: bool = True
+    is_quoted: bool = False
+
+
 def show_suspense(visit: Visit) -> Response:
-    only = SuspenseFilter(bank_id=visit.query.get("bank"), statement_line=visit.query.get("id"))
+    only = replace(_EVERY_ENTRY, bank_id=visit.query.get("bank"), statement_line=visit.query.get("id"))
     with visit.reading() as connection:
         totals = sum_suspense(connection, only)
         after, since = visit.query.get("after"), recent_since(connection)
         entries = find_suspense(connection, only, limit=_A_PAGE + 1, after=after, since=since)
+        settlements = find_waiting_settlements(connection, {entry.amount_minor for entry in entries})
+        deposits = find_missing_deposits(connection)
     return visit.render(
         "suspense",
         totals=totals,
         entries=page_of(entries, lambda entry: entry.key, _A_PAGE),
         candidates=_candidates,
-        is_filtered=only != SuspenseFilter(),
+        split=_split,
+        instalments=lambda entry, order: _instalments(entries, entry, order),
+        settlements=settlements,
+        deposits=deposits,
+        is_filtered=only != _EVERY_ENTRY,
     )
 
 
-def _candidates(entry: SuspenseEntry) -> list[tuple[str, str, int, str]]:
-    """Return the orders that an unmatched entry may pay, most likely first: shop, id, amount and reason."""
-    found = {
-        (one.shop, one.order): (one.amount, f"{_LIKENESS[one.like]}: {one.reference}") for one in entry.hints
-    }
-    listed = [(str(shop), str(order), *rest) for (shop, order), rest in found.items()]
-    for shop, _, order in (name.partition("/") for name in entry.fits):
-        if (shop, order) not in found:
-            listed.append((shop, order, entry.amount_minor, "same amount only"))
-    return listed[:_MOST_CANDIDATES]
+def _candidates(entry: SuspenseEntry) -> list[_Candidate]:
+    """Return every order that an entry quotes or resembles; only without any, those of the same amount."""
+    found = {}
+    for one in entry.quoted:
+        obstacles = {
+            "already paid or cancelled": not one.is_unpaid,
+            "in another currency": one.currency != entry.currency,
+            "the credit is another shop's": entry.shop_id not in {None, one.shop},
+        }
+        obstacle = next((f", but {text}" for text, applies in obstacles.items() if applies), "")
+        why = f"quoted as {one.reference}{obstacle}"
+        found[one.shop, one.order] = _Candidate(
+            one.shop, one.order, one.amount, one.currency, why, is_payable=not obstacle, is_quoted=True
+        )
+    if any(one.is_payable for one in found.values()):
+        return [*found.values()]
+    for hint in entry.hints:
+        why = f"{_LIKENESS[hint.like]}: {hint.reference}"
+        found[hint.shop, hint.order] = _Candidate(hint.shop, hint.order, hint.amount, entry.currency, why)
+    return [
+        *found.values(),
+        *(
+            _Candidate(shop, order, entry.amount_minor, entry.currency, "same amount only", is_likely=False)
+            for shop, _, order in (name.partition("/") for name in entry.fits)
+            if (shop, order) not in found and not entry.quoted
+        ),
+    ]
+
+
+def _split(candidates: Sequence[_Candidate]) -> list[_Candidate]:
+    """Return the quoted orders that one credit could pay together: two or more, all of one shop."""
+    quoted = [one for one in candidates if one.is_quoted and one.is_payable]
+    return quoted if len(quoted) > 1 and len({one.shop for one in quoted}) == 1 else []
+
+
+def _instalments(entries: Sequence[SuspenseEntry], entry: SuspenseEntry, order: _Candidate) -> list[str]:
+    """Return the credits that quote only this order and pay a part of it, if `entry` is one of several."""
+    lines = [
+        one.statement_line
+        for one in entries
+        if (one.bank_id, one.currency) == (entry.bank_id, entry.currency)
+        and one.amount_minor < order.amount_minor
+        and [(quoted.shop, quoted.order) for quoted in one.quoted] == [(order.shop, order.order)]
+    ]
+    return lines if lines[1:] and entry.statement_line in lines else []
 
 
 ROUTES: Final = (page("/suspense", show_suspense),)

@@ -2,8 +2,6 @@
 
 import pytest
 
-from holdfast.approvals.catalogue import all_commands
-from holdfast.console.pages.actions import FORMS
 from tests.integration.console.books import a_message
 from tests.integration.console.office import text_of, value_of
 
@@ -20,13 +18,6 @@ def clawbacks(office, why):
     return office.harness.execute(
         "SELECT amount_minor, operator, second_operator FROM claims WHERE reason = :why", why=why
     )
-
-
-def test_every_form_names_a_command_and_its_options():
-    for form in FORMS.values():
-        options = all_commands()[form.command].model_fields
-        required = {name for name, option in options.items() if option.is_required()}
-        assert required <= {field.option for field in form.fields} <= options.keys(), form.command
 
 
 def test_an_amount_is_typed_in_major_units_shown_and_booked_once(office, ada):

@@ -42,7 +42,7 @@ def following(browser, path, label):
 def test_every_page_opens_for_every_role_and_shows_no_secret_or_account(office, ada, sam):
     pages = pages_of(office.books)
     # These need an action first, and have their own tests.
-    others = {"/login", "/proposal", "/payout", "/actions/{name}"}
+    others = {"/login", "/proposal", "/settlement", "/payout", "/actions/{name}"}
     others |= {route.path for route in ROUTES if route.path.endswith(".csv")}
     opened = {path.partition("?")[0] for path in pages.values()}
     assert {route.path for route in ROUTES if "GET" in route.methods} - opened == others

@@ -1,0 +1,225 @@
+"""Derives a form's fields from a command's typed options, and builds the command from what was typed."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum, StrEnum
+from typing import Any, Final, assert_never, get_args, get_origin
+
+from pydantic.fields import FieldInfo
+
+from accounting.actions.command import BaseCommand
+from accounting.actions.errors import BadUsage
+from accounting.actions.fields import Argument, InputFile, Option
+from accounting.amounts import AMOUNT_HELP, Amount, check_currency, parse_amount
+from holdfast.console.changes import Pairs
+from holdfast.console.formats import capitalized, money, words
+
+Values = Mapping[str, str]
+
+NO_LIMIT: Final = "none"
+# Thousands separators count only before a point: `1,234` may mean a little over one.
+_MAJOR: Final = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,20})?|[0-9]{1,3}(?:,[0-9]{3}){1,6}\.[0-9]{1,20})")
+_OPTION: Final = re.compile(r"(?<![\w-])(--[a-z][a-z0-9-]*)(?: [A-Z]{2,}\b)?")
+# Parts of an option's help that apply only to the command line.
+_SHELL_ONLY: Final = re.compile(
+    r", as `[^`]*` (shows|lists) (it|them)|; also accepted as --\w+|; repeatable|, or - for stdin"
+    rf"|; give the option once for each \w+|; required for amounts in minor units| ?{re.escape(AMOUNT_HELP)}"
+)
+_LABELS: Final = {
+    "claim": "Clawback",
+    "ed25519": "Public key",
+    "fee_bps": "Fee (basis points)",
+    "id_": "Id",
+    "ids": "Message",
+    "key_id": "Key",
+    "line": "Entry",
+    "lines": "Entries",
+    "made": "The bank paid it",
+    "parts": "Refund",
+    "why": "Reason",
+}
+
+
+class Kind(StrEnum):
+    """How a field is entered."""
+
+    TEXT = "text"
+    NUMBER = "number"
+    AMOUNT = "amount"
+    """In major units of the form's currency."""
+    FLAG = "flag"
+    YES_OR_NO = "yes_or_no"
+    CHOICE = "choice"
+    CHOICES = "choices"
+    """A checkbox for each choice."""
+    LIST = "list"
+    """One value on each line."""
+    PARTS = "parts"
+    """An amount for each choice."""
+    FILE = "file"
+    """Not offered: the console has no key with which to encrypt a file for the `approvals` process."""
+
+
+@dataclass(frozen=True, slots=True)
+class Field:
+    """A command's option as a form shows it; `name` is its parameter in links and forms."""
+
+    option: str
+    name: str
+    label: str
+    kind: Kind
+    is_required: bool
+    hint: str
+    # Pairs of a value and its label.
+    choices: Sequence[tuple[str, str]] = ()
+
+    @property
+    def inputs(self) -> list[str]:
+        """The names of its inputs."""
+        if self.kind in {Kind.CHOICES, Kind.PARTS}:
+            return [f"{self.name}.{value}" for value, _ in self.choices]
+        return [self.name]
+
+
+def derive_fields(command: type[BaseCommand], labels: Mapping[str, str]) -> list[Field]:
+    """Return a field for each option, the reason last; `labels` replaces the default labels, by option."""
+    found = []
+    for option, info in sorted(command.model_fields.items(), key=lambda item: item[0] == "why"):
+        kind, choices = _kind_of(info.annotation)
+        name = "entry" if option == "line" and "bank" in command.model_fields else option
+        hint = reword(_SHELL_ONLY.sub("", _spelling(info).help), command, labels)
+        if option == "why":
+            hint = "For the action log, and for whoever approves."
+        elif option == "currency":
+            hint = "The code of the amounts' currency, such as EUR."
+        elif re.fullmatch(r"(The|An?) (\w+'s id|statement entry|key id|file name)\.", hint):
+            hint = ""
+        is_required = info.is_required() or option == "why" or kind is Kind.YES_OR_NO
+        name = "id" if option == "ids" else name
+        found.append(Field(option, name, _label(option, labels), kind, is_required, hint, choices))
+    return found
+
+
+def reword(text: str, command: type[BaseCommand], labels: Mapping[str, str]) -> str:
+    """Replace command-line options in a help text or an error message with their labels in the form."""
+    by_spelling = {
+        spelling: _label(option, labels)
+        for option, info in command.model_fields.items()
+        for names in getattr(_spelling(info), "names", ()) or [f"--{option.replace('_', '-')}"]
+        for spelling in names.split("/")
+    }
+    parts = text.split("`")
+    parts[::2] = [
+        _OPTION.sub(lambda found: f"“{by_spelling[found[1]]}”" if found[1] in by_spelling else found[0], part)
+        for part in parts[::2]
+    ]
+    return "`".join(parts)
+
+
+def _label(option: str, labels: Mapping[str, str]) -> str:
+    return labels.get(option) or _LABELS.get(option) or capitalized(words(option))
+
+
+def _spelling(info: FieldInfo) -> Option | Argument:
+    return next(one for one in reversed(info.metadata) if isinstance(one, Option | Argument))
+
+
+def _types_in(annotation: Any) -> Iterator[type]:  # noqa: ANN401 - any type
+    """Yield every class that an annotation mentions, such as `tuple` and `str` for `tuple[str, ...]`."""
+    outer = get_origin(annotation) or annotation
+    if isinstance(outer, type):
+        yield outer
+    for inner in get_args(annotation):
+        yield from _types_in(inner)
+
+
+def _kind_of(annotation: Any) -> tuple[Kind, Sequence[tuple[str, str]]]:  # noqa: ANN401 - any type
+    types = [*_types_in(annotation)]
+    is_many = list in types or tuple in types
+    if enums := [one for one in types if issubclass(one, Enum)]:
+        choices = [(str(one.value), capitalized(words(str(one.value)))) for one in enums[0]]
+        return Kind.CHOICES if is_many else Kind.CHOICE, choices
+    if bool in types:
+        return (Kind.FLAG, ()) if annotation is bool else (Kind.YES_OR_NO, (("yes", "Yes"), ("no", "No")))
+    kinds: Mapping[type, Kind] = {
+        Mapping: Kind.PARTS,
+        list: Kind.LIST,
+        tuple: Kind.LIST,
+        Amount: Kind.AMOUNT,
+        InputFile: Kind.FILE,
+        int: Kind.NUMBER,
+    }
+    return next((kind for type_, kind in kinds.items() if type_ in types), Kind.TEXT), ()
+
+
+def build_command(
+    command: type[BaseCommand], fields: Sequence[Field], values: Values, currency: str
+) -> tuple[BaseCommand, Pairs]:
+    """
+    Build a command from a form's values; return it with those values as they were understood.
+
+    Raises:
+        BadUsage: a value is missing or invalid. The message names the field by its label.
+    """
+    content: dict[str, object] = {}
+    shown = []
+    for field in fields:
+        if not any(values.get(name) for name in field.inputs):
+            if field.is_required:
+                raise BadUsage(f"{field.label}: fill it in.")
+            continue
+        try:
+            content[field.option], text = _read(field, values, currency)
+        except ValueError as error:
+            raise BadUsage(f"{field.label} in {currency or 'no currency'}: {error}.") from None
+        shown.append((field.label, text))
+    try:
+        return command.decode(content, why=str(content.pop("why"))), shown
+    except BadUsage as error:
+        message = str(error).removeprefix(f"`{command.policy.name}`: ")
+        option, _, cause = message.partition(": ")
+        labels = {field.option: field.label for field in fields}
+        raise BadUsage(f"{labels[option]}: {cause}" if option in labels else message) from None
+
+
+def _read(field: Field, values: Values, currency: str) -> tuple[object, str]:
+    """Return a filled-in field as the command's option, and as text for the operator to confirm."""
+    text, labels = values.get(field.name, ""), dict(field.choices)
+    given = {value: typed for value in labels if (typed := values.get(f"{field.name}.{value}"))}
+    read: tuple[object, str]
+    match field.kind:
+        case Kind.AMOUNT if text.lower() == NO_LIMIT:
+            read = NO_LIMIT, "No limit"
+        case Kind.AMOUNT:
+            amount = _read_amount(text, currency)
+            read = str(amount), money(amount.minor, currency)
+        case Kind.PARTS:
+            amounts = {seller: _read_amount(typed, currency) for seller, typed in given.items()}
+            parts = {seller: amount for seller, amount in amounts.items() if amount.minor}
+            read = (
+                [f"{seller}={amount}" for seller, amount in parts.items()],
+                ", ".join(f"{money(one.minor, currency)} from {seller}" for seller, one in amounts.items()),
+            )
+        case Kind.FLAG:
+            read = True, "Yes"
+        case Kind.YES_OR_NO:
+            read = {"yes": True, "no": False}.get(text, text), labels.get(text, text)
+        case Kind.CHOICES:
+            read = [*given], ", ".join(labels[value] for value in given)
+        case Kind.LIST:
+            items = [line.strip() for line in text.splitlines() if line.strip()]
+            read = items, ", ".join(items)
+        case Kind.TEXT | Kind.NUMBER | Kind.CHOICE | Kind.FILE:
+            read = text, labels.get(text, text)
+        case _:
+            assert_never(field.kind)
+    return read
+
+
+def _read_amount(typed: str, currency: str) -> Amount:
+    number = typed.removesuffix(currency).rstrip()
+    if not _MAJOR.fullmatch(number):
+        raise ValueError("write it like 10.50, with a point before the decimals")
+    # The command knows whether it accepts zero.
+    return parse_amount(f"{number.replace(',', '')} {check_currency(currency)}", minimum=0)

@@ -1,0 +1,136 @@
+"""The records that a form's values name: their current figures, and the page that shows them."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Final
+
+from sqlalchemy import Connection
+
+from accounting.journal.balances import read_seller_balances
+from holdfast.console.changes import Pairs, as_pairs
+from holdfast.console.formats import link_to, money, url
+from holdfast.console.forms.fields import Values
+from ledger.ids import SellerId, ShopId
+from workers.payout.withdrawals.limit_store import LimitKey, find_limits
+from workers.query import form_figures
+from workers.query.settlements import find_open_lines, find_settlements
+from workers.query.status import find_withdrawal_statuses
+from workers.query.suspense import SuspenseFilter, sum_suspense
+
+# Each entry takes a query.
+_MAX_ENTRIES: Final = 20
+
+
+@dataclass(slots=True)
+class Subject:
+    """What the database holds about the records that a form names."""
+
+    facts: Pairs = field(default_factory=list)
+    # The currency of the form's amounts, if a record determines it.
+    currency: str = ""
+    # The sellers who can refund, each with a label.
+    sellers: Pairs = field(default_factory=list)
+
+
+def read_subject(connection: Connection, command: str, values: Values) -> Subject:
+    """Look up every record that the values name. An unknown one is left for the command to refuse."""
+    subject = Subject()
+    shop = ShopId(values.get("shop", ""))
+    subject.facts += _entries(connection, values)
+    subject.facts += _amounts(connection, shop, values)
+    if command == "dispute resolve":
+        for hold in form_figures.find_disputed_holds(connection, shop, values.get("dispute", "")):
+            subject.facts = [("Order", hold.order_id), ("Complaint", hold.complaint)]
+            subject.currency = hold.currency
+            held = money(hold.held_minor, hold.currency)
+            subject.sellers.append((hold.seller_id, f"{hold.seller_id}, who holds {held}"))
+    else:
+        subject.facts += _refund(connection, shop, values)
+    if command == "bank account assign":
+        bank, account = values.get("bank", ""), values.get("account", "")
+        subject.currency = form_figures.find_account_currency(connection, bank, account) or ""
+    if command == "shop add" and (terms := form_figures.find_terms(connection, shop)):
+        subject.facts.append(("Terms now", " · ".join(": ".join(pair) for pair in as_pairs(terms))))
+    if command.endswith(" limits") and shop:
+        subject.facts += _limits(connection, command, shop, SellerId(values.get("seller", "")))
+    subject.facts += _settlement(connection, values)
+    return subject
+
+
+def _items(text: str) -> list[str]:
+    return [*dict.fromkeys(filter(None, map(str.strip, text.splitlines())))]
+
+
+def _entries(connection: Connection, values: Values) -> Iterator[tuple[str, str]]:
+    lines = _items(values.get("entry") or values.get("lines", "")) if values.get("bank") else []
+    for line in lines[:_MAX_ENTRIES]:
+        for one in sum_suspense(connection, SuspenseFilter(None, values["bank"], None, line)):
+            amount = money(one.amount_minor, one.currency) + (" (debit)" if one.kind == "debit" else "")
+            yield "In suspense", f"{amount} of {line}" if lines[1:] else amount
+
+
+def _amounts(connection: Connection, shop: ShopId, values: Values) -> Iterator[tuple[str, str]]:
+    if orders := form_figures.sum_orders(connection, shop, _items(values.get("order", ""))):
+        yield "Ordered", ", ".join(money(minor, currency) for currency, minor in orders.items())
+    if seller := values.get("seller"):
+        for one in read_seller_balances(connection, shop, {seller}):
+            yield "Withdrawable", money(one.available, one.currency)
+            if one.owed:
+                yield "Debt", money(one.owed, one.currency)
+    if withdrawal := values.get("withdrawal"):
+        for status in find_withdrawal_statuses(connection, [(shop, withdrawal)]).values():
+            yield "Amount", f"{money(status.amount_minor, status.currency)} to {status.seller_id}"
+
+
+def _refund(connection: Connection, shop: ShopId, values: Values) -> Iterator[tuple[str, str]]:
+    if refund_id := values.get("refund") or values.get("dispute"):
+        origin = "dispute" if values.get("dispute") else "refund"
+        if refund := form_figures.find_refund(connection, shop, origin, refund_id):
+            yield "Amount", f"{money(refund.open_minor, refund.currency)} for order {refund.order_id}"
+
+
+def _limits(connection: Connection, command: str, shop: ShopId, seller: SellerId) -> Pairs:
+    scope = "shop" if command == "shop limits" else "seller" if seller else "sellers"
+    facts = []
+    for currency, one in find_limits(connection, LimitKey(shop, scope, seller)).items():
+        limits = {
+            "per withdrawal": money(one.per_withdrawal_minor, currency),
+            "per day": money(one.per_day_minor, currency),
+            f"{currency} withdrawals per hour": "" if one.per_hour_count is None else one.per_hour_count,
+        }
+        facts += [("Limit now", f"{limit} {unit}") for unit, limit in limits.items() if limit != ""]
+    return facts or [("Limit now", "None of their own" if seller else "None")]
+
+
+def _settlement(connection: Connection, values: Values) -> Iterator[tuple[str, str]]:
+    if not values.get("settlement"):
+        return
+    only = (values.get("name", ""), values["settlement"])
+    for one in find_settlements(connection, None, limit=1, only=only):
+        yield "Net amount", money(one["net"], one["currency"])
+    if line := values.get("line"):
+        for one in find_open_lines(connection, None, limit=1, only=only, line_id=line):
+            yield "Line's amount", f"{money(one['gross'], one['currency'])} ({one['kind'].replace('_', ' ')})"
+
+
+def page_about(command: str, values: Values) -> str:
+    """Link to the page on which a command's effect shows."""
+    shop, group = values.get("shop"), command.partition(" ")[0]
+    pages = (
+        ("id", url("/quarantine/message", id=values.get("id"))),
+        ("settlement", url("/settlement", provider=values.get("name"), id=values.get("settlement"))),
+        ("file", link_to("file", None, values.get("file", ""))),
+        ("entry", "/suspense"),
+        ("withdrawal", link_to("withdrawal", shop, values.get("withdrawal", ""))),
+        ("seller", link_to("seller", shop, values.get("seller", ""))),
+    )
+    by_group = {
+        "suspense": "/suspense",
+        "payouts": "/bank",
+        "bank": "/bank",
+        "provider": "/bank",
+        "refund": url("/refunds", shop=shop),
+        "dispute": url("/disputes", shop=shop),
+    }
+    named = next((page for name, page in pages if values.get(name)), None)
+    return named or by_group.get(group) or (url("/shop", id=shop) if shop else "/")

@@ -1,0 +1,66 @@
+"""Shops whose providers' settlements wait for a deposit, and how much each must pay in."""
+
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+
+from sqlalchemy import Connection, text
+
+from accounting.journal.platform_balance import find_platform_balance
+from accounting.reconciliation.settlement_store import IS_OPEN_LINE
+from ledger.ids import ShopId
+
+# What the open lines of matched settlements take from each shop that has one which is not in review.
+_COSTS: Final = f"""
+    SELECT v.shop_id, s.currency, min(s.counted_at) AS since, sum(fee + cost) AS from_fees,
+           -- Funding an order that is already released frees more than its fee.
+           sum(cost + reserve + CASE WHEN fee > 0 AND l.kind = 'payment' AND EXISTS (
+               SELECT FROM payments AS p JOIN holds AS h USING (payment_id)
+               WHERE (p.provider, p.provider_reference) = (l.provider, l.order_reference)
+                 AND p.state = 'received' AND p.provider IS NOT NULL AND p.funded_at IS NULL
+                 AND h.state = 'released' AND h.amount_minor - h.refunded_minor >= fee
+               OFFSET 0) THEN 0 ELSE fee END) AS from_cash
+    FROM (
+        SELECT *, state = 'review' AND NOT is_for_shop AS in_review FROM settlement_lines
+        WHERE {IS_OPEN_LINE} AND (state <> 'review' OR is_for_shop OR gross_minor < 0)
+    ) AS l
+    JOIN settlements AS s USING (settlement_key) JOIN providers AS v ON v.provider = s.provider
+    CROSS JOIN LATERAL (
+        SELECT CASE WHEN l.is_fee_open THEN l.fee_minor ELSE 0 END AS fee,
+               -- The shop covers a deduction in review until operators decide who bears it.
+               CASE WHEN l.in_review OR l.state <> 'applied' AND l.is_for_shop AND l.kind <> 'reserve'
+                    THEN -l.gross_minor ELSE 0 END AS cost,
+               CASE WHEN l.state <> 'applied' AND l.kind = 'reserve' THEN -l.gross_minor ELSE 0 END AS reserve
+    ) AS taken
+    WHERE s.counted_at IS NOT NULL
+    GROUP BY v.shop_id, s.currency HAVING NOT bool_and(l.in_review) ORDER BY since
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class MissingDeposit:
+    """The deposit, in minor units, that is enough for all of a shop's waiting lines."""
+
+    shop: ShopId
+    currency: str
+    amount: int
+    since: datetime
+
+
+def find_missing_deposits(connection: Connection) -> list[MissingDeposit]:
+    """
+    Return the shops whose platform balance does not cover their providers' fees and reserves, oldest first.
+
+    With 1.50 EUR in its fee balance and three waiting lines with a fee of 2.00 EUR each, a shop lacks
+    4.50 EUR. Commission that it earns meanwhile lowers the amount.
+    """
+    missing = []
+    for row in connection.execute(text(_COSTS)).all():
+        if max(row.from_fees, row.from_cash) <= 0:
+            continue
+        balance = find_platform_balance(connection, row.shop_id, row.currency)
+        needs = ((row.from_fees, balance.fees_minor), (row.from_cash, balance.cover_minor))
+        amount = max(int(needed) - there for needed, there in needs if needed > 0)
+        if amount > 0:
+            missing.append(MissingDeposit(row.shop_id, row.currency, amount, row.since))
+    return missing

@@ -1,0 +1,68 @@
+"""Figures that the console shows beside a form, or uses to offer one."""
+
+from collections.abc import Collection, Sequence
+from dataclasses import fields
+from typing import Any
+
+from sqlalchemy import Connection, Row, func, select, text
+
+from accounting.reconciliation.settlement_store import IS_WAITING
+from infra.postgres.tables import bank_accounts, dispute_holds, disputes, holds, payments, refunds, shops
+from ledger.ids import ShopId
+from ledger.references import comparable
+from workers.shops.terms.store import Terms
+
+
+def sum_orders(connection: Connection, shop_id: ShopId, order_ids: Collection[str]) -> dict[str, int]:
+    """Return the total of these orders by currency, in minor units."""
+    of = payments.c
+    query = (
+        select(of.currency, func.sum(of.amount_minor))
+        .where(of.shop_id == shop_id, of.order_id.in_(order_ids), of.state == "received")
+        .group_by(of.currency)
+    )
+    return {currency: int(total) for currency, total in connection.execute(query)} if order_ids else {}
+
+
+def find_disputed_holds(connection: Connection, shop_id: ShopId, dispute_id: str) -> Sequence[Row[Any]]:
+    """Return the holds that a dispute froze, with what each can still refund as `held_minor`."""
+    held_minor = (holds.c.amount_minor - holds.c.refunded_minor).label("held_minor")
+    query = (
+        select(disputes.c.order_id, disputes.c.complaint, holds.c.seller_id, holds.c.currency, held_minor)
+        .join_from(disputes, dispute_holds, disputes.c.dispute_key == dispute_holds.c.dispute_key)
+        .join(holds, holds.c.hold_id == dispute_holds.c.hold_id)
+        .where(disputes.c.shop_id == shop_id, disputes.c.dispute_id == dispute_id)
+    )
+    return connection.execute(query.order_by(holds.c.seller_id)).all()
+
+
+def find_refund(connection: Connection, shop_id: ShopId, origin: str, refund_id: str) -> Row[Any] | None:
+    """Return a refund's order, currency and `open_minor`: the amount less what was charged back."""
+    of = refunds.c
+    query = select(
+        of.order_id, of.currency, func.coalesce(of.open_minor, of.amount_minor).label("open_minor")
+    )
+    return connection.execute(query.filter_by(shop_id=shop_id, origin=origin, refund_id=refund_id)).first()
+
+
+def find_terms(connection: Connection, shop_id: ShopId) -> dict[str, object] | None:
+    """Return a shop's terms as commands print them; None if it is not registered."""
+    query = select(*(shops.c[field.name] for field in fields(Terms))).filter_by(shop_id=shop_id)
+    row = connection.execute(query).one_or_none()
+    return None if row is None else Terms(*row).reported()
+
+
+def find_waiting_settlements(connection: Connection, amounts_minor: Collection[int]) -> Sequence[Row[Any]]:
+    """Return the settlements that lack only a bank entry, a credit or debit of one of these amounts."""
+    query = f"""
+        SELECT s.provider, s.settlement_id, s.bank_id, s.net_minor, s.currency
+        FROM settlements AS s JOIN providers AS v USING (provider)
+        WHERE {IS_WAITING} AND abs(s.net_minor) = ANY(CAST(:amounts AS bigint[])) ORDER BY s.received_at
+    """
+    return connection.execute(text(query), {"amounts": [*amounts_minor]}).all()
+
+
+def find_account_currency(connection: Connection, bank_id: str, account: str) -> str | None:
+    query = select(bank_accounts.c.currency).filter_by(bank_id=bank_id, account_key=comparable(account))
+    currency: str | None = connection.scalar(query)
+    return currency

@@ -1,0 +1,73 @@
+"""Finds the orders whose payment references a transfer quotes, anywhere in its text."""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from sqlalchemy import Connection, text
+
+from infra.postgres.references import payments_by_reference_sql
+from ledger.ids import OrderId, ShopId
+from ledger.references import comparable
+
+# A reference starts and ends where a run of letters or of digits does, so `A-10` is not found in `A-100`.
+_RUN: Final = re.compile(r"[0-9]+|[^\W\d_]+")
+# A shorter one, such as `77`, would be found in unrelated texts.
+_SHORTEST: Final = 4
+_LONGEST: Final = 64
+_ORDERS: Final = payments_by_reference_sql(
+    "CAST(:references AS text[])",
+    """shop_id, order_id, bank_reference, amount_minor, currency,
+       funded_at IS NULL AND cancelled_at IS NULL AS is_unpaid""",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class QuotedOrder:
+    """An order that an entry quotes; `amount` is in minor units. A cancelled order is not `is_unpaid`."""
+
+    shop: ShopId
+    order: OrderId
+    reference: str
+    amount: int
+    currency: str
+    is_unpaid: bool
+
+
+def find_quoted_orders(connection: Connection, entries: Sequence[Sequence[str]]) -> list[list[QuotedOrder]]:
+    """Return, for the texts of each entry, the orders that they quote, in the order of quotation."""
+    spans = [[_spans(one) for one in texts] for texts in entries]
+    references = {reference for texts in spans for one in texts for reference in one.values()}
+    orders: dict[str, list[QuotedOrder]] = {}
+    for row in connection.execute(text(_ORDERS), {"references": [*references]}):
+        orders.setdefault(comparable(row.bank_reference), []).append(QuotedOrder(*row))
+    return [
+        [*dict.fromkeys(order for one in texts for order in _longest_matches(one, orders))] for texts in spans
+    ]
+
+
+def _spans(quoted: str) -> dict[tuple[int, int], str]:
+    """Return each part of a text that could be a reference, normalised, by its start and end."""
+    runs, spans = [*_RUN.finditer(quoted)], {}
+    for index, first in enumerate(runs):
+        for last in runs[index:]:
+            reference = comparable(quoted[first.start() : last.end()])
+            if len(reference) > _LONGEST:
+                break
+            if len(reference) >= _SHORTEST:
+                spans[first.start(), last.end()] = reference
+    return spans
+
+
+def _longest_matches(
+    spans: dict[tuple[int, int], str], orders: dict[str, list[QuotedOrder]]
+) -> list[QuotedOrder]:
+    """Leave out a reference that is only part of another: `INV-1` in `INV-1-2`."""
+    found = [span for span, reference in spans.items() if reference in orders]
+    return [
+        order
+        for span in found
+        if not any(other != span and other[0] <= span[0] and span[1] <= other[1] for other in found)
+        for order in orders[spans[span]]
+    ]
