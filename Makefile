@@ -149,12 +149,13 @@ docs: ## build the documentation site in .local/site, offline
 	@NO_MKDOCS_2_WARNING=1 $(bin)/mkdocs build --strict --quiet
 	@echo "open .local/site/index.html"
 
-contract: ## regenerate JSON Schemas, the AsyncAPI document, the reference pages and permissions
+contract: ## regenerate JSON Schemas, the AsyncAPI document, the reference pages, permissions and the Procfile
 	@$(set_up) pages
 	@$(bin)/holdfast contract write docs
 	@$(bin)/python -m tools.commands_page
 	@$(bin)/python -m tools.settings_page
 	@$(bin)/python -m tools.metrics_page
+	@$(bin)/python -m tools.process_files
 
 lock: ## choose the newest versions of all dependencies and pin them with their hashes
 	@./tools/lock.sh --upgrade

@@ -29,7 +29,7 @@ from banks.keys import make_signing_key
 from holdfast.broker_failures import broker_failures
 from holdfast.deploy import database_store as store
 from holdfast.deploy.broker_admin import BrokerAdmin, require_listener
-from holdfast.deploy.processes import BANK, BANK_PORT, PROCESSES, SET_UP, Process
+from holdfast.deploy.processes import BANK, BANK_PORT, SET_UP
 from holdfast.deploy.secret_files import CA_FILE, KUBERNETES_SECRETS, SETTINGS, SecretFiles
 from holdfast.deploy.secret_plan import (
     Addresses,
@@ -42,6 +42,7 @@ from holdfast.deploy.secret_plan import (
 from holdfast.deploy.urls import Login, place_of, vhost_of, with_ca_file, with_database, with_login
 from holdfast.deploy.verifiers import make_verifier
 from holdfast.failures import database_failures
+from holdfast.launcher.catalogue import PROCESSES, Process
 from holdfast.schema import refuse_citus, upgrade_database
 from infra import production
 from infra.database_hosts import conninfo_of
@@ -160,7 +161,10 @@ class Installation:
         self._refuse_unencrypted()
         self._profile = self._read_bank_profile()
         self._store_broker_streams()
-        self._processes = [SET_UP, *(one for one in PROCESSES if one != BANK or self._profile is not None)]
+        self._processes = [
+            SET_UP,
+            *(one for one in PROCESSES.values() if one != BANK or self._profile is not None),
+        ]
         management_url = with_ca_file(request.management_url, self._ca_file)
         self._api = BrokerAdmin(management_url, vhost_of(self._addresses.broker))
         self._broker = self._api.read()
@@ -418,15 +422,15 @@ class Installation:
         server = self._server
         logins = {process: stored_login(self._files, process, "database_url") for process in self._settings}
         wanted = {
-            login.name: process.group_role(self.schema)
+            login.name: role_name(process.role, self.schema)
             for process, login in logins.items()
-            if process != SET_UP
+            if process != SET_UP and process.role is not None
         }
         wanted |= dict.fromkeys(operators, role_name("operator", self.schema))
         members = {
             login: role
             for login, role in wanted.items()
-            if role is not None and (login not in server.roles or role not in server.roles[login].member_of)
+            if login not in server.roles or role not in server.roles[login].member_of
         }
         groups = [name for one in GRANTS if (name := role_name(one, self.schema)) not in server.roles]
         new = {one.name: one.password for one in logins.values() if one.name not in server.roles}

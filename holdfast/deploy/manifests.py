@@ -9,7 +9,8 @@ from typing import Final
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from accounting.actions.errors import BadUsage, CommandFailed
-from holdfast.deploy.processes import BANK, BANK_PORT, PROCESSES, SET_UP, secret_key
+from holdfast.deploy.processes import BANK, BANK_PORT, SET_UP, optional_secrets_of, secret_key, secrets_of
+from holdfast.launcher.catalogue import PROCESSES
 from infra.files import write_whole
 from infra.settings import variable_of
 
@@ -35,13 +36,17 @@ def render_files(image: str = DEFAULT_IMAGE) -> dict[str, str]:
     )
     templates.globals |= {
         "image": image,
-        "processes": {process.name: process for process in PROCESSES},
+        "processes": PROCESSES,
         "set_up": SET_UP,
         "bank_port": BANK_PORT,
-        "bank_clients": [process.name for process in PROCESSES if process.has_bank_url and process != BANK],
+        "bank_clients": [
+            process.name for process in PROCESSES.values() if process.has_bank_url and process != BANK
+        ],
         "alerts": {
             path.stem: path.read_text("utf-8") for path in sorted(FILES.glob("monitoring/alerts/*.yaml"))
         },
+        "secrets_of": secrets_of,
+        "optional_secrets_of": optional_secrets_of,
         "secret_key": secret_key,
         "variable_of": variable_of,
     }
@@ -57,7 +62,9 @@ def _render(templates: Environment, path: Path) -> Iterator[tuple[str, str]]:
         return
     template, name = templates.get_template(name), name.removesuffix(_TEMPLATE)
     if _EACH in name:
-        yield from ((name.replace(_EACH, one.name), template.render(process=one)) for one in PROCESSES)
+        yield from (
+            (name.replace(_EACH, one.name), template.render(process=one)) for one in PROCESSES.values()
+        )
     else:
         yield name, template.render()
 

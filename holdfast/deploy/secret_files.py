@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Final
 
 from accounting.actions.errors import CommandFailed
-from holdfast.deploy.processes import Process, secret_key
-from holdfast.launcher.catalogue import LaunchError
+from holdfast.deploy.processes import optional_secrets_of, secret_key, secrets_of
+from holdfast.launcher.catalogue import LaunchError, Process
 from holdfast.launcher.env_files import read_file
 from infra.files import read_text, write_whole
 from infra.settings import SettingsError, read_secret, variable_of
@@ -80,7 +80,7 @@ class SecretFiles:
         """Write the secrets, each process's extra keys in `more`, and the CA as Kubernetes manifests."""
         documents = []
         for process in processes:
-            settings = (*process.secrets, *process.optional_secrets)
+            settings = (*secrets_of(process), *optional_secrets_of(process))
             values = {secret_key(setting): self.get(process.name, setting) for setting in settings}
             data = {key: value for key, value in values.items() if value} | dict(more.get(process.name, {}))
             documents.append(_manifest("Secret", f"holdfast-{process.name}", "stringData", data))

@@ -7,9 +7,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from accounting.actions.errors import CommandFailed
-from holdfast.deploy.processes import BANK, PROCESSES, SET_UP, Process
+from holdfast.deploy.processes import BANK, SET_UP, secrets_of
 from holdfast.deploy.secret_files import SecretFiles
 from holdfast.deploy.urls import Login, login_of, with_login
+from holdfast.launcher.catalogue import PROCESSES, Process
 from infra.database_hosts import conninfo_of
 from infra.postgres.namespace import per_installation
 from infra.rabbitmq.access import BrokerUser, bank_user, installation_users, operator_user
@@ -17,8 +18,8 @@ from infra.settings import ENCRYPTION_KEY_BYTES, PUBLIC_SCHEMA, variable_of
 
 # Every process needs a well-formed broker URL, even the exporter, which never connects.
 _NO_BROKER: Final = "amqps://unused:never-connects@unused.invalid/"
-_KEY_HOLDERS: Final = [process.name for process in (SET_UP, *PROCESSES) if process.has_shared_key]
-_BANK_CLIENTS: Final = [process.name for process in PROCESSES if process.has_bank_url]
+_KEY_HOLDERS: Final = [process.name for process in (SET_UP, *PROCESSES.values()) if process.has_shared_key]
+_BANK_CLIENTS: Final = [process.name for process in PROCESSES.values() if process.has_bank_url]
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +101,7 @@ def add_missing_secrets(
         add(process, "encryption_key", key if process.has_shared_key else _new_key())
         if process.has_bank_url:
             add(process, "bank_url", bank_url)
-        if "password_peppers" in process.secrets:
+        if "password_peppers" in secrets_of(process):
             add(process, "password_peppers", f"1:{_new_key()}", used_by=has_data)
     if lost:
         raise secrets_lost(lost)

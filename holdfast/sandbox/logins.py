@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.postgres import PrivatePostgres
 from holdfast.sandbox.rabbitmq import DEFAULT_VHOST, PrivateRabbitMQ
 from infra.files import secret
@@ -31,15 +32,10 @@ OPERATOR: Final = "operator"
 SECOND_OPERATOR: Final = "second"
 _EXPORTER: Final = "exporter"
 _APPROVALS: Final = "approvals"
-# The exporter is read-only; every other process uses the role of the same name.
 _ROLES: Final[Mapping[str, str]] = {
-    **{
-        name: name
-        for name in ("payment", "escrow", "payout", "relay", "approvals", "bank", "query", OPERATOR)
-    },
-    "bank-events": "bank_events",
+    **{name: process.role for name, process in PROCESSES.items() if process.role is not None},
+    OPERATOR: OPERATOR,
     SECOND_OPERATOR: OPERATOR,
-    _EXPORTER: "viewer",
 }
 
 # The shared user for local test shops: it may publish and read what any shop may.

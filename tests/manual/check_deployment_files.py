@@ -19,9 +19,10 @@ import yaml
 from cryptography.hazmat.primitives import serialization
 
 from holdfast.deploy.manifests import DEFAULT_IMAGE, write_files
-from holdfast.deploy.processes import PROCESSES, SET_UP
+from holdfast.deploy.processes import SET_UP
 from holdfast.deploy.secret_files import CA_FILE, KUBERNETES_SECRETS, SETTINGS, SecretFiles
 from holdfast.deploy.secret_plan import Addresses, InUse, add_missing_secrets
+from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.ports import choose_ports
 from infra.files import write_whole
 from tests.integration.infra.tls.throwaway_ca import ThrowawayCa
@@ -46,11 +47,13 @@ def secret_files(tmp_path):
         "amqps://mq.invalid/holdfast",
         "https://bank.invalid",
     )
-    add_missing_secrets(files, [SET_UP, *PROCESSES], addresses, InUse((), (), has_schema=False), "hausbank")
+    add_missing_secrets(
+        files, [SET_UP, *PROCESSES.values()], addresses, InUse((), (), has_schema=False), "hausbank"
+    )
     for name in files.added:
         files.write(name)
     write_whole(files.folder / CA_FILE, ThrowawayCa(tmp_path, "ca").file.read_text())
-    files.write_kubernetes_secrets([SET_UP, *PROCESSES], more={})
+    files.write_kubernetes_secrets([SET_UP, *PROCESSES.values()], more={})
     return files
 
 
@@ -70,12 +73,12 @@ def test_compose_gives_each_process_its_file(secret_files, tmp_path):
 
 
 def test_compose_needs_nothing_of_an_optional_service(secret_files, tmp_path):
-    for process in PROCESSES:
-        if process.is_optional:
+    for process in PROCESSES.values():
+        if process.optional:
             secret_files.path(process.name).unlink()
     assert compose_services(tmp_path).keys() == {
         "prometheus",
-        *(one.name for one in PROCESSES if not one.is_optional),
+        *(one.name for one in PROCESSES.values() if not one.optional),
     }
 
 

@@ -24,10 +24,9 @@ from banks.iso20022.pain001 import read_payment_file
 from holdfast.cli import app as cli
 from holdfast.deploy.installation import Installation, Platform, Request, locked
 from holdfast.deploy.manifests import render_files
-from holdfast.deploy.processes import PROCESSES
 from holdfast.deploy.urls import login_of, with_ca_file
 from holdfast.deploy.verifiers import make_verifier
-from holdfast.launcher.catalogue import find_process
+from holdfast.launcher.catalogue import PROCESSES, find_process
 from holdfast.launcher.env_files import read_file
 from holdfast.sandbox.ports import choose_ports
 from infra.postgres.migrate import migrate
@@ -109,8 +108,8 @@ class Machine:
     @contextmanager
     def running(self, command):
         """Run the workers on free ports, until all are ready; afterwards they must stop cleanly."""
-        ports = choose_ports(self.folder / "ports.json", [process.name for process in PROCESSES])
-        for process in PROCESSES:
+        ports = choose_ports(self.folder / "ports.json", [process.name for process in PROCESSES.values()])
+        for process in PROCESSES.values():
             path = self.folder / "etc" / f"{process.name}.env"
             path.write_text(path.read_text().replace(f"'{process.host_port}'", str(ports[process.name])))
         with (self.folder / "etc" / "console.env").open("a") as file:

@@ -9,11 +9,12 @@ import yaml
 from accounting.actions.errors import BadUsage
 from holdfast.cli import app as cli
 from holdfast.deploy.installation import locked
-from holdfast.deploy.processes import PROCESSES, SET_UP
+from holdfast.deploy.processes import SET_UP
 from holdfast.deploy.secret_files import CA_FILE, KUBERNETES_SECRETS, SecretFiles
 from holdfast.deploy.secret_plan import Addresses, InUse, add_missing_secrets
 from holdfast.deploy.urls import Login, login_of, with_ca_file, with_login
 from holdfast.deploy.verifiers import is_verifier, make_verifier
+from holdfast.launcher.catalogue import PROCESSES
 from infra.database_hosts import conninfo_of
 from infra.files import write_whole
 from infra.rabbitmq.access import installation_users
@@ -121,7 +122,9 @@ def test_init_never_takes_the_other_environment_from_the_folder(
 def test_the_owner_can_reach_the_bank_and_any_user_the_authority_whatever_the_umask(tmp_path):
     files = SecretFiles(tmp_path / "etc")
     addresses = Addresses("postgresql://db.invalid/holdfast", "amqps://mq.invalid/", "https://bank.invalid")
-    add_missing_secrets(files, [SET_UP, *PROCESSES], addresses, InUse((), (), has_schema=False), "bank")
+    add_missing_secrets(
+        files, [SET_UP, *PROCESSES.values()], addresses, InUse((), (), has_schema=False), "bank"
+    )
     assert files.variables("set-up")["HOLDFAST_BANK_URL"] == files.variables("payout")["HOLDFAST_BANK_URL"]
     before = os.umask(0o077)
     try:
@@ -132,7 +135,7 @@ def test_the_owner_can_reach_the_bank_and_any_user_the_authority_whatever_the_um
         assert os.umask(before) == 0o077
     modes = {path.name: path.stat().st_mode & 0o777 for path in tmp_path.rglob("*")}
     assert modes == {"etc": 0o755, "tls": 0o755, "ca.pem": 0o644, "set-up.env": 0o600}
-    files.write_kubernetes_secrets([SET_UP, *PROCESSES], more={})
+    files.write_kubernetes_secrets([SET_UP, *PROCESSES.values()], more={})
     written = yaml.safe_load_all((files.folder / KUBERNETES_SECRETS).read_text())
     keys = {(one["metadata"]["name"], key) for one in written for key in one.get("stringData", ())}
     needed = re.findall(r"secretKeyRef: \{name: ([\w-]+), key: ([\w-]+)\}", "".join(WRITTEN.values()))

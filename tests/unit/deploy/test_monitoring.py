@@ -8,7 +8,7 @@ import jsonschema
 import yaml
 
 from holdfast.deploy.manifests import DEFAULT_IMAGE, write_files
-from holdfast.deploy.processes import PROCESSES
+from holdfast.launcher.catalogue import PROCESSES
 from infra.observability.health import METRICS_PATH
 from tests.unit.deploy.deployment_files import (
     ALERTS,
@@ -163,7 +163,7 @@ def test_prometheus_on_a_host_scrapes_the_ports_that_init_assigns() -> None:
     [configuration] = documents("monitoring/prometheus-host.yml")
     scraped = {job["job_name"]: job["static_configs"] for job in configuration["scrape_configs"]}
     assert scraped.keys() == {job["job_name"] for job in prometheus_configuration()["scrape_configs"]}
-    for process in PROCESSES:
+    for process in PROCESSES.values():
         assert scraped[f"holdfast-{process.name}"] == [{"targets": [f"127.0.0.1:{process.host_port}"]}]
 
 

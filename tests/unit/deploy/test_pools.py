@@ -4,14 +4,14 @@ import re
 import shutil
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from holdfast.deploy.installation import CONTAINER_CA_FILE
 from holdfast.deploy.manifests import FILES
-from holdfast.deploy.processes import PROCESSES
-from holdfast.launcher import catalogue
+from holdfast.launcher.catalogue import PROCESSES
 from infra.observability.health import LIVE_PATH, READY_PATH
 from infra.postgres.roles import GRANTS
 from infra.rabbitmq import publisher, supervisor
@@ -26,6 +26,7 @@ from tests.unit.deploy.deployment_files import (
     units,
     workloads,
 )
+from tools import process_files
 from workers.runtime.tracing import FLUSH_SECONDS
 
 # A process may take so long to end: what it has in hand, then its connections one after another.
@@ -45,11 +46,28 @@ def test_every_process_is_deployed_on_every_platform() -> None:
     assert {name: unit.one("Service", "ExecStart") for name, unit in units().items()} == {
         name: f"/opt/holdfast/venv/bin/holdfast worker {name}" for name in NAMES
     }
-    assert {one.name: one.is_optional for one in PROCESSES} == {
-        name: one.optional for name, one in catalogue.PROCESSES.items()
-    }
-    assert {one.role for one in PROCESSES} - {None} == GRANTS.keys() - {"operator"}
-    assert len({one.host_port for one in PROCESSES}) == len(PROCESSES)
+    assert len({one.host_port for one in PROCESSES.values()}) == len(PROCESSES)
+
+
+def test_every_process_has_its_database_role():
+    roles = {one.role for one in PROCESSES.values()} - {None}
+    assert roles == GRANTS.keys() - {"operator"}, "add the role to GRANTS in infra/postgres/roles.py"
+
+
+def test_generated_files_list_every_process():
+    stale = [str(path) for path, text in process_files.render(PROCESSES).items() if path.read_text() != text]
+    assert stale == [], "run `make contract`"
+
+
+def test_a_new_entry_reaches_the_procfile_the_alerts_and_the_dashboards():
+    new = replace(PROCESSES["query"], name="extra")
+    files = {path.name: text for path, text in process_files.render({**PROCESSES, "extra": new}).items()}
+    assert files["Procfile"].endswith("extra: holdfast worker extra\n")
+    assert 'absent(up{job="holdfast-extra"})' in files["workers.yaml"]
+    assert 'absent(up{job="holdfast-console"})' not in files["workers.yaml"]
+    for name in ("workers.yaml", "workers.json"):
+        assert "|extra)" in files[name]
+        assert "|relay)" not in files[name]
 
 
 def test_each_process_gets_only_its_own_secrets() -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.cli.app import main
-from holdfast.launcher.catalogue import PROCESSES, LaunchError, read_scale
+from holdfast.launcher.catalogue import LaunchError, read_scale
 from holdfast.launcher.env_files import read_variables
 from holdfast.launcher.process_records import record_of
 
@@ -62,13 +62,6 @@ def running(folder, *arguments):
 
 def next_event(process, name):
     return next(line for line in map(json.loads, process.stdout) if line["event"] == name)
-
-
-def test_procfile_runs_every_process_and_survives_those_that_are_not_configured():
-    assert (CHECKOUT / "Procfile").read_text().splitlines() == [
-        f"{name}: holdfast worker {name}{' --optional' * process.optional}"
-        for name, process in PROCESSES.items()
-    ]
 
 
 def test_worker_keeps_the_process_id_and_gets_only_its_own_file(tmp_path):

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.deploy.processes import PROCESSES
 from holdfast.deploy.secret_plan import login_name
+from holdfast.launcher.catalogue import PROCESSES
 from infra.postgres.advisory_locks import AdvisoryLock
 from infra.postgres.namespace import lock_number, translate
 from infra.postgres.roles import GRANTS, role_name
@@ -25,7 +25,7 @@ def test_an_unfit_name_is_refused(name):
 def test_the_longest_name_fits_into_every_role_and_login():
     schema = read_schema({"HOLDFAST_DATABASE_SCHEMA": "a" * 30})
     names = [role_name(process, schema) for process in GRANTS]
-    names += [login_name("holdfast", schema, process) for process in PROCESSES]
+    names += [login_name("holdfast", schema, process) for process in PROCESSES.values()]
     assert max(map(len, names)) <= 63
 
 
