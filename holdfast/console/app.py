@@ -20,6 +20,7 @@ from holdfast.console.pages import (
     login,
     overview,
     quarantine,
+    records,
     reports,
     search,
     seller,
@@ -34,7 +35,7 @@ ROUTES: list[BaseRoute] = [
     for module in (login, overview, search, approvals, seller, suspense, bank, quarantine, activity, actions)
     for route in module.ROUTES
 ]
-ROUTES += [*lists.ROUTES, *shops.ROUTES, *reports.ROUTES]
+ROUTES += [*lists.ROUTES, *shops.ROUTES, *reports.ROUTES, *records.ROUTES]
 
 
 def create_app(console: Console) -> ASGIApp:

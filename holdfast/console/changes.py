@@ -6,12 +6,15 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from holdfast.approvals.describe import format_details
-from holdfast.console.formats import capitalized, is_account_field, masked, words
+from holdfast.console.formats import capitalized, is_account_field, label, masked, words
 
 _AMOUNT: Final = re.compile(r"([0-9,]+)((?:\.[0-9]+)? [A-Z]{3})")
 _UNSET: Final = "not set"
 # Ids that only Holdfast reads, and the currency, which each amount shows.
-_LEFT_OUT: Final = frozenset({"claim_id", "credit_id", "debit_id", "payment_id", "payout_id", "currency"})
+_LEFT_OUT: Final = frozenset(
+    {"claim_id", "credit_id", "debit_id", "hold_id", "payment_id", "payout_id", "return_id", "freeze_id"}
+    | {"dispute_key", "line_key", "refund_key", "settlement_key", "currency"}
+)
 _LABELS: Final = {
     "fee_bps": "Fee (basis points)",
     "line": "Entry",
@@ -56,28 +59,28 @@ def describe_action(action: Mapping[Any, Any]) -> Described:
     texts = [*(new for _, _, new in changed), *(text for _, text in facts)]
     if details.get("currency") and not any(map(_AMOUNT.fullmatch, texts)):
         facts.append(("Currency", str(details["currency"])))
-    return Described(capitalized(words(action["action"])), action["subject"], changed, facts)
+    return Described(label(action["action"], "action"), action["subject"], changed, facts)
 
 
 def as_pairs(values: Mapping[str, Any]) -> Pairs:
     """Flatten nested values into (label, text) pairs for display, omitting empty values."""
-    return [(capitalized(label.strip()), text) for label, text in _flatten(values, "", is_account=False)]
+    return [(capitalized(name.strip()), text) for name, text in _flatten(values, "", is_account=False)]
 
 
 def _flatten(values: Mapping[str, Any], prefix: str, *, is_account: bool) -> Iterator[tuple[str, str]]:
     for name, value in values.items():
-        label, is_masked = (
+        path, is_masked = (
             f"{prefix} {_LABELS.get(name) or words(name)}",
             is_account or is_account_field(name),
         )
         if isinstance(value, Mapping):
-            yield from _flatten(value, label, is_account=is_masked)
+            yield from _flatten(value, path, is_account=is_masked)
         elif isinstance(value, list) and any(isinstance(one, Mapping) for one in value):
             numbered = {str(number): one for number, one in enumerate(value, 1)}
-            yield from _flatten(numbered, label, is_account=is_masked)
+            yield from _flatten(numbered, path, is_account=is_masked)
         elif value not in (None, "", []):
             texts = map(masked if is_masked else _text, value if isinstance(value, list) else [value])
-            yield label, ", ".join(texts)
+            yield path, ", ".join(texts)
 
 
 def _text(value: object) -> str:

@@ -69,13 +69,19 @@ def read_shop(visit: Visit) -> ShopId | None:
 
 
 class Download(StreamingResponse):
-    """A CSV file named after its non-empty `name` parts. An error in its first part gets an error page."""
+    """
+    A CSV file, named after the parts of `name` that are not empty.
 
-    def __init__(self, visit: Visit, read: Callable[[Connection], Export], *name: object) -> None:
+    An error in its first rows gets an error page. Set `has_prose` if cells may hold more than ASCII.
+    """
+
+    def __init__(
+        self, visit: Visit, read: Callable[[Connection], Export], *name: object, has_prose: bool = False
+    ) -> None:
         self._chunks = _write(visit, read)
         file = "-".join(re.sub(r"[^A-Za-z0-9._-]", "_", str(part)) for part in name if part and str(part))
         super().__init__(
-            chain([_BYTE_ORDER_MARK + next(self._chunks)], self._chunks),
+            chain([_BYTE_ORDER_MARK * has_prose + next(self._chunks)], self._chunks),
             media_type="text/csv",
             headers={"Content-Disposition": f'attachment; filename="{file}.csv"'},
         )

@@ -16,6 +16,7 @@ from ledger.money import format_minor
 from schemas.currencies import CURRENCY_DIGITS
 
 _MAJOR: Final = re.compile(r"[0-9]{1,20}(\.[0-9]{1,20})?")
+_AMOUNT_IN_TEXT: Final = re.compile(r"(?<![\w.,])([1-9][0-9]{3,19})(?=(?:\.[0-9]+)? ([A-Z]{3})\b)")
 _ACCOUNT_FIELD: Final = r"(?:\w+_)?(?:accounts?|account_key|account_number|iban)"
 _HIDDEN_FIELD: Final = r"\w*(?:password|secret|sealed|token)\w*"
 # A JSON member whose string value may be cut off by the end of the text.
@@ -44,6 +45,13 @@ def number(amount_minor: int, currency: str) -> str:
 
 def money(amount_minor: int | None, currency: str | None) -> str:
     return "" if amount_minor is None or currency is None else f"{number(amount_minor, currency)} {currency}"
+
+
+def grouped(text: str) -> str:
+    """Add thousands separators to the amounts in a sentence: `1250.00 EUR` becomes `1,250.00 EUR`."""
+    return _AMOUNT_IN_TEXT.sub(
+        lambda found: f"{int(found[1]):,}" if found[2] in CURRENCY_DIGITS else found[1], text
+    )
 
 
 def parse_major(typed: str, currency: str) -> int:

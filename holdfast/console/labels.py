@@ -15,8 +15,30 @@ LABELS: Final[Mapping[str, Mapping[str, str]]] = {
     "order": {"unpaid": "awaiting funds", "refunding": "refund under way"},
     "hold": {"frozen": "disputed", "refunded": "no longer held"},
     "transfer": _TRANSFER,
+    "payout": _TRANSFER,
     "withdrawal": _TRANSFER | {"checking": "checking the password", "accepted": _TRANSFER["ready"]},
-    "refund": _TRANSFER | {"waiting": "awaiting funds", "settled": "refunded"},
+    "refund": _TRANSFER
+    | {"waiting": "awaiting funds", "with_provider": "awaiting the provider", "settled": "refunded"},
+    "action": {
+        "claim_undone": "clawback reversed",
+        "credit_assigned": "credit matched",
+        "credit_return_ended": "return of a credit resolved",
+        "credit_sent_back": "credit returned",
+        "debit_decided": "debit resolved",
+        "bound_changed": "approval limit changed",
+        "forgetting_ended": "data loss resolved",
+        "ledger_resealed": "subtotals rebuilt",
+        "line_booked": "statement entry booked",
+        "own_key_rotated": "Holdfast's key rotated",
+        "payout_adopted": "payout imported",
+        "refund_adopted": "refund imported",
+        "refund_ended": "refund resolved",
+        "replay_asked_for": "replay requested",
+        "replay_given_up": "replay abandoned",
+        "shop_payout_ended": "shop payout resolved",
+        "shortage_accepted": "underpayment accepted",
+        "withdrawal_ended": "withdrawal resolved",
+    },
     "movement": {
         "released": "order released",
         "withdrawn": "withdrawal",
@@ -40,6 +62,11 @@ LABELS: Final[Mapping[str, Mapping[str, str]]] = {
         "credit_sent_back": "credit returned to the payer",
         "credit_came_again": "returned credit came back",
         "return_cost_borne": "cost of a return",
+        "card_funded": "paid by the provider",
+        "card_unfunded": "taken back by the provider",
+        "card_refund_offset": "refund reduced by a chargeback",
+        "card_excess_borne": "deduction covered by the shop",
+        "card_excess_returned": "deduction returned to the shop",
         "line_suspended": "provider line put in suspense",
         "line_claimed": "provider line matched",
         "fee_taken": "shop's fee",
@@ -80,7 +107,7 @@ TONES: Final[Mapping[str, str]] = {
         "bad": "rejected failed returned refused shortfall unexplained no_account unknown unknown_provider"
         " wrong_format wrong_total refund_failed charged_back overdue locked suspended revoked",
         "warn": "pending proposed frozen open unpaid disputed refunding waiting in_review cooling_off"
-        " seller_frozen in_debt closing",
+        " seller_frozen in_debt closing with_provider partly_refunded",
     }.items()
     for state in states.split()
 }

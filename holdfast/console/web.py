@@ -41,7 +41,7 @@ _FILTERS: Final = (
     *(formats.money, formats.number, formats.moment, formats.age, formats.duration, formats.counted),
     *(formats.words, formats.capitalized, formats.masked, formats.with_code, formats.labelled),
     formats.without_accounts,
-    *(formats.label, formats.tone, explain),
+    *(formats.label, formats.tone, formats.grouped, explain),
 )
 _TEMPLATES: Final = Environment(
     loader=PackageLoader("holdfast.console"),

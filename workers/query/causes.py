@@ -38,6 +38,8 @@ _BY_KEY: Final = f"""
             FROM bank_credits WHERE credit_id = id AND freed_from = '{{}}')
         UNION ALL SELECT shop_id, NULL, reference FROM payouts WHERE payout_id = id
         UNION ALL {_ORDER} WHERE payment_id = (SELECT payment_id FROM card_movements WHERE movement_id = id)
+        UNION ALL {_ORDER} WHERE payment_id = (
+            SELECT payment_id FROM card_adjustments WHERE adjustment_id = id)
         UNION ALL {_ORDER} WHERE payment_id = (SELECT payment_id FROM bank_debits WHERE debit_id = id)
         UNION ALL {_ORDER} WHERE payment_id = (SELECT payment_id FROM taken_parts WHERE part_id = id)
         UNION ALL SELECT c.shop_id, coalesce(c.order_id, h.order_id), NULL

@@ -28,6 +28,10 @@ _DEFERRED_BY = {
     "withdrawals": "payout_id",
     "password_attempts": "attempt_id",
 }
+# How the names of operators' actions begin, by the kind of their subject.
+_ON_SELLERS = ("seller_frozen", "seller_un", "password_", "destination_", "withdrawal_limits_")
+_ON_WITHDRAWALS = ("withdrawal_", "shop_payout_", "payout_")
+_ON_ORDERS = ("refund_", "dispute_")
 
 
 def read_rows(connection: Connection, statement: str, values: Row) -> list[Row]:
@@ -83,7 +87,7 @@ def collect_history(
         events=events,
         published=_find_published(connection, event_ids, named, moments) if outbox else [],
         dead_letters=_find_dead_letters(connection, named),
-        actions=_find_actions(connection, f"{shop_id}/{subject_id}"),
+        actions=_find_actions(connection, f"{shop_id}/{subject_id}", is_order="payments" in states),
         archived_before=_find_archived_before(connection, states),
     )
 
@@ -191,8 +195,10 @@ def _find_dead_letters(connection: Connection, named: Sequence[UUID]) -> list[Ro
     )
 
 
-def _find_actions(connection: Connection, subject: str) -> list[Row]:
-    return read_rows(
+def _find_actions(connection: Connection, subject: str, *, is_order: bool) -> list[Row]:
+    """Find operators' actions. A shop may give a seller, an order and a withdrawal the same id."""
+    others = (*_ON_SELLERS, *(_ON_WITHDRAWALS if is_order else _ON_ORDERS))
+    rows = read_rows(
         connection,
         """
         SELECT acted_at, operator, action, reason, details FROM operator_actions
@@ -200,3 +206,4 @@ def _find_actions(connection: Connection, subject: str) -> list[Row]:
         """,
         {"subject": subject},
     )
+    return [row for row in rows if not row["action"].startswith(others)]

@@ -10,18 +10,19 @@ from dataclasses import asdict, dataclass
 from datetime import datetime
 from itertools import groupby
 from typing import Any, Final
+from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
 from accounting.journal.balances import SellerBalance, read_seller_balances
 from ledger.ids import SellerId, ShopId
-from ledger.states import DisputeState, RefundState
+from ledger.states import DisputeState
 from ledger.waiting import OrderState, Why
 from workers.payout.sellers.freeze_store import is_frozen_sql
 from workers.query.exports import Record, read_batches
 from workers.query.orders import candidates_sql, read_swept
 from workers.query.paging import read_key
-from workers.query.shown_states import SHOWN_WITHDRAWAL, ShownOrder, ShownWithdrawal, show_order
+from workers.query.shown_states import SHOWN_REFUND, SHOWN_WITHDRAWAL, ShownOrder, ShownWithdrawal, show_order
 from workers.query.status import find_order_statuses
 
 _BATCH: Final = 200
@@ -71,8 +72,7 @@ def _as_record(row: Row[Any]) -> Record:
 _RETURNED: Final = candidates_sql(OrderState.REFUNDED)
 # A necessary condition of each state, on a payment `p`; `show_order` decides.
 ORDER_STATES: Final[Mapping[str, str]] = {
-    ShownOrder.UNPAID: "p.funded_at IS NULL"
-    f" AND ({candidates_sql(OrderState.HELD)} OR {candidates_sql(OrderState.RECEIVED)})",
+    ShownOrder.UNPAID: candidates_sql(Why.NO_CREDIT),
     ShownOrder.RECEIVED: candidates_sql(OrderState.RECEIVED),
     ShownOrder.HELD: candidates_sql(OrderState.HELD),
     ShownOrder.DISPUTED: candidates_sql(Why.DISPUTED),
@@ -81,7 +81,8 @@ ORDER_STATES: Final[Mapping[str, str]] = {
     ShownOrder.REFUNDING: _RETURNED,
     ShownOrder.REFUND_FAILED: "p.payment_id IN (SELECT payment_id FROM refunds WHERE state = 'failed')",
     ShownOrder.REFUNDED: _RETURNED,
-    ShownOrder.CHARGED_BACK: f"(p.charged_back_at IS NOT NULL OR {_RETURNED})",
+    ShownOrder.CHARGED_BACK: """(p.charged_back_at IS NOT NULL OR EXISTS (
+        SELECT FROM holds WHERE payment_id = p.payment_id AND state = 'refunded'))""",
     ShownOrder.CANCELLED: "p.cancelled_at IS NOT NULL",
     ShownOrder.REJECTED: "p.state = 'rejected'",
 }
@@ -148,10 +149,9 @@ def find_withdrawal_states(connection: Connection, shop_id: ShopId, ids: Collect
     return dict(connection.execute(text(query), {"shop": shop_id, "ids": [*ids]}).all())
 
 
-REFUND_STATES: Final = tuple(RefundState)
-_REFUNDS: Final = """
+_REFUNDS: Final = f"""
     r.requested_at, r.shop_id AS shop, r.refund_id, r.origin, r.order_id, r.amount_minor AS amount,
-    r.currency, r.state, r.reason, r.end_to_end_id, r.ended_at,
+    r.currency, {SHOWN_REFUND} AS state, r.reason, r.end_to_end_id, r.ended_at,
     CASE WHEN r.state IN ('settled', 'rejected', 'cancelled') THEN 0
          ELSE coalesce(r.open_minor, r.amount_minor) END AS outstanding,
     ARRAY(SELECT seller_id FROM refund_parts WHERE refund_key = r.refund_key ORDER BY 1) AS sellers
@@ -164,11 +164,17 @@ def read_refunds(connection: Connection, only: Selection) -> Iterator[Record]:
     filters = {
         "shop": "r.shop_id = :shop",
         "seller": "EXISTS (SELECT FROM refund_parts WHERE refund_key = r.refund_key AND seller_id = :seller)",
-        "state": "r.state = :state",
+        "state": f"{SHOWN_REFUND} = :state",
     }
     key = ("r.requested_at", "r.refund_key")
     for batch in _read_latest(connection, _REFUNDS, only, key=key, filters=filters):
         yield from map(_as_record, batch)
+
+
+def find_refund_states(connection: Connection, shop_id: ShopId, order_id: str) -> dict[UUID, str]:
+    """Return the shown state of each refund of an order, by its key."""
+    query = f"SELECT refund_key, {SHOWN_REFUND} FROM refunds AS r WHERE (shop_id, order_id) = (:shop, :order)"
+    return dict(connection.execute(text(query), {"shop": shop_id, "order": order_id}).all())
 
 
 DISPUTE_STATES: Final = (*DisputeState, "overdue")

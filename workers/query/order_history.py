@@ -32,12 +32,13 @@ _OF_CREDITS: Final = ("order_funded", "order_payment_differs")
 # Columns of optional features; an order that does not use them does not show them.
 _OPTIONAL: Final = frozenset(
     {"cancelled_at", "split_fee_minor", "delivery_days", "delivered_at", "refund_days"}
+    | {"provider", "provider_reference"}
 )
 
 _PAYMENTS: Final = """
     SELECT payment_id, order_id, event_id, state, reason, buyer_id, amount_minor, currency,
            bank_reference, protection_days, paid_at, received_at, funded_at, charged_back_at,
-           missing_minor, cancelled_at
+           missing_minor, cancelled_at, provider, provider_reference
     FROM payments WHERE shop_id = :shop AND order_id = :order
 """
 _HOLDS: Final = """
@@ -98,6 +99,11 @@ _CARD_MOVEMENTS: Final = """
            abs(m.amount_minor) AS amount_minor, p.currency, m.reason, m.moved_at
     FROM card_movements AS m JOIN payments AS p USING (payment_id)
     WHERE m.payment_id = ANY(CAST(:payments AS uuid[])) ORDER BY m.moved_at, m.amount_minor DESC
+"""
+_CARD_ADJUSTMENTS: Final = """
+    SELECT a.adjustment_id, a.kind, r.refund_id, a.amount_minor, p.currency, a.booked_at
+    FROM card_adjustments AS a JOIN payments AS p USING (payment_id) LEFT JOIN refunds AS r USING (refund_key)
+    WHERE a.payment_id = ANY(CAST(:payments AS uuid[])) ORDER BY a.booked_at, a.adjustment_id
 """
 _DISPUTES: Final = """
     SELECT dispute_key, dispute_id, event_id, complaint, state, reason, opened_at, resolved_at
@@ -194,10 +200,11 @@ def _find_states(connection: Connection, shop_id: ShopId, order_id: OrderId) -> 
     keys["refunds"] = values_of(refunds, "refund_key")
     debits = read(_DEBITS)
     instructions = values_of([*refunds, *read(_REFUND_INSTRUCTIONS)], "end_to_end_id")
-    lines = read(_SETTLEMENT_LINES)
+    lines, adjustments = read(_SETTLEMENT_LINES), read(_CARD_ADJUSTMENTS)
     return {
         "payments": payments,
         **({"settlement_lines": lines, "card_movements": read(_CARD_MOVEMENTS)} if lines else {}),
+        **({"card_adjustments": adjustments} if adjustments else {}),
         "bank_credits": credits_,
         "bank_debits": debits,
         "holds": holds,
@@ -276,6 +283,7 @@ def _causes(states: dict[str, list[Row]]) -> list[UUID]:
                 for number in range(row["bookings"] + 1)
             ),
         },
+        *(row["adjustment_id"] for row in states.get("card_adjustments", ())),
         *(row["claim_id"] for row in states["claims"]),
         *(row["part_id"] for row in states["taken_parts"]),
     ]

@@ -1,4 +1,9 @@
-"""Find records by whatever identifies them. Ids and references are looked up by index, in every shop."""
+"""
+Find records by whatever identifies them.
+
+Whole ids and references are looked up by index, in every shop. Amounts, buyers and the start of an id have no
+index, so only recent records are searched for them.
+"""
 
 import json
 from collections.abc import Iterator
@@ -16,11 +21,13 @@ from workers.query.bank_trail import trace_transfer
 from workers.query.orders import recent_since
 
 MAX_HITS: Final = 50
+_SHORTEST_START: Final = 2
+_OWNER_IDS: Final = {"shops": "shop_id", "banks": "bank_id", "providers": "provider"}
 
 
 @dataclass(frozen=True, slots=True)
 class Hit:
-    """A search result. `owner` is the record's shop or bank, and `matched` names the matching field."""
+    """A search result. `owner` is its shop, bank or provider; `matched` names the matching field."""
 
     what: str
     owner: str
@@ -30,10 +37,20 @@ class Hit:
     currency: str | None = None
     at: datetime | None = None
 
+    @property
+    def is_exact(self) -> bool:
+        """Whether the text identifies the record, and does not merely fit it."""
+        return self.matched not in {"amount", "buyer"} and not self.matched.startswith("start of")
+
 
 def _in_each(owners: str, hit: str) -> str:
-    """SQL that runs the lookup `hit` once per shop or bank, to use an index that starts with that id."""
-    return f"SELECT hit.* FROM {owners} AS owner CROSS JOIN LATERAL ({hit} OFFSET 0) AS hit"
+    """SQL that runs `hit` once per shop, bank or provider, to use an index that starts with that id."""
+    return f"""SELECT hit.* FROM {owners} AS owner CROSS JOIN LATERAL ({hit} OFFSET 0) AS hit
+               WHERE coalesce(lower(owner.{_OWNER_IDS[owners]}) = :owner, true)"""
+
+
+def _settlements(matched: str) -> str:
+    return f"SELECT 'settlement', provider, settlement_id, '{matched}', net_minor, currency, received_at"
 
 
 def _orders(matched: str) -> str:
@@ -49,38 +66,58 @@ def _withdrawals(matched: str) -> str:
 
 
 _ORDER_COLUMNS: Final = "shop_id, order_id, amount_minor, currency, received_at"
+_IS_OWNER: Final = "coalesce(shop_id = :owner, true)"
 _OF_SHOP: Final = "shop_id = owner.shop_id"
 _ENTRY_TABLES: Final = ("bank_credits", "bank_debits")
+_IS_NAME: Final = "= ANY(CAST(:names AS text[]))"
 _BY_NAME: Final = (
-    _in_each("shops", f"{_orders('order id')} FROM payments WHERE {_OF_SHOP} AND order_id = :text"),
+    _in_each("shops", f"{_orders('order id')} FROM payments WHERE {_OF_SHOP} AND order_id {_IS_NAME}"),
     _in_each(
         "shops",
-        f"{_withdrawals('withdrawal id')} FROM withdrawals WHERE {_OF_SHOP} AND withdrawal_id = :text",
+        f"{_withdrawals('withdrawal id')} FROM withdrawals WHERE {_OF_SHOP} AND withdrawal_id {_IS_NAME}",
     ),
     f"""
-    SELECT 'seller', shop_id, CAST(:text AS text), 'seller id' FROM shops AS owner
-    WHERE EXISTS (SELECT FROM sellers WHERE {_OF_SHOP} AND seller_id = :text OFFSET 0)
-       OR EXISTS (SELECT FROM subtotals WHERE {_OF_SHOP} AND seller_id = :text OFFSET 0)
-       OR shop_id IN (SELECT shop_id FROM postings
-                      WHERE xact >= (SELECT horizon FROM seal) AND seller_id = :text)
+    SELECT 'seller', shop_id, name, 'seller id' FROM shops AS owner, unnest(CAST(:names AS text[])) AS name
+    WHERE {_IS_OWNER} AND (
+        EXISTS (SELECT FROM sellers WHERE {_OF_SHOP} AND seller_id = name OFFSET 0)
+        OR EXISTS (SELECT FROM subtotals WHERE {_OF_SHOP} AND seller_id = name OFFSET 0)
+        OR (shop_id, name) IN (SELECT shop_id, seller_id FROM postings
+                               WHERE xact >= (SELECT horizon FROM seal) AND seller_id {_IS_NAME}))
     """,
     _in_each(
         "shops",
         f"""SELECT 'order', shop_id, order_id, 'dispute id' FROM disputes
-            WHERE {_OF_SHOP} AND dispute_id = :text""",
+            WHERE {_OF_SHOP} AND dispute_id {_IS_NAME}""",
     ),
     _in_each(
         "shops",
         f"""SELECT 'order', shop_id, order_id, 'refund id' FROM refunds
-            WHERE {_OF_SHOP} AND origin = 'refund' AND refund_id = :text""",
+            WHERE {_OF_SHOP} AND origin = 'refund' AND refund_id {_IS_NAME}""",
+    ),
+    _in_each(
+        "shops",
+        f"""SELECT 'payout', shop_id, reference, 'payout reference', amount_minor, currency, proposed_at
+            FROM shop_payouts WHERE {_OF_SHOP} AND reference {_IS_NAME}""",
     ),
     *(
         _in_each(
             "banks",
-            f"{_entries('entry id')} FROM {table} WHERE bank_id = owner.bank_id AND statement_line = :text",
+            f"""{_entries("entry id")} FROM {table}
+                WHERE bank_id = owner.bank_id AND statement_line {_IS_NAME}""",
         )
         for table in _ENTRY_TABLES
     ),
+    _in_each(
+        "providers",
+        f"""{_orders("card reference")} FROM payments
+            WHERE provider = owner.provider AND provider_reference {_IS_NAME} AND state = 'received'""",
+    ),
+    # A report can arrive before its provider is registered.
+    f"""{_settlements("settlement id")} FROM settlements
+        WHERE settlement_id {_IS_NAME} AND coalesce(lower(provider) = :owner, true)""",
+)
+_BY_REFERENCE: Final = (
+    "SELECT 'shop', '', shop_id, 'shop id' FROM shops WHERE shop_id = lower(:text)",
     f"""{_orders("reference")}
         FROM ({payments_by_reference_sql("ARRAY[CAST(:reference AS text)]", _ORDER_COLUMNS)}) AS paid""",
     # A matched entry is found through its order.
@@ -112,29 +149,73 @@ _BY_AMOUNT: Final = (
         ORDER BY received_at DESC""",
     f"""{_withdrawals("amount")} FROM withdrawals WHERE reserved_at >= :since AND {_HAS_AMOUNT}
         ORDER BY reserved_at DESC""",
+    f"""{_settlements("amount")} FROM settlements
+        WHERE received_at >= :since AND abs(net_minor) = CAST(CAST(:amounts AS jsonb) ->> currency AS bigint)
+        ORDER BY received_at DESC""",
+)
+_BY_BUYER: Final = f"""
+    {_orders("buyer")} FROM payments WHERE received_at >= :since AND lower(buyer_id) = lower(:name)
+    AND {_IS_OWNER} ORDER BY received_at DESC
+"""
+_START: Final = "start of the id"
+
+
+def _starts(column: str, owner: str = "shop_id") -> str:
+    return f"starts_with(lower({column}), lower(:name)) AND coalesce(lower({owner}) = :owner, true)"
+
+
+_BY_START: Final = (
+    f"SELECT 'shop', '', shop_id, '{_START}' FROM shops WHERE {_starts('shop_id')} ORDER BY 3",
+    f"SELECT 'seller', shop_id, seller_id, '{_START}' FROM sellers WHERE {_starts('seller_id')} ORDER BY 3",
+    f"""{_orders(_START)} FROM payments WHERE received_at >= :since AND {_starts("order_id")}
+        ORDER BY received_at DESC""",
+    f"""{_withdrawals(_START)} FROM withdrawals WHERE reserved_at >= :since AND {_starts("withdrawal_id")}
+        ORDER BY reserved_at DESC""",
+    f"""SELECT 'order', shop_id, order_id, 'start of a refund id', amount_minor, currency, requested_at
+        FROM refunds WHERE requested_at >= :since AND {_starts("refund_id")} ORDER BY requested_at DESC""",
+    f"""SELECT 'order', shop_id, order_id, 'start of a dispute id' FROM disputes
+        WHERE {_starts("dispute_id")} ORDER BY opened_at DESC""",
+    f"""{_settlements(_START)} FROM settlements WHERE {_starts("settlement_id", "provider")}
+        ORDER BY received_at DESC""",
+    f"""{_entries(_START)} FROM bank_credits WHERE payment_id IS NULL AND taken_back_at IS NULL
+        AND {_starts("statement_line", "bank_id")} ORDER BY received_at DESC""",
 )
 
 
 def search(connection: Connection, wanted: str, amounts: dict[str, int]) -> list[Hit]:
     """
-    Return the records with this id or reference, then those with one of the `amounts`; at most `MAX_HITS`.
+    Return the records with this id or reference, then those of this buyer or amount; at most `MAX_HITS`.
 
-    `amounts` is what `wanted` means as money, in minor units by currency. Amounts have no index, so they are
-    searched only in suspense and since `recent_since`.
+    An id may follow its owner, as in `acme/1001`. If no whole id matches, the ids that start with it do.
+    `amounts` is what `wanted` means as money, in minor units by currency.
     """
     values: dict[str, object] = {"text": wanted, "reference": comparable(wanted)}
-    hits = [hit for sql in _BY_NAME for hit in _read(connection, sql, values)]
-    if trace_transfer(connection, wanted) is not None:
-        hits.append(Hit("transfer", "", wanted, "end-to-end id"))
+    values["since"] = recent_since(connection)
+    readings = [values | reading for reading in _read_as_id(wanted)]
+    hits = [hit for reading in readings for sql in _BY_NAME for hit in _read(connection, sql, reading)]
+    hits += [hit for sql in _BY_REFERENCE for hit in _read(connection, sql, values)]
+    transfers = (one for one in {wanted, wanted.lower()} if trace_transfer(connection, one) is not None)
+    hits += [Hit("transfer", "", one, "end-to-end id") for one in transfers]
     hits += _by_event(connection, wanted)
+    is_whole_id = bool(hits)
+    hits += [hit for reading in readings for hit in _read(connection, _BY_BUYER, reading)]
     if amounts:
-        values = {"minors": [*{*amounts.values()}], "amounts": json.dumps(amounts)}
-        values["since"] = recent_since(connection)
+        values |= {"minors": [*{*amounts.values()}], "amounts": json.dumps(amounts)}
         hits += [hit for sql in _BY_AMOUNT for hit in _read(connection, sql, values)]
+    if not is_whole_id and len(wanted) >= _SHORTEST_START:
+        hits += [hit for reading in readings for sql in _BY_START for hit in _read(connection, sql, reading)]
     first: dict[tuple[str, str, str], Hit] = {}
     for hit in hits:
         first.setdefault((hit.what, hit.owner, hit.id), hit)
     return [*first.values()][:MAX_HITS]
+
+
+def _read_as_id(wanted: str) -> Iterator[dict[str, object]]:
+    """Yield the text as an id, and as `owner/id`; `names` are the spellings to look up by index."""
+    owner, _, rest = wanted.partition("/")
+    for of, name in ((None, wanted), (owner.lower(), rest)):
+        if name:
+            yield {"owner": of, "name": name, "names": [*{name, name.lower(), name.upper()}]}
 
 
 def _read(connection: Connection, sql: str, values: dict[str, object]) -> list[Hit]:

@@ -10,11 +10,9 @@ from enum import StrEnum
 from typing import Any, Final
 
 from ledger.states import HoldState, RefundState
-from ledger.waiting import OrderState, Why
+from ledger.waiting import OrderState
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING
 from workers.query.status import OrderStatus
-
-_WITHOUT_FUNDS: Final = frozenset({Why.NO_CREDIT, Why.OTHER_AMOUNT, Why.BANK_DEBIT, Why.PEOPLE})
 
 
 class ShownOrder(StrEnum):
@@ -45,7 +43,7 @@ def show_order(status: OrderStatus, refunds: Collection[str], *, is_charged_back
         ShownOrder.DISPUTED: any(hold.state is HoldState.FROZEN for hold in status.holds),
         ShownOrder.REFUNDING: is_returned and not ended.issuperset(refunds),
         ShownOrder.REFUNDED: is_returned and RefundState.SETTLED in refunds,
-        ShownOrder.UNPAID: is_open and not status.is_funded and status.why in _WITHOUT_FUNDS,
+        ShownOrder.UNPAID: is_open and not status.is_funded and not status.is_backed,
     }
     # Holds that end without a settled refund were emptied by chargebacks.
     plain = ShownOrder.CHARGED_BACK if is_returned else ShownOrder(status.state)
@@ -79,4 +77,19 @@ SHOWN_WITHDRAWAL: Final = f"""
          WHEN {AWAITS_UNFREEZING} THEN 'seller_frozen'
          WHEN w.pending_reason = 'cooling_off' THEN 'cooling_off'
          ELSE 'in_review' END
+"""
+
+REFUND_STATES: Final = (*RefundState, "with_provider", "partly_refunded", "charged_back")
+_ADJUSTMENTS: Final = "FROM card_adjustments WHERE (payment_id, refund_key) = (r.payment_id, r.refund_key)"
+# One of `REFUND_STATES`, for a refund `r`. A card refund is paid by the provider, whose reports settle it,
+# unless a chargeback gives the buyer the money first.
+SHOWN_REFUND: Final = f"""
+    CASE WHEN r.state = 'settled' AND EXISTS (SELECT {_ADJUSTMENTS} AND kind = 'card_refund_offset')
+           THEN 'charged_back'
+         WHEN r.state NOT IN ('waiting', 'ready')
+           OR (SELECT provider FROM payments WHERE payment_id = r.payment_id) IS NULL THEN r.state
+         WHEN (SELECT sum(CASE kind WHEN 'card_refund_settled' THEN amount_minor
+                                    WHEN 'card_refund_reopened' THEN -amount_minor END) {_ADJUSTMENTS}) > 0
+           THEN 'partly_refunded'
+         ELSE 'with_provider' END
 """

@@ -64,6 +64,8 @@ class OrderStatus:
     currency: str
     holds: tuple[HoldStatus, ...]
     why: Why | None
+    # It is funded, or its shop's terms need no bank credit.
+    is_backed: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,7 +214,8 @@ def _order_status(
     if state is OrderState.RECEIVED:
         whys = [why_unbacked(backing), Why.PEOPLE if payment.is_overdue else None]
     return OrderStatus(
-        state, payment.is_funded, payment.amount_minor, payment.currency, holds, first_of(whys)
+        *(state, payment.is_funded, payment.amount_minor, payment.currency, holds, first_of(whys)),
+        is_backed=payment.is_backed,
     )
 
 

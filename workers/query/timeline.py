@@ -8,8 +8,9 @@ from uuid import UUID
 
 from accounting.amounts import money
 from ledger.postings import PostingKind
-from ledger.states import HoldState, RefundState
+from ledger.states import HoldState, RefundState, TransferState
 from ledger.waiting import Why
+from workers.query.reasons import explain
 from workers.query.status import OrderStatus, WithdrawalStatus
 
 Row = dict[str, Any]
@@ -66,14 +67,14 @@ class History:
         return not any(self.states.values()) and not self.events
 
     def milestones(self) -> list[TimelineEntry]:
-        """Return the timeline without messages and ledger entries: state changes and operators' actions."""
+        """Return the state changes that concern the money, without Holdfast's own processing steps."""
         changes = [
             entry
             for table, rows in self.states.items()
             for row in rows
-            for entry in self._state_changes(table, row)
+            for entry in self._state_changes(table, row, technical=False)
         ]
-        return sorted([*changes, *self._interventions()], key=lambda entry: entry.at)
+        return sorted(changes, key=lambda entry: entry.at)
 
     def timeline(self) -> list[TimelineEntry]:
         """Return all messages, state changes, postings, events and operator actions in time order."""
@@ -83,7 +84,7 @@ class History:
         ]
         for table, rows in self.states.items():
             for row in rows:
-                happenings += self._state_changes(table, row)
+                happenings += self._state_changes(table, row, technical=True)
         happenings += [
             TimelineEntry(
                 row["booked_at"],
@@ -119,15 +120,33 @@ class History:
             for row in self.actions
         ]
 
-    def _state_changes(self, table: str, row: Row) -> list[TimelineEntry]:
-        reason = f" ({row['reason']})" if row.get("reason") else ""
-        return [
-            TimelineEntry(row[column], what.format(**row), self._amount(table, column, row) + reason)
-            for column, what in _CHANGES[table]
-            if row.get(column) is not None
-            # A cancelled hold never becomes due.
-            and (column, row.get("state")) != ("release_at", HoldState.CANCELLED)
-        ]
+    def _state_changes(self, table: str, row: Row, *, technical: bool) -> list[TimelineEntry]:
+        entries = []
+        names = row if technical else {name: _in_words(name, value) for name, value in row.items()}
+        for column, usual in _CHANGES[table]:
+            what = _sentence(table, column, row, usual if technical else _PLAIN.get((table, column), usual))
+            if what and row.get(column) is not None:
+                detail = (self._amount(table, column, row), self._remark(table, column, row))
+                entries.append(
+                    TimelineEntry(row[column], what.format(**names), " ".join(filter(None, detail)))
+                )
+        return entries
+
+    def _remark(self, table: str, column: str, row: Row) -> str:
+        """Return what qualifies an entry, in brackets. A reason belongs only to the step it explains."""
+        remark = ""
+        match table, column:
+            case "bank_credits", "received_at" if row["matched_at"] is None and row["taken_back_at"] is None:
+                remark = "not matched to this order"
+            case "holds", "held_at" if self.states["payments"][0]["funded_at"] is None:
+                remark = "without money at the bank for it"
+            case "holds", "release_at" if row["released_at"] is None and row["why"] not in _NO_OBSTACLE:
+                remark = f"but {WAITS[row['why']]}"
+            case "claims", "made_at" if owed_minor := row["amount_minor"] - row["taken_minor"]:
+                remark = f"{row['reason']}; {money(owed_minor, row['currency'])} became the seller's debt"
+            case _ if column == _reason_column(table, row):
+                remark = explain(row["reason"])
+        return f"({remark})" if remark else ""
 
     def _amount(self, table: str, column: str, row: Row) -> str:
         """Format the amount for a timeline entry, which may be only a part of its row's amount."""
@@ -151,7 +170,7 @@ class History:
                     for part in self.states["taken_parts"]
                     if part["refund_key"] == row["refund_key"] and part["returned_at"] is None
                 )
-            case "refunds", "ended_at":
+            case "refunds", "ended_at" | "refused_at" | "doubted_at" | "bank_said_at":
                 amount_minor = row["open_minor"] or amount_minor
         return money(amount_minor, currency)
 
@@ -160,6 +179,88 @@ class History:
             row["amount_minor"] for row in self.entries if (row["kind"], row["cause_id"]) == (kind, cause_id)
         )
 
+
+def _sentence(table: str, column: str, row: Row, usual: str) -> str:
+    """Return the description of a timestamp that is true in the row's state; empty to leave it out."""
+    if table == "bank_files":
+        return _FILES[row["what"]]
+    if table == "card_adjustments":
+        return _ADJUSTMENTS[row["kind"]]
+    is_repeated = (table, column) == ("transfers", "ended_at") and row["ended_at"] == row["settled_at"]
+    if is_repeated and row["state"] == TransferState.SETTLED:
+        return ""
+    return _BY_STATE.get((table, column, row.get("state", "")), usual)
+
+
+def _reason_column(table: str, row: Row) -> str | None:
+    """Return the timestamp of the step that a row's `reason` explains."""
+    if (table, row.get("state")) == ("refunds", RefundState.REJECTED):
+        return "requested_at"
+    return next((one for one in _EXPLAINED.get(table, ()) if row.get(one) is not None), None)
+
+
+def _in_words(name: str, value: object) -> object:
+    if name in {"kind", "state", "source"}:
+        return _WORDS.get(str(value)) or str(value).replace("_", " ")
+    return explain(value) if name == "bank_said" and isinstance(value, str) else value
+
+
+# A frozen seller's holds are released as usual; only their payouts wait.
+_NO_OBSTACLE: Final = frozenset({None, Why.PERIOD, Why.SELLER_FROZEN})
+_WORDS: Final = {
+    "applied": "booked",
+    "review": "in manual review",
+    "waiting": "not booked yet",
+    "recovered": "clawed-back money",
+}
+# Where a step reads differently in one state of its row; empty leaves it out.
+_BY_STATE: Final[Mapping[tuple[str, str, str], str]] = {
+    ("payments", "received_at", "rejected"): "order rejected",
+    ("disputes", "opened_at", "rejected"): "dispute {dispute_id} rejected",
+    ("refunds", "requested_at", "rejected"): "refund {refund_id} rejected",
+    # A card refund keeps this time if the provider reopens it.
+    **{("refunds", "ended_at", state): "" for state in ("rejected", "waiting", "ready")},
+    # A hold that nothing is left of never becomes due.
+    ("holds", "release_at", HoldState.CANCELLED): "",
+    ("holds", "release_at", HoldState.REFUNDED): "",
+}
+_FILES: Final = {"paid by": "included in payment file {file}", "told by": "reported in file {file}"}
+_ADJUSTMENTS: Final = {
+    PostingKind.CARD_REFUND_SETTLED: "provider refunded the buyer",
+    PostingKind.CARD_REFUND_REOPENED: "provider reversed a refund",
+    PostingKind.CARD_REFUND_OFFSET: "refund reduced by a chargeback",
+    PostingKind.CARD_REFUND_CANCELLED: "refund cancelled by operators",
+    PostingKind.CARD_SURPLUS_RECEIVED: "provider paid more than the order's total",
+    PostingKind.CARD_SURPLUS_RETURNED: "provider took back an overpayment",
+    PostingKind.CARD_EXCESS_BORNE: "shop covered a deduction beyond the order",
+    PostingKind.CARD_EXCESS_RETURNED: "shop got back a deduction that it had covered",
+}
+# Per table: the step that the row's `reason` explains is the first of these that has happened.
+_EXPLAINED: Final = {
+    "payments": ("received_at",),
+    "bank_debits": ("received_at",),
+    "card_movements": ("moved_at",),
+    "disputes": ("resolved_at", "opened_at"),
+    "refunds": ("ended_at", "refused_at"),
+    "credit_returns": ("ended_at", "refused_at"),
+    "claims": ("made_at",),
+    "bank_files": ("at",),
+    "withdrawals": ("decided_at",),
+    "transfers": ("ended_at", "refused_at"),
+}
+# Where `milestones` words a step differently from `holdfast trace`; empty leaves it out.
+_PLAIN: Final = {
+    ("holds", "rearmed_at"): "",
+    ("holds", "release_at"): "due for release to {seller_id}",
+    ("password_attempts", "counted_at"): "",
+    ("transfers", "created_at"): "transfer prepared",
+    ("transfers", "sent_at"): "transfer sent to the bank",
+    ("transfers", "submitted_at"): "bank accepted the transfer",
+    ("transfers", "settled_at"): "transfer settled",
+    ("withdrawal_reviews", "proposed_at"): "{proposed_by} proposed to {verdict} the withdrawal",
+    ("withdrawal_reviews", "decided_at"): "{decided_by} agreed to {verdict} the withdrawal",
+    ("shop_payouts", "decided_at"): "{decided_by} {state} the payout",
+}
 
 # Bank responses about a payout or refund other than its outcome.
 _BANK_STATUSES = (
@@ -171,13 +272,13 @@ _BANK_STATUSES = (
 # Per table: the timestamp columns that mark an occurrence, each with its description.
 _CHANGES: dict[str, tuple[tuple[str, str], ...]] = {
     "payments": (
-        ("received_at", "payment {state}"),
+        ("received_at", "order announced"),
         ("charged_back_at", "payment charged back"),
         ("cancelled_at", "order cancelled"),
     ),
     "bank_credits": (
         ("received_at", "credit {statement_line} of bank {bank_id}"),
-        ("matched_at", "credit {statement_line} confirms the payment"),
+        ("matched_at", "credit {statement_line} matched to the order"),
         ("taken_back_at", "credit {statement_line} reversed"),
     ),
     "bank_debits": (
@@ -189,6 +290,7 @@ _CHANGES: dict[str, tuple[tuple[str, str], ...]] = {
         ("changed_at", "line {line_id} is {state}"),
     ),
     "card_movements": (("moved_at", "order {what}"),),
+    "card_adjustments": (("booked_at", ""),),
     "holds": (
         ("held_at", "held for {seller_id}"),
         ("delivered_at", "delivered by {seller_id}"),
@@ -198,7 +300,7 @@ _CHANGES: dict[str, tuple[tuple[str, str], ...]] = {
     ),
     "disputes": (
         ("opened_at", "dispute {dispute_id} opened"),
-        ("resolved_at", "dispute {dispute_id} resolved"),
+        ("resolved_at", "dispute {dispute_id} {state}"),
     ),
     "refunds": (
         ("requested_at", "refund {refund_id} requested"),
@@ -218,7 +320,7 @@ _CHANGES: dict[str, tuple[tuple[str, str], ...]] = {
         ("taken_at", "partial chargeback of {seller_id}'s share"),
         ("returned_at", "partial chargeback reversed"),
     ),
-    "bank_files": (("at", "{what} file {file}"),),
+    "bank_files": (("at", ""),),
     # Current balances, which have no timestamp.
     "debts": (),
     "withdrawals": (

@@ -15,6 +15,7 @@ from ledger.ids import SellerId
 from workers.query import lists
 from workers.query.exports import Export, Record
 from workers.query.paging import PAGE_SIZE, page_of
+from workers.query.shown_states import REFUND_STATES
 from workers.shops.store import find_shop_ids
 
 
@@ -55,7 +56,7 @@ _LISTS: Final = (
     _List(
         "refund",
         "Requested",
-        lists.REFUND_STATES,
+        REFUND_STATES,
         lists.read_refunds,
         "requested_at shop refund_id origin order_id sellers state reason end_to_end_id ended_at amount#"
         " outstanding# currency",
@@ -104,8 +105,8 @@ def _download(listed: _List, visit: Visit) -> Response:
             columns, amounts, (one | {"sellers": " ".join(one.get("sellers", ()))} for one in records)
         )
 
-    shop = only.shop or "all-shops"
-    return Download(visit, read, f"{listed.what}s", shop, only.seller, only.state, read_period(visit))
+    name = (f"{listed.what}s", only.shop or "all-shops", only.seller, only.state, read_period(visit))
+    return Download(visit, read, *name, has_prose=True)
 
 
 ROUTES: Final = tuple(

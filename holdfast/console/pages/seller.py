@@ -1,8 +1,8 @@
 """The console's seller pages: balances, holds, the statement, and why money has not been paid out."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from datetime import UTC, datetime, time, timedelta
-from decimal import Decimal
+from dataclasses import asdict, dataclass
+from datetime import UTC, date, datetime, time, timedelta
 from functools import partial
 from typing import Any, Final
 
@@ -10,26 +10,31 @@ from sqlalchemy import Connection
 from starlette.responses import Response
 
 from accounting.journal.balances import read_seller_balances
-from holdfast.console.formats import number
+from holdfast.console.downloads import Download
 from holdfast.console.web import PageError, Visit, page
-from infra.documents import as_csv_text
 from ledger.ids import SellerId, ShopId
+from ledger.states import ShopState
 from schemas.currencies import CURRENCY_DIGITS
-from schemas.fields import format_rfc3339
 from workers.escrow.clawbacks.store import find_clawbacks
 from workers.payout.pauses.store import find_pauses
 from workers.payout.sellers.freeze_store import find_frozen_sellers
 from workers.payout.sellers.store import find_seller
 from workers.query.activity import find_actions
+from workers.query.exports import Export, Record
+from workers.query.lists import find_withdrawal_states
 from workers.query.paging import PAGE_SIZE, Page
 from workers.query.seller_profile import StatementPage, find_open_holds, read_statement_page
 from workers.query.status import find_withdrawal_statuses
 from workers.query.timeline import WAITS
 from workers.query.withdrawals import find_withdrawals
+from workers.shops.store import find_state
 
 _SHOWN: Final = 10
-MAX_CSV_LINES: Final = 100_000
-_CSV_COLUMNS: Final = ("booked_at", "kind", "order_id", "withdrawal_id", "amount", "balance", "currency")
+_CSV_BATCH: Final = 10_000
+_CSV_COLUMNS: Final = (
+    *("booked_at", "kind", "order_id", "withdrawal_id", "amount", "balance", "currency"),
+    *("shop", "seller"),
+)
 
 
 def show_seller(visit: Visit) -> Response:
@@ -55,6 +60,8 @@ def show_seller(visit: Visit) -> Response:
             balances=balances,
             freeze=freeze,
             is_paused=is_paused,
+            is_suspended=find_state(connection, shop) == ShopState.SUSPENDED,
+            states=find_withdrawal_states(connection, shop, [one.withdrawal for one in withdrawals]),
             waiting=waiting,
             waits=WAITS,
             holds=find_open_holds(connection, shop, seller, visit.query.get("holds"))
@@ -75,8 +82,41 @@ def _require_seller(connection: Connection, shop: ShopId, seller: SellerId) -> M
     return profile
 
 
-def _read_statement(visit: Visit, *, size: int, after: str | None) -> tuple[StatementPage, dict[str, Any]]:
-    """Read the seller's statement that the URL's query selects; also return the parameters applied."""
+@dataclass(frozen=True, slots=True)
+class _Statement:
+    """The statement that an address selects; `currencies` are all that the seller has."""
+
+    shop: ShopId
+    seller: SellerId
+    currency: str
+    first: date
+    last: date
+    currencies: Sequence[str]
+
+    def read(self, connection: Connection, *, after: str | None, size: int) -> StatementPage:
+        start, end = (datetime.combine(day, time(), UTC) for day in (self.first, self.last + timedelta(1)))
+        whose = (self.shop, self.seller, self.currency)
+        return read_statement_page(connection, *whose, start=start, end=end, after=after, size=size)
+
+    def export(self, connection: Connection) -> Export:
+        whose = {"shop": self.shop, "seller": self.seller, "currency": self.currency}
+        records = (dict.fromkeys(_CSV_COLUMNS) | whose | one for one in self._lines(connection))
+        return Export(_CSV_COLUMNS, ("amount", "balance"), records)
+
+    def _lines(self, connection: Connection) -> Iterator[Record]:
+        part = self.read(connection, after=None, size=_CSV_BATCH)
+        yield {"kind": "opening", "balance": part.period.opening_minor}
+        while True:
+            for one, balance in part.lines:
+                about = {"booked_at": one.at, "order_id": one.order_id, "withdrawal_id": one.withdrawal_id}
+                yield about | {"kind": one.kind.value, "amount": one.amount_minor, "balance": balance}
+            if part.next is None:
+                break
+            part = self.read(connection, after=part.next, size=_CSV_BATCH)
+        yield {"kind": "closing", "balance": part.period.closing_minor}
+
+
+def _select_statement(visit: Visit) -> _Statement:
     shop, seller = ShopId(visit.need("shop")), SellerId(visit.need("id"))
     last = visit.day("to", datetime.now(UTC).date())
     first = visit.day("from", last.replace(day=1))
@@ -85,45 +125,24 @@ def _read_statement(visit: Visit, *, size: int, after: str | None) -> tuple[Stat
     with visit.reading() as connection:
         _require_seller(connection, shop, seller)
         currencies = [one.currency for one in read_seller_balances(connection, shop, {seller})]
-        currency = visit.query.get("currency") or next(iter(currencies), "EUR")
-        if currency not in CURRENCY_DIGITS:
-            raise PageError("The currency is unknown. Use a code such as EUR.")
-        start, end = (datetime.combine(day, time(), UTC) for day in (first, last + timedelta(days=1)))
-        found = read_statement_page(
-            connection, shop, seller, currency, start=start, end=end, after=after, size=size
-        )
-    return found, {"shop": shop, "seller": seller, "first": first, "last": last, "currencies": currencies}
+    currency = visit.query.get("currency") or next(iter(currencies), "EUR")
+    if currency not in CURRENCY_DIGITS:
+        raise PageError("The currency is unknown. Use a code such as EUR.")
+    return _Statement(shop, seller, currency, first, last, currencies)
 
 
 def show_statement(visit: Visit) -> Response:
-    statement, chosen = _read_statement(visit, size=PAGE_SIZE, after=visit.query.get("after"))
-    return visit.render("statement", statement=statement, **chosen)
+    chosen = _select_statement(visit)
+    with visit.reading() as connection:
+        statement = chosen.read(connection, after=visit.query.get("after"), size=PAGE_SIZE)
+        withdrawals = {one.withdrawal_id for one, _ in statement.lines if one.withdrawal_id}
+        states = find_withdrawal_states(connection, chosen.shop, withdrawals)
+    return visit.render("statement", statement=statement, states=states, **asdict(chosen))
 
 
 def download_statement(visit: Visit) -> Response:
-    statement, chosen = _read_statement(visit, size=MAX_CSV_LINES, after=None)
-    if statement.next is not None:
-        raise PageError(f"The period has more than {MAX_CSV_LINES:,} movements. Choose a shorter one.")
-    name = f"statement-{statement.period.currency}-{chosen['first']}-{chosen['last']}.csv"
-    return Response(
-        as_csv_text(_CSV_COLUMNS, _csv_rows(statement)),
-        media_type="text/csv",
-        headers={"Content-Disposition": f'attachment; filename="{name}"'},
-    )
-
-
-def _csv_rows(statement: StatementPage) -> Iterator[Sequence[object]]:
-    """Yield a seller's statement as CSV rows, with amounts in major units."""
-    currency = statement.period.currency
-
-    def major(amount_minor: int) -> Decimal:
-        return Decimal(number(amount_minor, currency).replace(",", ""))
-
-    yield None, "opening", None, None, None, major(statement.period.opening_minor), currency
-    for one, balance in statement.lines:
-        about = (format_rfc3339(one.at), one.kind.value, one.order_id, one.withdrawal_id)
-        yield *about, major(one.amount_minor), major(balance), currency
-    yield None, "closing", None, None, None, major(statement.period.closing_minor), currency
+    one = _select_statement(visit)
+    return Download(visit, one.export, "statement", one.shop, one.seller, one.currency, one.first, one.last)
 
 
 ROUTES: Final = (

@@ -64,6 +64,16 @@ def test_a_credit_is_freed_and_confirms_the_order_that_it_was_for(
     harness.relay()
     harness.fire_timers()
     assert balance(harness.engine, shop, "s-1")["available"] == 10_000
+    journal = set_up("report", "journal", "--shop", shop, "--json").json
+    assert sorted(
+        (row["kind"], row["order_id"]) for row in journal if "funded" in row["kind"] and row["debit"]
+    ) == sorted(
+        [
+            ("payment_funded", order["order_id"]),
+            ("payment_unfunded", order["order_id"]),
+            ("payment_funded", other["order_id"]),
+        ]
+    )
     # Each order's trace has the postings and events of its own match, and how the first was undone.
     for data, undone in ((order, 1), (other, 0)):
         emitted = set_up("trace", "--shop", shop, "--order", data["order_id"], "--json").json

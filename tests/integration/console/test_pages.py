@@ -128,7 +128,7 @@ def test_every_kind_of_task_lists_its_cases(office):
         (
             "e-o-2001",
             "/order",
-            "184.50 EUR is held for s-4 and waits because the bank's credit has not arrived.",
+            "184.50 EUR is expected for s-4 and waits because the bank's credit has not arrived.",
         ),
         ("r-1", "/order", "15.00 EUR was refunded to the buyer and "),
         ("d-1", "/order", "It arrived broken"),
@@ -145,6 +145,19 @@ def test_every_kind_of_task_lists_its_cases(office):
         ("77 eur", "/search", "Entry L-901 sim amount"),
         ("184.5", "/search", "Order o-2001 lantern amount"),
         ("184.50 USD", "/search", "Nothing matches."),
+        ("1,500.00 EUR", "/search", "Withdrawal w-90 lantern amount"),
+        ("eur 1.500,00", "/search", "Withdrawal w-90 lantern amount"),
+        ("-12.50\xa0EUR", "/search", "Entry L-902 sim amount"),
+        ("1,50,0 EUR", "/search", "Nothing matches."),
+        ("LANTERN", "/shop", "Protection period 7 days"),
+        ("Lantern/O-1000", "/order", "is held for s-1"),
+        ("lantern/s-1", "/seller", "Withdrawal w-90"),
+        ("sim/l-7", "/entry", "It belongs to order o-1007"),
+        ("other/o-1000", "/search", "Nothing matches."),
+        ("O-200", "/search", "Order o-2001 lantern start of the id"),
+        ("Lantern/W-", "/search", "Withdrawal w-90 lantern start of the id"),
+        ("B-1", "/search", "lantern buyer"),
+        ("o_", "/search", "Nothing matches."),
         ("%", "/search", "Nothing matches."),
     ],
 )
@@ -163,13 +176,15 @@ def test_a_payout_of_the_platform_balance_has_a_page(office, ada):
     office.harness.execute("""
         INSERT INTO shop_payouts VALUES (gen_random_uuid(), 'lantern', 'fees-1', 'fees', 275, 'EUR', 'main',
                                          'proposed', 'ada', '', now())""")
-    assert "The payout of 2.75 EUR to the shop is proposed." in ada.read("/payout?shop=lantern&id=fees-1")
+    assert "The payout of 2.75 EUR to the shop awaits a second operator." in ada.read(
+        "/payout?shop=lantern&id=fees-1"
+    )
 
 
 def test_a_statement_pages_without_gaps_and_equals_its_csv(office, ada, monkeypatch):
     query = "shop=lantern&id=s-1&from=2020-01-01"
     download = ada.get(f"/seller/statement.csv?{query}")
-    assert download.headers["content-disposition"].startswith("attachment")
+    assert download.headers["content-disposition"].startswith('attachment; filename="statement-lantern-s-1-')
     opening, *rows, closing = csv.DictReader(StringIO(download.text))
     available = office.harness.value("SELECT available_minor FROM available_balances WHERE seller_id = 's-1'")
     assert (opening["balance"], Decimal(closing["balance"]) * 100) == ("0.00", available)
@@ -180,8 +195,8 @@ def test_a_statement_pages_without_gaps_and_equals_its_csv(office, ada, monkeypa
     assert re.findall(r">([ow]-\d+)</a>", "".join(pages)) == [
         row["order_id"] or row["withdrawal_id"] for row in rows
     ]
-    monkeypatch.setattr(seller, "MAX_CSV_LINES", 7)
-    assert "Choose a shorter one" in ada.get(f"/seller/statement.csv?{query}").text
+    monkeypatch.setattr(seller, "_CSV_BATCH", 7)
+    assert ada.get(f"/seller/statement.csv?{query}").text == download.text
 
 
 def test_lists_are_paged_by_key(office, ada, monkeypatch):
@@ -294,6 +309,11 @@ def test_providers_settlements_are_listed_once_there_are_any(office, ada):
     assert f"{provider} po-4711 Open {entry} 1 1 123.45 EUR" in text
     assert "Unknown provider 1 1 -2.00 EUR" in text
     assert "<script" not in ada.get("/bank").text
+    for wanted in ("PO-4711", f"{provider}/po-4711"):
+        found = ada.get("/search", params={"q": wanted}, follow_redirects=False)
+        assert found.headers["location"] == f"/settlement?provider={provider}&id=po-4711"
+    order = shop.order(500, provider_reference="pi_3AbC")
+    assert ada.get("/search?q=pi_3AbC").url.params["id"] == order["order_id"]
 
     with harness.engine.begin() as connection:
         insert_parts(connection, "report.csv", [("settled-1", paid)])

@@ -62,3 +62,16 @@ def test_csv_has_no_formula_or_control_character_and_keeps_numbers() -> None:
     row = ("=1+1", " @SUM(A1)", "-2", "\uff1d1", "\t=1", "a\r\n=b", "o-1", -250, None)
     _, written = csv.reader(as_csv_text(["c"] * len(row), [row]).splitlines())
     assert written == ["'=1+1", "' @SUM(A1)", "'-2", "'\uff1d1", r"\t=1", r"a\r\n=b", "o-1", "-250", ""]
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["山田\u3000花子", "\u0645\u06cc\u200c\u0631\u0648\u0645", "10\u202f000\xa0€", "👩\u200d👧"],
+)
+def test_the_spaces_and_joiners_of_ordinary_text_are_kept(text):
+    assert printable(text) == text
+
+
+def test_an_invisible_character_cannot_disguise_an_id_or_a_formula():
+    assert printable("s\u200d-1\u200b") == r"s\u200d-1\u200b"
+    assert as_csv_text(["a"], [["\u3000=1"], ["\u200c\uff1d1"]]).split()[1:] == ["'", "=1", "'\u200c\uff1d1"]

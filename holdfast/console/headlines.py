@@ -1,0 +1,144 @@
+"""One sentence about an order or payout: where its money is, and what it waits for."""
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from holdfast.console.formats import moment, money
+from ledger.accounts import AccountKind
+from ledger.postings import PostingKind
+from ledger.states import HoldState, RefundState
+from ledger.waiting import OrderState, Why
+from workers.query.reasons import explain
+from workers.query.shown_states import ShownOrder
+from workers.query.status import OrderStatus, WithdrawalStatus
+from workers.query.timeline import WAITS, History
+
+# Where a withdrawal's money is, by its state.
+_WITHDRAWN: Final[Mapping[str, str]] = {
+    "checking": "is still in the balance of {seller} while the password is checked",
+    "pending": "is reserved for {seller}",
+    "accepted": "is reserved for {seller} and about to go to the bank",
+    "unknown": "was sent to the bank for {seller}",
+    "submitted": "was accepted by the bank for {seller}",
+    "settled": "was paid to {seller}",
+    "rejected": "stays in the balance of {seller}: the withdrawal was rejected",
+    "failed": "is back in the balance of {seller}: the transfer failed",
+    "returned": "was paid to {seller}, but the receiving bank returned the transfer",
+}
+# By the state of a shop's payout, or of its transfer.
+_PAID_OUT: Final[Mapping[str, str]] = {
+    "proposed": "awaits a second operator",
+    "lapsed": "was not made: its proposal was rejected or has expired",
+    "rejected": "was rejected",
+    **dict.fromkeys(("approved", "ready", "sending"), "is about to go to the bank"),
+    "unknown": "was sent to the bank, which has not answered yet",
+    "submitted": "was accepted by the bank",
+    "settled": "was paid",
+    "failed": "failed",
+    "returned": "was returned by the receiving bank",
+}
+# The postings by which money reaches the buyer (1) or comes back (-1).
+_TO_THE_BUYER: Final[Mapping[str, int]] = {
+    PostingKind.REFUND_SETTLED: 1,
+    PostingKind.REFUND_RETURNED: -1,
+    PostingKind.CARD_REFUND_SETTLED: 1,
+    PostingKind.CARD_REFUND_REIMBURSED: 1,
+    PostingKind.CARD_REFUND_REOPENED: -1,
+}
+
+
+def payout_state(history: History) -> str | None:
+    """Return the state of a shop's payout: its transfer's, once it has one."""
+    rows = [*history.states["transfers"], *history.states["shop_payouts"]]
+    return rows[0]["state"] if rows else None
+
+
+def headline(history: History, state: str | None) -> str:
+    """Summarise a history; `state` is the one on its badge."""
+    status = history.status
+    if status is None:
+        for payout in history.states.get("shop_payouts", ()):
+            reason = next((one["reason"] for one in history.states["transfers"]), None)
+            amount = money(payout["amount_minor"], payout["currency"])
+            return f"The payout of {amount} to the shop {_PAID_OUT[state or '']}{_because(reason)}."
+        return "No money was booked: the message was rejected."
+    if isinstance(status, OrderStatus):
+        where = _where_order(status, history, is_unpaid=state in {ShownOrder.UNPAID, ShownOrder.CHARGED_BACK})
+    else:
+        where = _where_withdrawal(status)
+    return f"{where}{_waits(status, history.deferred, state)}."
+
+
+def _waits(status: OrderStatus | WithdrawalStatus, deferred: str | None, state: str | None) -> str:
+    waits = deferred or WAITS.get(status.why or "")
+    if status.why == Why.PERIOD and isinstance(status, OrderStatus):
+        due = min(hold.release_at for hold in status.holds if hold.why is Why.PERIOD)
+        return f" until the protection period ends on {moment(due)} UTC"
+    if waits is None or status.state == "rejected":
+        return ""
+    if status.why == Why.SELLER_FROZEN and not deferred:
+        return ". A seller is frozen, and cannot be paid out"
+    if state == ShownOrder.REFUND_FAILED and status.why == Why.PEOPLE:
+        return ". An operator must retry the refund, or record it as paid"
+    until = f" ({moment(status.until)} UTC)" if isinstance(status, WithdrawalStatus) and status.until else ""
+    return f" and waits because {waits}{until}"
+
+
+def _because(reason: str | None) -> str:
+    return f" ({explain(reason)})" if reason else ""
+
+
+def _where_order(status: OrderStatus, history: History, *, is_unpaid: bool) -> str:
+    total = money(status.amount_minor, status.currency)
+    if status.state is OrderState.REJECTED:
+        reason = history.states["payments"][0]["reason"]
+        return f"Nothing is held: the order of {total} was rejected{_because(reason)}"
+    if status.state is OrderState.CANCELLED:
+        return f"Nothing is held: the order of {total} was never paid, and is cancelled"
+    if status.state is OrderState.RECEIVED:
+        return f"{total} is announced but not held yet"
+    parts = [*_refunded(history), *_taken_back(history), *_for_sellers(history, is_unpaid=is_unpaid)]
+    sentence = " and ".join(f"{money(minor, status.currency)} {what}" for minor, what in parts if minor > 0)
+    return sentence or f"Nothing of {total} is held any longer"
+
+
+def _refunded(history: History) -> Iterator[tuple[int, str]]:
+    """Yield what the ledger says the buyer got, and is still owed."""
+    entries, owed = history.entries, AccountKind.REFUNDABLE
+    paid = sum(one["amount_minor"] * _TO_THE_BUYER.get(one["kind"], 0) for one in entries)
+    open_ = sum(one["amount_minor"] * ((one["credit"] == owed) - (one["debit"] == owed)) for one in entries)
+    refunds = [one for one in history.states["refunds"] if one["state"] == RefundState.FAILED]
+    failed = min(open_, sum(one["open_minor"] or one["amount_minor"] for one in refunds))
+    yield paid, "was refunded to the buyer"
+    yield failed, f"could not be refunded to the buyer{_because(refunds[0]['reason'] if refunds else None)}"
+    yield open_ - failed, "is to be refunded to the buyer"
+
+
+def _taken_back(history: History) -> Iterator[tuple[int, str]]:
+    [payment] = history.states["payments"]
+    claims = [one for one in history.states["claims"] if one["cause"] != "refund"]
+    if payment["charged_back_at"]:
+        yield payment["amount_minor"], "was charged back"
+    else:
+        yield sum(one["taken_back_minor"] for one in history.states["holds"]), "was charged back"
+    yield (
+        sum(one["amount_minor"] for one in claims if not one["returned_at"]),
+        "was clawed back after release",
+    )
+
+
+def _for_sellers(history: History, *, is_unpaid: bool) -> Iterator[tuple[int, str]]:
+    for verb, states in (
+        ("was released to", {HoldState.RELEASED}),
+        ("is expected for" if is_unpaid else "is held for", {HoldState.HELD, HoldState.FROZEN}),
+    ):
+        if holds := [row for row in history.states["holds"] if row["state"] in states]:
+            deducted = ("refunded_minor", "taken_back_minor", "fee_minor")
+            left = sum(row["amount_minor"] - sum(row[name] for name in deducted) for row in holds)
+            yield left, f"{verb} {holds[0]['seller_id'] if len(holds) == 1 else f'{len(holds)} sellers'}"
+
+
+def _where_withdrawal(status: WithdrawalStatus) -> str:
+    where = _WITHDRAWN[status.state].format(seller=status.seller_id)
+    reason = status.why if status.state == "rejected" else status.bank_reason
+    return f"{money(status.amount_minor, status.currency)} {where}{_because(reason)}"

@@ -1,0 +1,109 @@
+"""The pages of one record: an order, a withdrawal, a shop's payout, a statement entry or a transfer."""
+
+from datetime import UTC, datetime
+from typing import Final
+
+from starlette.responses import Response
+
+from holdfast.console.formats import label, words
+from holdfast.console.headlines import headline, payout_state
+from holdfast.console.web import PageError, Visit, page
+from ledger.ids import OrderId, ShopId
+from workers.query.bank_trail import trace_entry, trace_transfer
+from workers.query.lists import find_refund_states, find_withdrawal_states
+from workers.query.order_history import trace_order
+from workers.query.shown_states import show_traced_order
+from workers.query.status import OrderStatus
+from workers.query.suspense import SuspenseFilter, sum_suspense
+from workers.query.timeline import History, TimelineEntry
+from workers.query.withdrawal_history import trace_shop_payout, trace_withdrawal
+
+
+def show_order(visit: Visit) -> Response:
+    shop, order = ShopId(visit.need("shop")), OrderId(visit.need("id"))
+    with visit.reading() as connection:
+        history = trace_order(connection, shop, order, outbox=False)
+        refunds = find_refund_states(connection, shop, order)
+    status = history.status
+    state = show_traced_order(status, history.states) if isinstance(status, OrderStatus) else None
+    return _show_history(visit, "order", history, state, refund_states=refunds)
+
+
+def show_withdrawal(visit: Visit) -> Response:
+    shop, id_ = ShopId(visit.need("shop")), visit.need("id")
+    with visit.reading() as connection:
+        history = trace_withdrawal(connection, shop, id_, outbox=False)
+        state = find_withdrawal_states(connection, shop, [id_]).get(id_)
+    return _show_history(visit, "withdrawal", history, state)
+
+
+def show_shop_payout(visit: Visit) -> Response:
+    with visit.reading() as connection:
+        history = trace_shop_payout(connection, ShopId(visit.need("shop")), visit.need("id"), outbox=False)
+    return _show_history(visit, "payout", history, payout_state(history))
+
+
+def _show_history(visit: Visit, what: str, history: History, state: str | None, **more: object) -> Response:
+    shop, id_ = visit.need("shop"), visit.need("id")
+    if history.is_empty:
+        raise PageError.not_found(f"{what} {id_} in shop {shop}")
+    return visit.render(
+        "history",
+        what=what,
+        shop=shop,
+        id=id_,
+        state=state,
+        history=history,
+        timeline=_timeline(history),
+        headline=headline(history, state),
+        now=datetime.now(UTC),
+        **more,
+    )
+
+
+def _timeline(history: History) -> list[TimelineEntry]:
+    """Return the state changes, operators' actions and failed processing steps, in order."""
+    actions = [
+        TimelineEntry(
+            one["acted_at"], f"{label(one['action'], 'action')} by {one['operator']}", one["reason"]
+        )
+        for one in history.actions
+    ]
+    failures = [
+        TimelineEntry(
+            one["first_seen_at"], "a processing step failed", f"its message is {words(one['state'])}"
+        )
+        for one in history.dead_letters
+    ]
+    return sorted([*history.milestones(), *actions, *failures], key=lambda entry: entry.at)
+
+
+def show_entry(visit: Visit) -> Response:
+    bank, entry = visit.need("bank"), visit.need("id")
+    with visit.reading() as connection:
+        trail = trace_entry(connection, bank, entry)
+        is_unmatched = bool(sum_suspense(connection, SuspenseFilter(bank_id=bank, statement_line=entry)))
+    if trail is None:
+        raise PageError.not_found(f"entry {entry} of bank {bank}")
+    return visit.render(
+        "trail", what="Statement entry", id=entry, bank=bank, trail=trail, unmatched=is_unmatched
+    )
+
+
+def show_transfer(visit: Visit) -> Response:
+    with visit.reading() as connection:
+        trail = trace_transfer(connection, visit.need("id"))
+    if trail is None:
+        raise PageError.not_found(f"transfer {visit.need('id')}")
+    return visit.render(
+        "trail", what="Transfer", id=visit.need("id"), bank=None, trail=trail, unmatched=False
+    )
+
+
+ROUTES: Final = (
+    page("/order", show_order),
+    page("/withdrawal", show_withdrawal),
+    page("/payout", show_shop_payout),
+    page("/entry", show_entry),
+    page("/transfer", show_transfer),
+)

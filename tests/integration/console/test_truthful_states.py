@@ -1,0 +1,188 @@
+"""An order's or withdrawal's badge, headline and timeline agree with where its money is."""
+
+import re
+
+import pytest
+
+from tests.integration.console.office import text_of
+from tests.integration.console.test_lists_and_reports import download
+from tests.workflow_support.banks import REJECTED, SETTLED, ScriptedBank
+from tests.workflow_support.cards import CardShop, line
+from tests.workflow_support.events import (
+    bank_credited,
+    bank_debited,
+    credit_data,
+    debit_data,
+    dispute_opened,
+    order_cancelled,
+    order_data,
+    order_paid,
+    refund_requested,
+)
+from tests.workflow_support.harness import Harness
+
+# Stored names, and ids that only Holdfast reads.
+INTERNAL = re.compile(r"\b[a-zA-Z]+_[a-z_]+\b|[0-9a-f]{8}-[0-9a-f]{4}-|\b[Cc]laim|[Tt]old by")
+
+
+@pytest.fixture(scope="module")
+def rejecting(office):
+    """A harness whose bank rejects every transfer."""
+    harness = Harness(office.harness.engine, bank=ScriptedBank(submit=[REJECTED]))
+    yield harness
+    harness.close()
+
+
+@pytest.fixture(scope="module")
+def paying(office):
+    harness = Harness(office.harness.engine, bank=ScriptedBank(submit=[SETTLED]))
+    yield harness
+    harness.close()
+
+
+def read(browser, what, shop, id_):
+    """Return a page's badge, headline and timeline; its list must show the same state."""
+    response = browser.get(f"/{what}", params={"shop": shop, "id": id_})
+    assert response.status_code == 200
+    for_staff = response.text.partition("<details")[0]
+    assert INTERNAL.findall(re.sub(r"<[^>]*>", " ", for_staff)) == []
+    badge = re.search(r'<h1>.*?<span class="badge[^>]*>([^<]*)', response.text)[1]
+    assert (
+        re.search(
+            rf'>{id_}</a>.*?<span class="badge[^>]*>([^<]*)', browser.get(f"/{what}s?shop={shop}").text
+        )[1]
+        == badge
+    )
+    [row] = (one for one in download(browser, f"/{what}s.csv?shop={shop}") if one[f"{what}_id"] == id_)
+    assert row in download(browser, f"/{what}s.csv?shop={shop}&state={row['state']}")
+    headline, _, rest = text_of(response).partition(f"{id_} {badge} ")[2].partition(" Timeline ")
+    return (
+        badge,
+        headline,
+        re.sub(r" ?\d{4}-\d\d-\d\d \d\d:\d\d:\d\d ", "|", rest.partition(" Details ")[0]) + "|",
+    )
+
+
+def an_order(harness, *, paid=True):
+    shop, order = harness.a_shop(), order_data(splits={"s-1": 123_450}, currency="EUR")
+    harness.send_orders(order_paid(shop, order))
+    if paid:
+        harness.send_bank_events(bank_credited(credit_data(order)))
+    return shop, order
+
+
+def test_an_unpaid_order_never_reads_as_paid(ada, paying):
+    shop, order = an_order(paying, paid=False)
+    paying.send_bank_events(bank_credited(credit_data(order, amount=100, statement_line="short")))
+    badge, headline, timeline = read(ada, "order", shop, order["order_id"])
+    assert badge == "Awaiting funds"
+    assert headline.startswith("1,234.50 EUR is expected for s-1 and waits because")
+    assert "|Order announced 1,234.50 EUR|" in timeline
+    assert "|Credit short of bank sim 1.00 EUR (not matched to this order)|" in timeline
+    assert "received" not in ada.read(f"/order?shop={shop}&id={order['order_id']}").lower()
+
+
+def test_an_order_is_refunded_only_once_the_buyer_has_the_money(ada, paying, rejecting):
+    shop, order = an_order(rejecting)
+    rejecting.send_buyer_requests(refund_requested(shop, order, {"s-1": 123_450}, refund_id="r-1"))
+    badge, headline, timeline = read(ada, "order", shop, order["order_id"])
+    assert badge == "Refund failed"
+    assert headline.startswith(
+        "1,234.50 EUR could not be refunded to the buyer (AC04: the account is closed)."
+    )
+    assert "|Refund r-1 requested 1,234.50 EUR|" in timeline
+    assert "|Refund r-1 failed 1,234.50 EUR (AC04: the account is closed)|" in timeline
+    assert "Due for" not in timeline
+
+    shop, order = an_order(paying, paid=False)
+    paying.send_buyer_requests(refund_requested(shop, order, {"s-1": 123_450}))
+    assert read(ada, "order", shop, order["order_id"])[0] == "Refund under way"
+    paying.send_bank_events(bank_credited(credit_data(order)))
+    paying.fire_timers()
+    assert read(ada, "order", shop, order["order_id"])[:2] == (
+        "Refunded",
+        "1,234.50 EUR was refunded to the buyer.",
+    )
+
+
+def test_rejected_requests_and_a_cancelled_order_read_as_such(ada, paying):
+    shop, order = an_order(paying, paid=False)
+    paying.send_buyer_requests(order_cancelled(shop, order))
+    paying.send_buyer_requests(dispute_opened(shop, order, dispute_id="d-1"))
+    paying.send_buyer_requests(refund_requested(shop, order, {"s-1": 5}, refund_id="r-1"))
+    badge, _, timeline = read(ada, "order", shop, order["order_id"])
+    assert badge == "Cancelled"
+    assert re.findall(r"(Dispute d-1|Refund r-1) (\w+)", timeline) == [
+        ("Dispute d-1", "rejected"),
+        ("Refund r-1", "rejected"),
+    ]
+
+
+def test_a_charged_back_order_is_not_shown_as_released(ada, paying):
+    shop = paying.a_shop()
+    order = paying.released_order(shop, splits={"s-1": 5_000}, currency="EUR")
+    paying.send_bank_events(bank_debited(debit_data(order)))
+    badge, headline, _ = read(ada, "order", shop, order["order_id"])
+    assert badge == "Charged back"
+    assert headline.startswith("50.00 EUR was charged back and 50.00 EUR was clawed back after release")
+
+
+def test_a_card_refund_awaits_the_provider_and_the_journal_names_its_order(ada, paying):
+    shop = CardShop(paying, currency="EUR")
+    order = shop.order(10_000)
+    shop.settle(line("payment", order))
+    paying.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 10_000}))
+    assert read(ada, "order", shop.id, order["order_id"])[:2] == (
+        "Refund under way",
+        "100.00 EUR is to be refunded to the buyer.",
+    )
+    assert [row["state"] for row in download(ada, f"/refunds.csv?shop={shop.id}")] == ["with_provider"]
+    shop.settle(line("refund", order, -10_000))
+    assert read(ada, "order", shop.id, order["order_id"])[:2] == (
+        "Refunded",
+        "100.00 EUR was refunded to the buyer.",
+    )
+    journal = download(ada, f"/reports/journal.csv?shop={shop.id}")
+    assert {row["kind"] for row in journal if row["order_id"] != order["order_id"]} == {
+        "settlement_received",
+        "settlement_debited",
+    }
+
+
+def test_a_failed_payout_is_explained_at_the_step_that_failed(ada, rejecting):
+    shop = rejecting.a_shop()
+    platform = rejecting.platform(shop)
+    seller = rejecting.a_seller(platform, available=5_000)
+    rejecting.seller_withdraws(platform.withdraws(seller, 5_000, withdrawal_id="w-1"))
+    badge, headline, timeline = read(ada, "withdrawal", shop, "w-1")
+    assert badge == "Failed"
+    assert headline.endswith("the transfer failed (AC04: the account is closed).")
+    assert "|Transfer sent to the bank|" in timeline
+    assert "|Transfer failed (AC04: the account is closed)|" in timeline
+    assert "has failed (AC04: the account is closed)" in ada.read(f"/seller?shop={shop}&id={seller}")
+
+
+def test_a_withdrawal_in_review_is_not_withdrawn(ada):
+    assert read(ada, "withdrawal", "lantern", "w-90")[0] == "In review"
+    statement = ada.read("/seller/statement?shop=lantern&id=s-1&from=2020-01-01")
+    assert "Withdrawal In review w-90" in statement
+    assert "Withdrawal Paid w-5" in statement
+
+
+def test_a_suspended_shops_seller_cannot_request_a_withdrawal(ada, paying):
+    shop = paying.a_shop()
+    page = f"/seller?shop={shop}&id={paying.a_seller(paying.platform(shop), available=5_000)}"
+    assert "waits for the seller to request it" in ada.read(page)
+    paying.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :shop", shop=shop)
+    assert "waits for the seller to request it" not in ada.read(page)
+    assert "The shop is suspended." in ada.read(page)
+
+
+def test_an_order_does_not_show_the_actions_on_a_seller_with_the_same_id(ada, paying):
+    shop = paying.a_shop()
+    paying.released_order(shop, order_id="1001", splits={"1001": 5_000}, currency="EUR")
+    ada.run(f"/actions/freeze?shop={shop}&seller=1001", why="Checks", reason="review")
+    assert "Seller frozen" in ada.read(f"/seller?shop={shop}&id=1001")
+    _, headline, timeline = read(ada, "order", shop, "1001")
+    assert headline == "50.00 EUR was released to 1001. A seller is frozen, and cannot be paid out."
+    assert "frozen" not in timeline
