@@ -46,10 +46,13 @@ def find_changed_lines(connection: Connection, events: Iterable[tuple[Envelope, 
         gross_minor, fee_minor = (0, -line.net) if line.kind is LineKind.FEE else (line.gross, line.fee)
         if row is None:
             yield f"settlement line {name} is missing"
-        elif (row.kind, row.gross_minor, row.fee_minor) != (line.kind, gross_minor, fee_minor) or (
-            (row.is_for_shop or row.order_reference != line.reference)
-            and not connection.scalar(text(_RESOLVED), {"subject": name})
-        ):
+            continue
+        # Operators may name the line's order, and the kind of a line that was reported as `other`.
+        is_changed = (row.gross_minor, row.fee_minor) != (gross_minor, fee_minor) or (
+            row.kind != line.kind and line.kind is not LineKind.OTHER
+        )
+        is_decided = row.is_for_shop or (row.order_reference, row.kind) != (line.reference, line.kind)
+        if is_changed or (is_decided and not connection.scalar(text(_RESOLVED), {"subject": name})):
             yield f"settlement line {name} differs from its signed event"
 
 

@@ -166,7 +166,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "operator_actions": {"i": _all_but("operator_actions", "xact")},
         "safeguard_changes": {"i": ("table_name", "row_key", "after")},
         "settlements": {"u": _SETTLEMENT_MATCH},
-        "settlement_lines": {"u": ("order_reference", "is_for_shop")},
+        "settlement_lines": {"u": ("order_reference", "is_for_shop", "kind")},
         "holdfast_keys": {"r": _PUBLIC_KEYS, "u": ("not_after",)},
         **_FOR_OPERATORS,
     },

@@ -11,6 +11,7 @@ _KEY: Final = key_id(
     *("s.net_minor", "s.line_count", "s.digest"),
 )
 _LINE_KEY: Final = derived_id("'line' || chr(58) || l.line_id", "l.settlement_key")
+_PAID_BY_SHOP: Final = derived_id("'paid_by_shop'", "s.settlement_key")
 
 _PAYS: Final = "(bank_id, currency, booked_as) = (s.bank_id, s.currency, 'settlement')"
 
@@ -37,6 +38,11 @@ _SETTLEMENTS_ADD_UP = f"""
                  AND (first.entry_id, first.provider, first.currency) = (s.entry_id, s.provider, s.currency)
                  AND EXISTS (SELECT FROM operator_actions WHERE action = 'settlement_matched'
                              AND subject = first.provider || '/' || first.settlement_id)
+               UNION ALL
+               -- Operators had the shop pay it.
+               SELECT CAST(details ->> 'amount' AS bigint) FROM operator_actions
+               WHERE (action, subject) = ('settlement_paid_by_shop', s.provider || '/' || s.settlement_id)
+                 AND s.entry_id = {_PAID_BY_SHOP}
            ) AS broken
     FROM settlements AS s
     CROSS JOIN LATERAL (

@@ -1,9 +1,11 @@
 """Operators' commands for card payments: `holdfast provider` and `holdfast shop deposit`."""
 
+from collections.abc import Sequence
 from dataclasses import asdict, replace
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 from pydantic import AfterValidator
+from sqlalchemy import Row
 
 from accounting.actions import fields
 from accounting.actions.command import Command
@@ -13,19 +15,33 @@ from accounting.actions.fields import Argument, Option
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
+from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from banks.iso20022.ibans import check_iban
-from ledger.ids import ShopId
-from ledger.postings import PostingKind
+from ledger.accounts import NO_SELLER, AccountKind
+from ledger.ids import OrderId, ShopId, derive_id
+from ledger.postings import Posting, PostingKind
 from ledger.references import comparable
-from ledger.states import LineState
-from schemas.provider_settled import LineKind, ReportFormat
-from workers.payment.settlements import store
+from schemas.provider_settled import SIGN_OF_KIND, LineKind, ReportFormat
+from workers.payment.settlements import review_store, store
 from workers.payment.settlements.booking import book_entry, book_match
-from workers.payment.settlements.decisions import BankEntry, SettlementMatch, ways_to_pay
+from workers.payment.settlements.cover import Cover
+from workers.payment.settlements.decisions import (
+    BankEntry,
+    Settlement,
+    SettlementMatch,
+    decide_lines,
+    ways_to_pay,
+)
 from workers.payment.settlements.handlers import request_booking, resume_settlements
 
 # The first revision whose workers know card payments.
 _CARDS_SINCE: Final = "0072"
+# The first revision whose audit accepts a line's new kind, and a settlement that the shop has paid.
+_REVIEW_SINCE: Final = "0078"
+# Each line is an action that the approver is shown.
+_MAX_LINES_AT_ONCE: Final = 10_000
+_RESOLVED: Final = "settlement_line_resolved"
+_UNLIMITED_MINOR: Final = 1 << 100
 
 _ProviderArgument = Annotated[
     str, AfterValidator(fields.check_owner_id), Argument("NAME", "The provider's name, as orders give it.")
@@ -107,7 +123,8 @@ class MatchSettlement(Command):
     """
     Match a provider's settlement report to its bank statement entry by hand. Needs two operators.
 
-    Omit ENTRY if the provider has paid nothing because negative settlements offset this one exactly.
+    Omit ENTRY if the provider has paid nothing because negative settlements offset this one exactly. Use
+    --from-shop if its payout failed or went to another account.
     """
 
     policy = Policy("provider match", Approval.TWO, "matching a settlement")
@@ -117,7 +134,14 @@ class MatchSettlement(Command):
     line: Annotated[
         fields.ExternalId | None, Argument("ENTRY", "The statement entry, as `suspense list` shows it.")
     ] = None
+    from_shop: Annotated[
+        bool, Option("--from-shop", help="Pay the settlement from the shop's platform balance.")
+    ] = False
     why: fields.RequiredWhyOption
+
+    def check(self) -> None:
+        if self.from_shop and self.line is not None:
+            raise BadUsage("give ENTRY or --from-shop, not both")
 
     def execute(self, context: Context) -> Result:
         provider, wanted = _require_provider(context, self.name), (self.name, self.settlement)
@@ -131,6 +155,8 @@ class MatchSettlement(Command):
             raise CommandFailed(
                 f"settlement {self.settlement} waits for no bank entry: see `holdfast provider settlements`"
             )
+        if self.from_shop:
+            return _pay_from_shop(context, one)
         entry = None if self.line is None else _lock_entry(context, one.bank_id, self.line, provider.shop_id)
         amount_minor, currency = (entry.amount_minor, entry.currency) if entry else (0, one.currency)
         paid = ways_to_pay(one, waiting).get(amount_minor)
@@ -153,60 +179,162 @@ class MatchSettlement(Command):
         return Result(details_with_amount, f"{amount} of {self.line} pays settlement {self.settlement}")
 
 
+def _pay_from_shop(context: Context, settlement: Settlement) -> Result:
+    """Move a locked settlement's amount from its shop's platform balance to `clearing`."""
+    context.require_finalized(_REVIEW_SINCE, "expect a bank entry for each settlement")
+    shop_id, currency, net_minor = settlement.shop_id, settlement.currency, settlement.net_minor
+    amount = money(net_minor, currency)
+    if net_minor <= 0:
+        raise CommandFailed(f"the settlement is {amount}: the shop can pay only a positive one")
+    lock_platform_balance(context.connection, shop_id, currency)
+    payable_minor = find_platform_balance(context.connection, shop_id, currency).payable_minor(
+        AccountKind.FEES
+    )
+    if payable_minor < net_minor:
+        raise CommandFailed(
+            f"the settlement is {amount}, but the platform balance of {shop_id} has"
+            f" {money(payable_minor, currency)}: book the rest with `holdfast shop deposit`"
+        )
+    cause_id = derive_id("paid_by_shop", settlement.settlement_key)
+    review_store.mark_paid_by_shop(context.connection, settlement.settlement_key, cause_id, now=context.now)
+    context.work.post([Posting(PostingKind.PROVIDER_FEE, cause_id, shop_id, NO_SELLER, currency, net_minor)])
+    request_booking(context.work, [settlement.settlement_key])
+    details = {"shop": shop_id, "amount": net_minor, "currency": currency}
+    context.record("settlement_paid_by_shop", f"{settlement.provider}/{settlement.settlement_id}", details)
+    return Result(details, f"{amount} of shop {shop_id} pays settlement {settlement.settlement_id}")
+
+
 class ResolveLine(Command):
     """
-    Book a line of a provider's settlement report that could not be matched. Needs two operators.
+    Book lines of a provider's settlement report that could not be matched. Needs two operators.
 
-    With --order, the line is applied to that order; the amounts must still match. With --to-shop, its amount
-    is added to or deducted from the shop's fee balance.
+    With --order, the line is applied to that order, and refused if it does not fit. With --to-shop, its
+    amount is added to or deducted from the shop's platform balance. --all --to-shop does that for each of the
+    settlement's lines in review, except those that name one of the shop's orders.
     """
 
     policy = Policy("provider resolve", Approval.TWO, "resolving a settlement's line")
 
     name: _ProviderArgument
     settlement: _SettlementArgument
-    line: Annotated[fields.Text, Argument("LINE", "The line's id, as `provider lines` shows it.")]
+    line: Annotated[fields.Text | None, Argument("LINE", "The line's id, as `provider lines` shows it.")] = (
+        None
+    )
     order: Annotated[fields.Order | None, Option(help="The order to which the line belongs.")] = None
     to_shop: Annotated[bool, Option("--to-shop", help="Book the line as the shop's own gain or cost.")] = (
         False
     )
+    all: Annotated[bool, Option("--all", help="All of the settlement's lines, instead of LINE.")] = False
+    kind: Annotated[LineKind | None, Option(help="What a line of kind other is to its order.")] = None
+    partial: Annotated[bool, Option("--partial", help="The line pays only a part of the order.")] = False
     why: fields.RequiredWhyOption
 
     def check(self) -> None:
         if (self.order is not None) == self.to_shop:
             raise BadUsage("give --order ORDER or --to-shop")
+        if (self.line is not None) == self.all:
+            raise BadUsage("give LINE or --all")
+        if self.all and not self.to_shop:
+            raise BadUsage("--all needs --to-shop: assign lines to orders one by one")
+        if self.to_shop and (self.kind is not None or self.partial):
+            raise BadUsage("--kind and --partial need --order")
+        if self.kind is not None and self.kind not in SIGN_OF_KIND:
+            raise BadUsage(f"--kind must be one of {', '.join(SIGN_OF_KIND)}")
 
     def execute(self, context: Context) -> Result:
-        provider = _require_provider(context, self.name)
-        line = store.find_line(context.connection, self.name, self.settlement, self.line)
-        if line is not None:
-            store.lock_clearing(context.connection, provider.shop_id, line.currency)
-            line = store.find_line(context.connection, self.name, self.settlement, self.line)
-        if line is None or line.state != LineState.REVIEW or line.is_for_shop:
-            raise CommandFailed(f"line {self.line} is not in manual review: see `holdfast provider lines`")
-        reference = None
-        if self.order is not None:
-            if line.kind == LineKind.OTHER:
-                raise CommandFailed(
-                    f"line {self.line} is of kind other, which concerns no order: use --to-shop"
-                )
-            reference = store.find_reference(context.connection, provider, self.order, line.currency)
-            if reference is None:
-                raise CommandFailed(
-                    f"shop {provider.shop_id} has no {line.currency} order {self.order} at {self.name}"
-                )
-            if line.kind == LineKind.REFUND and reference == line.order_reference:
-                raise CommandFailed(
-                    f"line {self.line} already names order {self.order}: use --to-shop, or have the shop send"
-                    " the matching `refund.requested`"
-                )
-        store.redirect_line(context.connection, line.line_key, reference)
-        request_booking(context.work, [line.settlement_key])
-        details = {"order": self.order, "amount": line.gross_minor, "currency": line.currency}
-        subject = f"{self.name}/{self.settlement}/{self.line}"
-        context.record("settlement_line_resolved", subject, details | {"reference": line.order_reference})
+        connection, provider = context.connection, _require_provider(context, self.name)
+        lines: Sequence[Row[Any]] = ()
+        settlement = review_store.find_matched(connection, self.name, self.settlement)
+        if settlement is not None:
+            store.lock_clearing(connection, provider.shop_id, settlement.currency)
+            if review_store.find_matched(connection, self.name, self.settlement) == settlement:
+                lines = review_store.find_in_review(connection, settlement.settlement_key, self.line)
+        if settlement is None or not lines:
+            what = f"line {self.line} is not" if self.line else f"no line of {self.settlement} is"
+            raise CommandFailed(f"{what} in manual review: see `holdfast provider lines`")
+        request_booking(context.work, [settlement.settlement_key])
+        if self.all:
+            return self._assign_all(context, provider.shop_id, lines, settlement.currency)
+        [line], currency = lines, settlement.currency
+        details = {"order": self.order, "amount": line.gross_minor, "currency": currency}
+        if self.order is None:
+            review_store.assign_to_shop(connection, [line.line_key])
+        else:
+            details["kind"] = self._assign_to_order(context, provider, self.order, line, currency).value
+        context.record(_RESOLVED, self._subject(line), details | {"reference": line.order_reference})
         to = f"shop {provider.shop_id}" if self.to_shop else f"order {self.order}"
-        return Result(details, f"{money(line.gross_minor, line.currency)} of {self.line} is assigned to {to}")
+        return Result(details, f"{money(line.gross_minor, currency)} of {self.line} is assigned to {to}")
+
+    def _subject(self, line: Row[Any]) -> str:
+        return f"{self.name}/{self.settlement}/{line.line_id}"
+
+    def _assign_all(
+        self, context: Context, shop_id: ShopId, found: Sequence[Row[Any]], currency: str
+    ) -> Result:
+        # A line that names an order is a buyer's or a seller's money until operators decide otherwise.
+        lines = [line for line in found if line.order_id is None][:_MAX_LINES_AT_ONCE]
+        if not lines:
+            raise CommandFailed(
+                f"each line in review names an order, such as {found[0].order_id}: resolve them one by one"
+            )
+        review_store.assign_to_shop(context.connection, [line.line_key for line in lines])
+        each = {"order": None, "currency": currency}
+        context.record_each(
+            _RESOLVED,
+            [
+                (self._subject(line), each | {"amount": line.gross_minor, "reference": line.order_reference})
+                for line in lines
+            ],
+        )
+        gained_minor = sum(max(0, line.gross_minor) for line in lines)
+        cost_minor, left = -sum(min(0, line.gross_minor) for line in lines), len(found) - len(lines)
+        return Result(
+            {"lines": len(lines), "left": left, "amount": gained_minor - cost_minor, "currency": currency},
+            f"shop {shop_id} gains {money(gained_minor, currency)} and bears {money(cost_minor, currency)};"
+            f" lines assigned: {len(lines)}, still in review: {left}",
+        )
+
+    def _assign_to_order(
+        self, context: Context, provider: store.Provider, order_id: OrderId, line: Row[Any], currency: str
+    ) -> LineKind:
+        connection, kind = context.connection, self._kind_of(context, line)
+        order = review_store.find_order(connection, provider, order_id, currency)
+        if order is None:
+            raise CommandFailed(f"shop {provider.shop_id} has no {currency} order {order_id} at {self.name}")
+        review_store.assign_to_order(connection, line.line_key, order.provider_reference, kind)
+        # Ask the rules that will book it. A refusal rolls the assignment back.
+        lines = store.find_open_lines(connection, provider.shop_id, currency, for_lines=[line.line_key])
+        orders = store.find_orders(connection, {one.payment_id for one in lines if one.payment_id})
+        plan = decide_lines(lines, orders, Cover(_UNLIMITED_MINOR, _UNLIMITED_MINOR, _UNLIMITED_MINOR))
+        if any(one.line_key == line.line_key for one in plan.to_waiting):
+            return kind
+        is_changed = (order.provider_reference, kind) != (line.order_reference, line.kind)
+        is_part = (
+            kind is LineKind.PAYMENT and not order.credited_minor and line.gross_minor < order.amount_minor
+        )
+        if is_part and is_changed and self.partial:
+            return kind
+        fits = "does not fit order" if is_changed else "already names order"
+        advice = "add --partial if other lines pay the rest" if is_part and is_changed else "use --to-shop"
+        raise CommandFailed(
+            f"line {self.line}, a {kind} of {money(line.gross_minor, currency)}, {fits} {order_id} of"
+            f" {money(order.amount_minor, currency)}, which has {money(order.credited_minor, currency)}."
+            f" Name another order, or {advice}"
+        )
+
+    def _kind_of(self, context: Context, line: Row[Any]) -> LineKind:
+        if line.kind != LineKind.OTHER:
+            if self.kind not in {None, line.kind}:
+                raise CommandFailed(f"line {self.line} is a {line.kind}: --kind is for lines of kind other")
+            return LineKind(line.kind)
+        possible = [kind for kind, sign in SIGN_OF_KIND.items() if sign * line.gross_minor > 0]
+        if self.kind is None or self.kind not in possible:
+            raise CommandFailed(
+                f"line {self.line} is of kind other: add --kind with one of {', '.join(possible)},"
+                " or use --to-shop"
+            )
+        context.require_finalized(_REVIEW_SINCE, "do not support --kind")
+        return self.kind
 
 
 class BookDeposit(Command):
@@ -222,17 +350,37 @@ class BookDeposit(Command):
     bank: fields.BankArgument
     line: fields.LineArgument
     shop: fields.ShopOption
+    from_provider: Annotated[
+        bool,
+        Option(
+            "--from-provider", help="Accept a provider's credit that no report covers: an instant payout."
+        ),
+    ] = False
 
     def execute(self, context: Context) -> Result:
         context.require_finalized(_CARDS_SINCE, "do not support deposits")
         context.require_shop(self.shop)
         entry = _lock_entry(context, self.bank, self.line, self.shop)
         if provider := store.find_paying_provider(context.connection, entry.entry_id):
-            raise CommandFailed(f"credit {self.line} is from provider {provider}: it is buyers' money")
+            self._require_no_settlement(context, provider, entry)
         kinds = (PostingKind.DEPOSIT_RECEIVED, PostingKind.DEPOSIT_RETURNED)
         book_entry(context.work, entry, self.shop, "deposit", kinds)
         resume_settlements(context.work, with_lines=True)
         details = {"shop": self.shop, "amount": entry.amount_minor, "currency": entry.currency}
-        context.record("deposit_booked", f"{self.bank}/{self.line}", details | {"line_id": entry.entry_id})
+        source: dict[str, object] = {"line_id": entry.entry_id} | ({"provider": provider} if provider else {})
+        context.record("deposit_booked", f"{self.bank}/{self.line}", details | source)
         amount = money(entry.amount_minor, entry.currency)
         return Result(details, f"{amount} of {self.line} is booked to the platform balance of {self.shop}")
+
+    def _require_no_settlement(self, context: Context, provider: str, entry: BankEntry) -> None:
+        refusal = f"credit {self.line} is from provider {provider}"
+        waiting = store.find_waiting(context.connection, entry.currency)
+        for one in waiting:
+            if entry.amount_minor in ways_to_pay(one, waiting):
+                raise CommandFailed(
+                    f"{refusal}, and may pay settlement {one.settlement_id}: use `holdfast provider match`"
+                )
+        if not self.from_provider:
+            raise CommandFailed(
+                f"{refusal}: it is buyers' money. Deliver its report, or add --from-provider if it has none"
+            )

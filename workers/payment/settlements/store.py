@@ -15,7 +15,7 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.lookups import filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables import card_movements, providers, settlement_lines, settlements
-from ledger.ids import OrderId, ShopId
+from ledger.ids import ShopId
 from ledger.states import LineState
 from schemas.provider_settled import LineKind
 from workers.escrow.holds.release_conditions_store import COULD_TAKE, IS_OPEN_REVERSAL
@@ -511,18 +511,6 @@ def find_refund_headers(connection: Connection, refund_keys: Collection[UUID]) -
 # --- operators' decisions -------------------------------------------------------------------------
 
 
-def find_line(connection: Connection, provider: str, settlement_id: str, line_id: str) -> Row[Any] | None:
-    """Return a line of a matched settlement; None if there is no such line or the settlement is unmatched."""
-    return connection.execute(
-        text("""
-            SELECT l.*, s.currency FROM settlements AS s JOIN settlement_lines AS l USING (settlement_key)
-            WHERE (s.provider, s.settlement_id, l.line_id) = (:provider, :settlement, :line)
-              AND s.counted_at IS NOT NULL
-        """),
-        {"provider": provider, "settlement": settlement_id, "line": line_id},
-    ).one_or_none()
-
-
 def has_open_refund_line(connection: Connection, payment_id: UUID) -> bool:
     """Return whether a current (not superseded) settlement report has an unbooked refund for this order."""
     query = f"""
@@ -534,23 +522,3 @@ def has_open_refund_line(connection: Connection, payment_id: UUID) -> bool:
               AND NOT l.is_for_shop AND NOT {IS_REPLACED})
     """
     return bool(connection.scalar(text(query), {"payment": payment_id}))
-
-
-def find_reference(
-    connection: Connection, provider: Provider, order_id: OrderId, currency: str
-) -> str | None:
-    """Return the `provider_reference` of an accepted order of this provider and currency."""
-    return connection.execute(
-        text("""
-            SELECT provider_reference FROM payments
-            WHERE (shop_id, order_id, provider, currency) = (:shop, :order, :provider, :currency)
-              AND state = 'received'
-        """),
-        {"shop": provider.shop_id, "order": order_id, "provider": provider.provider, "currency": currency},
-    ).scalar_one_or_none()
-
-
-def redirect_line(connection: Connection, line_key: UUID, order_reference: str | None) -> None:
-    """Assign a settlement line to the order with this reference, or to the shop if the reference is None."""
-    decided = {"is_for_shop": True} if order_reference is None else {"order_reference": order_reference}
-    connection.execute(update(settlement_lines).filter_by(line_key=line_key).values(decided))

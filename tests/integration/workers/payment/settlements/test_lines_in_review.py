@@ -2,12 +2,14 @@
 
 import pytest
 
+from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
 from infra.postgres.roles import grant_roles
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
 from tests.integration.workers.query.test_queries import _ask, _tools
 from tests.workflow_support.cards import CardShop, line
-from workers.payment.settlements.commands import ResolveLine
+from tests.workflow_support.events import an_event
+from workers.payment.settlements.commands import BookDeposit, MatchSettlement, ResolveLine
 from workers.query.orders import find_order_ids
 from workers.query.settlements import find_open_lines
 
@@ -119,3 +121,104 @@ def test_the_shop_and_operators_are_told_why_a_card_order_waits(shop, payment, o
     assert listed == [order["order_id"]]
     [own] = [one for one in open_lines(shop) if one["reference"] == order["provider_reference"]]
     assert own["why"] == (why if why.startswith("provider") else "suspense")
+
+
+def test_one_command_gives_the_shop_all_lines_that_name_no_order(shop):
+    paid, short, elsewhere = shop.order(), shop.order(), earlier_refund(1)
+    settle(shop, elsewhere, line("payment", shop.order()))
+    strays = [earlier_refund(500, fee=15) for _ in range(6)]
+    strays += [line("payment", gross=2_500, fee=50, reference="sold-before"), line("other", gross=-40)]
+    resolve = settle(shop, line("payment", paid), line("payment", short, 9_000), *strays)
+    assert resolve(all=True, to_shop=True).text.endswith("lines assigned: 8, still in review: 1")
+    assert (shop.credited(paid), shop.surplus()) == ([10_000], 0)
+    assert shop.balances()["fees"] == 1_000 + sum(one["net"] for one in strays)
+    assert sorted(one["cause"] for one in open_lines(shop)) == [
+        "no order has this reference",
+        f"order {short['order_id']}: the amount does not fit",
+    ]
+    with pytest.raises(CommandFailed, match=f"names an order, such as {short['order_id']}"):
+        resolve(all=True, to_shop=True)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"to_shop": True},
+        {"line": "l", "all": True, "to_shop": True},
+        {"all": True, "order": "o"},
+        {"line": "l", "to_shop": True, "kind": "refund"},
+        {"line": "l", "order": "o", "kind": "reserve"},
+    ],
+)
+def test_options_that_contradict_each_other_are_refused(options):
+    with pytest.raises(BadUsage):
+        ResolveLine(name="psp", settlement="po", why="x", **options)
+
+
+@pytest.mark.parametrize(
+    ("kind", "gross", "is_paid", "reason"),
+    [
+        ("payment", 9_000, False, "does not fit order .* --partial"),
+        ("payment", 10_000, True, "does not fit order"),
+        ("chargeback_reversal", 500, True, "does not fit order"),
+        ("other", 10_000, False, "add --kind with one of payment, chargeback_reversal, refund_reversal"),
+    ],
+)
+def test_a_line_that_does_not_fit_its_order_is_refused_and_unchanged(shop, kind, gross, is_paid, reason):
+    order, stray = shop.order(), line(kind, gross=gross, reference="typo")
+    resolve = settle(shop, stray, *([line("payment", order)] if is_paid else []))
+    before = open_lines(shop), shop.balances()
+    with pytest.raises(CommandFailed, match=reason):
+        resolve(stray, order=order["order_id"])
+    shop.scan()
+    assert (open_lines(shop), shop.balances()) == before
+
+
+def test_a_converted_payment_funds_an_order_sent_again_in_the_payouts_currency(shop):
+    foreign = shop.order(currency="CNY")
+    converted = line("other", foreign, 1_300, fee=40)
+    resolve = settle(shop, converted)
+    assert [one["cause"] for one in open_lines(shop)] == [f"order {foreign['order_id']} is in CNY"]
+    cancelled = an_event(f"/shops/{shop.id}", "order.cancelled", {"order_id": foreign["order_id"]})
+    assert "order.closed" in [one.type for one in shop.harness.send_buyer_requests(cancelled)]
+    again = shop.order(1_300)
+    resolve(converted, order=again["order_id"], kind="payment")
+    assert (shop.credited(again), shop.balances()["fees"], shop.surplus()) == ([1_300], 960, 0)
+
+
+def test_a_failed_payout_that_returns_in_the_next_report_funds_its_orders(shop):
+    first, second = shop.order(), shop.order()
+    failed = shop.report(line("payment", first, fee=200))
+    pay = MatchSettlement(name=shop.provider, settlement=failed, from_shop=True, why="the payout failed")
+    resolve = settle(shop, line("other", gross=9_800), line("payment", second))
+    with pytest.raises(CommandFailed, match="platform balance"):
+        shop.command(pay)
+    resolve(all=True, to_shop=True)
+    shop.command(pay)
+    assert (shop.balances(), shop.surplus()) == ({"bank_cash": -20_800, "held": 20_000, "fees": 800}, 0)
+    with pytest.raises(CommandFailed, match="waits for no bank entry"):
+        shop.command(pay)
+
+
+def test_an_instant_payout_covers_the_line_that_deducts_it(new_shop):
+    payer = "GB33BUKB20201555555555"
+    shop = new_shop(payer=payer)
+    order, credit = shop.order(), shop.entry(6_000, counter_account=payer)
+    deposit = {"bank": "sim", "line": credit, "shop": shop.id}
+    resolve = settle(shop, line("payment", order), line("other", gross=-6_000))
+    assert shop.why(order) == "provider_deduction"
+    with pytest.raises(CommandFailed, match="buyers' money"):
+        shop.command(BookDeposit(**deposit))
+    shop.command(BookDeposit(**deposit, from_provider=True))
+    resolve(all=True, to_shop=True)
+    assert (shop.balances(), shop.surplus()) == ({"bank_cash": -10_000, "held": 10_000}, 0)
+
+
+def test_a_credit_that_may_pay_a_settlement_is_never_a_deposit(new_shop):
+    payer = "GB94BARC10201530093459"
+    shop = new_shop(payer=payer)
+    for _ in range(2):
+        shop.report(line("payment", shop.order()))
+    credit = shop.entry(10_000, counter_account=payer)
+    with pytest.raises(CommandFailed, match="may pay settlement"):
+        shop.command(BookDeposit(bank="sim", line=credit, shop=shop.id, from_provider=True))

@@ -1,0 +1,78 @@
+"""SQL for operators' decisions on providers' settlements and their lines."""
+
+from collections.abc import Collection, Sequence
+from datetime import datetime
+from typing import Any, Final
+from uuid import UUID
+
+from sqlalchemy import Connection, Row, text, update
+
+from infra.postgres.arrays import uuid_array
+from infra.postgres.tables import settlement_lines, settlements
+from ledger.ids import OrderId
+from schemas.provider_settled import LineKind
+from workers.payment.settlements.store import Provider
+
+_IN_REVIEW: Final = """
+    SELECT l.*, (
+        SELECT order_id FROM payments AS p
+        WHERE (p.provider, p.provider_reference) = (l.provider, l.order_reference) AND p.state = 'received'
+    ) AS order_id
+    FROM settlement_lines AS l
+    WHERE l.settlement_key = :settlement AND l.state = 'review' AND NOT l.is_for_shop
+      AND l.line_id = coalesce(:line, l.line_id)
+    ORDER BY l.line_id
+"""
+
+
+def find_matched(connection: Connection, provider: str, settlement_id: str) -> Row[Any] | None:
+    """Return the key and currency of a settlement; None unless it is matched to its bank entry."""
+    return connection.execute(
+        text("""
+            SELECT settlement_key, currency FROM settlements
+            WHERE (provider, settlement_id) = (:provider, :settlement) AND counted_at IS NOT NULL
+        """),
+        {"provider": provider, "settlement": settlement_id},
+    ).one_or_none()
+
+
+def find_in_review(connection: Connection, settlement_key: UUID, line_id: str | None) -> Sequence[Row[Any]]:
+    """Return one or all of a settlement's undecided lines, each with the order that it names, if any."""
+    return connection.execute(text(_IN_REVIEW), {"settlement": settlement_key, "line": line_id}).all()
+
+
+def find_order(
+    connection: Connection, provider: Provider, order_id: OrderId, currency: str
+) -> Row[Any] | None:
+    """Return the reference and amounts of an accepted order of this provider and currency."""
+    return connection.execute(
+        text("""
+            SELECT provider_reference, amount_minor,
+                   CASE WHEN funded_at IS NULL THEN 0 ELSE amount_minor - missing_minor END AS credited_minor
+            FROM payments
+            WHERE (shop_id, order_id, provider, currency) = (:shop, :order, :provider, :currency)
+              AND state = 'received'
+        """),
+        {"shop": provider.shop_id, "order": order_id, "provider": provider.provider, "currency": currency},
+    ).one_or_none()
+
+
+def assign_to_order(connection: Connection, line_key: UUID, order_reference: str, kind: LineKind) -> None:
+    changed = {"order_reference": order_reference, "kind": kind.value}
+    connection.execute(update(settlement_lines).filter_by(line_key=line_key).values(changed))
+
+
+def assign_to_shop(connection: Connection, line_keys: Collection[UUID]) -> None:
+    connection.execute(
+        text("""
+            UPDATE settlement_lines AS l SET is_for_shop = true
+            FROM unnest(CAST(:ids AS uuid[])) AS given(line_key) WHERE l.line_key = given.line_key
+        """),
+        {"ids": uuid_array(line_keys)},
+    )
+
+
+def mark_paid_by_shop(connection: Connection, settlement_key: UUID, cause_id: UUID, *, now: datetime) -> None:
+    """Mark a settlement as matched, with the cause of the shop's posting in place of a bank entry."""
+    changed = {"counted_at": now, "booked_at": now, "entry_id": cause_id}
+    connection.execute(update(settlements).filter_by(settlement_key=settlement_key).values(changed))
