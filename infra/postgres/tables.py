@@ -442,6 +442,8 @@ consumer_leases = Table(
     # Since when the lease has been held without a gap.
     _moment("acquired_at"),
     _moment("expires_at"),
+    # The process id and host, for operators; null if an earlier release holds the lease.
+    Column("holder", Text, nullable=True),
     # A failover must lose all leases rather than only the newest, and a renewal must not wait for a standby.
     prefixes=["UNLOGGED"],
 )
