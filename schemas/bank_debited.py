@@ -7,10 +7,18 @@ from pydantic import BeforeValidator, Field
 
 from schemas.bank_line import BankLine, DebitKind
 from schemas.fields import ExternalId, OneLine, given
+from schemas.handling import Asset, Blocks, Handling, ReplayKind
 
 
 class BankDebited(BankLine):
     TYPE: ClassVar[str] = "bank.debited"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="payment.bank",
+        answers=(),
+        reduces=(Asset.HOLD, Asset.BALANCE, Asset.REFUND),
+        blocks=(Blocks.DEBITED_ORDERS,),
+        replay=ReplayKind.DEBIT_OR_SETTLEMENT,
+    )
 
     reason: Annotated[OneLine, Len(1, 200)]
     kind: Annotated[DebitKind | None, Field(strict=False), BeforeValidator(given)] = None

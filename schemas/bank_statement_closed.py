@@ -6,6 +6,7 @@ from pydantic import BeforeValidator, Field
 
 from schemas.event_data import EventData
 from schemas.fields import CurrencyCode, Day, ExternalId, SignedMinor, given
+from schemas.handling import Handling, ReplayKind
 
 _Count = Annotated[int, Field(strict=True, ge=0, le=10**18)]
 
@@ -20,6 +21,9 @@ class BankStatementClosed(EventData):
     SUBJECT: ClassVar[str] = "statement_id"
     SCOPE: ClassVar[str | None] = None
     REJECTED: ClassVar[str | None] = None
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="payment.bank", answers=(), reduces=(), blocks=(), replay=ReplayKind.FACT
+    )
 
     account: ExternalId
     statement_id: ExternalId

@@ -9,6 +9,7 @@ from pydantic_core import PydanticCustomError
 
 from schemas.event_data import EventData, Strict
 from schemas.fields import MAX_SPLITS, AmountMinor, ExternalId, JsonArray, OneLine, given
+from schemas.handling import Asset, Blocks, Handling, ReplayKind
 
 
 class RefundPart(Strict):
@@ -28,6 +29,13 @@ class DisputeOpened(EventData):
     SCOPE: ClassVar[str | None] = "orders"
     SUBJECT: ClassVar[str] = "dispute_id"
     REJECTED: ClassVar[str | None] = "dispute.rejected"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="escrow.dispute",
+        answers=("dispute.accepted",),
+        reduces=(Asset.HOLD,),
+        blocks=(Blocks.ORDER, Blocks.DISPUTE),
+        replay=ReplayKind.DISPUTE_OR_REFUND,
+    )
 
     dispute_id: ExternalId
     order_id: ExternalId
@@ -47,6 +55,14 @@ class DisputeResolved(EventData):
     SCOPE: ClassVar[str | None] = "orders"
     SUBJECT: ClassVar[str] = "dispute_id"
     REJECTED: ClassVar[str | None] = "dispute.rejected"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="escrow.dispute",
+        answers=("dispute.accepted",),
+        # It refunds only holds that stay frozen until it is processed, so nothing can overtake it.
+        reduces=(),
+        blocks=(),
+        replay=ReplayKind.DISPUTE_OR_REFUND,
+    )
 
     dispute_id: ExternalId
     refunds: Annotated[tuple[RefundPart, ...], Len(0, MAX_SPLITS), JsonArray]
@@ -62,6 +78,13 @@ class RefundRequested(EventData):
     SCOPE: ClassVar[str | None] = "orders"
     SUBJECT: ClassVar[str] = "refund_id"
     REJECTED: ClassVar[str | None] = "refund.rejected"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="escrow.dispute",
+        answers=("refund.accepted",),
+        reduces=(Asset.HOLD, Asset.BALANCE),
+        blocks=(Blocks.ORDER, Blocks.REFUNDED_SELLERS),
+        replay=ReplayKind.DISPUTE_OR_REFUND,
+    )
 
     refund_id: ExternalId
     order_id: ExternalId

@@ -5,6 +5,8 @@ from typing import ClassVar, Final
 
 from pydantic import BaseModel, ConfigDict
 
+from schemas.handling import Handling
+
 # A shop's key of any scope is accepted.
 ANY_SCOPE: Final = "orders or sellers"
 
@@ -19,14 +21,15 @@ class EventData(Strict):
     """`data` of one type of inbound event.
 
     TYPE is the CloudEvents type, SCOPE the scope that a shop's key needs (None: sent by banks), SUBJECT the
-    field that a reply names, REJECTED the reply's type (None: there is no reply), and NO_CONTENT the fields
-    that may differ when the same event is resent.
+    field that a reply names, REJECTED the reply's type (None: there is no reply), HANDLING its queue and
+    ordering, and NO_CONTENT the fields that may differ when the same event is resent.
     """
 
     TYPE: ClassVar[str]
     SCOPE: ClassVar[str | None]
     SUBJECT: ClassVar[str]
     REJECTED: ClassVar[str | None]
+    HANDLING: ClassVar[Handling]
     NO_CONTENT: ClassVar[frozenset[str]] = frozenset({"sealed"})
 
     def content_hash(self) -> bytes:

@@ -1,7 +1,7 @@
 """
 The inbound event types, and the validation of an envelope's `data` against the model of its type.
 
-A new type is listed in `INBOUND`. CONTRIBUTING.md names the other places, such as its queue and its login.
+A type is declared by its model (see `schemas.handling`) and listed in `INBOUND`.
 """
 
 import hashlib
@@ -19,6 +19,7 @@ from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
 from schemas.envelope import MAX_EVENT_BYTES, AmbiguousData, OversizedData
 from schemas.event_data import EventData
 from schemas.fields import EXTERNAL_ID_PATTERN
+from schemas.handling import Asset
 from schemas.order_paid import OrderPaid
 from schemas.order_updates import OrderCancelled, OrderDelivered
 from schemas.provider_settled import ProviderSettled
@@ -34,30 +35,43 @@ from schemas.seller_enrolled import SellerEnrolled
 from schemas.seller_password_changed import SellerPasswordChanged
 from schemas.withdrawal_requested import WithdrawalRequested
 
-INBOUND: dict[str, type[EventData]] = {
-    model.TYPE: model
-    for model in (
-        OrderPaid,
-        BankCredited,
-        BankDebited,
-        BankStatementClosed,
-        ProviderSettled,
-        SellerEnrolled,
-        SellerPasswordChanged,
-        SellerDestinationRemoved,
-        WithdrawalRequested,
-        DisputeOpened,
-        DisputeResolved,
-        RefundRequested,
-        OrderDelivered,
-        OrderCancelled,
-        BalanceRequested,
-        StatementRequested,
-        OrderStatusRequested,
-        WithdrawalStatusRequested,
-        EventsRequested,
-    )
-}
+
+def by_type(*models: type[EventData]) -> dict[str, type[EventData]]:
+    """
+    Return models by their event type.
+
+    Raises:
+        TypeError: a model's declaration is incomplete. It may not inherit its type or its handling.
+    """
+    for model in models:
+        missing = [name for name in ("SCOPE", "SUBJECT", "REJECTED") if not hasattr(model, name)]
+        missing += [name for name in ("TYPE", "HANDLING") if name not in vars(model)]
+        if missing:
+            raise TypeError(f"{model.__name__} does not declare {', '.join(missing)}")
+    return {model.TYPE: model for model in models}
+
+
+INBOUND = by_type(
+    OrderPaid,
+    BankCredited,
+    BankDebited,
+    BankStatementClosed,
+    ProviderSettled,
+    SellerEnrolled,
+    SellerPasswordChanged,
+    SellerDestinationRemoved,
+    WithdrawalRequested,
+    DisputeOpened,
+    DisputeResolved,
+    RefundRequested,
+    OrderDelivered,
+    OrderCancelled,
+    BalanceRequested,
+    StatementRequested,
+    OrderStatusRequested,
+    WithdrawalStatusRequested,
+    EventsRequested,
+)
 
 _EXTERNAL_ID = re.compile(EXTERNAL_ID_PATTERN.removesuffix("$") + r"\Z")
 _MAX_DETAIL = 300
@@ -73,6 +87,17 @@ class InvalidData:
 
     detail: str
     subject_id: str | None
+
+
+def types_in(*queues: str) -> tuple[str, ...]:
+    """Return the event types that these queues receive."""
+    return tuple(type_ for type_, model in INBOUND.items() if model.HANDLING.queue in queues)
+
+
+def queues_that_reduce(*assets: Asset) -> tuple[str, ...]:
+    """Return the queues of the event types that can reduce any of these assets."""
+    declared = [model.HANDLING for model in INBOUND.values()]
+    return tuple(sorted({one.queue for one in declared if not set(assets).isdisjoint(one.reduces)}))
 
 
 def validate_data(type_: str, data: object) -> EventData | InvalidData:

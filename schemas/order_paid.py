@@ -22,6 +22,7 @@ from schemas.fields import (
     ProviderReference,
     given,
 )
+from schemas.handling import Blocks, Handling, ReplayKind
 
 
 class Split(Strict):
@@ -47,6 +48,13 @@ class OrderPaid(EventData):
     SCOPE: ClassVar[str | None] = "orders"
     SUBJECT: ClassVar[str] = "order_id"
     REJECTED: ClassVar[str | None] = "order.rejected"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="payment.intake",
+        answers=("order.held",),
+        reduces=(),
+        blocks=(Blocks.PAYMENT,),
+        replay=ReplayKind.INFLOW,
+    )
 
     order_id: ExternalId
     buyer_id: ExternalId

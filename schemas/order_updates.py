@@ -8,6 +8,7 @@ from pydantic import BeforeValidator, model_validator
 from schemas.disputes import refuse_repeats
 from schemas.event_data import EventData
 from schemas.fields import MAX_SPLITS, ExternalId, JsonArray, given
+from schemas.handling import Asset, Blocks, Handling, ReplayKind
 
 
 class OrderDelivered(EventData):
@@ -17,6 +18,9 @@ class OrderDelivered(EventData):
     SCOPE: ClassVar[str | None] = "orders"
     SUBJECT: ClassVar[str] = "order_id"
     REJECTED: ClassVar[str | None] = "delivery.rejected"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="escrow.dispute", answers=("hold.scheduled",), reduces=(), blocks=(), replay=ReplayKind.FACT
+    )
 
     order_id: ExternalId
     seller_ids: Annotated[
@@ -36,5 +40,12 @@ class OrderCancelled(EventData):
     SCOPE: ClassVar[str | None] = "orders"
     SUBJECT: ClassVar[str] = "order_id"
     REJECTED: ClassVar[str | None] = "cancellation.rejected"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="escrow.dispute",
+        answers=("order.closed",),
+        reduces=(Asset.HOLD,),
+        blocks=(Blocks.ORDER,),
+        replay=ReplayKind.DISPUTE_OR_REFUND,
+    )
 
     order_id: ExternalId

@@ -17,6 +17,7 @@ from schemas.fields import (
     ProviderReference,
     given,
 )
+from schemas.handling import Asset, Blocks, Handling, ReplayKind
 
 # With the longest ids and references, a part stays below the size limit of an event.
 MAX_LINES_PER_PART: Final = 64
@@ -91,6 +92,13 @@ class ProviderSettled(EventData):
     SUBJECT: ClassVar[str] = "settlement_id"
     SCOPE: ClassVar[str | None] = None
     REJECTED: ClassVar[str | None] = None
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="payment.bank",
+        answers=(),
+        reduces=(Asset.HOLD, Asset.BALANCE, Asset.REFUND),
+        blocks=(Blocks.REPORTED_ORDERS,),
+        replay=ReplayKind.DEBIT_OR_SETTLEMENT,
+    )
 
     provider: OwnerId
     format: Annotated[ReportFormat, Field(strict=False)]

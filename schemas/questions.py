@@ -9,6 +9,7 @@ from pydantic_core import PydanticCustomError
 
 from schemas.event_data import ANY_SCOPE, EventData
 from schemas.fields import CurrencyCode, ExternalId, Instant, JsonArray, given
+from schemas.handling import Handling
 
 MAX_STATEMENT_DAYS: Final = 400
 MAX_TYPES: Final = 64
@@ -36,6 +37,9 @@ class BalanceRequested(Question):
 
     TYPE: ClassVar[str] = "balance.requested"
     SCOPE: ClassVar[str | None] = "sellers"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="query.question", answers=("balance.reported",), reduces=(), blocks=(), replay=None
+    )
 
     seller_id: _GivenId = None
     currency: _GivenCurrency = None
@@ -48,6 +52,9 @@ class StatementRequested(Question):
 
     TYPE: ClassVar[str] = "statement.requested"
     SCOPE: ClassVar[str | None] = "sellers"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="query.question", answers=("statement.reported",), reduces=(), blocks=(), replay=None
+    )
 
     seller_id: ExternalId
     from_: Annotated[Instant, Field(alias="from")]
@@ -71,6 +78,9 @@ class OrderStatusRequested(Question):
 
     TYPE: ClassVar[str] = "order.status_requested"
     SCOPE: ClassVar[str | None] = "orders"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="query.question", answers=("order.status_reported",), reduces=(), blocks=(), replay=None
+    )
 
     order_id: ExternalId
 
@@ -80,6 +90,9 @@ class WithdrawalStatusRequested(Question):
 
     TYPE: ClassVar[str] = "withdrawal.status_requested"
     SCOPE: ClassVar[str | None] = "sellers"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="query.question", answers=("withdrawal.status_reported",), reduces=(), blocks=(), replay=None
+    )
 
     withdrawal_id: ExternalId
 
@@ -89,6 +102,9 @@ class EventsRequested(Question):
 
     TYPE: ClassVar[str] = "events.requested"
     SCOPE: ClassVar[str | None] = ANY_SCOPE
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="query.question", answers=("events.repeated",), reduces=(), blocks=(), replay=None
+    )
 
     since: Instant
     until: _GivenInstant = None

@@ -4,6 +4,7 @@ from typing import ClassVar
 
 from schemas.event_data import EventData, Strict
 from schemas.fields import ExternalId, OwnerId, Password, SealedToken
+from schemas.handling import Asset, Blocks, Handling, ReplayKind
 
 
 class SellerDestinationRemoved(EventData):
@@ -11,6 +12,13 @@ class SellerDestinationRemoved(EventData):
     SCOPE: ClassVar[str | None] = "sellers"
     SUBJECT: ClassVar[str] = "seller_id"
     REJECTED: ClassVar[str | None] = "seller.rejected"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="payout.seller",
+        answers=("seller.accepted",),
+        reduces=(Asset.CREDENTIALS,),
+        blocks=(Blocks.SELLER,),
+        replay=ReplayKind.FACT,
+    )
 
     seller_id: ExternalId
     destination_id: ExternalId

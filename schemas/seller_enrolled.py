@@ -12,6 +12,7 @@ from schwifty.exceptions import SchwiftyException
 from schemas.countries import COUNTRIES
 from schemas.event_data import EventData, Strict
 from schemas.fields import ExternalId, OneLine, OwnerId, Password, SealedToken
+from schemas.handling import Asset, Blocks, Handling, ReplayKind
 from schemas.postal_address import PostalAddress
 from schemas.unicode_text import is_nameable
 
@@ -82,6 +83,14 @@ class SellerEnrolled(EventData):
     SCOPE: ClassVar[str | None] = "sellers"
     SUBJECT: ClassVar[str] = "seller_id"
     REJECTED: ClassVar[str | None] = "seller.rejected"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="payout.seller",
+        answers=("seller.accepted",),
+        # After a reset, an enrolment replaces the password.
+        reduces=(Asset.CREDENTIALS,),
+        blocks=(Blocks.SELLER,),
+        replay=ReplayKind.FACT,
+    )
 
     seller_id: ExternalId
     destination_id: ExternalId

@@ -4,6 +4,7 @@ from typing import ClassVar
 
 from schemas.event_data import EventData, Strict
 from schemas.fields import AmountMinor, CurrencyCode, ExternalId, OwnerId, Password, SealedToken
+from schemas.handling import Handling, ReplayKind
 
 
 class WithdrawalRequested(EventData):
@@ -11,6 +12,14 @@ class WithdrawalRequested(EventData):
     SCOPE: ClassVar[str | None] = "sellers"
     SUBJECT: ClassVar[str] = "withdrawal_id"
     REJECTED: ClassVar[str | None] = "withdrawal.rejected"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="payout.withdrawal",
+        answers=("withdrawal.accepted", "withdrawal.pending"),
+        # A withdrawal is the money that leaves: it waits for other events, and none waits for it.
+        reduces=(),
+        blocks=(),
+        replay=ReplayKind.WITHDRAWAL,
+    )
 
     withdrawal_id: ExternalId
     seller_id: ExternalId

@@ -12,6 +12,7 @@ from typing import Final
 
 from infra.postgres.tables import metadata
 from ledger.postings import PostingKind
+from schemas.inbound import types_in
 
 # The first revision whose code works with these rights.
 SINCE: Final = "0038"
@@ -183,20 +184,11 @@ KINDS: Final[Mapping[str, tuple[str, Mapping[str, tuple[str, ...]]]]] = {
     "inbox": (
         "type",
         {
-            "payment": ("order.paid",),
-            "bank_events": ("bank.credited", "bank.debited", "bank.statement_closed", "provider.settled"),
-            "escrow": (
-                *("dispute.opened", "dispute.resolved", "refund.requested"),
-                *("order.delivered", "order.cancelled"),
-            ),
-            "payout": (
-                *("withdrawal.requested", "seller.enrolled", "seller.password_changed"),
-                "seller.destination_removed",
-            ),
-            "query": (
-                *("balance.requested", "events.requested", "order.status_requested"),
-                *("statement.requested", "withdrawal.status_requested"),
-            ),
+            "payment": types_in("payment.intake"),
+            "bank_events": types_in("payment.bank"),
+            "escrow": types_in("escrow.dispute"),
+            "payout": types_in("payout.withdrawal", "payout.seller"),
+            "query": types_in("query.question"),
         },
     ),
     "postings": (

@@ -22,6 +22,7 @@ from infra.rabbitmq.exchange_names import (
 )
 from infra.rabbitmq.messages import DEFAULT_EXCHANGE, dead_letter_queue
 from ledger.ids import ShopId
+from schemas.inbound import INBOUND, types_in
 
 # Name prefix of the temporary stream that tests a feature flag.
 PROBE_PREFIX = "holdfast.probe."
@@ -43,26 +44,11 @@ QUERY_QUESTION = "query.question"
 
 # The external event types that are routed to each queue. A queue with none receives only commands.
 WORK_QUEUES: Mapping[str, tuple[str, ...]] = {
-    PAYMENT_INTAKE: ("order.paid",),
-    PAYMENT_BANK: ("bank.credited", "bank.debited", "bank.statement_closed", "provider.settled"),
-    PAYMENT_MATCH: (),
-    ESCROW_HOLD: (),
-    ESCROW_RELEASE: (),
-    ESCROW_DISPUTE: (
-        *("dispute.opened", "dispute.resolved", "refund.requested"),
-        *("order.delivered", "order.cancelled"),
-    ),
-    PAYOUT_WITHDRAWAL: ("withdrawal.requested",),
-    PAYOUT_SELLER: ("seller.enrolled", "seller.password_changed", "seller.destination_removed"),
-    PAYOUT_PASSWORD: (),
-    PAYOUT_BANK: (),
-    QUERY_QUESTION: (
-        "balance.requested",
-        "statement.requested",
-        "order.status_requested",
-        "withdrawal.status_requested",
-        "events.requested",
-    ),
+    queue: types_in(queue)
+    for queue in (
+        *(PAYMENT_INTAKE, PAYMENT_BANK, PAYMENT_MATCH, ESCROW_HOLD, ESCROW_RELEASE, ESCROW_DISPUTE),
+        *(PAYOUT_WITHDRAWAL, PAYOUT_SELLER, PAYOUT_PASSWORD, PAYOUT_BANK, QUERY_QUESTION),
+    )
 }
 QUEUE_OF_EVENT: Mapping[str, str] = {type_: queue for queue, types in WORK_QUEUES.items() for type_ in types}
 # Unprocessable messages wait in these queues until the relay records them. A message that fails here is
@@ -209,12 +195,11 @@ def topology(
 
 
 def _outside(kept: KeptInbound | None) -> Topology:
-    # Queries change nothing, so they are not retained for replay.
     known = [
         event_type
-        for queue, event_types in WORK_QUEUES.items()
-        if queue != QUERY_QUESTION
+        for event_types in WORK_QUEUES.values()
         for event_type in event_types
+        if INBOUND[event_type].HANDLING.replay is not None
     ]
     return Topology(
         exchanges=(

@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from infra.rabbitmq.kept_inbound import KeptMessage
 from infra.rabbitmq.messages import Delivery
+from schemas.handling import ReplayKind
 from workers.recovery.replay.windows import (
-    Kind,
     RequestedWithdrawal,
     RetainedMessage,
     first_window,
@@ -126,7 +126,7 @@ def test_a_forged_timestamp_does_not_count() -> None:
 def test_withdrawal_names_its_seller_and_signing_time() -> None:
     asked = withdrawal("s-1")
     assert (asked.kind, asked.withdrawals) == (
-        Kind.WITHDRAWAL,
+        ReplayKind.WITHDRAWAL,
         (RequestedWithdrawal("acme", "s-1", "EUR", 5, datetime.fromtimestamp(SIGNED_AT, UTC)),),
     )
     assert latest([asked], lambda _: True) == datetime.fromtimestamp(SIGNED_AT, UTC)
@@ -136,7 +136,7 @@ def test_what_can_t_be_read_depends_on_nothing() -> None:
     garbage = parse_retained(
         KeptMessage(0, Delivery("q", "holdfast.inbound", "order.paid", b"{", "text/plain"))
     )
-    assert (garbage.kind, garbage.events, garbage.signed_at) == (Kind.INFLOW, (), None)
+    assert (garbage.kind, garbage.events, garbage.signed_at) == (ReplayKind.INFLOW, (), None)
 
 
 @pytest.mark.parametrize("seller", ["\x00", "\ud800", "", "x" * 65, 5, None])
@@ -172,8 +172,9 @@ _SAMPLES = [
 def may_overtake(later, earlier):
     kinds = (later.kind, earlier.kind)
     return later.subjects.isdisjoint(earlier.subjects) and (
-        set(kinds) <= {Kind.INFLOW, Kind.FACT}
-        or kinds in {(Kind.INFLOW, Kind.WITHDRAWAL), (Kind.WITHDRAWAL, Kind.WITHDRAWAL)}
+        set(kinds) <= {ReplayKind.INFLOW, ReplayKind.FACT}
+        or kinds
+        in {(ReplayKind.INFLOW, ReplayKind.WITHDRAWAL), (ReplayKind.WITHDRAWAL, ReplayKind.WITHDRAWAL)}
     )
 
 

@@ -28,6 +28,7 @@ from infra.rabbitmq.messages import Outgoing, PublishOutcome, foreign_headers
 from infra.rabbitmq.queue_depth import QueueDepth
 from infra.rabbitmq.topology import ESCROW_RELEASE, QUEUE_OF_EVENT, WORK_QUEUES
 from ledger.states import ReplayState
+from schemas.handling import ReplayKind
 from workers.messages import ReleaseHold
 from workers.recovery.replay import store
 from workers.recovery.replay.coverage import end_loss, request_automatically
@@ -36,7 +37,6 @@ from workers.recovery.replay.lease import LEASE_SECONDS, Lease, ReplayStopped
 from workers.recovery.replay.outcomes import Awaited
 from workers.recovery.replay.store import Progress, Replay
 from workers.recovery.replay.windows import (
-    Kind,
     RequestedWithdrawal,
     RetainedMessage,
     first_window,
@@ -109,7 +109,9 @@ class _Replaying:
         if self._state() is ReplayState.DEFERRED:
             self._put_off.clear()
             self._near_until = time.monotonic() + _NEAR.total_seconds()
-            self._go_through(self._replay_deferred_stage, skips=lambda one: one.kind is not Kind.WITHDRAWAL)
+            self._go_through(
+                self._replay_deferred_stage, skips=lambda one: one.kind is not ReplayKind.WITHDRAWAL
+            )
         self._finish()
 
     def _begin(self) -> bool:
@@ -212,11 +214,11 @@ class _Replaying:
 
     def _replay_in_order(self, window: Sequence[RetainedMessage], *, coming: Sequence[UUID]) -> Progress:
         kind = window[0].kind
-        if kind not in {Kind.DISPUTE_OR_REFUND, Kind.WITHDRAWAL}:
+        if kind not in {ReplayKind.DISPUTE_OR_REFUND, ReplayKind.WITHDRAWAL}:
             return self._publish(window)
         # The outcome depends on the holds released by that time, so release those first.
         self._advance(Progress(reached_at=latest(window, self._is_authentic)))
-        if kind is Kind.DISPUTE_OR_REFUND:
+        if kind is ReplayKind.DISPUTE_OR_REFUND:
             # A refund after release also needs the balance that its sellers had then.
             orders, refunding = _named(window, "order_id"), _named(window, "seller_id")
             self._release(

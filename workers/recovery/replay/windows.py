@@ -9,20 +9,16 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from enum import Enum
 from typing import TypeGuard
 
 from infra.messaging.inbox import inbox_source
 from infra.rabbitmq.kept_inbound import KeptMessage
 from ledger.ids import SellerId, ShopId
-from schemas.bank_credited import BankCredited
-from schemas.bank_debited import BankDebited
-from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
+from schemas.disputes import RefundRequested
 from schemas.envelope import TIMESTAMP_HEADER, Envelope, MalformedMessage, parse_message
 from schemas.fields import EXTERNAL_ID_PATTERN, unanchored
-from schemas.order_paid import OrderPaid
-from schemas.order_updates import OrderCancelled
-from schemas.provider_settled import ProviderSettled
+from schemas.handling import ReplayKind
+from schemas.inbound import INBOUND
 from schemas.withdrawal_requested import WithdrawalRequested
 
 _EXTERNAL_ID = re.compile(unanchored(EXTERNAL_ID_PATTERN) + r"\Z")
@@ -30,39 +26,14 @@ _EXTERNAL_ID = re.compile(unanchored(EXTERNAL_ID_PATTERN) + r"\Z")
 _MOST_SECONDS = 253_402_300_799
 
 
-class Kind(Enum):
-    """The past state on which a message's outcome depends."""
-
-    INFLOW = "inflow"
-    """The outcome does not depend on releases, and the message cannot make a withdrawal fail."""
-    FACT = "fact"
-    """The outcome does not depend on releases, but the message may affect a withdrawal."""
-    DEBIT_OR_SETTLEMENT = "debit_or_settlement"
-    """The outcome depends on the orders and credits before it, and later credits' outcomes on it."""
-    DISPUTE_OR_REFUND = "recourse"
-    """The outcome depends on whether a hold had been released."""
-    WITHDRAWAL = "withdrawal"
-    """The outcome depends on the withdrawable balance at the time."""
-
-
-_KINDS = {
-    OrderPaid.TYPE: Kind.INFLOW,
-    BankCredited.TYPE: Kind.INFLOW,
-    BankDebited.TYPE: Kind.DEBIT_OR_SETTLEMENT,
-    ProviderSettled.TYPE: Kind.DEBIT_OR_SETTLEMENT,
-    DisputeOpened.TYPE: Kind.DISPUTE_OR_REFUND,
-    DisputeResolved.TYPE: Kind.DISPUTE_OR_REFUND,
-    RefundRequested.TYPE: Kind.DISPUTE_OR_REFUND,
-    OrderCancelled.TYPE: Kind.DISPUTE_OR_REFUND,
-    WithdrawalRequested.TYPE: Kind.WITHDRAWAL,
-}
+_KINDS = {type_: model.HANDLING.replay for type_, model in INBOUND.items()}
 # For each kind, the kinds that may follow it in the same stage.
-_MAY_FOLLOW: dict[Kind, set[Kind]] = {
-    Kind.INFLOW: {Kind.INFLOW, Kind.FACT, Kind.WITHDRAWAL},
-    Kind.FACT: {Kind.INFLOW, Kind.FACT, Kind.WITHDRAWAL},
-    Kind.WITHDRAWAL: {Kind.INFLOW, Kind.WITHDRAWAL},
-    Kind.DEBIT_OR_SETTLEMENT: {Kind.DEBIT_OR_SETTLEMENT},
-    Kind.DISPUTE_OR_REFUND: set(),
+_MAY_FOLLOW: dict[ReplayKind, set[ReplayKind]] = {
+    ReplayKind.INFLOW: {ReplayKind.INFLOW, ReplayKind.FACT, ReplayKind.WITHDRAWAL},
+    ReplayKind.FACT: {ReplayKind.INFLOW, ReplayKind.FACT, ReplayKind.WITHDRAWAL},
+    ReplayKind.WITHDRAWAL: {ReplayKind.INFLOW, ReplayKind.WITHDRAWAL},
+    ReplayKind.DEBIT_OR_SETTLEMENT: {ReplayKind.DEBIT_OR_SETTLEMENT},
+    ReplayKind.DISPUTE_OR_REFUND: set(),
 }
 
 
@@ -82,7 +53,7 @@ class RetainedMessage:
     """A message from the inbound stream, with the fields that determine its order; empty if unreadable."""
 
     message: KeptMessage
-    kind: Kind
+    kind: ReplayKind
     events: tuple[tuple[str, str], ...]
     subjects: frozenset[tuple[str, ...]]
     withdrawals: tuple[RequestedWithdrawal, ...]
@@ -95,11 +66,12 @@ def parse_retained(message: KeptMessage) -> RetainedMessage:
     try:
         envelopes = parse_message(delivery.body, delivery.content_type)
     except MalformedMessage:
-        return RetainedMessage(message, Kind.INFLOW, (), frozenset(), (), None)
+        return RetainedMessage(message, ReplayKind.INFLOW, (), frozenset(), (), None)
     signed_at = _signed_at(delivery.headers.get(TIMESTAMP_HEADER))
     return RetainedMessage(
         message,
-        _KINDS.get(envelopes[0].type, Kind.FACT),
+        # An unknown type will be quarantined, and a query changes nothing.
+        _KINDS.get(envelopes[0].type) or ReplayKind.FACT,
         tuple((inbox_source(envelope.source, envelope.type), envelope.id) for envelope in envelopes),
         frozenset(subject for envelope in envelopes for subject in _subjects(envelope)),
         tuple(withdrawal for envelope in envelopes for withdrawal in _withdrawals(envelope, signed_at)),
@@ -114,11 +86,11 @@ def split_into_stages(messages: Iterable[RetainedMessage]) -> Iterator[list[Reta
     A dispute or refund is a stage of its own, because it must find the holds as they were at its time.
     """
     stage: list[RetainedMessage] = []
-    allowed = set(Kind)
+    allowed = set(ReplayKind)
     for message in messages:
         if message.kind not in allowed:
             yield stage
-            stage, allowed = [], set(Kind)
+            stage, allowed = [], set(ReplayKind)
         stage.append(message)
         allowed &= _MAY_FOLLOW[message.kind]
     if stage:
@@ -133,7 +105,7 @@ def first_window(stage: Sequence[RetainedMessage]) -> list[RetainedMessage]:
     """
     window: list[RetainedMessage] = []
     earlier: set[tuple[str, ...]] = set()
-    for message in [one for one in stage if one.kind is not Kind.WITHDRAWAL] or stage:
+    for message in [one for one in stage if one.kind is not ReplayKind.WITHDRAWAL] or stage:
         if earlier.isdisjoint(message.subjects):
             window.append(message)
         earlier |= message.subjects
