@@ -17,6 +17,7 @@ from sqlalchemy import Connection, text
 from accounting.audit.signed_lines import find_changed_lines
 from accounting.retention.horizon_store import Kind, find_archived_before
 from infra.crypto.signatures import Scheme, SignatureRefused, VerifyingKey, verify
+from infra.keys.senders import SIGNED_AFTER_EXPIRY
 from infra.messaging.inbox import inbox_source
 from infra.messaging.signed_messages import KeptMessage, unpack
 from infra.rabbitmq.topology import ESCROW_DISPUTE, WORK_QUEUES
@@ -54,7 +55,8 @@ class KnownKey:
     scopes: frozenset[str]
     material: bytes | None
     since: datetime
-    until: datetime | None
+    expires_at: datetime | None
+    revoked_at: datetime | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,7 +193,8 @@ def find_known_keys(connection: Connection) -> dict[str, KnownKey]:
             frozenset(row.scopes),
             None if row.public_key is None else bytes(row.public_key),
             row.not_before,
-            min((end for end in (row.not_after, row.revoked_at) if end is not None), default=None),
+            row.not_after,
+            row.revoked_at,
         )
         for row in connection.execute(
             text("""
@@ -313,6 +316,17 @@ def _content_hash(event: Envelope) -> bytes:
     return hash_of_raw(event.type, event.data) if isinstance(data, InvalidData) else data.content_hash()
 
 
+def _was_valid(key: KnownKey, received_at: datetime, *, signed_at_s: int) -> bool:
+    """Return whether a key could verify a message then. One signed before its expiry may have been queued."""
+    if received_at < key.since - _OVERLAP or (key.revoked_at and received_at > key.revoked_at + _OVERLAP):
+        return False
+    return (
+        key.expires_at is None
+        or received_at <= key.expires_at + _OVERLAP
+        or signed_at_s <= (key.expires_at + SIGNED_AFTER_EXPIRY).timestamp()
+    )
+
+
 def _check_signature(
     kept: KeptMessage, first: Envelope, key: KnownKey | None, received_at: datetime
 ) -> str | None:
@@ -321,7 +335,7 @@ def _check_signature(
         return "its key was never registered"
     if key.sender != first.sender:
         return f"its key belongs to {key.sender[0]} {key.sender[1]}"
-    if received_at < key.since - _OVERLAP or (key.until is not None and received_at > key.until + _OVERLAP):
+    if not _was_valid(key, received_at, signed_at_s=signed.timestamp):
         return "its key was not valid at that time"
     if key.material is None:
         return None

@@ -13,7 +13,7 @@ import time
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 from itertools import groupby
 from typing import Any, Generic, Literal, TypeVar
 from uuid import UUID
@@ -38,6 +38,8 @@ _MAX_CACHED_SENDERS = 10_000
 FRESH_SECONDS = 0.02
 # Every forged message is tried against each key. Rotation needs two; a few more allow for several systems.
 MAX_USABLE_KEYS = 8
+# How long after its expiry a key's signature may be dated, because the sender's clock may be ahead.
+SIGNED_AFTER_EXPIRY = timedelta(minutes=5)
 _SHOP_SCOPES = frozenset({"orders", "sellers"})
 
 ValueT = TypeVar("ValueT")
@@ -49,10 +51,14 @@ class TooManyKeys(Exception):
 
 @dataclass(frozen=True, slots=True)
 class SenderRecord:
-    """A registered sender, its state, and the keys that are active now."""
+    """A registered sender, its state, and the keys that are active now.
+
+    `expired` has the keys that expired last and were not revoked, each with its expiry.
+    """
 
     active: bool
     keys: tuple[VerifyingKey, ...]
+    expired: tuple[tuple[VerifyingKey, datetime], ...] = ()
 
 
 class _Kept(Generic[ValueT]):
@@ -171,14 +177,14 @@ def find_senders(
     rows = connection.execute(
         text("""
             SELECT kind, id, coalesce(s.state, 'active') = 'active' AS active,
-                   key_id, scheme, public_key, secret_encrypted, k.scopes
+                   key_id, scheme, public_key, secret_encrypted, k.scopes,
+                   CASE WHEN not_after <= clock_timestamp() THEN not_after END AS expired_at
             FROM unnest(CAST(:kinds AS text[]), CAST(:ids AS text[])) AS given(kind, id)
             LEFT JOIN shops AS s ON kind = 'shop' AND s.shop_id = id
             LEFT JOIN banks AS b ON kind = 'bank' AND b.bank_id = id
             LEFT JOIN sender_keys AS k
                 ON sender_kind = kind AND sender_id = id AND revoked_at IS NULL
                AND not_before <= clock_timestamp()
-               AND (not_after IS NULL OR clock_timestamp() < not_after)
             WHERE s.shop_id IS NOT NULL OR b.bank_id IS NOT NULL
             ORDER BY kind, id, k.created_at DESC
         """),
@@ -188,14 +194,19 @@ def find_senders(
         },
     )
     return {
-        name: SenderRecord(
-            bool(of_sender[0].active),
-            tuple(_verifying_key(row, vault) for row in of_sender if row.key_id is not None),
-        )
-        for name, of_sender in (
-            (name, list(group)) for name, group in groupby(rows, key=lambda row: (row.kind, row.id))
-        )
+        name: _sender_record(list(group), vault)
+        for name, group in groupby(rows, key=lambda row: (row.kind, row.id))
     }
+
+
+def _sender_record(rows: Sequence[Any], vault: Vault) -> SenderRecord:
+    keys = [row for row in rows if row.key_id is not None]
+    expired = sorted((row for row in keys if row.expired_at), key=lambda row: row.expired_at, reverse=True)
+    return SenderRecord(
+        bool(rows[0].active),
+        tuple(_verifying_key(row, vault) for row in keys if row.expired_at is None),
+        tuple((_verifying_key(row, vault), row.expired_at) for row in expired[:MAX_USABLE_KEYS]),
+    )
 
 
 def _verifying_key(row: Any, vault: Vault) -> VerifyingKey:  # noqa: ANN401 - a result row

@@ -15,7 +15,7 @@ from msgspec import Struct, field, structs
 from prometheus_client import Histogram
 
 from infra.crypto.signatures import SignatureRefused, verify
-from infra.keys.senders import KeyStore, SenderRecord
+from infra.keys.senders import SIGNED_AFTER_EXPIRY, KeyStore, SenderRecord
 from infra.messaging.inbox import inbox_source
 from infra.messaging.quarantine import Refusal, put_in_quarantine
 from infra.messaging.signed_messages import SignedMessage
@@ -39,6 +39,8 @@ _ORDER_PAID, _OF_ORDERS = OrderPaid.TYPE, OrderPaid.SCOPE
 _MAX_LAST_KEYS = 10_000
 # Refusals that another key of the sender might resolve.
 _KEY_REFUSALS = frozenset({QuarantineReason.BAD_SIGNATURE, QuarantineReason.WRONG_SCOPE})
+
+EarliestArrivals = Callable[[Sequence[Delivery]], Sequence[datetime | None]]
 
 
 class ReadMessage(Struct, frozen=True, gc=False):
@@ -142,6 +144,8 @@ class Ingress:
     Verifies deliveries as docs/messaging.md describes: returns authentic events, quarantines the rest.
 
     `now` returns the database's time, used to check timestamps and keys: a worker's clock may be wrong.
+    `earliest_arrivals` returns the earliest time at which each delivery can have reached the broker, or None
+    if that is not tracked. A key that has expired since then still verifies it.
     """
 
     def __init__(
@@ -153,6 +157,7 @@ class Ingress:
         max_ahead_seconds: int,
         publish_timeout_seconds: float,
         now: Callable[[], datetime],
+        earliest_arrivals: EarliestArrivals = lambda deliveries: [None] * len(deliveries),
     ) -> None:
         self._keys = keys
         self._publisher = publisher
@@ -160,6 +165,7 @@ class Ingress:
         self._max_ahead_seconds = max_ahead_seconds
         self._publish_timeout_seconds = publish_timeout_seconds
         self._now = now
+        self._earliest_arrivals = earliest_arrivals
         # The key that last verified a signature, by sender and scope.
         self._last_key_ids: dict[tuple[tuple[str, str], str | None], str] = {}
 
@@ -184,24 +190,26 @@ class Ingress:
         read = read_message(delivery)
         if isinstance(read, Refusal):
             return []
-        senders = self._keys.senders({read.sender})
-        verdict = self._verify(delivery, read, senders, _Batch(time.monotonic(), self._now()))
+        [verdict] = self._verify_each([(delivery, read)], _Batch(time.monotonic(), self._now()))
         return [] if isinstance(verdict, Refusal) else verdict
 
-    def _admit_each(self, deliveries: Sequence[Delivery], batch: _Batch) -> list[InboundEvent]:
-        """Return the authentic events, in order; put the rest into quarantine first."""
-        read = [(delivery, read_message(delivery)) for delivery in deliveries]
+    def _verify_each(
+        self, read: "Sequence[tuple[Delivery, ReadMessage | Refusal]]", batch: _Batch
+    ) -> "list[list[InboundEvent] | Refusal]":
         # One batched lookup, so any number of forged sender names costs one query.
         senders = self._keys.senders({one.sender for _, one in read if isinstance(one, ReadMessage)})
         verdicts = [
             one if isinstance(one, Refusal) else self._verify(delivery, one, senders, batch)
             for delivery, one in read
         ]
+        return self._verify_again(read, verdicts, senders, batch)
+
+    def _admit_each(self, deliveries: Sequence[Delivery], batch: _Batch) -> list[InboundEvent]:
+        """Return the authentic events, in order; put the rest into quarantine first."""
+        verdicts = self._verify_each([(delivery, read_message(delivery)) for delivery in deliveries], batch)
         admitted: list[InboundEvent] = []
         refused: list[tuple[Delivery, Refusal]] = []
-        for delivery, verdict in zip(
-            deliveries, self._verify_again(read, verdicts, senders, batch), strict=True
-        ):
+        for delivery, verdict in zip(deliveries, verdicts, strict=True):
             if isinstance(verdict, Refusal):
                 refused.append((delivery, verdict))
                 continue
@@ -225,8 +233,8 @@ class Ingress:
         """
         Re-verify messages that no cached key matches, against the keys registered when they arrived.
 
-        A key may be newer than the cache, and quarantine is final. The whole batch costs one query, and no
-        signature is verified twice if the sender's keys are unchanged.
+        A key may be newer than the cache, or have expired while the message waited, and quarantine is final.
+        The whole batch costs a few queries, and no signature is checked against the same keys twice.
         """
         if not any(isinstance(verdict, Refusal) for verdict in verdicts):
             return verdicts
@@ -240,13 +248,45 @@ class Ingress:
         if not unmatched:
             return verdicts
         fresh = self._keys.senders_since({one.sender for one in unmatched.values()}, batch.came_before)
-        return [
+        verdicts = [
             self._verify(read[position][0], unmatched[position], fresh, batch)
             if position in unmatched
             and fresh.get(unmatched[position].sender) != senders[unmatched[position].sender]
             else verdict
             for position, verdict in enumerate(verdicts)
         ]
+        rotated = [
+            (position, read[position][0], one, sender)
+            for position, one in unmatched.items()
+            if isinstance(verdicts[position], Refusal)
+            and (sender := fresh.get(one.sender))
+            and sender.expired
+        ]
+        arrivals = self._earliest_arrivals([delivery for _, delivery, _, _ in rotated]) if rotated else ()
+        for (position, delivery, one, sender), arrived_after in zip(rotated, arrivals, strict=True):
+            if arrived_after is not None:
+                events = self._verify_with_expired(delivery, one, sender, arrived_after, batch)
+                verdicts[position] = events or verdicts[position]
+        return verdicts
+
+    def _verify_with_expired(
+        self,
+        delivery: Delivery,
+        read: ReadMessage,
+        sender: SenderRecord,
+        arrived_after: datetime,
+        batch: _Batch,
+    ) -> list[InboundEvent]:
+        """Return the events of a message that may have arrived before its key expired; else none."""
+        valid = {key.key_id: (key, until) for key, until in sender.expired if arrived_after < until}
+        if not valid:
+            return []
+        then = SenderRecord(sender.active, tuple(key for key, _ in valid.values()))
+        events = self._verify(delivery, read, {read.sender: then}, batch)
+        if isinstance(events, Refusal) or (message := events[0].message) is None:
+            return []
+        _, until = valid[message.key_id]
+        return events if message.timestamp <= (until + SIGNED_AFTER_EXPIRY).timestamp() else []
 
     def _verify(
         self,

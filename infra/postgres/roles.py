@@ -37,8 +37,11 @@ _ALL_WORKERS: Final = {
 }
 _EVENTS_IN: Final = {"inbox": "riu", "signed_messages": "i", "trace_contexts": "ri", "asked_again": "ri"}
 # For the consumers of queues that other work waits for, and for the workers whose work waits.
-_AWAITED: Final = {"probe_reports": "riu", "consumer_leases": "riu", "pending_events": "riu"}
-_WAITING: Final = {**_AWAITED, "queue_progress": "r", "deferred_commands": "i", "replays": "r"}
+_AWAITED: Final = {
+    **dict.fromkeys(("probe_reports", "consumer_leases", "pending_events"), "riu"),
+    **dict.fromkeys(("queue_progress", "replays"), "r"),
+}
+_WAITING: Final = {**_AWAITED, "deferred_commands": "i"}
 _LEDGER: Final = {"postings": "ri", "available_balances": "riu"}
 _SETTLEMENTS: Final = {"providers": "r", "settlements": "r", "settlement_lines": "r"}
 _BANK_LINES: Final = {
@@ -150,7 +153,6 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "card_movements": "ri",
         "card_adjustments": "ri",
         # A refund in a provider's report waits for the shop's earlier requests.
-        "queue_progress": "r",
         "deferred_commands": "ri",
         "refund_parts": "ru",
         # To compute how much of a shortage or of a provider's fees a shop can bear.

@@ -396,7 +396,9 @@ pending_events = Table(
     # The queue that a deferred event waits for.
     Column("awaits", Text, nullable=True),
     Column("has_failed", Boolean, nullable=False),
+    # The event reached the broker between these two. `arrived_after` is null if no lower bound is known.
     _moment("first_seen_at", default_now=True),
+    _moment("arrived_after", nullable=True),
     Index(None, "subjects", postgresql_using="gin"),
 )
 
@@ -900,6 +902,10 @@ holds = Table(
     _moment("delivered_at", nullable=True),
     # For how many days after the release refunds are accepted; null means none.
     Column("refund_days", SmallInteger, nullable=True),
+    # When something other than `release_at`, such as a resolution, last allowed the release.
+    _moment("allowed_at", nullable=True),
+    # It was due but could not be released. The next attempt that finds it releasable sets `allowed_at`.
+    Column("was_blocked", Boolean, nullable=True),
     CheckConstraint("split_fee_minor BETWEEN 0 AND amount_minor", name="split_fee"),
     CheckConstraint("delivery_days BETWEEN 1 AND 90 AND delivered_at >= held_at", name="delivery"),
     CheckConstraint(_is_one_of("state", HoldState), name="state"),
@@ -928,6 +934,14 @@ holds = Table(
     ),
     # Holds released without a credit: a shop's exposure.
     Index("holds_unbacked_idx", "shop_id", "currency", postgresql_where=text("is_unbacked")),
+    # The refund periods that ended last.
+    Index(
+        "holds_refund_period_idx",
+        "refund_days",
+        "day_seconds",
+        "released_at",
+        postgresql_where=text("refund_days IS NOT NULL AND released_at IS NOT NULL"),
+    ),
     # Frozen holds; together with the held ones, the money that is still protected.
     Index("holds_frozen_idx", "shop_id", postgresql_where=text("state = 'frozen'")),
     Index("holds_refunded_idx", "shop_id", postgresql_where=text("state = 'refunded'")),  # `order list`

@@ -149,6 +149,8 @@ class BatchRunner:
             database was unavailable.
         describe: summarizes an outage in one line for the log.
         max_attempts: how often a message is tried in all.
+        before_set_aside: called for a failed message before it is retried or dead-lettered. If it raises, the
+            message stays unacknowledged and its queue pauses.
     """
 
     def __init__(
@@ -162,7 +164,9 @@ class BatchRunner:
         stopping: threading.Event,
         max_attempts: int,
         publish_timeout_s: float,
+        before_set_aside: Callable[[Delivery], None] = lambda _delivery: None,
     ) -> None:
+        self._before_set_aside = before_set_aside
         self._publisher = publisher
         self._classify = classify
         self._await_recovery = await_recovery
@@ -216,6 +220,10 @@ class BatchRunner:
                     continue
                 if failed is None:
                     continue
+                if len(positions) == 1 and (stays := self._must_stay(batch.deliveries[failed.position])):
+                    blocked = stays
+                    remaining.to_try.append(positions)
+                    continue
                 if len(positions) == 1:
                     postponed += [failed] if failed.failure is Failure.UNAVAILABLE else []
                     remaining.to_send.append(
@@ -239,6 +247,15 @@ class BatchRunner:
                 because=self._describe(postponed[0].error),
             )
         return self._publish_failures(batch, remaining) or blocked
+
+    def _must_stay(self, delivery: Delivery) -> PublishBlocked | None:
+        """Return what blocks a failed message from leaving its queue, if anything does."""
+        try:
+            self._before_set_aside(delivery)
+        except Exception as error:  # noqa: BLE001 - whatever the cause, the message must stay
+            log.warning("failure_not_recorded", queue=delivery.queue_name, because=self._describe(error))
+            return PublishBlocked(Outgoing("the database", "", b""), PublishOutcome.REFUSED)
+        return None
 
     def _log_one_by_one(self, batch: Batch, positions: Sequence[int], failed: _Failed) -> None:
         log.info(

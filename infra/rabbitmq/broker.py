@@ -58,6 +58,7 @@ class HoldfastBroker(Broker):
         max_attempts: how often a message is tried in all.
         report_probe: stores how far a consumer has come; see `infra.rabbitmq.probes`.
         new_lease: returns a lease for a consumer of a queue that needs one; see `infra.rabbitmq.leases`.
+        before_set_aside: see `BatchRunner`.
     """
 
     def __init__(
@@ -75,6 +76,7 @@ class HoldfastBroker(Broker):
         publish_timeout_s: float = 10.0,
         report_probe: Callable[[ProbeReport], None] = lambda _report: None,
         new_lease: Callable[[str], ConsumerLease | None] = lambda _queue: None,
+        before_set_aside: Callable[[Delivery], None] = lambda _delivery: None,
     ) -> None:
         # None of Dramatiq's default middleware: `BatchRunner` retries, and the database has the time limits.
         super().__init__(middleware=[])
@@ -105,6 +107,7 @@ class HoldfastBroker(Broker):
             stopping=self.stopping,
             max_attempts=max_attempts,
             publish_timeout_s=publish_timeout_s,
+            before_set_aside=before_set_aside,
         )
         self._await_recovery = await_recovery
 

@@ -8,12 +8,14 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import Enum, auto
+from typing import Final
 
-from schemas.disputes import DisputeOpened, RefundRequested
-from schemas.event_data import EventData
-from schemas.one_pass import FastOrder
-from schemas.order_paid import OrderPaid
-from schemas.order_updates import OrderCancelled
+from schemas.inbound import INBOUND
+
+# The queues that have watermarks: those of all events that change something.
+AWAITED_QUEUES: Final = tuple(
+    dict.fromkeys(model.HANDLING.queue for model in INBOUND.values() if model.HANDLING.replay is not None)
+)
 
 _SHORTEST_PAUSE, _LONGEST_PAUSE = timedelta(seconds=1), timedelta(seconds=60)
 
@@ -24,7 +26,7 @@ def order_subject(shop_id: str, order_id: str) -> str:
 
 
 def payment_subject(shop_id: str, order_id: str) -> str:
-    """Return the key that is blocked while an order's `order.paid` event is pending."""
+    """Return the key that is blocked while an order's `order.paid` or a bank event about it is pending."""
     return f"payment/{shop_id}/{order_id}"
 
 
@@ -38,19 +40,19 @@ def seller_subject(shop_id: str, seller_id: str) -> str:
     return f"seller/{shop_id}/{seller_id}"
 
 
-def subjects_of(shop_id: str, data: object) -> list[str]:
-    """Return the keys of the orders, disputes or sellers that an event blocks until it is processed."""
-    match data:
-        case DisputeOpened():
-            return [order_subject(shop_id, data.order_id), dispute_subject(shop_id, data.dispute_id)]
-        case RefundRequested() | OrderCancelled():
-            return [order_subject(shop_id, data.order_id)]
-        case OrderPaid() | FastOrder():
-            return [payment_subject(shop_id, data.order_id)]
-        case EventData() if data.TYPE.startswith("seller."):
-            return [seller_subject(shop_id, getattr(data, data.SUBJECT))]
-        case _:
-            return []
+def balance_subject(shop_id: str, seller_id: str) -> str:
+    """Return the key that a pending refund blocks for a seller: withdrawals wait, password changes do not."""
+    return f"balance/{shop_id}/{seller_id}"
+
+
+def reference_subject(reference: str) -> str:
+    """Return the key of a pending debit's normalised bank reference, whose order may not be booked yet."""
+    return f"reference/{reference}"
+
+
+def card_subject(provider: str, reference: str) -> str:
+    """Return the key of a pending report's card payment, whose order may not be booked yet."""
+    return f"card/{provider}/{reference}"
 
 
 @dataclass(frozen=True, slots=True)

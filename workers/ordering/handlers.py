@@ -3,7 +3,6 @@
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Final
 from uuid import UUID
 
 from sqlalchemy import Connection
@@ -12,30 +11,13 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.commands import MAX_IDS, Command
 from infra.messaging.inbox import find_seen
 from infra.messaging.ingress import InboundEvent
-from infra.rabbitmq.topology import (
-    ESCROW_DISPUTE,
-    PAYMENT_BANK,
-    PAYMENT_INTAKE,
-    PAYOUT_SELLER,
-    QUEUE_OF_EVENT,
-)
-from ledger.references import comparable
-from schemas.bank_debited import BankDebited
-from schemas.bank_line import DebitKind
+from infra.messaging.queue_progress import NEVER, find_watermarks
+from infra.rabbitmq.topology import QUEUE_OF_EVENT
 from workers.ordering import store
-from workers.ordering.decisions import (
-    Prerequisite,
-    Readiness,
-    decide_readiness,
-    order_subject,
-    retry_pause,
-    seller_subject,
-    subjects_of,
-)
-from workers.recovery.replay.store import is_replay_open
-
-# The queues whose events other work waits for.
-AWAITED_QUEUES: Final = (PAYMENT_INTAKE, PAYMENT_BANK, ESCROW_DISPUTE, PAYOUT_SELLER)
+from workers.ordering.decisions import AWAITED_QUEUES as AWAITED_QUEUES  # noqa: PLC0414 - exported
+from workers.ordering.decisions import Prerequisite, Readiness, decide_readiness, retry_pause
+from workers.ordering.subjects import find_subjects
+from workers.recovery.replay.store import find_release_limit, is_replay_open
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +28,46 @@ class Deferral:
     pause: timedelta
 
 
+class CommandDeferrer:
+    """
+    Defers commands until the queues `awaits` are processed far enough and their subjects are not blocked.
+
+    Create it before reading the rows that the awaited events change, with every subject that may be needed.
+    """
+
+    def __init__(self, work: UnitOfWork, subjects: Collection[str], *, awaits: Sequence[str]) -> None:
+        self._work, self._awaits = work, awaits
+        self._processed_until = work.processed_until(awaits)
+        self._pending = store.find_pending_subjects(work.connection, subjects)
+
+    def defer(
+        self, prerequisites: Mapping[UUID, Prerequisite], *, queue: str, command: type[Command]
+    ) -> set[UUID]:
+        """Defer `command` for the ids whose prerequisite is not met, and return them. The relay sends it."""
+        groups: dict[str | None, list[UUID]] = {}
+        for id_, one in prerequisites.items():
+            readiness = decide_readiness(one, processed_until=self._processed_until, pending=self._pending)
+            if readiness is not Readiness.READY:
+                groups.setdefault(one.subject if readiness is Readiness.AWAITS_EVENT else None, []).append(
+                    id_
+                )
+        deferred = [
+            store.DeferredCommand(
+                queue,
+                command.NAME,
+                chunk,
+                self._awaits,
+                max(prerequisites[id_].since for id_ in chunk),
+                subject,
+            )
+            for subject, ids in groups.items()
+            for chunk in (ids[start : start + MAX_IDS] for start in range(0, len(ids), MAX_IDS))
+        ]
+        if deferred:
+            store.insert_deferred_commands(self._work.connection, deferred)
+        return {id_ for one in deferred for id_ in one.ids}
+
+
 def defer_commands(
     work: UnitOfWork,
     prerequisites: Mapping[UUID, Prerequisite],
@@ -54,32 +76,11 @@ def defer_commands(
     queue: str,
     command: type[Command],
 ) -> set[UUID]:
-    """
-    Defer `command` for the ids whose prerequisite is not met, and return them. The relay sends it later.
-
-    Call this before reading the rows that the awaited events change.
-    """
+    """Use a `CommandDeferrer` once. Call this before reading the rows that the awaited events change."""
     if not prerequisites:
         return set()
-    processed_until = work.processed_until(awaits)
-    subjects = {one.subject for one in prerequisites.values() if one.since <= processed_until}
-    pending = store.find_pending_subjects(work.connection, subjects) if subjects else set()
-    groups: dict[str | None, list[UUID]] = {}
-    for id_, prerequisite in prerequisites.items():
-        readiness = decide_readiness(prerequisite, processed_until=processed_until, pending=pending)
-        if readiness is not Readiness.READY:
-            subject = prerequisite.subject if readiness is Readiness.AWAITS_EVENT else None
-            groups.setdefault(subject, []).append(id_)
-    deferred = [
-        store.DeferredCommand(
-            queue, command.NAME, chunk, awaits, max(prerequisites[id_].since for id_ in chunk), subject
-        )
-        for subject, ids in groups.items()
-        for chunk in (ids[start : start + MAX_IDS] for start in range(0, len(ids), MAX_IDS))
-    ]
-    if deferred:
-        store.insert_deferred_commands(work.connection, deferred)
-    return {id_ for one in deferred for id_ in one.ids}
+    deferrer = CommandDeferrer(work, {one.subject for one in prerequisites.values()}, awaits=awaits)
+    return deferrer.defer(prerequisites, queue=queue, command=command)
 
 
 class EventDeferrer:
@@ -88,11 +89,19 @@ class EventDeferrer:
 
     Create it before looking for what the events refer to: an earlier event that is processed in between must
     still count as unprocessed. `subjects` names, by event key, the earlier event that each one may need.
+    With `awaits_replay`, a new event also waits while lost events are being replayed.
     """
 
-    def __init__(self, work: UnitOfWork, subjects: Mapping[store.EventKey, str], *, awaits: str) -> None:
+    def __init__(
+        self,
+        work: UnitOfWork,
+        subjects: Mapping[store.EventKey, str],
+        *,
+        awaits: str,
+        awaits_replay: bool = True,
+    ) -> None:
         self._work, self._subjects, self._awaits = work, subjects, awaits
-        self._is_replaying = is_replay_open(work.connection)
+        self._is_replaying = awaits_replay and is_replay_open(work.connection)
         self._processed_until = work.processed_until([awaits])
         self._pending = store.find_pending_subjects(work.connection, set(subjects.values()))
 
@@ -116,7 +125,10 @@ class EventDeferrer:
         waiting = [event for event in unknown if not self._is_ready(event, first_seen[event.key])]
         deferred = [event for event in (*waiting, *unfinished) if event.key not in seen]
         if deferred:
-            rows = [_pending_event(work.connection, event, awaits=self._awaits) for event in deferred]
+            after = min(
+                work.now, work.processed_until({QUEUE_OF_EVENT[one.envelope.type] for one in deferred})
+            )
+            rows = [_pending_event(work.connection, one, after, awaits=self._awaits) for one in deferred]
             store.save_pending_events(work.connection, rows)
         return [Deferral(event, retry_pause(work.now - first_seen[event.key])) for event in deferred]
 
@@ -148,37 +160,55 @@ def leave_out_answered(connection: Connection, events: Sequence[InboundEvent]) -
     ]
 
 
+def find_earliest_arrivals(
+    work: UnitOfWork, events: Sequence[InboundEvent]
+) -> dict[store.EventKey, datetime]:
+    """
+    Return the earliest time at which each unprocessed event can have reached the broker.
+
+    Had an event arrived before its queue's watermark, it would be processed or pending. A replayed event
+    first arrived after the time that the replay has reached.
+    """
+    if not events:
+        return {}
+    watermark = work.processed_until({QUEUE_OF_EVENT[event.envelope.type] for event in events})
+    of_pending = store.find_arrived_after(work.connection, {event.key for event in events})
+    reached_at = find_release_limit(work.connection) if any(one.is_replayed for one in events) else None
+    return {
+        event.key: min(
+            work.now, reached_at if event.is_replayed and reached_at else of_pending.get(event.key, watermark)
+        )
+        for event in events
+    }
+
+
 def record_failure(connection: Connection, events: Sequence[InboundEvent]) -> None:
-    """Keep the events of a failed message pending, so that they block only their own orders and sellers."""
-    seen = find_seen(connection, {event.key for event in events})
-    rows = [_pending_event(connection, event, has_failed=True) for event in events if event.key not in seen]
-    if rows := [row for row in rows if row.subjects]:
-        store.save_pending_events(connection, rows)
+    """
+    Keep the events of a failed message pending, so that they block only their own orders and sellers.
+
+    This does not read the inbox, which may be the cause of the failure. The relay soon deletes the rows of
+    events that are in it.
+    """
+    watermarks = find_watermarks(connection)
+    rows = [
+        _pending_event(
+            connection, event, watermarks.get(QUEUE_OF_EVENT[event.envelope.type], NEVER), has_failed=True
+        )
+        for event in events
+    ]
+    store.save_pending_events(connection, rows)
 
 
 def _pending_event(
-    connection: Connection, event: InboundEvent, *, awaits: str | None = None, has_failed: bool = False
+    connection: Connection,
+    event: InboundEvent,
+    arrived_after: datetime,
+    *,
+    awaits: str | None = None,
+    has_failed: bool = False,
 ) -> store.PendingEvent:
-    type_, data = event.envelope.type, event.data
-    subjects = (
-        _debited_subjects(connection, event.sender_id, data)
-        if isinstance(data, BankDebited)
-        else subjects_of(event.sender_id, data)
-    )
+    type_, subjects = event.envelope.type, find_subjects(connection, event)
     signature = event.message.signature if event.message else ""
     return store.PendingEvent(
-        event.key, type_, QUEUE_OF_EVENT[type_], signature, subjects, awaits, has_failed
-    )
-
-
-def _debited_subjects(connection: Connection, bank_id: str, debit: BankDebited) -> list[str]:
-    """Return the orders that a debit may reverse, and their sellers, from whom it would be clawed back."""
-    if debit.kind not in {None, DebitKind.REVERSAL}:
-        return []
-    holds = store.find_debited_holds(
-        connection, bank_id, reference=comparable(debit.bank_reference), takes_back=debit.takes_back
-    )
-    return sorted(
-        {order_subject(shop_id, order_id) for shop_id, order_id, _ in holds}
-        | {seller_subject(shop_id, seller_id) for shop_id, _, seller_id in holds if seller_id is not None}
+        event.key, type_, QUEUE_OF_EVENT[type_], signature, subjects, arrived_after, awaits, has_failed
     )

@@ -2,28 +2,42 @@
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
+from typing import Final
 from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.journal.debts import CHARGEBACKS, MAKES_A_CLAWBACK
+from accounting.reconciliation.settlement_store import IS_COMPLETE, IS_OPEN_LINE
+from infra.messaging.queue_progress import NEVER
 from infra.postgres.arrays import uuid_array
 from infra.postgres.references import comparable_sql
 from ledger.ids import new_id
+from schemas.disputes import RefundRequested
 from schemas.envelope import SIGNATURE_HEADER
+from workers.ordering.decisions import AWAITED_QUEUES
 
 EventKey = tuple[str, str]
+
+# Bounds the search for chargebacks without their clawback, which normally follows within a second.
+_CLAWBACK_DAYS: Final = 30
 
 
 @dataclass(frozen=True, slots=True)
 class PendingEvent:
-    """An authentic event that left its queue unprocessed. A deferred one waits for the queue `awaits`."""
+    """
+    An authentic event that left its queue unprocessed. A deferred one waits for the queue `awaits`.
+
+    `arrived_after` is its own queue's watermark, read while the message was still unacknowledged.
+    """
 
     key: EventKey
     type: str
     queue: str
     signature: str
     subjects: Sequence[str]
+    arrived_after: datetime
     awaits: str | None = None
     has_failed: bool = False
 
@@ -41,12 +55,13 @@ class DeferredCommand:
 
 
 def save_pending_events(connection: Connection, events: Iterable[PendingEvent]) -> None:
-    """Insert or update pending events; each keeps the time at which it was first seen."""
+    """Insert or update pending events; each keeps the bounds of its first arrival."""
     connection.execute(
         text("""
             INSERT INTO pending_events AS old
-                (source, event_id, type, queue, signature, subjects, awaits, has_failed)
-            VALUES (:source, :id, :type, :queue, :signature, CAST(:subjects AS text[]), :awaits, :failed)
+                (source, event_id, type, queue, signature, subjects, awaits, has_failed, arrived_after)
+            VALUES (:source, :id, :type, :queue, :signature, CAST(:subjects AS text[]), :awaits, :failed,
+                    :after)
             ON CONFLICT (source, event_id) DO UPDATE
             SET signature = excluded.signature, awaits = excluded.awaits, has_failed = excluded.has_failed,
                 subjects = ARRAY(SELECT DISTINCT unnest(old.subjects || excluded.subjects) ORDER BY 1)
@@ -61,6 +76,7 @@ def save_pending_events(connection: Connection, events: Iterable[PendingEvent]) 
                 "subjects": list(event.subjects),
                 "awaits": event.awaits,
                 "failed": event.has_failed,
+                "after": None if event.arrived_after == NEVER else event.arrived_after,
             }
             for event in sorted(events, key=lambda event: event.key)
         ],
@@ -79,6 +95,32 @@ def find_first_seen(connection: Connection, keys: Collection[EventKey]) -> dict[
     return {(row.source, row.event_id): row.first_seen_at for row in rows}
 
 
+def find_arrived_after(connection: Connection, keys: Collection[EventKey]) -> dict[EventKey, datetime]:
+    """Return the earliest possible arrival of those events that are pending."""
+    rows = connection.execute(
+        text("""
+            SELECT source, event_id, arrived_after
+            FROM unnest(CAST(:sources AS text[]), CAST(:ids AS text[])) AS given(source, event_id)
+            JOIN pending_events USING (source, event_id)
+        """),
+        {"sources": [source for source, _ in keys], "ids": [event_id for _, event_id in keys]},
+    )
+    return {(row.source, row.event_id): row.arrived_after or NEVER for row in rows}
+
+
+def find_messages_arrived_after(connection: Connection, signatures: Collection[str]) -> dict[str, datetime]:
+    """Return, by signature header, the earliest possible arrival of the messages with a pending event."""
+    rows = connection.execute(
+        text("""
+            SELECT signature, min(coalesce(arrived_after, :never)) AS arrived_after
+            FROM unnest(CAST(:signatures AS text[])) AS given(signature)
+            JOIN pending_events USING (signature) GROUP BY signature
+        """),
+        {"signatures": list(signatures), "never": datetime.fromtimestamp(0, UTC)},
+    )
+    return {row.signature: row.arrived_after for row in rows}
+
+
 def find_pending_subjects(connection: Connection, subjects: Collection[str]) -> set[str]:
     """Return which of these order, dispute or seller keys are blocked by an unprocessed event."""
     if not connection.scalar(text("SELECT EXISTS (SELECT FROM pending_events)")):
@@ -94,10 +136,10 @@ def find_pending_subjects(connection: Connection, subjects: Collection[str]) -> 
     )
 
 
-def find_debited_holds(
+def find_holds_of_entry(
     connection: Connection, bank_id: str, *, reference: str, takes_back: str | None
 ) -> list[tuple[str, str, str | None]]:
-    """Return shop, order and seller of the holds that a bank debit may reverse; `reference` is normalised."""
+    """Return shop, order and seller of the holds that a bank entry may concern; `reference` is normalised."""
     rows = connection.execute(
         text(f"""
             SELECT p.shop_id, p.order_id, h.seller_id
@@ -116,6 +158,91 @@ def find_debited_holds(
         {"bank": bank_id, "reference": reference or None, "line": takes_back},
     )
     return [(row.shop_id, row.order_id, row.seller_id) for row in rows]
+
+
+def block_referenced_orders(connection: Connection) -> None:
+    """
+    Make pending debits and reports block the orders with their references, and those orders' sellers.
+
+    An order may be booked after the event has failed. The keys are those of `workers.ordering.decisions`.
+    """
+    connection.execute(
+        text("""
+            WITH named AS (
+                SELECT source, event_id, array_agg(DISTINCT subject) AS subjects
+                FROM pending_events CROSS JOIN unnest(subjects) AS given(key)
+                CROSS JOIN LATERAL (
+                    SELECT payment_id, shop_id, order_id FROM payments
+                    WHERE starts_with(key, 'reference/') AND state = 'received'
+                      AND reference_key = substring(key FROM '^reference/(.*)')
+                    UNION ALL
+                    SELECT payment_id, shop_id, order_id FROM payments
+                    WHERE starts_with(key, 'card/') AND state = 'received'
+                      AND provider = split_part(key, '/', 2)
+                      AND provider_reference = substring(key FROM '^card/[^/]*/(.*)')
+                    OFFSET 0
+                ) AS p
+                CROSS JOIN LATERAL (
+                    SELECT concat_ws('/', kind, p.shop_id, p.order_id)
+                    FROM unnest(ARRAY['order', 'payment']) AS kind
+                    UNION ALL
+                    SELECT concat_ws('/', 'seller', p.shop_id, seller_id) FROM holds
+                    WHERE payment_id = p.payment_id
+                ) AS blocked(subject)
+                WHERE has_failed GROUP BY source, event_id
+            )
+            UPDATE pending_events AS old
+            SET subjects = ARRAY(SELECT DISTINCT unnest(old.subjects || named.subjects) ORDER BY 1)
+            FROM named
+            WHERE (old.source, old.event_id) = (named.source, named.event_id)
+              AND NOT old.subjects @> named.subjects
+        """)
+    )
+
+
+# The orders with a negative line that can be booked now: its report has a bank entry of its amount, or was
+# matched a moment ago. A line that then stays open waits for something else, possibly for weeks.
+_ABOUT_TO_BE_REVERSED: Final = f"""
+    SELECT p.payment_id FROM settlements AS s
+    CROSS JOIN LATERAL (
+        SELECT provider, order_reference FROM settlement_lines
+        WHERE settlement_key = s.settlement_key AND {IS_OPEN_LINE} AND state = 'waiting' AND gross_minor < 0
+        OFFSET 0) AS l
+    CROSS JOIN LATERAL (
+        SELECT payment_id FROM payments
+        WHERE (provider, provider_reference) = (l.provider, l.order_reference) AND state = 'received'
+        LIMIT 1) AS p
+    WHERE CASE WHEN s.counted_at IS NOT NULL THEN s.counted_at > :now - interval '1 minute'
+        ELSE {IS_COMPLETE} AND EXISTS (
+            SELECT FROM bank_credits AS e
+            WHERE (e.bank_id, e.currency, e.amount_minor) = (s.bank_id, s.currency, s.net_minor)
+              AND e.payment_id IS NULL AND e.taken_back_at IS NULL AND e.booked_as IS NULL
+            UNION ALL
+            SELECT FROM bank_debits AS e
+            WHERE (e.bank_id, e.currency, -e.amount_minor) = (s.bank_id, s.currency, s.net_minor)
+              AND e.credit_id IS NULL AND e.booked_as IS NULL) END
+"""
+
+
+def find_charged_back_sellers(connection: Connection, *, now: datetime) -> set[tuple[str, str]]:
+    """Return the (shop, seller) keys with a recent chargeback that is not clawed back yet."""
+    rows = connection.execute(
+        text(f"""
+            SELECT h.shop_id, h.seller_id FROM {CHARGEBACKS} AS d
+            CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = d.payment_id LIMIT 1) AS p
+            JOIN holds AS h ON h.payment_id = d.payment_id
+            WHERE d.received_at > :now - make_interval(days => :days)
+              AND h.state = 'released'
+              AND CASE WHEN p.funded_at IS NULL THEN p.charged_back_at IS NOT NULL AND {MAKES_A_CLAWBACK}
+                       ELSE p.missing_minor > p.shared_minor END
+            UNION ALL
+            SELECT h.shop_id, h.seller_id FROM ({_ABOUT_TO_BE_REVERSED}) AS p
+            CROSS JOIN LATERAL (SELECT * FROM holds WHERE payment_id = p.payment_id OFFSET 0) AS h
+            WHERE h.state = 'released'
+        """),
+        {"now": now, "days": _CLAWBACK_DAYS},
+    )
+    return {(row.shop_id, row.seller_id) for row in rows}
 
 
 def delete_processed_events(connection: Connection) -> None:
@@ -190,16 +317,52 @@ def take_ready_commands(
     return [DeferredCommand(*row[:-1]) for row in sorted(rows, key=lambda row: row.deferred_at)]
 
 
+# The latest end of a refund period that has passed. Each distinct length of period costs two index probes.
+_REFUND_DEADLINE: Final = """
+    WITH RECURSIVE periods AS (
+        (SELECT refund_days, day_seconds FROM holds
+         WHERE refund_days IS NOT NULL AND released_at IS NOT NULL ORDER BY 1, 2 LIMIT 1)
+        UNION ALL
+        SELECT longer.* FROM periods CROSS JOIN LATERAL (
+            SELECT refund_days, day_seconds FROM holds
+            WHERE refund_days IS NOT NULL AND released_at IS NOT NULL
+              AND (refund_days, day_seconds) > (periods.refund_days, periods.day_seconds)
+            ORDER BY 1, 2 LIMIT 1) AS longer
+    )
+    SELECT max(latest.released_at + period) AS passed_at
+    FROM periods CROSS JOIN make_interval(secs => refund_days * day_seconds) AS period
+    CROSS JOIN LATERAL (
+        SELECT released_at FROM holds
+        WHERE refund_days = periods.refund_days AND day_seconds = periods.day_seconds
+          AND released_at <= statement_timestamp() - period
+        ORDER BY released_at DESC LIMIT 1) AS latest
+"""
+
+
 def find_awaited_queues(connection: Connection) -> dict[str | None, datetime]:
-    """Return, by queue, the arrival time up to which deferred work needs its messages to be processed."""
+    """
+    Return, by queue, the arrival time up to which its messages need to be processed.
+
+    Deferred work needs that to go on. A refund period or a key that has ended needs it too: until the
+    watermark has passed the deadline, any message may have arrived in time.
+    """
     rows = connection.execute(
-        text("""
+        text(f"""
             SELECT queue, max(since) AS since FROM (
                 SELECT unnest(awaits) AS queue, since FROM deferred_commands
                 UNION ALL
                 SELECT awaits, first_seen_at FROM pending_events
+                UNION ALL
+                SELECT queue, passed_at FROM (
+                    SELECT CAST(:of_refunds AS text) AS queue, passed_at FROM ({_REFUND_DEADLINE}) AS refunds
+                    UNION ALL
+                    SELECT unnest(CAST(:of_keys AS text[])), max(not_after) FROM sender_keys
+                    WHERE revoked_at IS NULL AND not_after <= statement_timestamp()
+                ) AS deadlines LEFT JOIN queue_progress USING (queue)
+                WHERE passed_at > coalesce(processed_until, '-infinity')
             ) AS waiting GROUP BY queue
-        """)
+        """),
+        {"of_refunds": RefundRequested.HANDLING.queue, "of_keys": list(AWAITED_QUEUES)},
     )
     return {row.queue: row.since for row in rows}
 

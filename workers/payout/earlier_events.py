@@ -2,21 +2,35 @@
 
 from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 from uuid import UUID
 
 from accounting.journal.unit_of_work import UnitOfWork
+from infra.messaging.commands import Command
 from infra.messaging.queue_progress import NEVER
-from infra.rabbitmq.topology import PAYMENT_BANK, PAYOUT_BANK, PAYOUT_PASSWORD, PAYOUT_SELLER
+from infra.rabbitmq.topology import PAYOUT_BANK, PAYOUT_PASSWORD
 from ledger.states import Purpose
-from workers.messages import CheckPassword, ResumeWithdrawal, SubmitRefund
-from workers.ordering.decisions import Prerequisite, order_subject, seller_subject
-from workers.ordering.handlers import defer_commands
+from schemas.handling import Asset
+from schemas.inbound import queues_that_reduce
+from workers.messages import CheckPassword, ResumeWithdrawal, SubmitRefund, SubmitTransfer
+from workers.ordering.decisions import Prerequisite, balance_subject, order_subject, seller_subject
+from workers.ordering.handlers import CommandDeferrer, defer_commands
+from workers.ordering.store import find_charged_back_sellers
 from workers.payout import earlier_events_store as store
 
-_BEFORE_WITHDRAWALS: Final = (PAYOUT_SELLER, PAYMENT_BANK)
+_BEFORE_WITHDRAWALS: Final = queues_that_reduce(Asset.BALANCE, Asset.CREDENTIALS)
+_BEFORE_CHANGES: Final = queues_that_reduce(Asset.CREDENTIALS)
+_BEFORE_REFUNDS: Final = queues_that_reduce(Asset.REFUND)
 _CHANGES: Final = frozenset(Purpose) - {Purpose.WITHDRAWAL, Purpose.ENROLMENT}
 _LOOK_AGAIN_MS: Final = 1000
+
+
+class _Payout(NamedTuple):
+    """Money that is about to leave a seller's balance; `since` is when it was last allowed to."""
+
+    shop_id: str
+    seller_id: str
+    since: datetime
 
 
 class Request(Protocol):
@@ -40,8 +54,8 @@ def defer_new_attempts(work: UnitOfWork, attempts: Collection[Request]) -> set[U
     """
     Defer the password checks that earlier events may affect, and return their attempts.
 
-    A withdrawal waits for seller events and bank debits; a change of a seller for seller events. An enrolment
-    waits only so that it does not overtake such a change, which may replace its password.
+    A withdrawal waits for all that can reduce its seller's balance or change the seller; a change for other
+    changes. An enrolment waits only so that it does not overtake one, which may replace its password.
     """
     withdrawals = [one for one in attempts if one.purpose == Purpose.WITHDRAWAL]
     enrolments = {
@@ -51,17 +65,17 @@ def defer_new_attempts(work: UnitOfWork, attempts: Collection[Request]) -> set[U
     changes = [
         one for one in attempts if one.purpose != Purpose.WITHDRAWAL and one.attempt_id not in unhindered
     ]
-    return {
-        attempt_id
-        for requests, awaits in ((withdrawals, _BEFORE_WITHDRAWALS), (changes, (PAYOUT_SELLER,)))
-        for attempt_id in defer_commands(
-            work,
-            {one.attempt_id: _prerequisite(_arrival(one), one.shop_id, one.seller_id) for one in requests},
-            awaits=awaits,
-            queue=PAYOUT_PASSWORD,
-            command=CheckPassword,
-        )
-    }
+    payouts = {one.attempt_id: _Payout(one.shop_id, one.seller_id, _arrival(one)) for one in withdrawals}
+    return _defer_payouts(work, payouts, queue=PAYOUT_PASSWORD, command=CheckPassword) | defer_commands(
+        work,
+        {
+            one.attempt_id: Prerequisite(_arrival(one), seller_subject(one.shop_id, one.seller_id))
+            for one in changes
+        },
+        awaits=_BEFORE_CHANGES,
+        queue=PAYOUT_PASSWORD,
+        command=CheckPassword,
+    )
 
 
 def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]:
@@ -92,19 +106,20 @@ def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]
 def defer_resumptions(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:
     """Defer withdrawals whose cooling-off is over until the events that arrived during it are booked."""
     due = store.find_due_withdrawals(work.connection, payout_ids, now=work.now)
-    deferred = defer_commands(
-        work,
-        {one.payout_id: _prerequisite(one.since, one.shop_id, one.seller_id) for one in due},
-        awaits=_BEFORE_WITHDRAWALS,
-        queue=PAYOUT_BANK,
-        command=ResumeWithdrawal,
-    )
-    ready = {one.payout_id: (one.shop_id, one.seller_id) for one in due if one.payout_id not in deferred}
-    later = sorted(_find_unsettled(work, ready))
-    work.command_for_each(
-        PAYOUT_BANK, later, lambda ids: ResumeWithdrawal(payout_ids=ids), delay_ms=_LOOK_AGAIN_MS
-    )
-    return deferred.union(later)
+    payouts = {one.payout_id: _Payout(one.shop_id, one.seller_id, one.since) for one in due}
+    return _await_sellers(work, payouts, ResumeWithdrawal)
+
+
+def defer_approved_transfers(work: UnitOfWork, payout_ids: Iterable[UUID]) -> tuple[set[UUID], set[UUID]]:
+    """
+    Defer the transfers that operators allowed until the events that arrived before that are booked.
+
+    Return the deferred ids, and the ids of those whose wait is over.
+    """
+    approved = store.find_approved_transfers(work.connection, payout_ids)
+    payouts = {one.payout_id: _Payout(one.shop_id, one.seller_id, one.created_at) for one in approved}
+    deferred = _await_sellers(work, payouts, SubmitTransfer)
+    return deferred, payouts.keys() - deferred
 
 
 def defer_refunds(work: UnitOfWork, refund_keys: Iterable[UUID]) -> set[UUID]:
@@ -112,11 +127,8 @@ def defer_refunds(work: UnitOfWork, refund_keys: Iterable[UUID]) -> set[UUID]:
     unsent = store.find_unsent_refunds(work.connection, refund_keys)
     return defer_commands(
         work,
-        {
-            one.refund_key: Prerequisite(one.requested_at, order_subject(one.shop_id, one.order_id))
-            for one in unsent
-        },
-        awaits=(PAYMENT_BANK,),
+        {one.refund_key: Prerequisite(one.since, order_subject(one.shop_id, one.order_id)) for one in unsent},
+        awaits=_BEFORE_REFUNDS,
         queue=PAYOUT_BANK,
         command=SubmitRefund,
     )
@@ -127,15 +139,45 @@ def _arrival(request: Request) -> datetime:
     return NEVER if request.is_replayed else request.requested_at
 
 
-def _prerequisite(since: datetime, shop_id: str, seller_id: str) -> Prerequisite:
-    return Prerequisite(since, seller_subject(shop_id, seller_id))
+def _defer_payouts(
+    work: UnitOfWork, payouts: Mapping[UUID, _Payout], *, queue: str, command: type[Command]
+) -> set[UUID]:
+    """Defer `command` for the payouts whose seller or balance an earlier event may still change."""
+    if not payouts:
+        return set()
+    of_sellers = {
+        id_: Prerequisite(one.since, seller_subject(one.shop_id, one.seller_id))
+        for id_, one in payouts.items()
+    }
+    # A new refund may be waiting for the end of the replay, and so for a replayed withdrawal.
+    of_balances = {
+        id_: Prerequisite(one.since, balance_subject(one.shop_id, one.seller_id))
+        for id_, one in payouts.items()
+        if one.since != NEVER
+    }
+    subjects = {one.subject for one in (*of_sellers.values(), *of_balances.values())}
+    deferrer = CommandDeferrer(work, subjects, awaits=_BEFORE_WITHDRAWALS)
+    deferred = deferrer.defer(of_sellers, queue=queue, command=command)
+    others = {id_: one for id_, one in of_balances.items() if id_ not in deferred}
+    return deferred | deferrer.defer(others, queue=queue, command=command)
+
+
+def _await_sellers(
+    work: UnitOfWork, payouts: Mapping[UUID, _Payout], command: type[ResumeWithdrawal | SubmitTransfer]
+) -> set[UUID]:
+    """Defer reserved payouts until earlier events, with their password checks and clawbacks, are booked."""
+    deferred = _defer_payouts(work, payouts, queue=PAYOUT_BANK, command=command)
+    ready = {id_: (one.shop_id, one.seller_id) for id_, one in payouts.items() if id_ not in deferred}
+    later = sorted(_find_unsettled(work, ready))
+    work.command_for_each(PAYOUT_BANK, later, lambda ids: command(payout_ids=ids), delay_ms=_LOOK_AGAIN_MS)
+    return deferred.union(later)
 
 
 def _find_unsettled(work: UnitOfWork, sellers: Mapping[UUID, tuple[str, str]]) -> set[UUID]:
     """Return the ids whose seller has a request awaiting its password check, or an outstanding clawback."""
     if not sellers:
         return set()
-    charged_back = store.find_charged_back_sellers(work.connection, now=work.now)
+    charged_back = find_charged_back_sellers(work.connection, now=work.now)
     return {id_ for id_, seller in sellers.items() if seller in charged_back} | store.find_open_attempts(
         work.connection, sellers, [*_CHANGES, Purpose.ENROLMENT]
     )

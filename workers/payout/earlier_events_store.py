@@ -2,18 +2,14 @@
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime
-from typing import Any, Final
+from typing import Any
 from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
-from accounting.journal.debts import CHARGEBACKS, MAKES_A_CLAWBACK
 from infra.postgres.arrays import uuid_array
 from ledger.states import Purpose
 from workers.recovery.replay.store import waits_for_replay
-
-# Bounds the search for chargebacks without their clawback, which normally follows within a second.
-_CLAWBACK_DAYS: Final = 30
 
 
 def find_waiting_attempts(connection: Connection, attempt_ids: Collection[UUID]) -> Sequence[Row[Any]]:
@@ -46,28 +42,29 @@ def find_due_withdrawals(
 def find_unsent_refunds(connection: Connection, refund_keys: Iterable[UUID]) -> Sequence[Row[Any]]:
     return connection.execute(
         text("""
-            SELECT refund_key, shop_id, order_id, requested_at FROM refunds
+            SELECT refund_key, shop_id, order_id, greatest(
+                requested_at, (SELECT funded_at FROM payments WHERE payment_id = refunds.payment_id)) AS since
+            FROM refunds
             WHERE refund_key = ANY(CAST(:keys AS uuid[])) AND state IN ('waiting', 'ready')
         """),
         {"keys": uuid_array(refund_keys)},
     ).all()
 
 
-def find_charged_back_sellers(connection: Connection, *, now: datetime) -> set[tuple[str, str]]:
-    """Return the (shop, seller) keys with a recent chargeback that is not clawed back yet."""
-    rows = connection.execute(
-        text(f"""
-            SELECT h.shop_id, h.seller_id FROM {CHARGEBACKS} AS d
-            CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = d.payment_id LIMIT 1) AS p
-            JOIN holds AS h ON h.payment_id = d.payment_id
-            WHERE d.received_at > :now - make_interval(days => :days)
-              AND h.state = 'released'
-              AND CASE WHEN p.funded_at IS NULL THEN p.charged_back_at IS NOT NULL AND {MAKES_A_CLAWBACK}
-                       ELSE p.missing_minor > p.shared_minor END
+def find_approved_transfers(connection: Connection, payout_ids: Iterable[UUID]) -> Sequence[Row[Any]]:
+    """Return the unsent transfers to sellers that operators allowed: by approval, or by ending a freeze."""
+    return connection.execute(
+        text("""
+            SELECT t.payout_id, w.shop_id, w.seller_id, t.created_at
+            FROM unnest(CAST(:ids AS uuid[])) AS given(id)
+            CROSS JOIN LATERAL (SELECT * FROM withdrawals WHERE payout_id = given.id LIMIT 1) AS w
+            CROSS JOIN LATERAL (SELECT * FROM transfers WHERE payout_id = given.id LIMIT 1) AS t
+            -- The id of a payout that operators initiated is its payout id.
+            WHERE t.state = 'ready' AND (w.pending_reason IN ('over_limit', 'under_review')
+                                         OR w.withdrawal_id = replace(CAST(w.payout_id AS text), '-', ''))
         """),
-        {"now": now, "days": _CLAWBACK_DAYS},
-    )
-    return {(row.shop_id, row.seller_id) for row in rows}
+        {"ids": uuid_array(payout_ids)},
+    ).all()
 
 
 def find_open_attempts(

@@ -2,23 +2,19 @@
 
 import math
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from datetime import datetime
-
-from msgspec import structs
 
 from accounting.journal.unit_of_work import Transactions
 from infra.messaging.queue_progress import NEVER, advance_watermarks, find_watermarks
 from infra.postgres.engine import read_now
 from infra.postgres.polling import poll
 from infra.rabbitmq.kept_inbound import kept_inbound
-from infra.rabbitmq.messages import Delivery, dead_letter_queue
+from infra.rabbitmq.messages import dead_letter_queue
 from infra.rabbitmq.probes import Probe, probe_message
 from infra.rabbitmq.queue_depth import QueueDepth
-from infra.rabbitmq.topology import WORK_QUEUES
 from workers.messages import COMMANDS
 from workers.ordering import store
-from workers.ordering.handlers import AWAITED_QUEUES, record_failure
 from workers.recovery.replay.coverage import may_need_replay
 from workers.recovery.replay.store import is_replay_open
 from workers.runtime.process import WorkerProcess
@@ -47,6 +43,7 @@ def resume_commands(
         # releases and withdrawals itself.
         if not (replays_automatically and may_need_replay(work.connection)):
             advance_watermarks(work.connection)
+        store.block_referenced_orders(work.connection)
         watermarks = find_watermarks(work.connection)
         ready = store.take_ready_commands(work.connection, watermarks, limit=_COMMANDS_AT_ONCE)
         for deferred in ready:
@@ -54,24 +51,6 @@ def resume_commands(
             (ids_field,) = kind.model_fields
             work.command(deferred.queue, kind.model_validate({ids_field: deferred.ids}))
     return len(ready), watermarks
-
-
-def keep_dead_letters_pending(process: WorkerProcess, deliveries: Sequence[Delivery]) -> None:
-    """Record authentic dead letters as pending: RabbitMQ dead-letters a message that kills every worker."""
-    events = [
-        event
-        for delivery in deliveries
-        for queue in AWAITED_QUEUES
-        if delivery.queue_name == dead_letter_queue(queue)
-        # A dead letter has lost its routing key. At most one type fits its body.
-        for type_ in WORK_QUEUES[queue]
-        for event in process.ingress.authenticate(
-            structs.replace(delivery, queue_name=queue, routing_key=type_)
-        )
-    ]
-    if events:
-        with process.engine.begin() as connection:
-            record_failure(connection, events)
 
 
 class DeferredWork:

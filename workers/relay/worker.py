@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from infra.messaging.recorded_messages import Quotas
 from infra.rabbitmq.messages import Delivery
 from infra.rabbitmq.topology import RECORDED_QUEUES
-from workers.relay.deferred_work import keep_dead_letters_pending
+from workers.ordering.messages import keep_pending
 from workers.relay.loops import build_loops
 from workers.relay.recorder import record
 from workers.runtime.process import WorkerProcess, run_worker
@@ -22,8 +22,9 @@ def declare_actors(process: WorkerProcess) -> None:
     )
 
     def record_all(deliveries: Sequence[Delivery]) -> None:
+        # RabbitMQ itself dead-letters a message that kills every worker, so it may not be pending yet.
+        keep_pending(process.engine, process.ingress, deliveries)
         record(process.transactions, deliveries, quotas)
-        keep_dead_letters_pending(process, deliveries)
 
     for queue in RECORDED_QUEUES:
         process.broker.declare_batch_actor(

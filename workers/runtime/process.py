@@ -6,6 +6,7 @@ import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -40,13 +41,15 @@ from infra.rabbitmq import supervisor
 from infra.rabbitmq.amqp import parse_broker_url
 from infra.rabbitmq.batches import BatchHandler, MessagesDeferred
 from infra.rabbitmq.broker import HoldfastBroker
-from infra.rabbitmq.messages import DEFERRED_HEADER, Delivery, Failure
+from infra.rabbitmq.messages import DEFERRED_HEADER, Delivery
 from infra.rabbitmq.pika_internals import version_problem
 from infra.rabbitmq.publisher import Publisher
+from infra.rabbitmq.session import SUSPECT_DELIVERY_COUNT, delivery_count
 from infra.settings import Environment, Settings, SettingsError, load_settings
 from infra.stop_signals import exiting_if_stopped
 from schemas.reasons import QuarantineReason
-from workers.ordering.handlers import AWAITED_QUEUES, Deferral, leave_out_answered, record_failure
+from workers.ordering.handlers import AWAITED_QUEUES, Deferral, leave_out_answered
+from workers.ordering.messages import earliest_arrivals, keep_pending
 from workers.runtime.actors import BatchActor, Context, Options
 from workers.runtime.database_watch import DatabaseWatch, overdue, reads_nothing, watch_clock
 from workers.runtime.failures import classify_failure, describe_failure, is_unavailable, wait_for_database
@@ -132,13 +135,8 @@ def _for_events(
 
     def handle_events(events: Sequence[InboundEvent]) -> Sequence[Deferral] | None:
         with structlog.contextvars.bound_contextvars(queue=queue, **event_ids(events)):
-            try:
-                groups = in_transactions(events, max_events=max_events)
-                return [deferral for group in groups for deferral in handle(group) or ()]
-            except Exception as error:
-                if queue in AWAITED_QUEUES:
-                    _keep_pending(process.engine, events, error)
-                raise
+            groups = in_transactions(events, max_events=max_events)
+            return [deferral for group in groups for deferral in handle(group) or ()]
 
     def untraced(deliveries: Sequence[Delivery]) -> Sequence[Deferral] | None:
         events = admit(deliveries)
@@ -147,21 +145,14 @@ def _for_events(
     run = process.tracing.around_events(queue, admit, handle_events) if process.tracing else untraced
 
     def handle_deliveries(deliveries: Sequence[Delivery]) -> None:
+        first = deliveries[0]
+        if first.redelivered and delivery_count(first.headers) >= SUSPECT_DELIVERY_COUNT:
+            # It may kill this process too, and in the end RabbitMQ dead-letters it without asking.
+            keep_pending(process.engine, process.ingress, deliveries)
         if deferrals := run(deliveries):
             raise MessagesDeferred(_delays_ms(deliveries, deferrals))
 
     return handle_deliveries
-
-
-def _keep_pending(engine: Engine, events: Sequence[InboundEvent], error: Exception) -> None:
-    """Record the events of a failed message before it moves to a retry lane or the dead-letter queue."""
-    # Several messages are tried again one by one, and during an outage a message stays in its queue.
-    if len({event.message for event in events}) > 1:
-        return
-    if is_unavailable(error) and classify_failure(error) is Failure.UNAVAILABLE:
-        return
-    with engine.begin() as connection:
-        record_failure(connection, events)
 
 
 def _delays_ms(deliveries: Sequence[Delivery], deferrals: Sequence[Deferral]) -> dict[int, int]:
@@ -403,6 +394,7 @@ def assemble(
         max_age_seconds=settings.signature_max_age_seconds,
         max_ahead_seconds=settings.signature_max_ahead_seconds,
         publish_timeout_seconds=settings.publish_timeout_seconds,
+        earliest_arrivals=partial(earliest_arrivals, engine),
     )
     broker = HoldfastBroker(
         str(settings.broker_url),
@@ -415,6 +407,7 @@ def assemble(
         max_attempts=settings.max_attempts,
         publish_timeout_s=settings.publish_timeout_seconds,
         report_probe=ProbeReporter(engine),
+        before_set_aside=lambda delivery: keep_pending(engine, ingress, [delivery]),
         new_lease=lambda queue: new_lease(engine, queue) if queue in AWAITED_QUEUES else None,
     )
     transactions = Transactions(

@@ -129,7 +129,7 @@ _REMOVED_DESTINATIONS_ARE_UNUSED = """
     LEFT JOIN transfers AS t ON t.payout_id = w.payout_id
     WHERE w.reserved_at IS NOT NULL AND (
         d.removed_at IS NOT NULL OR w.reason = 'unknown_destination'
-        OR t.state = 'failed' AND t.sent_at IS NULL)
+        OR t.state = 'failed' AND t.sent_at IS NULL AND t.reason IS DISTINCT FROM 'insufficient_funds')
 """
 
 _NOTHING_LEFT_BEFORE_ITS_COOLING_OFF = """
@@ -229,7 +229,9 @@ _PAYOUTS_FOLLOW_THE_BANK = f"""
            OR (t.settled_at IS NOT NULL) <> (t.state IN ('settled', 'returned'))
            OR (t.ended_at IS NOT NULL) <> (t.state IN ('settled', 'failed', 'returned'))
            OR (t.state <> 'ready' AND t.sent_at IS NULL
-               AND (t.state, t.reason) IS DISTINCT FROM ('failed', 'destination_removed'))
+               AND (t.state, t.reason) IS DISTINCT FROM ('failed', 'destination_removed')
+               -- The seller incurred a debt after operators had approved the payout.
+               AND (t.state, t.reason) IS DISTINCT FROM ('failed', 'insufficient_funds'))
            -- Only a payout that operators resolved as failed can be paid late.
            OR (coalesce(booked.late, 0) > 0 AND e.verdict IS DISTINCT FROM 'not_made') AS broken
     FROM transfers AS t

@@ -16,6 +16,8 @@ from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYMENT_BANK, PAYMENT_INTAKE
 from ledger.ids import OrderId, SellerId, derive_id, key_id
 from ledger.states import DisputeState, HoldState
 from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
+from schemas.handling import Asset
+from schemas.inbound import queues_that_reduce
 from schemas.order_updates import OrderCancelled, OrderDelivered
 from schemas.outgoing import (
     DisputeAccepted,
@@ -46,9 +48,10 @@ from workers.escrow.disputes.working_set import (
     rejection_of,
 )
 from workers.escrow.holds.resume import set_timer
-from workers.escrow.holds.store import find_release_times, write_refunded
+from workers.escrow.holds.store import find_release_times, mark_allowed, write_refunded
 from workers.ordering.decisions import dispute_subject, payment_subject
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
+from workers.ordering.store import find_charged_back_sellers
 from workers.refusals import Refused
 from workers.runtime.actors import batch_actor
 from workers.runtime.errors import LostRace
@@ -56,6 +59,9 @@ from workers.runtime.intake import refuse_conflicts, take_in
 from workers.runtime.rounds import in_rounds
 
 log = structlog.get_logger(__name__)
+
+# Refunds do not wait for each other.
+_BEFORE_LATE_REFUNDS = [queue for queue in queues_that_reduce(Asset.BALANCE) if queue != ESCROW_DISPUTE]
 
 
 # Each of these events takes statements of its own, and the transaction locks holds that may be due.
@@ -71,6 +77,8 @@ def receive_recourse(transactions: Transactions, events: Sequence[InboundEvent])
         with transactions.begin("receive_recourse") as work:
             deferred = [*_await_orders(work, round_), *_await_disputes(work, round_)]
             deferred += _await_credits(work, leave_out(round_, deferred))
+            for queue in _BEFORE_LATE_REFUNDS:
+                deferred += _await_chargebacks(work, leave_out(round_, deferred), queue)
             duplicates: list[InboundEvent] = []
             fresh = take_in(
                 work,
@@ -132,6 +140,41 @@ def _await_credits(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Def
         return []
     deferrer = EventDeferrer(work, subjects, awaits=PAYMENT_BANK)
     return deferrer.defer([event for event in events if event.key in subjects])
+
+
+def _await_chargebacks(work: UnitOfWork, events: Sequence[InboundEvent], queue: str) -> list[Deferral]:
+    """Defer refunds of released money until earlier events of `queue`, and their clawbacks, are booked."""
+    # A replay has already awaited all that arrived before a replayed event.
+    refunds = [
+        (event, event.data)
+        for event in events
+        if isinstance(event.data, RefundRequested) and event.sender_active and not event.is_replayed
+    ]
+    if not refunds:
+        return []
+    released = store.find_refundable_sellers(
+        work.connection, {(event.sender_id, data.order_id) for event, data in refunds}
+    )
+    late = [
+        (event, data.order_id, sellers)
+        for event, data in refunds
+        if (
+            sellers := released.get((event.sender_id, data.order_id), set())
+            & {one.seller_id for one in data.refunds}
+        )
+    ]
+    if not late:
+        return []
+    subjects = {event.key: payment_subject(event.sender_id, order_id) for event, order_id, _ in late}
+    deferrer = EventDeferrer(work, subjects, awaits=queue, awaits_replay=False)
+    charged_back = find_charged_back_sellers(work.connection, now=work.now)
+    unfinished = {
+        event.key: event
+        for event, _, sellers in late
+        if any((event.sender_id, seller_id) in charged_back for seller_id in sellers)
+    }
+    others = [event for event, _, _ in late if event.key not in unfinished]
+    return deferrer.defer(others, unfinished=list(unfinished.values()))
 
 
 def _keys(event: InboundEvent) -> tuple[object, ...]:
@@ -335,6 +378,7 @@ def _free(
 
     Each timer fires at the hold's release time, or at once if that has passed.
     """
+    mark_allowed(work.connection, [hold.hold_id for hold in freed], now=work.now)
     times = find_release_times(work.connection, [hold.hold_id for hold in freed])
     for hold in freed:
         work.emit(

@@ -28,7 +28,7 @@ from workers.escrow.disputes.decisions import (
     find_shortfall,
 )
 from workers.escrow.disputes.working_set import WorkingSet
-from workers.recovery.replay.store import find_release_limit
+from workers.ordering.handlers import find_earliest_arrivals
 from workers.refusals import Refused
 
 
@@ -40,11 +40,14 @@ def lock_balances(
 
     Lock order, after the holds: platform balances, debts, withdrawable balances, each in key order.
     """
+    refunds = [event for event in events if isinstance(event.data, RefundRequested)]
+    # The refund period is judged by the earliest possible arrival: a doubt protects the buyer.
+    arrivals = {} if is_import else find_earliest_arrivals(work, refunds)
     keys: set[SellerCurrency] = set()
     for event in events:
         if not isinstance(event.data, RefundRequested):
             continue
-        asked_at = working_set.asked_at[event.key] = None if is_import else _find_asked_at(work, event)
+        asked_at = working_set.asked_at[event.key] = arrivals.get(event.key)
         order = working_set.orders.get((event.sender_id, event.data.order_id))
         if order is not None:
             sellers = {refund.seller_id for refund in event.data.refunds}
@@ -59,16 +62,6 @@ def lock_balances(
         working_set.payable_fees[platform] = balance.payable_minor(AccountKind.FEES)
     lock_debts(work.connection, keys)
     working_set.available = lock_available(work.connection, keys)
-
-
-def _find_asked_at(work: UnitOfWork, event: InboundEvent) -> datetime:
-    """
-    Return when a refund counts as requested: now, or for a replayed event, the time the replay reached.
-
-    The bank may have paid a replayed refund before the data loss, so it must not miss its deadline now.
-    """
-    reached_at = find_release_limit(work.connection) if event.is_replayed else None
-    return min(work.now, reached_at or work.now)
 
 
 def evaluate_refund(

@@ -109,6 +109,21 @@ def find_whether_held(connection: Connection, keys: Collection[OrderKey]) -> dic
     return {(row.shop_id, row.order_id): bool(row.held) for row in rows}
 
 
+def find_refundable_sellers(connection: Connection, keys: Collection[OrderKey]) -> dict[OrderKey, set[str]]:
+    """Return, by order, the sellers whose hold is released under terms that allow refunds after that."""
+    found: dict[OrderKey, set[str]] = {}
+    for row in connection.execute(
+        text(f"""
+            SELECT h.shop_id, h.order_id, h.seller_id FROM ({_ORDERS}) AS p
+            CROSS JOIN LATERAL (SELECT * FROM holds WHERE payment_id = p.payment_id OFFSET 0) AS h
+            WHERE h.released_at IS NOT NULL AND h.refund_days IS NOT NULL
+        """),
+        {"shops": [shop for shop, _ in keys], "ids": [order for _, order in keys]},
+    ):
+        found.setdefault((row.shop_id, row.order_id), set()).add(row.seller_id)
+    return found
+
+
 def find_known_disputes(connection: Connection, keys: Collection[tuple[str, str]]) -> set[tuple[str, str]]:
     """Return those of the (shop, dispute) keys that are booked, in any state."""
     rows = connection.execute(

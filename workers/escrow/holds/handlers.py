@@ -19,11 +19,13 @@ from infra.observability.metrics import (
     RELEASE_LAG_SECONDS,
     observe_repeated,
 )
-from infra.rabbitmq.topology import ESCROW_DISPUTE, ESCROW_HOLD, ESCROW_RELEASE, PAYMENT_BANK
+from infra.rabbitmq.topology import ESCROW_HOLD, ESCROW_RELEASE
 from ledger.ids import derive_ids, each_once, order_answer_ids
 from ledger.postings import Posting, PostingKind
 from ledger.protection_period import ends_at
 from ledger.states import HoldState
+from schemas.handling import Asset
+from schemas.inbound import queues_that_reduce
 from schemas.outgoing import (
     FastHeldPart,
     FastHoldReleased,
@@ -45,11 +47,12 @@ from workers.escrow.holds.release_conditions import (
     ReleaseDecision,
     Wait,
     decide_release,
+    last_allowed_at,
 )
 from workers.escrow.holds.resume import set_timer
 from workers.messages import HoldFunds, ReleaseHold
 from workers.ordering.decisions import Prerequisite, order_subject
-from workers.ordering.handlers import defer_commands
+from workers.ordering.handlers import CommandDeferrer
 from workers.recovery.replay.store import find_release_limit
 from workers.runtime.actors import batch_actor
 
@@ -60,6 +63,7 @@ _CLOCK_PAUSE = timedelta(seconds=60)
 # Delay before a timer is retried while events lost in a restore are being replayed. The replay requests the
 # releases that it needs sooner.
 _REPLAY_PAUSE = timedelta(seconds=30)
+_BEFORE_RELEASES = queues_that_reduce(Asset.HOLD)
 _HELD, _RELEASED = PostingKind.HELD, PostingKind.RELEASED
 _FEE_TAKEN, _DEBT_PAID = PostingKind.FEE_TAKEN, PostingKind.CLAIM_PAID
 
@@ -154,7 +158,12 @@ def _release_due(work: UnitOfWork, hold_ids: Sequence[UUID]) -> _Released:
     """Release the holds that are due and reschedule the timers that fired early."""
     done = _Released(work.now)
     limit = find_release_limit(work.connection)
-    deferred = _await_earlier_events(work, hold_ids)
+    due = {
+        hold_id: Prerequisite(release_at, order_subject(shop_id, order_id))
+        for hold_id, shop_id, order_id, release_at in store.find_due(work.connection, hold_ids, now=work.now)
+    }
+    deferrer = CommandDeferrer(work, {one.subject for one in due.values()}, awaits=_BEFORE_RELEASES)
+    deferred = deferrer.defer(due, queue=ESCROW_RELEASE, command=ReleaseHold)
     locked = store.lock_holds(work.connection, [id_ for id_ in hold_ids if id_ not in deferred])
     over_bound = _find_over_limit(work, locked)
     for hold in locked:
@@ -168,7 +177,9 @@ def _release_due(work: UnitOfWork, hold_ids: Sequence[UUID]) -> _Released:
                 within_limit=hold.hold_id not in over_bound,
             )
         )
+    done.releases[:] = _defer_newly_allowed(work, deferrer, done.releases)
     _release(work, done.releases)
+    store.mark_blocked(work.connection, [*done.unfunded, *done.over_limit])
     if done.early:
         _reschedule_early(work, done.early)
     if done.clock_unconfirmed:
@@ -178,20 +189,25 @@ def _release_due(work: UnitOfWork, hold_ids: Sequence[UUID]) -> _Released:
     return done
 
 
-def _await_earlier_events(work: UnitOfWork, hold_ids: Sequence[UUID]) -> set[UUID]:
-    """Defer due holds until the disputes, refunds and bank debits that arrived in time are processed."""
-    return defer_commands(
-        work,
-        {
-            hold_id: Prerequisite(release_at, order_subject(shop_id, order_id))
-            for hold_id, shop_id, order_id, release_at in store.find_due(
-                work.connection, hold_ids, now=work.now
-            )
-        },
-        awaits=(ESCROW_DISPUTE, PAYMENT_BANK),
-        queue=ESCROW_RELEASE,
-        command=ReleaseHold,
-    )
+def _defer_newly_allowed(
+    work: UnitOfWork, deferrer: CommandDeferrer, releases: Sequence[Release]
+) -> list[Release]:
+    """
+    Defer the locked holds that became releasable after `release_at`; return the other releases.
+
+    They wait for the events that arrived until then. Only the lock shows which holds these are.
+    """
+    later = {
+        hold.hold_id: Prerequisite(since, order_subject(hold.shop_id, hold.order_id))
+        for hold in (release.hold for release in releases)
+        if (since := last_allowed_at(hold, now=work.now)) > hold.release_at
+    }
+    deferred = deferrer.defer(later, queue=ESCROW_RELEASE, command=ReleaseHold)
+    unblocked = [
+        one.hold.hold_id for one in releases if one.hold.was_blocked and one.hold.hold_id in deferred
+    ]
+    store.mark_allowed(work.connection, unblocked, now=work.now)
+    return [release for release in releases if release.hold.hold_id not in deferred]
 
 
 def _find_over_limit(work: UnitOfWork, holds: Sequence[Hold]) -> Collection[UUID]:

@@ -5,8 +5,8 @@ A hold is released when all of these are true:
 
 1. It is `held`: not frozen by a dispute, refunded in full, cancelled or already released.
 2. Its protection period is over by the database's clock, and a second clock confirms that.
-3. The disputes, refunds and bank debits that reached the broker in time have been processed
-   (`handlers._await_earlier_events`), and no replay of lost events is still behind its release time.
+3. Every event that could reduce it, and that reached the broker before the last of the other conditions was
+   met, has been processed. No replay of lost events is still behind its release time.
 4. The bank has credited the order, or the hold's funding policy is `announced`.
 5. The order is not charged back, and no unresolved bank debit may concern it.
 6. Without a credit, the shop stays within its exposure limit (`exposure_store`).
@@ -32,7 +32,9 @@ class Hold(Struct, frozen=True, gc=False):
     """
     A locked hold. `remaining_minor` is the amount neither refunded nor charged back.
 
-    `awaits_debit` is true while an unresolved bank debit may concern the hold's order.
+    `awaits_debit` is true while an unresolved bank debit may concern the hold's order. `allowed_at` is the
+    later of its last resolution and its order's credit. `was_blocked` is true if the last attempt to
+    release it found condition 4, 5 or 6 unmet.
     """
 
     hold_id: UUID
@@ -49,6 +51,8 @@ class Hold(Struct, frozen=True, gc=False):
     charged_back: bool = False
     awaits_debit: bool = False
     taken_back_minor: int = 0
+    allowed_at: datetime | None = None
+    was_blocked: bool = False
 
 
 class Release(Struct, frozen=True, gc=False):
@@ -134,6 +138,11 @@ def decide_release(
     if confirmed_until < hold.release_at:
         return AwaitClock(hold.hold_id)
     return Release(hold, fee_minor(hold.remaining_minor, hold.fee_bps))
+
+
+def last_allowed_at(hold: Hold, *, now: datetime) -> datetime:
+    """Return an upper bound for when the last condition of a releasable hold was met."""
+    return now if hold.was_blocked else max(hold.release_at, hold.allowed_at or hold.release_at)
 
 
 def _find_missing(hold: Hold, *, within_limit: bool) -> AwaitCredit | AwaitExposureLimit | None:

@@ -171,6 +171,8 @@ def lock_holds(connection: Connection, hold_ids: Sequence[UUID]) -> list[Hold]:
             charged_back,
             awaits_debit,
             taken_back_minor,
+            allowed_at,
+            was_blocked,
         )
         for (
             hold_id,
@@ -189,12 +191,15 @@ def lock_holds(connection: Connection, hold_ids: Sequence[UUID]) -> list[Hold]:
             taken_back_minor,
             split_fee_minor,
             amount_minor,
+            allowed_at,
+            was_blocked,
         ) in connection.execute(
             text(f"""
                 SELECT h.hold_id, h.shop_id, h.order_id, h.seller_id, h.currency, h.state,
                        h.amount_minor - h.refunded_minor, h.fee_bps, h.release_at, {FUNDING},
                        p.funded_at IS NOT NULL, p.charged_back_at IS NOT NULL, {AWAITS_DEBIT},
-                       h.taken_back_minor, h.split_fee_minor, h.amount_minor
+                       h.taken_back_minor, h.split_fee_minor, h.amount_minor,
+                       greatest(h.allowed_at, p.funded_at), h.was_blocked IS TRUE
                 FROM unnest(CAST(:ids AS uuid[])) AS given(id)
                 CROSS JOIN LATERAL (SELECT * FROM holds WHERE hold_id = given.id LIMIT 1) AS h
                 CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = h.payment_id LIMIT 1) AS p
@@ -237,6 +242,30 @@ def mark_over_exposure_limit(connection: Connection, hold_ids: Sequence[UUID]) -
         """),
         {"ids": uuid_array(hold_ids)},
     )
+
+
+def mark_blocked(connection: Connection, hold_ids: Sequence[UUID]) -> None:
+    """Record that locked, due holds could not be released."""
+    if hold_ids:
+        connection.execute(
+            text("""
+                UPDATE holds SET was_blocked = true
+                WHERE hold_id = ANY(CAST(:ids AS uuid[])) AND was_blocked IS NOT TRUE
+            """),
+            {"ids": uuid_array(hold_ids)},
+        )
+
+
+def mark_allowed(connection: Connection, hold_ids: Sequence[UUID], *, now: datetime) -> None:
+    """Record that an obstacle to the release of locked holds was removed by `now`."""
+    if hold_ids:
+        connection.execute(
+            text("""
+                UPDATE holds SET allowed_at = greatest(allowed_at, :now), was_blocked = NULL
+                WHERE hold_id = ANY(CAST(:ids AS uuid[]))
+            """),
+            {"ids": uuid_array(hold_ids), "now": now},
+        )
 
 
 def mark_rescheduled(connection: Connection, hold_ids: Sequence[UUID], *, now: datetime) -> None:

@@ -1,9 +1,10 @@
 """Pay out a seller's withdrawal or a shop's platform balance through the bank."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from uuid import UUID
 
+from accounting.journal.debts import lock_standing_debts
 from accounting.journal.netting import debit_late_payouts, repay_from_payouts
 from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
@@ -15,11 +16,15 @@ from ledger.ids import derive_id
 from ledger.postings import Posting, PostingKind, moves_cash
 from ledger.states import EndVerdict, TransferState
 from schemas.outgoing import OUTGOING
+from schemas.reasons import Reason
 from workers.messages import CheckTransfer, SubmitTransfer
+from workers.payout.earlier_events import defer_approved_transfers
 from workers.payout.instructions import BankStatus, TransferAnswer, TransferInstruction
+from workers.payout.pauses.store import may_have_lost_data
 from workers.payout.transfers import life_cycle, store
 from workers.payout.transfers.decisions import Source, own_kind
 from workers.payout.transfers.life_cycle import RESULTS, Booked, LifeCycle, TransferTools, book_answers
+from workers.payout.withdrawals.store import find_requested_after_data_loss
 from workers.runtime.actors import batch_actor
 
 # States in which the money is back with the seller.
@@ -36,7 +41,10 @@ def submit_transfers(
     """Submit reserved withdrawals to the bank; query any that may have been submitted before."""
     payout_ids = {payout_id for command in commands for payout_id in command.payout_ids}
     with transactions.begin("send_transfer") as work:
-        to_ask = life_cycle.begin_sending(work, PAYOUT, payout_ids)
+        deferred, approved = defer_approved_transfers(work, payout_ids)
+        if approved:
+            _fail_for_debts(work, store.lock_transfers(work.connection, payout_ids - deferred), approved)
+        to_ask = life_cycle.begin_sending(work, PAYOUT, payout_ids - deferred)
     _ask_and_book(transactions, to_ask, tools, tries=0)
 
 
@@ -55,11 +63,33 @@ def check_transfers(
 def fail_unsent_transfers(work: UnitOfWork, payout_ids: Sequence[UUID]) -> list[UUID]:
     """Fail the transfers to a removed destination that were never submitted; return their ids."""
     unsent = [t for t in store.lock_transfers(work.connection, payout_ids) if t.state is TransferState.READY]
-    failure = TransferAnswer(BankStatus.REJECTED, _DESTINATION_REMOVED)
-    keys = [transfer.key for transfer in unsent]
+    _fail(work, unsent, _DESTINATION_REMOVED)
+    return [transfer.key for transfer in unsent]
+
+
+def _fail_for_debts(work: UnitOfWork, locked: Sequence[store.Transfer], approved: Collection[UUID]) -> None:
+    """
+    Fail the unsent, approved transfers whose funds must pay a debt that the approvers could not see yet.
+
+    One that the bank may have paid before a data loss is left alone, since its funds may be gone.
+    """
+    unsent = [one for one in locked if one.key in approved and one.state is TransferState.READY]
+    debts = lock_standing_debts(work.connection, [one.balance_key for one in unsent]) if unsent else {}
+    if not any(debts.values()) or may_have_lost_data(work.connection):
+        return
+    certain = find_requested_after_data_loss(work.connection, [one.key for one in unsent])
+    needed: list[store.Transfer] = []
+    for transfer in unsent:
+        if transfer.key in certain and debts.get(transfer.balance_key, 0) > 0:
+            debts[transfer.balance_key] -= transfer.amount_minor
+            needed.append(transfer)
+    _fail(work, needed, Reason.INSUFFICIENT_FUNDS.value)
+
+
+def _fail(work: UnitOfWork, unsent: Sequence[store.Transfer], reason: str) -> None:
     if unsent:
-        life_cycle.book(work, PAYOUT, keys, {t.end_to_end_id: failure for t in unsent}, asked_at=work.now)
-    return keys
+        answers = {one.end_to_end_id: TransferAnswer(BankStatus.REJECTED, reason) for one in unsent}
+        life_cycle.book(work, PAYOUT, [one.key for one in unsent], answers, asked_at=work.now)
 
 
 def _ask_and_book(

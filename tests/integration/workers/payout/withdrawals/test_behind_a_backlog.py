@@ -4,6 +4,7 @@ import pytest
 
 from accounting.audit.run import run_audit
 from holdfast.cli import app as cli
+from infra.messaging.outbox import CommandRow
 from infra.postgres.deployment import ensure_day_length
 from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYMENT_BANK, PAYOUT_SELLER
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
@@ -13,6 +14,7 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     OVER_LIMIT,
     let_time_pass,
     money,
+    payout_of,
     set_limits,
     withdrawal_answers,
 )
@@ -27,6 +29,7 @@ from tests.workflow_support.events import (
     register_signers,
 )
 from tests.workflow_support.harness import DAY_SECONDS
+from workers.ordering.handlers import record_failure
 from workers.query.gauges import read_gauges
 
 INSUFFICIENT_FUNDS = ("withdrawal.rejected", "insufficient_funds")
@@ -211,3 +214,77 @@ def test_operators_cannot_approve_a_withdrawal_of_charged_back_money(
     assert "has incurred a debt" in capsys.readouterr().err
     assert [review("reject", operator) for operator in ("ada", "grace")] == [0, 0]
     assert harness.value("SELECT owed_minor FROM receivables WHERE seller_id = :s", s=seller) == 0
+
+
+def an_approved_withdrawal(harness, platform, seller, review):
+    """Approve a withdrawal of 4,000; its transfer waits in the outbox."""
+    set_limits(harness, platform.shop, seller, per_withdrawal=1)
+    request = platform.withdraws(seller, 4_000, withdrawal_id="w")
+    assert withdrawal_answers(harness.seller_withdraws(request)) == [OVER_LIMIT]
+    assert [review("approve", operator) for operator in ("ada", "grace")] == [0, 0]
+    return CommandRow("payout.bank", "submit_transfer", f'{{"payout_ids": ["{payout_of(harness, seller)}"]}}')
+
+
+@pytest.mark.parametrize(
+    ("earlier", "reason", "available"),
+    [("removal", "destination_removed", 10_000), ("debit", "insufficient_funds", 0)],
+    indirect=["earlier"],
+)
+def test_an_approved_withdrawal_waits_for_an_event_from_before_the_approval(
+    harness, platform, seller, review, *, earlier, reason, available
+):
+    queue, process = earlier
+    submission = an_approved_withdrawal(harness, platform, seller, review)
+    with harness.backlog(queue):
+        harness.handle(submission)
+        process()
+    assert [one.data["reason"] for one in harness.emitted if one.type == "payout.failed"] == [reason]
+    assert (harness.bank.submitted, money(harness, platform, seller)) == ([], (available, 0))
+    assert (
+        harness.execute("SELECT 1 FROM receivables WHERE seller_id = :s AND owed_minor > 0", s=seller) == []
+    )
+
+
+@pytest.mark.usefixtures("order")
+def test_an_approved_withdrawal_is_paid_once_the_queues_have_caught_up(harness, platform, seller, review):
+    submission = an_approved_withdrawal(harness, platform, seller, review)
+    with harness.backlog(ESCROW_DISPUTE):
+        harness.handle(submission)
+        assert harness.bank.submitted == []
+    assert [one.amount_minor for one in harness.bank.submitted] == [4_000]
+
+
+def test_a_release_that_an_obstacle_delayed_waits_for_events_until_it_was_removed(harness, platform, seller):
+    order = order_data(splits={seller: 10_000})
+    harness.send_orders(order_paid(platform.shop, order))
+    harness.send_bank_events(bank_credited(credit_data(order)))
+    harness.pass_protection(platform.shop, order["order_id"])
+    # As an unresolved bank debit would, which leaves no time behind once operators have resolved it.
+    block = "UPDATE payments SET missing_minor = :minor WHERE order_id = :order"
+    harness.execute(block, minor=1, order=order["order_id"])
+    harness.fire_timers("release_hold")
+    harness.processed_until = harness.value("SELECT clock_timestamp()")
+    harness.execute(block, minor=0, order=order["order_id"])
+    hold_id = harness.value("SELECT hold_id FROM holds WHERE seller_id = :s", s=seller)
+    harness.release(hold_id)
+    assert money(harness, platform, seller) == (0, 0)
+    harness.processed_until = harness.value("SELECT clock_timestamp()")
+    harness.release(hold_id)
+    assert money(harness, platform, seller) == (10_000, 0)
+
+
+def test_a_debit_that_failed_before_its_order_was_booked_blocks_the_order(harness, platform, seller):
+    order = order_data(splits={seller: 10_000})
+    debit = bank_debited(debit_data(order))
+    with harness.engine.begin() as connection:
+        record_failure(connection, [debit])
+    with harness.backlog(PAYMENT_BANK):
+        harness.send_orders(order_paid(platform.shop, order))
+        harness.send_bank_events(bank_credited(credit_data(order)))
+        harness.pass_protection(platform.shop, order["order_id"])
+        harness.fire_timers("release_hold")
+    assert harness.value("SELECT state FROM holds WHERE seller_id = :s", s=seller) == "held"
+    harness.execute("DELETE FROM pending_events")
+    with harness.backlog(PAYMENT_BANK):
+        pass
+    assert money(harness, platform, seller) == (10_000, 0)

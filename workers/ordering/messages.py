@@ -1,0 +1,71 @@
+"""Ordering at the level of raw messages: when one can have arrived, and what it blocks if it fails."""
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from msgspec import structs
+from sqlalchemy import Engine
+
+from infra.messaging.ingress import InboundEvent, Ingress
+from infra.messaging.queue_progress import NEVER, find_watermarks
+from infra.rabbitmq.exchange_names import ROUTING_EXCHANGE
+from infra.rabbitmq.messages import DEAD_LETTER_SUFFIX, Delivery
+from infra.rabbitmq.topology import WORK_QUEUES
+from schemas.envelope import SIGNATURE_HEADER
+from workers.ordering import store
+from workers.ordering.decisions import AWAITED_QUEUES
+from workers.ordering.handlers import record_failure
+from workers.recovery.replay.store import find_release_limit
+
+
+def keep_pending(engine: Engine, ingress: Ingress, deliveries: Sequence[Delivery]) -> None:
+    """Record the authentic events of failed messages and dead letters as pending, before they move on."""
+    events = [event for delivery in deliveries for event in _authenticate(ingress, delivery)]
+    if events:
+        with engine.begin() as connection:
+            record_failure(connection, events)
+
+
+def _authenticate(ingress: Ingress, delivery: Delivery) -> list[InboundEvent]:
+    queue = delivery.queue_name.removesuffix(DEAD_LETTER_SUFFIX)
+    if queue not in AWAITED_QUEUES:
+        return []
+    if queue == delivery.queue_name:
+        return ingress.authenticate(delivery)
+    return [
+        event
+        # A dead letter has lost its routing key. At most one type fits its body.
+        for type_ in WORK_QUEUES[queue]
+        for event in ingress.authenticate(structs.replace(delivery, queue_name=queue, routing_key=type_))
+    ]
+
+
+def earliest_arrivals(engine: Engine, deliveries: Sequence[Delivery]) -> list[datetime | None]:
+    """
+    Return the earliest time at which each unverified message can have reached the broker.
+
+    The rule is that of `handlers.find_earliest_arrivals`. The queue of queries has no watermark: None.
+    """
+    if all(delivery.queue_name not in AWAITED_QUEUES for delivery in deliveries):
+        return [None] * len(deliveries)
+    with engine.begin() as connection:
+        watermarks = find_watermarks(connection)
+        of_pending = store.find_messages_arrived_after(connection, set(map(_signature, deliveries)))
+        reached_at = find_release_limit(connection)
+
+    def earliest(delivery: Delivery) -> datetime | None:
+        if delivery.queue_name not in AWAITED_QUEUES:
+            return None
+        # Only a relay may publish to this exchange.
+        if delivery.exchange == ROUTING_EXCHANGE and reached_at is not None:
+            return reached_at
+        return of_pending.get(_signature(delivery), watermarks.get(delivery.queue_name, NEVER))
+
+    return list(map(earliest, deliveries))
+
+
+def _signature(delivery: Delivery) -> str:
+    """Return the untrusted signature header as text that the database accepts."""
+    header = delivery.headers.get(SIGNATURE_HEADER)
+    text = header.decode("latin-1") if isinstance(header, bytes | bytearray) else header
+    return text if isinstance(text, str) and text.isascii() and text.isprintable() else ""

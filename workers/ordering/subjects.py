@@ -1,0 +1,70 @@
+"""Find the orders, disputes and sellers that a pending event blocks, as its type declares."""
+
+from typing import Any, assert_never
+
+from sqlalchemy import Connection
+
+from infra.messaging.ingress import InboundEvent
+from ledger.references import comparable
+from schemas.bank_line import DebitKind
+from schemas.handling import Blocks
+from schemas.inbound import INBOUND, InvalidData
+from workers.ordering import store
+from workers.ordering.decisions import (
+    balance_subject,
+    card_subject,
+    dispute_subject,
+    order_subject,
+    payment_subject,
+    reference_subject,
+    seller_subject,
+)
+
+
+def find_subjects(connection: Connection, event: InboundEvent) -> list[str]:
+    """Return the keys that an event blocks until it is processed. An invalid one will have no effect."""
+    if isinstance(event.data, InvalidData):
+        return []
+    declared = INBOUND[event.envelope.type].HANDLING.blocks
+    return sorted({key for one in declared for key in _keys(connection, one, event.sender_id, event.data)})
+
+
+def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> list[str]:  # noqa: ANN401, PLR0911 - any model with the fields that `blocks` names
+    match blocks:
+        case Blocks.ORDER:
+            return [order_subject(sender_id, data.order_id)]
+        case Blocks.PAYMENT:
+            return [payment_subject(sender_id, data.order_id)]
+        case Blocks.DISPUTE:
+            return [dispute_subject(sender_id, data.dispute_id)]
+        case Blocks.SELLER:
+            return [seller_subject(sender_id, data.seller_id)]
+        case Blocks.REFUNDED_SELLERS:
+            return [balance_subject(sender_id, part.seller_id) for part in data.refunds]
+        case Blocks.CREDITED_ORDERS:
+            reference = comparable(data.bank_reference)
+            holds = store.find_holds_of_entry(connection, sender_id, reference=reference, takes_back=None)
+            return [payment_subject(shop_id, order_id) for shop_id, order_id, _ in holds]
+        case Blocks.DEBITED_ORDERS:
+            if data.kind not in {None, DebitKind.REVERSAL}:
+                return []
+            return _debited(connection, sender_id, comparable(data.bank_reference), data.takes_back)
+        case Blocks.REPORTED_ORDERS:
+            # The relay adds the orders and sellers before it advances a watermark.
+            return [
+                card_subject(data.provider, line.reference)
+                for line in data.lines
+                if line.reference is not None and line.gross < 0
+            ]
+        case _:
+            assert_never(blocks)
+
+
+def _debited(connection: Connection, bank_id: str, reference: str, takes_back: str | None) -> list[str]:
+    """Return the orders that a debit may reverse, and their sellers, from whom it would be clawed back."""
+    keys = [reference_subject(reference)] if reference else []
+    holds = store.find_holds_of_entry(connection, bank_id, reference=reference, takes_back=takes_back)
+    for shop_id, order_id, seller_id in holds:
+        keys += [order_subject(shop_id, order_id), payment_subject(shop_id, order_id)]
+        keys += [] if seller_id is None else [seller_subject(shop_id, seller_id)]
+    return keys
