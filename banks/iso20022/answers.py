@@ -7,6 +7,7 @@ from enum import StrEnum
 from pathlib import Path
 
 from banks.iso20022.messages import AnnouncedReturn, Unreadable
+from banks.iso20022.own_ids import as_ours
 from banks.iso20022.xml_files import Fields, read_elements
 
 NO_REASON = "MS03"
@@ -195,11 +196,13 @@ def by_file(report: StatusReport, our_files: Collection[str]) -> list[StatusRepo
 
     A batch's id names our file too, which matters when the bank's client sends files under its own id.
     """
+    report = replace(report, message_id=as_ours(report.message_id, our_files))
     batches: dict[str, list[Batch]] = {}
     if report.message_id in our_files or not report.batches:
         batches[report.message_id] = []
     for batch in report.batches:
-        message_id = batch.batch_id if batch.batch_id in our_files else report.message_id
+        batch_id = as_ours(batch.batch_id, our_files)
+        message_id = batch_id if batch_id in our_files else report.message_id
         batches.setdefault(message_id, []).append(batch)
     return [replace(report, message_id=name, batches=its) for name, its in batches.items()]
 
@@ -215,7 +218,7 @@ def payment_statuses(report: StatusReport, payments: Collection[str]) -> dict[st
     if general is not None and general.code in _REJECTING and general.reason.upper() in _DUPLICATE:
         return dict.fromkeys(payments, general)
     known = set(payments)
-    listed = [(name, status) for batch in report.batches for name, status in batch.payments]
+    listed = [(as_ours(name, known), status) for batch in report.batches for name, status in batch.payments]
     own: dict[str, Status] = {}
     for name, status in listed:
         if name in known:

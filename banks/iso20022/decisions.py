@@ -11,6 +11,8 @@ from dataclasses import dataclass, field, replace
 from banks.iso20022.answers import NO_REASON
 from banks.iso20022.batches import OpenBatch, Shown, not_shown, split, split_as_release_0_2
 from banks.iso20022.entries import Detail, Entry, Party
+from banks.iso20022.ibans import is_iban
+from banks.iso20022.own_ids import as_ours, file_ids_in, searched_text, transfer_ids_in
 from banks.iso20022.references import MAX_REFERENCE, MAX_TEXT, ReferenceFinder, text_of
 from ledger.references import comparable
 from schemas.bank_line import CreditKind, DebitKind
@@ -83,6 +85,8 @@ class Rules:
     interest_codes: Collection[str] = ()
     # For a file that release 0.2 booked first: split it into the same lines, with the same ids.
     as_release_0_2: bool = False
+    # Likewise for a file of release 0.3.1 or earlier, which neither counted entries nor searched their text.
+    as_release_0_3: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +129,18 @@ class Line:
 
 def explain(entry: Entry, account: str, known: Known, rules: Rules) -> list[Line]:
     """Classify a bank entry into the statement lines to publish: one, or one per transaction of a batch."""
+    if rules.as_release_0_3:
+        entry = entry.as_release_0_3
+    elif any(as_ours(one.end_to_end_id, known.transfers) != one.end_to_end_id for one in entry.details):
+        details = [replace(d, end_to_end_id=as_ours(d.end_to_end_id, known.transfers)) for d in entry.details]
+        entry = replace(entry, details=tuple(details))
     return _Explanation(entry, account, known, rules).lines()
+
+
+def named_files(entry: Entry) -> list[str]:
+    """Return the content of the fields in which a bank names the payment file of a debit."""
+    names = [entry.batch_message_id, entry.batch_payment_information_id, entry.reference]
+    return names + [name for d in entry.details for name in (d.message_id, d.payment_information_id)]
 
 
 def explain_breakdown(
@@ -204,12 +219,13 @@ class _Explanation:
                 return of_file
         lines: list[Line] = []
         named: set[str] = set()
-        for part in parts.details:
+        for shown in parts.details:
             of_part = self
-            if part.is_credit is not entry.is_credit:
+            if shown.is_credit is not entry.is_credit:
                 # The entry's code describes the other transactions.
-                opposite = replace(entry, is_credit=not entry.is_credit, code=part.code, own_code="")
+                opposite = replace(entry, is_credit=not entry.is_credit, code=shown.code, own_code="")
                 of_part = replace(self, entry=opposite)
+            part = of_part.with_quoted_id(shown, is_whole=is_whole)
             # Only the first part with a given end-to-end id can match our transfer.
             lines += of_part.lines_of(part, is_first=part.end_to_end_id not in named, is_whole=is_whole)
             named.add(part.end_to_end_id)
@@ -224,11 +240,17 @@ class _Explanation:
         """Return a settling line for each payment in our payment file, if this entry debits their total."""
         entry, files = self.entry, self.known.files
         shown = {detail.end_to_end_id for detail in entry.details} - {""}
+        if len(entry.details) == 1 and not self.rules.as_release_0_3:
+            # The field may hold the file's id, or the bank's own.
+            shown &= self.known.transfers.keys()
         is_partial = entry.batch_size > len(entry.details) and not self.rules.as_release_0_2
         if (shown and not is_partial) or self._cost(Detail()):
             return []
-        names = [entry.batch_message_id, entry.batch_payment_information_id, entry.reference]
-        names += [name for d in entry.details for name in (d.message_id, d.payment_information_id)]
+        names = named_files(entry)
+        if not self.rules.as_release_0_3 and files:
+            names = [as_ours(name, files) for name in names]
+            if all(map(self._may_be_our_debit, entry.details or [Detail()])):
+                names += file_ids_in(searched_text(entry, entry.details))
         of_file = next((files[name] for name in names if name in files), ())
         left = [transfer for transfer in of_file if not transfer.is_debited and self._is_about(transfer)]
         accepted = [transfer for transfer in left if not transfer.is_refused]
@@ -252,6 +274,30 @@ class _Explanation:
             for transfer in transfers
         ]
 
+    def with_quoted_id(self, detail: Detail, *, is_whole: bool) -> Detail:
+        """Return a transaction with the id of the one transfer that its text shows it to settle or return."""
+        quoted = self._quoted(detail, is_whole=is_whole)
+        if self.entry.is_credit:
+            # The payee knows the id too, and can quote it in a payment of their own.
+            fitting = quoted if self._is_return(detail) or self.entry.is_reversal else []
+        else:
+            amounts = (detail.amount_minor, detail.instructed_minor) if self._may_be_our_debit(detail) else ()
+            fitting = [one for one in quoted if one.amount_minor in amounts]
+        return replace(detail, end_to_end_id=fitting[0].end_to_end_id) if len(fitting) == 1 else detail
+
+    def _quoted(self, detail: Detail, *, is_whole: bool) -> list[OurTransfer]:
+        """Return our transfers whose ids are in a transaction's text, unless its own id field names one."""
+        transfers = self.known.transfers
+        if not transfers or detail.end_to_end_id in transfers or detail.is_several:
+            return []
+        if self.rules.as_release_0_3 or self._cost(detail):
+            return []
+        ids = transfer_ids_in(searched_text(self.entry if is_whole else None, [detail]))
+        return [transfers[one] for one in ids if one in transfers and self._is_about(transfers[one])]
+
+    def _may_be_our_debit(self, detail: Detail) -> bool:
+        return not (self.entry.is_reversal or self._is_return(detail) or self._is_of_others(detail))
+
     def lines_of(self, detail: Detail, *, is_first: bool, is_whole: bool) -> list[Line]:
         line = self._described(detail, is_whole=is_whole)
         # A charge carries the ids and the family code of the payment that it is for.
@@ -261,6 +307,9 @@ class _Explanation:
         charges: list[Line] = []
         if self.entry.is_credit:
             line = self._credit(detail, line, ours)
+            if line.kind is CreditKind.PAYMENT and self._quoted(detail, is_whole=is_whole):
+                # It may be a return that the bank has not marked, so it must fund no order.
+                line = replace(line, kind=CreditKind.OTHER)
         else:
             if not self.rules.as_release_0_2 or detail.currency == self.entry.currency:
                 line, charges = _without_charges(line, detail)
@@ -325,8 +374,16 @@ class _Explanation:
         is_another = not _is_one_account(named, self.account)
         collecting = named if is_another and len(named) <= _MAX_ID and named.isascii() else ""
         return replace(
-            line, kind=CreditKind.PAYMENT, payer=detail.debtor, collection_account=collecting.strip()
+            line, kind=CreditKind.PAYMENT, payer=self._payer(detail), collection_account=collecting.strip()
         )
+
+    def _payer(self, detail: Detail) -> Party:
+        """Return the debtor; if it has no IBAN, with the only one that the entry shows and is not ours."""
+        ours = {comparable(self.account), *self.rules.accounts}
+        others = [iban for iban in self.entry.other_ibans if iban not in ours]
+        if len(others) != 1 or is_iban(detail.debtor.account):
+            return detail.debtor
+        return replace(detail.debtor, account=others[0], bank_code="")
 
     def _debit(self, detail: Detail, line: Line, ours: OurTransfer | None) -> Line:
         if ours is not None:

@@ -3,6 +3,7 @@ Pure rules that recognise an entry which was booked before, in whatever file it 
 
 An entry's id derives from its content, so an unchanged entry is found by id. An entry that comes again with
 more or less detail has another id, and is compared with those of the statements that may overlap its own.
+Entries without a bank id are counted first (`counting.py`), since equal ones may be separate bookings.
 """
 
 import hashlib
@@ -28,9 +29,9 @@ def identity_of(entry: Entry, account: str, scope: str, *, by_entry_reference: b
     """Return a fingerprint that identifies an entry within its account. Stored ids rely on this algorithm.
 
     Use the bank's ids if there are any. Otherwise use the whole content plus `scope`, the day's opening
-    balance, which differs when a second statement of the same day reports new entries. Release 0.2 took
-    `NtryRef` alone for an id; `by_entry_reference` reproduces that.
+    balance. Release 0.2 took `NtryRef` alone for an id; `by_entry_reference` reproduces that.
     """
+    entry = entry.as_release_0_3
     details = entry.details
     reference = [entry.reference] if _is_distinctive(entry.reference) else []
     if has_bank_id(entry) or (reference and by_entry_reference):
@@ -40,7 +41,29 @@ def identity_of(entry: Entry, account: str, scope: str, *, by_entry_reference: b
         texts = [text for d in details for text in (*d.text, *d.structured, d.end_to_end_id)]
         given = [scope, entry.information, *parties, *texts, *reference]
     money = f"{'+' if entry.is_credit else '-'}{entry.amount_minor} {entry.currency}"
-    content = "\x1f".join([comparable(account), entry.id_day.isoformat(), money, *given])
+    return _digest("\x1f".join([comparable(account), entry.id_day.isoformat(), money, *given]))
+
+
+def content_key(entry: Entry) -> str:
+    """Return what equal entries of one account and day share; empty if the entry has a bank id.
+
+    It begins with the day, and ignores how the text is wrapped. Stored extracts rely on this algorithm.
+    """
+    if has_bank_id(entry):
+        return ""
+    read = entry.as_release_0_3
+    given = [str(entry.signed_minor), read.information, *references_of(read), *entry.other_ibans]
+    for d in read.details:
+        given += [d.debtor.account, d.creditor.account, "".join(d.text), *d.structured, d.end_to_end_id]
+    return entry.id_day.isoformat() + _digest("\x1f".join("".join(one.split()) for one in given)).hex()
+
+
+def day_of_key(key: str) -> str:
+    """Return the ISO date with which a content key begins."""
+    return key[: len("YYYY-MM-DD")]
+
+
+def _digest(content: str) -> bytes:
     return hashlib.sha256(content.encode("utf-8", "surrogatepass")).digest()[:16]
 
 

@@ -107,6 +107,16 @@ class Entry:
         """The bank's id of the first transaction."""
         return next((one.transaction_id or one.servicer_reference for one in self.details), "")
 
+    @property
+    def as_release_0_3(self) -> "Entry":
+        """The entry as release 0.3 read it. Ids derive from that, so that reading better changes none."""
+        return self
+
+    @property
+    def other_ibans(self) -> tuple[str, ...]:
+        """The IBANs that the bank shows outside the parties' fields and the payer's own text."""
+        return ()
+
 
 @dataclass(frozen=True, slots=True)
 class Statement:

@@ -85,16 +85,23 @@ def decode(content: bytes) -> str:
     return content.decode("utf-8", _AS_WINDOWS_1252)
 
 
-def read_text(file: IO[bytes]) -> Iterator[str]:
+def read_text(file: IO[bytes], encoding: str | None = None) -> Iterator[str]:
     """Yield a file's text in chunks; its bytes take precedence over the encoding that it declares."""
     chunk = file.read(_CHUNK_BYTES)
-    encoding = _encoding(chunk)
+    encoding = encoding or _encoding(chunk)
     errors = "replace" if encoding.startswith(("utf-16", "utf-32")) else _AS_WINDOWS_1252
     decoder = codecs.getincrementaldecoder(encoding)(errors)
     while chunk:
         yield decoder.decode(chunk)
         chunk = file.read(_CHUNK_BYTES)
     yield decoder.decode(b"", final=True)
+
+
+def shows_encoding(path: Path) -> bool:
+    """Whether a file's first bytes leave no doubt about its encoding."""
+    with path.open("rb") as file:
+        head = file.read(4)
+    return head.startswith(codecs.BOM_UTF8) or _encoding(head) != "utf-8"
 
 
 def _encoding(head: bytes) -> str:

@@ -1,6 +1,8 @@
-"""IBAN check digits (ISO 13616)."""
+"""IBANs (ISO 13616): their check digits, and finding them in text."""
 
 import re
+
+from schwifty import IBAN
 
 from schemas.countries import COUNTRIES
 
@@ -17,6 +19,12 @@ def is_iban(number: str) -> bool:
     if not (number.isascii() and _SHAPE.fullmatch(compact)):
         return False
     return int("".join(str(int(character, 36)) for character in compact[4:] + compact[:4])) % 97 == 1
+
+
+def find_ibans(text: str) -> list[str]:
+    """Return the words of a text that are IBANs, with the length and format of their country."""
+    words = re.findall(rf"(?<![A-Za-z0-9]){_SHAPE.pattern}(?![A-Za-z0-9])", text)
+    return [word for word in words if is_iban(word) and IBAN(word, allow_invalid=True).is_valid]
 
 
 def iban_country(number: str) -> str:

@@ -17,8 +17,9 @@ from banks.iso20022.amounts import booked_at
 from banks.iso20022.batches import Breakdown, OpenBatch, choose_breakdown, entries_of
 from banks.iso20022.book import payer_context
 from banks.iso20022.continuity import in_order
-from banks.iso20022.decisions import Known, Line, Rules, explain, explain_breakdown, known_after
+from banks.iso20022.decisions import Known, Line, Rules, explain, explain_breakdown, known_after, named_files
 from banks.iso20022.entries import Entry
+from banks.iso20022.own_ids import as_ours, file_ids_in, searched_text, spellings, transfer_ids_in
 from banks.iso20022.references import MAX_REFERENCE
 from banks.iso20022.schemes import is_within_sepa
 from banks.iso20022.surveys import Survey
@@ -107,8 +108,8 @@ class LineWriter:
 
     def settle(self, entries: Sequence[Entry]) -> None:
         """Mark the transfers that these debits pay as settled, without storing any statement lines."""
-        # A long run of credits needs no query, and PostgreSQL ends a transaction that stays idle.
-        self._connection.exec_driver_sql("SELECT 1")
+        # A long run of credits needs no query.
+        reading_store.keep_alive(self._connection)
         debits = [entry for entry in entries if not entry.is_credit]
         self._load(debits)
         for entry in debits:
@@ -394,26 +395,30 @@ def _batch_of(row: store.Row) -> OpenBatch:
 
 def _find_known(connection: Connection, entries: Sequence[Entry], account: str) -> Known:
     details = [detail for entry in entries for detail in entry.details]
-    debits = [entry for entry in entries if not entry.is_credit]
-    # Load a file's payments, which may be many, only for entries that do not name each payment.
-    batches = [
-        e for e in debits if e.batch_size > len(e.details) or not any(d.end_to_end_id for d in e.details)
-    ]
-    files = {
-        name
-        for entry in batches
-        for name in (entry.batch_message_id, entry.batch_payment_information_id, entry.reference)
-    }
-    details_of_batches = [detail for entry in batches for detail in entry.details]
-    files |= {name for d in details_of_batches for name in (d.message_id, d.payment_information_id)}
+    texts = [searched_text(entry, entry.details) for entry in entries]
+    quoted = {one for d in details if d.end_to_end_id for one in spellings(d.end_to_end_id)}
     outgoing = [d for entry in entries for d in entry.details if not entry.is_credit or d.is_credit is False]
     taken_back = {
         name for d in outgoing for name in (d.end_to_end_id, d.transaction_id, d.servicer_reference)
     }
-    return reading_store.find_known(
+    known = reading_store.find_known(
         connection,
         account,
-        end_to_end_ids={detail.end_to_end_id for detail in details} - {""},
-        files=files - {""},
+        end_to_end_ids=quoted.union(*map(transfer_ids_in, texts)),
         taken_back=taken_back - {""},
     )
+    files: set[str] = set()
+    for entry, text in zip(entries, texts, strict=True):
+        # Load a file's payments, which may be many, only for debits that do not name each payment.
+        if not entry.is_credit and not _names_its_payments(entry, text, known):
+            files.update(file_ids_in(text), *map(spellings, named_files(entry)))
+    return replace(known, files=reading_store.find_files(connection, files - {""}))
+
+
+def _names_its_payments(entry: Entry, text: str, known: Known) -> bool:
+    if entry.batch_size > len(entry.details):
+        return False
+    if any(as_ours(one.end_to_end_id, known.transfers) in known.transfers for one in entry.details):
+        return True
+    quoted = [known.transfers[one] for one in transfer_ids_in(text) if one in known.transfers]
+    return any(transfer.amount_minor == entry.amount_minor for transfer in quoted)

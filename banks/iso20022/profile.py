@@ -4,6 +4,7 @@ Needs no XML and no database, so that `holdfast bank profile check` runs anywher
 """
 
 import re
+import string
 import tomllib
 from collections.abc import Iterator
 from datetime import date, time
@@ -82,6 +83,17 @@ def _expression(pattern: str) -> str:
     return pattern
 
 
+def _encoding(name: str) -> str:
+    tags = ":20:?~<>/+,.-\r\n" + string.ascii_letters + string.digits
+    try:
+        is_usable = tags.encode().decode(name) == tags
+    except (LookupError, ValueError):
+        is_usable = False
+    if not is_usable:
+        raise ValueError("must be an encoding that includes ASCII, such as cp1250, cp852 or iso-8859-2")
+    return name
+
+
 def _not_sepa(level: str) -> str:
     if level == "SEPA":
         raise ValueError("must be a level other than SEPA, such as NURG or URGP")
@@ -97,7 +109,7 @@ def _file_name(pattern: str) -> str:
     return pattern
 
 
-BookBy = Literal["camt.053", "camt.054", "mt940"]
+BookBy = Literal["camt.053", "camt.052", "camt.054", "mt940"]
 TimeOfDay = Annotated[time, BeforeValidator(_clock)]
 Name = Annotated[OneLine, Len(1, 70), AfterValidator(_named)]
 
@@ -172,6 +184,8 @@ class Statements(_Part):
     # The bank's proprietary codes for charges and interest.
     charge_codes: tuple[str, ...] = ()
     interest_codes: tuple[str, ...] = ()
+    # The encoding of MT940 files, such as cp1250. The default is UTF-8, and Windows-1252 for other bytes.
+    mt940_encoding: Annotated[str, AfterValidator(_encoding)] | None = None
     keep_payers_days: PositiveInt = 400
 
 

@@ -23,6 +23,7 @@ from banks.iso20022.folders import BankSide, claim, move, requeue, requeue_claim
 from banks.iso20022.formats import MAX_FILE_BYTES, Format, format_of
 from banks.iso20022.kept_files import sync_file
 from banks.iso20022.messages import ACCOUNT_MESSAGES, MessageKind, Unreadable
+from banks.iso20022.own_ids import as_ours, spellings
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements import StatementBook
 from banks.iso20022.surveys import Survey, survey
@@ -246,7 +247,11 @@ class FileReader:
         if kind is not MessageKind.RETURN:
             return self._book.book(connection, path, name, surveys)
         returns = answers.read_returns(path)
-        reading_store.announce_returns(connection, {one.end_to_end_id: one.reason for one in returns})
+        quoted = {spelling for one in returns for spelling in spellings(one.end_to_end_id)}
+        ours = reading_store.find_transfer_ids(connection, quoted)
+        reading_store.announce_returns(
+            connection, {as_ours(one.end_to_end_id, ours): one.reason for one in returns}
+        )
         return {"entries": len(returns), "sentence": f"announces {len(returns)} returns"}
 
     def _refuse(self, path: Path, row: dict[str, object]) -> None:

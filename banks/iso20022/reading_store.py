@@ -14,6 +14,11 @@ from banks.iso20022.store import Row
 _TRANSFER = "end_to_end_id, amount_minor, currency, account, settled_line, returned_minor, state, hold_reason"
 
 
+def keep_alive(connection: Connection) -> None:
+    """Keep PostgreSQL from ending a transaction as idle while a file is parsed."""
+    connection.exec_driver_sql("SELECT 1")
+
+
 # --- files ---
 
 
@@ -71,15 +76,10 @@ def find_known(
     account: str,
     *,
     end_to_end_ids: Collection[str],
-    files: Collection[str],
     taken_back: Collection[str],
 ) -> Known:
-    """Load the transfers, files, credits and announced returns that a batch of entries refers to."""
+    """Load the transfers, credits and announced returns that a batch of entries refers to."""
     transfers = _transfers(connection, "end_to_end_id = ANY(:ids)", end_to_end_ids)
-    of_files = _transfers(connection, "message_id = ANY(:ids)", files)
-    by_file: dict[str, list[OurTransfer]] = {}
-    for message_id, transfer in of_files:
-        by_file.setdefault(message_id, []).append(transfer)
     announced = _select(
         connection,
         "SELECT end_to_end_id, reason FROM connector.announced_returns WHERE end_to_end_id = ANY(:ids)",
@@ -101,11 +101,25 @@ def find_known(
             credits_.setdefault(name, []).append(BookedCredit(row["statement_line"], row["amount_minor"]))
     return Known(
         transfers={transfer.end_to_end_id: transfer for _, transfer in transfers},
-        files=by_file,
         credits=credits_,
         returns={row["end_to_end_id"]: row["reason"] for row in announced},
         taken_back=frozenset(taken_back),
     )
+
+
+def find_files(connection: Connection, message_ids: Collection[str]) -> dict[str, list[OurTransfer]]:
+    """Return the transfers of those payment files that exist."""
+    by_file: dict[str, list[OurTransfer]] = {}
+    for message_id, transfer in _transfers(connection, "message_id = ANY(:ids)", message_ids):
+        by_file.setdefault(message_id, []).append(transfer)
+    return by_file
+
+
+def find_transfer_ids(connection: Connection, end_to_end_ids: Collection[str]) -> set[str]:
+    """Return those of these ids that belong to transfers."""
+    return {
+        one.end_to_end_id for _, one in _transfers(connection, "end_to_end_id = ANY(:ids)", end_to_end_ids)
+    }
 
 
 def _transfers(connection: Connection, condition: str, ids: Collection[str]) -> list[tuple[str, OurTransfer]]:
@@ -397,6 +411,21 @@ def complete_pages(connection: Connection, account: str, pages: Sequence[ReadSta
             }
             for one in pages
         ],
+    )
+
+
+def add_to_page(
+    connection: Connection, account: str, statement_id: str, entries: int, net_minor: int
+) -> None:
+    """Add entries to a waiting page, whose opening balance had included them as repeats."""
+    connection.execute(
+        text("""
+            UPDATE connector.statements
+            SET entries = entries + :entries, net_minor = net_minor + :net,
+                opening_minor = opening_minor - :net
+            WHERE account = :account AND statement_id = :id
+        """),
+        {"account": account, "id": statement_id, "entries": entries, "net": net_minor},
     )
 
 

@@ -8,9 +8,10 @@ by guesswork could book money twice.
 
 import json
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import date, timedelta
+from datetime import date
+from functools import partial
 from itertools import groupby
 from pathlib import Path
 
@@ -33,9 +34,10 @@ from banks.iso20022.entries import Entry, EntryFormat
 from banks.iso20022.kept_files import write_durably
 from banks.iso20022.lines import FIRST_LINES, MAX_ID, LineWriter, printable, version_id
 from banks.iso20022.messages import Unreadable
+from banks.iso20022.overlaps import Overlaps, Tally, with_nearby_days
 from banks.iso20022.profile import Profile
 from banks.iso20022.references import ReferenceFinder
-from banks.iso20022.surveys import Survey, balance_warning, read_statements
+from banks.iso20022.surveys import Survey, balance_warning, read_statements, survey
 from infra.crypto.encryption import DecryptionFailed, Vault
 from ledger.references import comparable
 
@@ -43,9 +45,6 @@ log = structlog.get_logger(__name__)
 
 _BATCH = 500
 _SHOWN_WARNINGS = 5
-# A statement may have entries of the days next to its own.
-_NEARBY = timedelta(days=3)
-_EARLIER_FILES = ".read-by-0.2.json"
 
 
 @dataclass(slots=True)
@@ -79,25 +78,69 @@ class StatementBook:
             charge_codes=frozenset(terms.charge_codes),
             interest_codes=frozenset(terms.interest_codes),
         )
-        self._earlier_files = _files_of_release_0_2(profile)
+        self._files_of_0_2 = _files_of_release(profile, "0.2")
+        self._files_of_0_3 = _files_of_release(profile, "0.3")
 
     def book(
         self, connection: Connection, path: Path, file: str, surveys: Sequence[Survey]
     ) -> dict[str, object]:
         """Book a camt or MT940 file; return a summary for `bank files`."""
-        rules = replace(self._rules, as_release_0_2=self._earlier_files.get(file) == path.stat().st_size)
-        summary = _Summary()
+        size = path.stat().st_size
+        is_of_0_2 = self._files_of_0_2.get(file) == size
+        is_of_0_3 = is_of_0_2 or self._files_of_0_3.get(file) == size
+        rules = replace(self._rules, as_release_0_2=is_of_0_2, as_release_0_3=is_of_0_3)
+        overlaps = Overlaps(connection, self._profile, file)
+        if not is_of_0_3:
+            overlaps.compare(surveys)
+        summary = _Summary(notes=overlaps.notes, warnings=overlaps.warnings)
         batches = _in_batches(read_statements(path, self._profile))
-        for surveyed in surveys:
+        for position, surveyed in enumerate(surveys):
             writer = LineWriter(connection, self._vault, rules, surveyed, file)
-            reading = _Reading(connection, self._vault, rules, surveyed, file, writer, summary)
+            tally = overlaps.tallies[file].get(position)
+            reading = _Reading(connection, self._vault, rules, surveyed, file, writer, summary, tally)
             reading.read(iter(batches.__next__, []))
             summary.lines += writer.lines
+        for earlier, tallies in overlaps.tallies.items():
+            if earlier != file:
+                self._book_proven(connection, earlier, tallies, summary)
+        overlaps.save()
         _complete_paged_statements(connection, summary)
         for warning in summary.warnings:
             log.warning("bank_statement_warning", file=file, sentence=warning)
         entries = sum(surveyed.entries for surveyed in surveys)
         return {"statements": len(surveys), "entries": entries, "sentence": summary.describe(entries)}
+
+    def _book_proven(
+        self, connection: Connection, file: str, tallies: Mapping[int, Tally], summary: _Summary
+    ) -> None:
+        """Book the entries of an earlier file that were taken for repeats, and are now proven not to be."""
+        path, keep_alive = self._profile.folders.done / file, partial(reading_store.keep_alive, connection)
+        try:
+            surveys = survey(path, self._profile, keep_alive)
+        except (FileNotFoundError, Unreadable):
+            surveys = []
+        if any(
+            surveys[at].movements != one.extract.entries if surveys[at:] else True
+            for at, one in tallies.items()
+        ):
+            summary.warnings.append(
+                f"{file} has entries that are not booked yet, but can't be read from the folder done:"
+                " deliver a statement of its days again"
+            )
+            return
+        batches, lines = _in_batches(read_statements(path, self._profile)), 0
+        for position, surveyed in enumerate(surveys):
+            if position not in tallies:
+                for _ in iter(batches.__next__, []):
+                    keep_alive()
+                continue
+            writer = LineWriter(connection, self._vault, self._rules, surveyed, file)
+            reading = _Reading(
+                connection, self._vault, self._rules, surveyed, file, writer, _Summary(), tallies[position]
+            )
+            reading.read(iter(batches.__next__, []))
+            lines += writer.lines
+        summary.notes.append(f"{lines} lines booked from {file}, which this file shows to be no repeats")
 
 
 @dataclass(slots=True)
@@ -111,9 +154,14 @@ class _Reading:
     file: str
     writer: LineWriter
     summary: _Summary
+    # Decides about the entries without a bank id; None where they are identified by their line id alone.
+    tally: Tally | None
     # If a statement is read again with more entries, the new entries get their own statement id.
     stored_id: str = ""
     before: store.Row | None = None
+    nearby: Sequence[store.Row] = ()
+    # This page's row, if the file is read a second time while the page waits for others.
+    waiting_page: store.Row | None = None
     # The account's statements of the nearby days: those that may share entries with this one, those that
     # cannot according to the balances, and this statement's other pages.
     overlapping: set[str] = field(default_factory=set)
@@ -121,7 +169,10 @@ class _Reading:
     other_pages: set[str] = field(default_factory=set)
     booked: BookedEntries | None = None
     net_minor: int = 0
+    # The number of entries read so far; of those, the new ones, and the repeats found by counting.
+    entries: int = 0
     new: int = 0
+    counted: int = 0
     # Entries booked before: their sum, their number by statement, and their ids until `booked` is loaded.
     known_minor: int = 0
     known: Counter[str] = field(default_factory=Counter)
@@ -143,6 +194,11 @@ class _Reading:
         if not books:
             self._apply_unbooked(batches)
         else:
+            if self.tally is not None:
+                self.tally.is_read = True
+                # These lines are accounted for, so no other entry of this statement repeats them.
+                keys = {key for key, _ in self.tally.extract.entries}
+                self.known_names += [line for key in keys for line in self.tally.lines.get(key, ())]
             for batch in batches:
                 self._book(batch)
             self.summary.is_booked = True
@@ -180,10 +236,14 @@ class _Reading:
         if self.before is not None:
             self.stored_id = version_id(self.stored_id, self.before["versions"] + 1)
         days = [statement.first_day, statement.last_day, *self.surveyed.days]
-        first, last = max(min(days), date.min + _NEARBY), min(max(days), date.max - _NEARBY)
         nearby = reading_store.find_statements_between(
-            self.connection, statement.account, first - _NEARBY, last + _NEARBY
+            self.connection, statement.account, *with_nearby_days(days)
         )
+        self.nearby = nearby
+        own = (self.file, statement.statement_id, statement.page, True)
+        for row in nearby if self.tally is not None and self.tally.is_earlier else ():
+            if (row["file"], row["page_of"], row["page"], row["awaits_pages"]) == own:
+                self.waiting_page, self.stored_id = row, row["statement_id"]
         self.separate = adjoining(self._as_read(), [*map(reading_store.as_read_statement, nearby)])
         if statement.is_paged and self.before is None and not self.rules.as_release_0_2:
             pages = [
@@ -234,14 +294,23 @@ class _Reading:
     # --- entries ---
 
     def _book(self, entries: Sequence[Entry]) -> None:
-        names, stored = self._identify(entries)
-        self.known_names += [name for name in names if name in stored]
+        tally, indexed = self.tally, dict(enumerate(entries, start=self.entries))
+        self.entries += len(entries)
+        names, stored = self._identify(indexed)
+        self.known_names += [name for name in names.values() if name in stored]
         booked = self._booked_entries(entries) if len(stored) < len(names) else None
         new = []
-        for entry, name in zip(entries, names, strict=True):
+        for index, entry in indexed.items():
+            if index not in names:
+                self.counted += 1
+                self.known_minor += entry.signed_minor
+                continue
+            name = names[index]
             earlier = stored.get(name)
             if earlier is None and booked is not None and (repeated := booked.take(entry)) is not None:
-                earlier = repeated.statement_id
+                earlier, name = repeated.statement_id, repeated.name
+            if tally is not None:
+                tally.record(index, name)
             if earlier is None:
                 day = entry.booked_on if self._by_notifications else None
                 new.append((entry, name, self.stored_id if day is None else self._statement_id(day)))
@@ -253,24 +322,31 @@ class _Reading:
         with_breakdowns = self.surveyed.book_by is EntryFormat.STATEMENT and not self.rules.as_release_0_2
         self.writer.book(new, with_breakdowns=with_breakdowns)
 
-    def _identify(self, entries: Sequence[Entry]) -> tuple[list[str], dict[str, str]]:
-        """Return each entry's id, and a map from the ids that are already stored to their statement ids."""
-        names = [""] * len(entries)
+    def _identify(self, entries: Mapping[int, Entry]) -> tuple[dict[int, str], dict[str, str]]:
+        """Return the ids of the entries not counted as repeats, and the statement id of each stored one."""
+        tally = self.tally
+        names: dict[int, str] = {}
         stored: dict[str, str] = {}
-        pending = [*range(len(entries))]
+        pending = [*entries]
         while pending:
-            for position in pending:
-                names[position] = self._next_id(entries[position])
-            asked = [names[position] + ending for position in pending for ending in FIRST_LINES]
+            for index in pending:
+                name = self._next_id(entries[index])
+                if tally is None or not tally.is_repeated(index):
+                    # The count has proven a further booking, so it needs an id that is still free.
+                    while tally is not None and name in tally.names:
+                        name = self._next_id(entries[index])
+                    names[index] = name
+            pending = [index for index in pending if index in names]
+            asked = [names[index] + ending for index in pending for ending in FIRST_LINES]
             found = reading_store.find_stored(self.connection, asked)
             stored |= {line.partition(".")[0]: found[line] for line in reversed(asked) if line in found}
             # An identical entry on another page is a further booking, and takes the next ordinal.
             pending = [
-                position
-                for position in pending
-                if stored.get(names[position]) in self.other_pages and not has_bank_id(entries[position])
+                index
+                for index in pending
+                if stored.get(names[index]) in self.other_pages and not has_bank_id(entries[index])
             ]
-        return names, {name: stored[name] for name in names if name in stored}
+        return names, {name: stored[name] for name in names.values() if name in stored}
 
     def _next_id(self, entry: Entry) -> str:
         surveyed, day = self.surveyed, entry.id_day
@@ -351,16 +427,17 @@ class _Reading:
             )
         ):
             self.summary.warnings.append(warning)
-        if before is not None:
-            # With adjoining balances it is another statement under the same id.
-            found = self.known[before["statement_id"]]
-            if before["statement_id"] not in self.separate and found < before["entries"]:
-                raise Unreadable(
-                    f"statement {statement.statement_id} was read before, with {before['entries']} entries of"
-                    f" which it now has {found}"
-                )
-        if not self.new and (before is not None or self.known):
+        self._check_revision()
+        # After a gap it is stored even without new entries, so that the gap raises an alert.
+        is_after_gap = self.tally is not None and self.tally.is_after_gap
+        if not (self.new or is_after_gap) and (before is not None or self.known or self.counted):
             return
+        if self.waiting_page is not None:
+            reading_store.add_to_page(
+                self.connection, statement.account, self.stored_id, self.new, self.net_minor
+            )
+            return
+        opening, closing = self._balances()
         row = {
             "account": statement.account,
             "statement_id": self.stored_id,
@@ -369,9 +446,8 @@ class _Reading:
             "first_day": statement.first_day,
             "last_day": statement.last_day,
             "currency": statement.currency,
-            # Entries that other statements reported count towards the opening balance.
-            "opening_minor": None if opening is None else opening + self.known_minor,
-            "closing_minor": statement.closing_minor,
+            "opening_minor": opening,
+            "closing_minor": closing,
             "net_minor": self.surveyed.net_minor if self._by_notifications else self.net_minor,
             "entries": self.new,
             "file": self.file,
@@ -386,6 +462,36 @@ class _Reading:
             self.summary.notes.append(
                 f"page {statement.page} of statement {statement.statement_id}, closed once it is complete"
             )
+
+    def _check_revision(self) -> None:
+        """Refuse a statement that the bank has issued again without some of its entries."""
+        before = self.before
+        # With adjoining balances it is another statement under the same id.
+        if before is None or before["statement_id"] in self.separate:
+            return
+        found = self.known[before["statement_id"]] + self.counted
+        if found < before["entries"] and not (self.tally is not None and self.tally.is_other_period):
+            raise Unreadable(
+                f"statement {self.surveyed.statement.statement_id} was read before, with"
+                f" {before['entries']} entries of which it now has {found}"
+            )
+
+    def _balances(self) -> tuple[int | None, int | None]:
+        """Return the balances before and after the new entries, without those that were booked before."""
+        statement = self.surveyed.statement
+        opening, closing = statement.opening_minor, statement.closing_minor
+        if opening is None:
+            return None, closing
+        usual = opening + self.known_minor
+        if self.known_minor and usual + self.net_minor == closing and not self._by_notifications:
+            # Later parts of the statement may have arrived first: the new entries then fill a gap.
+            later = [row for row in self.nearby if row["last_day"] >= statement.last_day]
+            starts = {row["opening_minor"] for row in later}
+            if usual not in {row["closing_minor"] for row in self.nearby} or usual in starts:
+                for start in (opening, *(row["closing_minor"] for row in later)):
+                    if start is not None and start not in starts and start + self.net_minor in starts:
+                        return start, start + self.net_minor
+        return usual, closing
 
 
 def _complete_paged_statements(connection: Connection, summary: _Summary) -> None:
@@ -419,14 +525,14 @@ def _complete_paged_statements(connection: Connection, summary: _Summary) -> Non
             store.insert_rows(connection, "statements", [day], returning="statement_id")
 
 
-def _files_of_release_0_2(profile: Profile) -> dict[str, int]:
+def _files_of_release(profile: Profile, release: str) -> dict[str, int]:
     """
-    Return the sizes of the files that were in `done` when a later release first started, by name.
+    Return the sizes of the files that were in `done` when a release with newer rules first started, by name.
 
     After a database restore these files are read again. Holdfast may still have their lines, so they must be
     split and identified as they were the first time. The list is in `kept`, which outlives a restore.
     """
-    note = profile.folders.kept / _EARLIER_FILES
+    note = profile.folders.kept / f".read-by-{release}.json"
     if not note.exists():
         sizes = {path.name: path.stat().st_size for path in profile.folders.done.iterdir()}
         write_durably(note, json.dumps(sizes).encode())

@@ -8,6 +8,7 @@ from sqlalchemy import Connection
 
 from banks.iso20022 import answers, reading_store, store
 from banks.iso20022.answers import NO_REASON, Outcome, SentPayment, StatusReport
+from banks.iso20022.own_ids import spellings
 
 log = structlog.get_logger(__name__)
 
@@ -28,7 +29,7 @@ def apply_reports(connection: Connection, reports: Sequence[StatusReport]) -> Ap
     """Apply each report to the payment file that it names."""
     named = {report.message_id for report in reports}
     named |= {batch.batch_id for report in reports for batch in report.batches}
-    our_files = store.find_file_ids(connection, named)
+    our_files = store.find_file_ids(connection, {one for name in named for one in spellings(name)})
     unmatched: list[str] = []
     others: list[str] = []
     for report in (part for whole in reports for part in answers.by_file(whole, our_files)):

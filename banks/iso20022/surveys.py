@@ -2,13 +2,15 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from datetime import date
 from pathlib import Path
 
 from banks.iso20022 import camt, mt940
 from banks.iso20022.amounts import decimal_text
+from banks.iso20022.counting import Movement
+from banks.iso20022.duplicates import content_key
 from banks.iso20022.entries import Entry, EntryFormat, Statement
 from banks.iso20022.formats import Format, format_of
 from banks.iso20022.messages import Unreadable
@@ -17,6 +19,7 @@ from ledger.references import comparable
 
 _SHOWN_DIGITS = 4
 _NAMED_ENTRIES = 3
+_KEEP_ALIVE_ENTRIES = 500
 # A German bank code and account number, which a German IBAN consists of.
 _GERMAN_ACCOUNT = re.compile(r"(\d{8})/0*(\d{1,10})")
 
@@ -37,6 +40,8 @@ class Survey:
     by_day: dict[date, int] = field(default_factory=lambda: defaultdict(int))
     days: set[date] = field(default_factory=set)
     currencies: set[str] = field(default_factory=set)
+    # The entries that are booked, in the file's order.
+    movements: list[Movement] = field(default_factory=list)
     # Warnings about individual entries, with their line numbers in the file.
     oddities: dict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
 
@@ -60,6 +65,8 @@ class Survey:
         elif entry.unreadable_day:
             self.oddities["booked on the statement's day (BookgDt is not a valid date)"].append(entry.line)
         self.entries += 1
+        if entry.amount_minor:
+            self.movements.append((content_key(entry), entry.signed_minor))
         self.currencies.add(entry.currency)
         self.days |= {entry.booked_on, entry.id_day}
         self.by_day[entry.id_day] += entry.signed_minor
@@ -92,12 +99,14 @@ def read_statements(
 ) -> Iterator[tuple[Statement, Entry | None]]:
     """Read a camt or MT940 file: each entry with its statement, and each statement alone at its end."""
     if format_of(path) is Format.MT940:
-        return mt940.read_statements(path)
+        return mt940.read_statements(path, profile.statements.mt940_encoding)
     return camt.read_statements(path, details=details, zone=profile.days.zone)
 
 
-def survey(path: Path, profile: Profile) -> list[Survey]:
-    """Validate a whole file without booking anything.
+def survey(
+    path: Path, profile: Profile, keep_alive: Callable[[], object] = lambda: None, *, details: bool = False
+) -> list[Survey]:
+    """Validate a whole file without booking anything; `keep_alive` is called now and then.
 
     Raises:
         Unreadable: it lacks or contradicts data needed for booking, or its account is not in the profile.
@@ -105,7 +114,12 @@ def survey(path: Path, profile: Profile) -> list[Survey]:
     found: list[Survey] = []
     current: Survey | None = None
     first_currencies: dict[str, str] = {}
-    for statement, entry in read_statements(path, profile, details=False):
+    for number, (statement, entry) in enumerate(read_statements(path, profile, details=details)):
+        if not number % _KEEP_ALIVE_ENTRIES:
+            keep_alive()
+        if entry is not None and not (details or entry.servicer_reference):
+            # Its id or its content key is in the details, which take as long again to read.
+            return survey(path, profile, keep_alive, details=True)
         current = current or Survey(statement)
         if entry is None:
             found.append(_with_account(replace(current, statement=statement), profile, first_currencies))

@@ -9,10 +9,9 @@ puts their payments in a new file. So neither a copied folder nor a process pres
 """
 
 import json
-import secrets
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from typing import Any
 
 import structlog
@@ -22,6 +21,7 @@ from banks.iso20022 import store
 from banks.iso20022.calendars import last_due
 from banks.iso20022.folders import BankSide
 from banks.iso20022.kept_files import KeptFiles
+from banks.iso20022.own_ids import new_file_id
 from banks.iso20022.pain001 import (
     Payee,
     Payment,
@@ -200,7 +200,7 @@ class PaymentWriter:
         return due is not None and waiting["since"] <= due
 
     def _decide(self, connection: Connection, waiting: Mapping[str, Any], now: datetime) -> None:
-        message_id = f"HF-{now.astimezone(UTC):%Y%m%d}-{secrets.token_hex(8)}"
+        message_id = new_file_id()
         days = self._profile.days
         file = {
             "message_id": message_id,

@@ -15,6 +15,7 @@ from banks.iso20022.formats import read_text
 from banks.iso20022.messages import Unreadable
 
 _FORBIDDEN = (b"<!DOCTYPE", b"<!ENTITY")
+_UNPARSED = re.compile(rb"<!(?:\[CDATA\[|--)")
 # The parser holds everything between two elements that a reader asks for, at many times its size.
 _MAX_UNREAD_BYTES = 64 << 20
 # Longer than any tag that is searched for in the bytes.
@@ -89,11 +90,31 @@ def _utf8_chunks(file: IO[bytes]) -> Iterator[bytes]:
     yield rest.rstrip(b"\0")
 
 
+def _with_markup(file: IO[bytes]) -> Iterator[tuple[bytes, bytes]]:
+    """Yield each chunk, and the chunk without CDATA and comments, where a payer's text may look like tags."""
+    closing, tail = b"", b""
+    for chunk in _utf8_chunks(file):
+        text, at, markup = tail + chunk, 0, []
+        while True:
+            if closing:
+                if (end := text.find(closing, at)) < 0:
+                    break
+                at, closing = end + len(closing), b""
+            start = _UNPARSED.search(text, at)
+            markup.append(text[at : start.start() if start else None])
+            if start is None:
+                break
+            at, closing = start.end(), b"-->" if start[0] == b"<!--" else b"]]>"
+        # The closing mark may continue in the next chunk.
+        tail = text[max(at, len(text) - 2) :] if closing else b""
+        yield chunk, b" ".join(markup)
+
+
 class _Source:
     """
     The parser's input: a file's documents inside one added root element, since a file may have several.
 
-    Reading stops at a DOCTYPE or ENTITY declaration.
+    Reading stops at a DOCTYPE or ENTITY declaration, which is not well-formed inside that root anyway.
     """
 
     def __init__(self, file: IO[bytes]) -> None:
@@ -106,8 +127,8 @@ class _Source:
 
     def _wrapped(self, file: IO[bytes]) -> Iterator[bytes]:
         yield b"<file>"
-        for chunk in _utf8_chunks(file):
-            if any(word in chunk for word in _FORBIDDEN):
+        for chunk, markup in _with_markup(file):
+            if any(word in markup for word in _FORBIDDEN):
                 raise Unreadable("has a document type or entities, which are not allowed in bank messages")
             self.unread_bytes += len(chunk)
             if self.unread_bytes > _MAX_UNREAD_BYTES:
@@ -121,7 +142,7 @@ class _Source:
 def has_mixed_messages(path: Path) -> bool:
     """Whether a file holds messages of several kinds, such as a statement and a status report."""
     with path.open("rb") as file:
-        return len({name for chunk in _utf8_chunks(file) for name in _MESSAGE_END.findall(chunk)}) > 1
+        return len({name for _, markup in _with_markup(file) for name in _MESSAGE_END.findall(markup)}) > 1
 
 
 def read_documents(path: Path) -> Iterator[bytes]:
@@ -133,8 +154,8 @@ def read_documents(path: Path) -> Iterator[bytes]:
     """
     outside = 0
     with path.open("rb") as file:
-        for chunk in _utf8_chunks(file):
-            outside += len(_MESSAGE_END.findall(chunk))
+        for _, markup in _with_markup(file):
+            outside += len(_MESSAGE_END.findall(markup))
     for _, element in read_elements(path, ("Document",)):
         document = etree.tostring(element, encoding="utf-8", with_tail=False)
         outside -= len(_MESSAGE_END.findall(document)) == 1

@@ -57,7 +57,7 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "payouts pause": f"--shop acme {_WHY}",
     "payouts resume": f"--shop acme {_WHY}",
     "bank broker-user": "house --password-file bank.password",
-    "bank files cancel": "HF-20261201-4807997d12f83bcf --payment 27b25d14 --evidence 'the bank, by letter'",
+    "bank files cancel": "HFNR6JLFHCQEWMJW --payment 27b25d14 --evidence 'the bank, by letter'",
     "bank key add": "house --ed25519 6kpsY+KcUgq+9VB7Ey7F+ZVHdq6+vnuSQh7qaRRG0iw=",
     "bank key expire": f"house {_KEY} --at 2035-01-01T00:00:00Z",
     "bank key revoke": f"house {_KEY}",

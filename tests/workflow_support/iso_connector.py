@@ -1,6 +1,7 @@
 """A connector without its threads: the test triggers each step."""
 
 import json
+import threading
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -8,12 +9,15 @@ from typing import Any
 
 from sqlalchemy import Engine, text
 
+from banks.iso20022 import reading_store
 from banks.iso20022.book import JournalBook
+from banks.iso20022.feed import JournalFeed
 from banks.iso20022.folders import OutFolder, make_folders
 from banks.iso20022.kept_files import KeptFiles
 from banks.iso20022.pain001 import read_payment_file
-from banks.iso20022.profile import Profile
+from banks.iso20022.profile import Profile, read_profile
 from banks.iso20022.reading import FileReader
+from banks.iso20022.watch import statement_problems
 from banks.iso20022.writing import PaymentWriter
 from banks.wire import TransferRequest
 from infra.crypto.encryption import Vault
@@ -96,3 +100,38 @@ class Connector:
     def forget_everything(self) -> None:
         """Simulate a database restore to before the connector's first day."""
         self.execute("TRUNCATE " + ", ".join(f"connector.{table}" for table in TABLES.split(", ")))
+
+
+class Bank(Connector):
+    """A connector whose profile a test can change, with views of what it publishes."""
+
+    def configure(self, statements="", accounts=""):
+        path = self.profile.folders.done.parent / "bank.toml"
+        path.write_text(f'{PROFILE}{accounts}[statements]\nreferences = ["ACME-[0-9]{{6}}"]\n{statements}')
+        self.kept.close()
+        self.profile = read_profile(path)
+        self.open()
+
+    def send(self, *contents):
+        """Deliver files one by one; return the last one's summary."""
+        for content in contents:
+            name = f"{len(self.query('SELECT file FROM connector.received_files'))}.dat"
+            self.receive(name, content)
+        return self.query("SELECT sentence FROM connector.received_files ORDER BY received_at")[-1]
+
+    def booked(self):
+        return [(line["amount"], line["bank_reference"]) for line in self.emitted()]
+
+    def closed(self):
+        """Publish everything; return the opening and closing balance of each statement that closes."""
+        feed, closed = JournalFeed(self.engine), []
+        while events := feed.wait(threading.Event(), 100, 0):
+            closed += [(one.data["opening"], one.data["closing"]) for one in events if "closing" in one.data]
+            feed.mark_published(events, "")
+        return closed
+
+    def breaks(self):
+        with self.engine.begin() as connection:
+            rows = reading_store.find_statements(connection, days=100_000)
+        now = datetime(iso.DAY.year, iso.DAY.month, iso.DAY.day, tzinfo=UTC)
+        return [problem.what for problem in statement_problems(rows, self.profile, now)]

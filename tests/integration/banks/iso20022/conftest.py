@@ -1,7 +1,7 @@
 import pytest
 
 from banks.iso20022.profile import read_profile
-from tests.workflow_support.iso_connector import PROFILE, Connector
+from tests.workflow_support.iso_connector import PROFILE, Bank, Connector
 
 
 @pytest.fixture
@@ -11,3 +11,13 @@ def connector(engine, tmp_path):
     connector.forget_everything()
     yield connector
     connector.kept.close()
+
+
+@pytest.fixture
+def bank(engine, tmp_path):
+    (tmp_path / "bank.toml").write_text(PROFILE)
+    bank = Bank(engine, read_profile(tmp_path / "bank.toml"))
+    bank.forget_everything()
+    bank.configure()
+    yield bank
+    bank.kept.close()

@@ -142,7 +142,7 @@ def test_payment_uses_the_profiles_current_file_name_and_folder(
     connector.writer.start()
     connector.write()
     assert connector.paid() == ["w-1"]
-    assert connector.out()[0].name.startswith("PAY.HF-")
+    assert connector.out()[0].name.startswith("PAY.HF")
     reopened(connector, out=tmp_path / "elsewhere")
     connector.writer.start()
 

@@ -3,7 +3,6 @@
 import json
 import os
 import threading
-from datetime import UTC, datetime
 from itertools import permutations
 from pathlib import Path
 
@@ -12,12 +11,9 @@ import pytest
 from banks.iso20022 import reading_store, store
 from banks.iso20022.book import reencrypt_payers
 from banks.iso20022.feed import JournalFeed
-from banks.iso20022.profile import read_profile
-from banks.iso20022.watch import statement_problems
 from infra.crypto.encryption import Vault
 from tests.integration.banks.iso20022.release_0_2 import FILES, NTRY_REF
-from tests.workflow_support.iso_connector import PROFILE, Connector
-from tests.workflow_support.iso_files import BUYERS, DAY, OURS
+from tests.workflow_support.iso_files import BUYERS, OURS
 from tests.workflow_support.statement_files import (
     OTHER_BUYER,
     block,
@@ -33,51 +29,6 @@ from tests.workflow_support.statement_files import (
 
 A, B, C = "ACME-100001", "ACME-100002", "ACME-100003"
 DOLLARS = f'[[accounts]]\nid = "{OURS}"\ncurrency = "USD"\nholder = "The House"\n'
-
-
-class Bank(Connector):
-    """A connector whose profile a test can change, with views of what it publishes."""
-
-    def configure(self, statements="", accounts=""):
-        path = self.profile.folders.done.parent / "bank.toml"
-        path.write_text(f'{PROFILE}{accounts}[statements]\nreferences = ["ACME-[0-9]{{6}}"]\n{statements}')
-        self.kept.close()
-        self.profile = read_profile(path)
-        self.open()
-
-    def send(self, *contents):
-        """Deliver files one by one; return the last one's summary."""
-        for content in contents:
-            name = f"{len(self.query('SELECT file FROM connector.received_files'))}.dat"
-            self.receive(name, content)
-        return self.query("SELECT sentence FROM connector.received_files ORDER BY received_at")[-1]
-
-    def booked(self):
-        return [(line["amount"], line["bank_reference"]) for line in self.emitted()]
-
-    def closed(self):
-        """Publish everything; return the opening and closing balance of each statement that closes."""
-        feed, closed = JournalFeed(self.engine), []
-        while events := feed.wait(threading.Event(), 100, 0):
-            closed += [(one.data["opening"], one.data["closing"]) for one in events if "closing" in one.data]
-            feed.mark_published(events, "")
-        return closed
-
-    def breaks(self):
-        with self.engine.begin() as connection:
-            rows = reading_store.find_statements(connection, days=100_000)
-        now = datetime(DAY.year, DAY.month, DAY.day, tzinfo=UTC)
-        return [problem.what for problem in statement_problems(rows, self.profile, now)]
-
-
-@pytest.fixture
-def bank(engine, tmp_path):
-    (tmp_path / "bank.toml").write_text(PROFILE)
-    bank = Bank(engine, read_profile(tmp_path / "bank.toml"))
-    bank.forget_everything()
-    bank.configure()
-    yield bank
-    bank.kept.close()
 
 
 # --- identity ---

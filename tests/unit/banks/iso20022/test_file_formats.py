@@ -174,3 +174,16 @@ def test_a_refused_archive_leaves_nothing(file, folder, pack, message):
     with pytest.raises(Unreadable, match=message):
         unpack(file(pack()), "day.zip", folder)
     assert list(folder.iterdir()) == []
+
+
+@pytest.mark.parametrize("padding", [0, *range(65_440, 65_520, 3)])
+def test_a_payers_text_in_cdata_is_never_markup(file, padding):
+    """With the padding, the end of a chunk falls on each part of the section."""
+    text = "<!DOCTYPE html> </CstmrPmtStsRpt>"
+    content = (
+        f"<Document><BkToCstmrStmt>{' ' * padding}<Nm><![CDATA[{text}]]></Nm></BkToCstmrStmt></Document>"
+    )
+    assert [element.text for _, element in read_elements(file(content.encode()), ("Nm",))] == [text]
+    assert not xml_files.has_mixed_messages(file(content.encode()))
+    with pytest.raises(Unreadable, match="document type"):
+        [*read_elements(file(f"{content}<!DOCTYPE a><a/>".encode()), ("Nm",))]

@@ -12,7 +12,7 @@ from banks.iso20022.references import ReferenceFinder
 from banks.iso20022.surveys import survey
 from tests.workflow_support.iso_connector import PROFILE
 from tests.workflow_support.iso_files import BUYERS, DAY, OURS
-from tests.workflow_support.statement_files import mt940
+from tests.workflow_support.statement_files import OTHER_BUYER, mt940
 
 A = "ACME-100001"
 CREDIT = ":61:2612181218C12,50NTRFNONREF"
@@ -119,7 +119,7 @@ def test_the_booking_date_may_be_in_the_year_after_the_value_date(read):
     [
         (PLAIN.partition(b":62F:")[0], "the file is cut off"),
         (PLAIN.partition(b":62F:")[0] + PLAIN, "line 8: the previous statement has no closing balance"),
-        (PLAIN.replace(b"C12,50", b"C12.50"), "line 5: :61: has no valid date, sign or amount"),
+        (PLAIN.replace(b"C12,50", b"C1.250"), "line 5: :61: has no valid date, sign or amount"),
         (PLAIN.replace(b"C12,50", b"C12,505"), "line 5: :61: 12.505 EUR has a fraction of a minor unit"),
         (PLAIN.replace(b"EUR11,50", b"EUR1.011,50"), "line 8: :62F: has no valid"),
         (PLAIN.replace(b"2612181218", b"2613181318"), "line 5: :61: has no valid"),
@@ -141,3 +141,56 @@ def test_the_account_is_found_however_the_bank_writes_it(tmp_path, written):
     (tmp_path / "file.sta").write_bytes(mt940("0", "0", account=written))
     [found] = survey(tmp_path / "file.sta", read_profile(tmp_path / "bank.toml"))
     assert found.statement.account == OURS
+
+
+@pytest.mark.parametrize(
+    ("fields", "payer"),
+    [
+        ((CREDIT, BUYERS, f":86:/TRCD/100/ORDP//NAME/Ida Quill/REMI/{A}"), BUYERS),
+        ((f":61:2612181218C12,50N100{BUYERS}", f":86:{A}"), BUYERS),
+        ((CREDIT, f":86:166?20{A}?3012345678?31900?38{BUYERS}"), BUYERS),
+        ((CREDIT, f"{OURS} {BUYERS}", f":86:{A}"), BUYERS),
+        ((CREDIT, BUYERS, f":86:166?20{A} {OTHER_BUYER}"), BUYERS),
+        ((CREDIT, OTHER_BUYER, f":86:166?20{A}?31{BUYERS}"), BUYERS),
+        ((CREDIT, f"{OTHER_BUYER} {BUYERS}", f":86:{A}"), ""),
+        ((CREDIT, f"{BUYERS[:-1]}1", f":86:{A}"), ""),
+        ((CREDIT, f":86:{A} refund to {BUYERS}"), ""),
+        ((CREDIT, f":86:166?20{A}?21{BUYERS}?60{BUYERS}"), ""),
+        ((CREDIT, f":86:166?20{A} ?ok {BUYERS}"), ""),
+        ((CREDIT, f":86:/EREF/{BUYERS}/REMI/{A} {BUYERS}"), ""),
+    ],
+)
+def test_the_payer_has_the_only_iban_that_the_bank_shows_and_is_not_ours(lines, fields, payer):
+    [line] = lines(*fields)
+    assert (line.bank_reference, line.payer.account) == (A, payer)
+
+
+@pytest.mark.parametrize("separator", "~<>")
+def test_subfields_may_have_other_separators(lines, separator):
+    narrative = f":86:020\r\n:86:020~00IN~20Is it? ACME-10\r\n~210001~32Ida Quill~38{BUYERS}"
+    [line] = lines(CREDIT, narrative.replace("~", separator))
+    assert (line.bank_reference, line.payer.name, line.payer.account) == (A, "Ida Quill", BUYERS)
+
+
+@pytest.mark.parametrize("encoding", ["cp852", "utf-8-sig", "utf-16"])
+def test_the_named_encoding_applies_unless_the_file_shows_its_own(tmp_path, encoding):
+    (tmp_path / "file.sta").write_bytes(PLAIN.decode().replace("Jörg", "Łucja").encode(encoding))
+    [(_, entry), _] = read_statements(tmp_path / "file.sta", "cp852")
+    assert entry.details[0].debtor.name == "Łucja Fern"
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        mt940("0", "12.50", CREDIT, f":86:{A} ordered at 9", ":20:15 and paid at 10", ":28:00"),
+        mt940("0", "12.50", CREDIT, f":86:{A}").replace(b"\r\n-", b"\r\n:86:printed at 18\r\n:25:07\r\n-"),
+        mt940("0", "12.50", ":61:2612181218CR", "12,50NTRFNONREF", f":86:{A}"),
+        mt940("0", "12.50", ":61:2612181218C12,50", "NTRFNONREF", f":86:{A}"),
+        mt940("0.00", "12.50", CREDIT, f":86:{A}").replace(b",", b"."),
+    ],
+    ids=["times", "time in remarks", "break before amount", "break before type", "decimal points"],
+)
+def test_one_odd_line_does_not_refuse_the_statement(read, content):
+    [(_, entry), (statement, _)] = read(content)
+    assert (entry.signed_minor, statement.closing_minor) == (1250, 1250)
+    assert entry.details[0].text[0].startswith(A)

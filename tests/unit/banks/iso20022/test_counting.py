@@ -1,0 +1,89 @@
+"""However one account's history is cut into files, no entry is booked twice, and none is lost in silence."""
+
+from collections import Counter
+from datetime import date
+
+import pytest
+
+from banks.iso20022.counting import Extract, count_entries
+from tests.workflow_support.downloads import Scenario, cut
+
+ROUNDS = 400
+
+
+def book(files):
+    """Deliver files in their order; yield what is booked so far, and the entries in doubt."""
+    extracts = []
+    for number, pages in enumerate(files):
+        extracts += [
+            Extract(
+                *(f"file-{number}", position, str(page.number), page.number, page.page),
+                *(page.is_first, page.is_last, page.first_day, page.last_day, page.opening, page.closing),
+                [(booking.key, booking.amount) for booking in page.bookings],
+            )
+            for position, page in enumerate(pages)
+        ]
+        count = count_entries(extracts, lambda _: True)
+        for extract, indexes in count.to_book.items():
+            extract.lines += [(index, f"{extract.file} {extract.position} {index}") for index in indexes]
+        yield Counter(one.entries[index][0] for one in extracts for index, _ in one.lines), {*count.doubts}
+
+
+def shown(files):
+    return Counter(one.key for one in {one for pages in files for page in pages for one in page.bookings})
+
+
+@pytest.mark.parametrize("scenario", Scenario)
+def test_no_entry_is_booked_twice_and_each_is_booked_or_in_doubt(scenario):
+    for seed in range(ROUNDS):
+        files = cut(seed, scenario)
+        for delivered, (booked, doubts) in enumerate(book(files), start=1):  # noqa: B007 - the last is used
+            assert booked <= shown(files[:delivered]), seed
+        assert (shown(files) - booked).keys() <= doubts, seed
+
+
+@pytest.mark.parametrize("scenario", [Scenario.WINDOWS, Scenario.STATEMENTS, Scenario.BACK_VALUED])
+def test_every_entry_is_booked_where_the_files_leave_no_doubt(scenario):
+    for seed in range(ROUNDS):
+        files = cut(seed, scenario)
+        *_, (booked, doubts) = book(files)
+        assert (booked, doubts) == (shown(files), set()), seed
+
+
+def extract(name, opening, entries, number=1, day=22):
+    closing, on = opening + sum(amount for _, amount in entries), date(2026, 12, day)
+    return Extract(name, 0, str(number), number, 1, True, True, on, on, opening, closing, entries)
+
+
+def outcome(*extracts):
+    count = count_entries(extracts, "credit".__eq__)
+    return sum(map(len, count.to_book.values())), bool(count.doubts)
+
+
+CREDIT, SWEEP, OTHER = ("credit", 25), ("sweep", -25), ("other", 40)
+
+
+@pytest.mark.parametrize(
+    ("second", "expected"),
+    [
+        (extract("follows by balance", 125, [CREDIT]), (2, False)),
+        (extract("a later download", 100, [CREDIT, OTHER], number=2), (1, False)),
+        (extract("back-valued entry first", 100, [OTHER, CREDIT], number=2), (1, False)),
+        (extract("after a gap, or shifted by a back-dated entry", 140, [CREDIT], number=3), (1, True)),
+        (extract("after a gap of days", 140, [CREDIT], number=5, day=28), (2, False)),
+    ],
+    ids=lambda value: getattr(value, "file", ""),
+)
+def test_a_second_file_with_an_equal_entry(second, expected):
+    assert outcome(extract("first", 100, [CREDIT]), second) == expected
+
+
+@pytest.mark.parametrize(
+    ("entries", "number", "expected"),
+    [([CREDIT], 2, (2, False)), ([CREDIT], 1, (1, True)), ([CREDIT, SWEEP], 1, (1, False))],
+    ids=["the next statement", "an earlier download, or not", "a copy"],
+)
+def test_after_a_statement_that_ends_with_its_opening_balance_the_number_decides(entries, number, expected):
+    assert (
+        outcome(extract("first", 100, [CREDIT, SWEEP]), extract("second", 100, entries, number)) == expected
+    )
