@@ -132,6 +132,11 @@ def refund_part_id(refund_key: UUID, hold_id: UUID, attempt: int = 0) -> UUID:
     return derive_id(f"refund_part:{hold_id}{attempt_suffix(attempt)}", refund_key)
 
 
+def refund_clawback_id(refund_key: UUID, hold_id: UUID, cancelled_minor: int = 0) -> UUID:
+    """Derive the id of the clawback for a refund after the release; cancelling some of it books a new one."""
+    return derive_id(f"refund_claim{attempt_suffix(cancelled_minor)}", refund_part_id(refund_key, hold_id))
+
+
 def refund_attempt_id(refund_key: UUID, attempt: int) -> str:
     """Derive a refund attempt's end-to-end id for the bank: 32 characters, where ISO 20022 allows 35."""
     return (derive_id(f"refund_attempt{attempt_suffix(attempt)}", refund_key) if attempt else refund_key).hex

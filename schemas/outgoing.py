@@ -42,7 +42,11 @@ class OrderHeld(OutgoingData):
 
 
 class OrderFunded(OutgoingData):
-    """The order is fully funded. `credited` is present if the bank credited a different amount."""
+    """The order is funded.
+
+    `credited` is present if the bank credited a different amount, or if a payment provider has reversed only
+    some of its deductions.
+    """
 
     TYPE: ClassVar[str] = "order.funded"
     order_id: str
@@ -300,7 +304,7 @@ class HoldRefunded(HoldFrozen):
 
 
 class HoldReduced(OutgoingData):
-    """A partial chargeback took `amount` from this hold. Released money gets `seller.debited` instead."""
+    """A chargeback took `amount` from this hold. Released money gets `seller.debited` instead."""
 
     TYPE: ClassVar[str] = "hold.reduced"
     hold_id: str
@@ -311,7 +315,7 @@ class HoldReduced(OutgoingData):
 
 
 class HoldRestored(HoldReduced):
-    """One `hold.reduced` is reversed, and `amount` is held again.
+    """One `hold.reduced` is reversed or a card refund is cancelled, and `amount` is held again.
 
     If the hold was released meanwhile, the shop gets `seller.debit_reversed` instead.
     """
@@ -349,6 +353,8 @@ class RefundFailed(RefundAccepted):
     """The bank rejected or returned the refund with `reason`. `refund_id` is as in `refund.settled`.
 
     With `order_paid_again`, the refund had been netted against an underpayment that the buyer has now paid.
+    A card refund fails with `reversed_by_provider` if its provider returned the money, which is reserved
+    again, and with `cancelled` if operators returned its open amount to the sellers.
     """
 
     TYPE: ClassVar[str] = "refund.failed"

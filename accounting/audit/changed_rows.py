@@ -98,6 +98,7 @@ _FIRST: Final = (
         UNION SELECT h.payment_id FROM public.claims AS c JOIN public.holds AS h USING (hold_id)
               WHERE c.claim_id {_TOUCHED}
         UNION SELECT payment_id FROM public.card_movements WHERE movement_id {_TOUCHED}
+        UNION SELECT payment_id FROM public.card_adjustments WHERE adjustment_id {_TOUCHED}
         UNION SELECT payment_id FROM public.taken_parts
               WHERE part_id {_TOUCHED} OR greatest(taken_at, returned_at) >= :moment
         UNION SELECT payment_id FROM public.refunds
@@ -113,6 +114,7 @@ _OF_MONEY: Final = (
     ("holds", "payment_id; hold_id", _OF_ORDERS),
     ("taken_parts", "payment_id; hold_id", _OF_ORDERS),
     ("card_movements", "payment_id; movement_id", _OF_ORDERS),
+    ("card_adjustments", "payment_id; adjustment_id", _OF_ORDERS),
     (
         "refunds",
         "payment_id; refund_key",
@@ -189,6 +191,7 @@ _POSTINGS: Final = (
         UNION SELECT hold_id FROM pg_temp.holds
         UNION SELECT part_id FROM pg_temp.taken_parts
         UNION SELECT movement_id FROM pg_temp.card_movements
+        UNION SELECT adjustment_id FROM pg_temp.card_adjustments
         UNION SELECT credit_id FROM pg_temp.bank_credits
         UNION SELECT debit_id FROM pg_temp.bank_debits
         UNION SELECT claim_id FROM pg_temp.claims

@@ -254,6 +254,11 @@ _CAUSES: Sequence[str] = (
     WHERE m.movement_id = ANY(CAST(:ids AS uuid[]))
     """,
     """
+    SELECT a.adjustment_id AS cause_id, p.order_id, NULL AS withdrawal_id
+    FROM card_adjustments AS a JOIN payments AS p ON p.payment_id = a.payment_id AND p.shop_id = :shop
+    WHERE a.adjustment_id = ANY(CAST(:ids AS uuid[]))
+    """,
+    """
     SELECT c.claim_id AS cause_id, h.order_id, NULL AS withdrawal_id
     FROM claims AS c LEFT JOIN holds AS h ON h.hold_id = c.hold_id
     WHERE c.shop_id = :shop AND c.claim_id = ANY(CAST(:ids AS uuid[]))

@@ -10,6 +10,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.journal.card_refunds import reimbursed_sql
 from accounting.journal.debts import OVER_NETTED
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
@@ -86,11 +87,12 @@ _UNBOOKED: Final = """(
 # A shop may have made a manually settled refund at its provider too. The amount is withheld for as long as a
 # report may take to show a refund, and then while a reported line awaits its bank entry. Once operators have
 # that line, it is `unbooked` or booked instead.
-_REIMBURSED: Final = """(
+_REIMBURSED: Final = f"""(
     SELECT coalesce(sum(greatest(manual.minor - lines.decided, 0)), 0)
     FROM (
-        SELECT payment_id, sum(coalesce(open_minor, amount_minor)) AS minor, max(ended_at) AS settled_at
-        FROM refunds WHERE (shop_id, currency) = (:shop, :currency) AND attempt > 0 GROUP BY payment_id
+        SELECT r.payment_id, sum({reimbursed_sql("r", "part")}) AS minor, max(r.ended_at) AS settled_at
+        FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
+        WHERE (r.shop_id, r.currency) = (:shop, :currency) AND r.attempt > 0 GROUP BY r.payment_id
     ) AS manual
     CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = manual.payment_id OFFSET 0) AS p
     CROSS JOIN LATERAL (

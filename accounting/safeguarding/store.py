@@ -167,6 +167,8 @@ _ORDERS: Final = """
         UNION
         SELECT payment_id FROM card_movements WHERE movement_id IN (SELECT cause_id FROM late)
         UNION
+        SELECT payment_id FROM card_adjustments WHERE adjustment_id IN (SELECT cause_id FROM late)
+        UNION
         SELECT payment_id FROM bank_credits JOIN changed_orders USING (payment_id)
         WHERE currency = :currency AND matched_at >= CAST(:day AS date) - 7
     )
@@ -199,6 +201,7 @@ _ORDER_CAUSES: Final = f"""
             UNION ALL SELECT hold_id, payment_id, NULL FROM holds
             UNION ALL SELECT part_id, payment_id, NULL FROM taken_parts
             UNION ALL SELECT movement_id, payment_id, NULL FROM card_movements
+            UNION ALL SELECT adjustment_id, payment_id, NULL FROM card_adjustments
             UNION ALL SELECT debit_id, payment_id, false FROM bank_debits
             UNION ALL SELECT cause_id, payment_id, true FROM matches
             UNION ALL SELECT cause_id, undone_id, false FROM matches
@@ -284,9 +287,9 @@ _UNCOVERED: Final = f"""
                        ON (l.provider, l.order_reference) = (p.provider, p.provider_reference)
                    JOIN settlements AS s USING (settlement_key)
                    WHERE p.payment_id = orders.payment_id AND s.counted_at < {_END} AND NOT l.is_for_shop
-                     AND (l.kind, l.gross_minor) = ('payment', p.amount_minor)
+                     AND l.kind = 'payment'
                      AND (l.state = 'waiting' OR l.state = 'applied' AND l.changed_at >= {_END})
-                   OFFSET 0
+                   HAVING sum(l.gross_minor) >= max(p.amount_minor)
                ) THEN gone.minor ELSE least(gone.minor, (
                    -- A refund in a reversed settlement: `clearing` has it, although the provider paid it.
                    SELECT coalesce(-sum(l.gross_minor), 0) FROM payments AS p
@@ -313,7 +316,7 @@ _REQUIREMENT: Final = f"""
     -- different days, `clearing` is negative in between, and offsets what the other accounts show too much.
     in_transit AS (
         SELECT shop_id, sum(amount_minor) AS minor FROM late
-        WHERE kind IN ('card_unfunded', 'card_refund_settled', 'line_claimed')
+        WHERE kind IN ('card_unfunded', 'card_refund_settled', 'card_surplus_returned', 'line_claimed')
            OR kind = 'settlement_received' AND booked_at < {_END}
         GROUP BY shop_id
     ),

@@ -25,7 +25,7 @@ _CHECKS = {
         SELECT shop_id, currency, account FROM entries WHERE account IN ('received', 'recovered', 'fees')
           -- What is paid out, or bore a shortage, may be taken back by a chargeback.
           AND kind NOT LIKE 'fees_payout_%' AND kind NOT LIKE 'shortage_%' AND kind <> 'difference_borne'
-          AND kind NOT LIKE 'provider_fee%' AND kind <> 'deposit_returned'
+          AND kind NOT LIKE 'provider_fee%' AND kind <> 'deposit_returned' AND kind NOT LIKE 'card_excess%'
         GROUP BY shop_id, currency, account HAVING sum(credit_minor) < sum(debit_minor)
     """,
     "suspense is the credits that nobody claims, less the debits whose credit has not come": """
@@ -95,11 +95,12 @@ _CHECKS = {
         SELECT h.hold_id FROM holds AS h
         LEFT JOIN (
             SELECT hold_id, sum(amount_minor) AS minor FROM (
-                SELECT hold_id, amount_minor FROM refund_parts
+                SELECT hold_id, amount_minor - cancelled_minor AS amount_minor FROM refund_parts
                 UNION ALL
                 SELECT hold_id, amount_minor FROM taken_parts WHERE returned_at IS NULL AND refund_key IS NULL
                 UNION ALL
-                SELECT hold_id, -amount_minor - fee_minor FROM claims WHERE cause = 'refund'
+                SELECT hold_id, -amount_minor - fee_minor FROM claims
+                WHERE cause = 'refund' AND returned_at IS NULL
             ) AS off GROUP BY hold_id
         ) AS refunded USING (hold_id)
         LEFT JOIN (

@@ -50,11 +50,12 @@ def finalize(harness):
 class CardShop:
     """A new shop with a provider. `on_entries` is added to every bank entry."""
 
-    def __init__(self, harness, *, currency="CNY", payer=None, on_entries=None, **terms):
+    def __init__(self, harness, *, currency="CNY", payer=None, on_entries=None, refund_days=0, **terms):
         finalize(harness)
         self.harness, self.currency, self.provider = harness, currency, fresh("psp")
         self.on_entries = on_entries or {}
         self.id = harness.a_shop(**terms)
+        harness.execute("UPDATE shops SET refund_days = :n WHERE shop_id = :id", n=refund_days, id=self.id)
         self.command(AddProvider(name=self.provider, shop=self.id, format="generic", payer_account=payer))
 
     def command(self, command):
@@ -111,7 +112,8 @@ class CardShop:
     def release(self, *orders):
         for order in orders:
             self.harness.pass_protection(self.id, order["order_id"])
-            holds = self.harness.execute("SELECT hold_id FROM holds WHERE order_id = :o", o=order["order_id"])
+        ids = [order["order_id"] for order in orders]
+        if holds := self.harness.execute("SELECT hold_id FROM holds WHERE order_id = ANY(:ids)", ids=ids):
             self.harness.release(*(row.hold_id for row in holds))
         self.harness.run()
 

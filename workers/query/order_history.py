@@ -300,6 +300,11 @@ def _event_ids(
     ids += [derive_id("order_unfunded", id_) for id_ in matches.undone]
     ids += [derive_id("order_unfunded", row["debit_id"]) for row in states["bank_debits"]]
     ids += [derive_id(f"order_{row['what']}", row["movement_id"]) for row in states.get("card_movements", ())]
+    ids += [
+        derive_id(what, row["adjustment_id"])
+        for what in ("refund_settled", "refund_failed")
+        for row in states.get("card_adjustments", ())
+    ]
     ids += [derive_id(what, id_) for what in ("hold_released", "seller_debt_paid") for id_ in hold_ids]
     ids += [
         derive_id(what, row["claim_id"])
@@ -308,7 +313,13 @@ def _event_ids(
     ]
     ids += [
         derive_id(what, row["part_id"])
-        for what in ("hold_reduced", "hold_restored", "seller_debit_reversed", "seller_debt_paid")
+        for what in (
+            "hold_reduced",
+            "hold_restored",
+            "seller_debit_reversed",
+            "seller_debt_paid",
+            "refund_failed",
+        )
         for row in states["taken_parts"]
     ]
     for row in states["disputes"]:

@@ -228,7 +228,7 @@ _FILES: Final = {"paid by": "included in payment file {file}", "told by": "repor
 _ADJUSTMENTS: Final = {
     PostingKind.CARD_REFUND_SETTLED: "provider refunded the buyer",
     PostingKind.CARD_REFUND_REOPENED: "provider reversed a refund",
-    PostingKind.CARD_REFUND_OFFSET: "refund reduced by a chargeback",
+    PostingKind.CARD_REFUND_OFFSET: "refund took over a chargeback",
     PostingKind.CARD_REFUND_CANCELLED: "refund cancelled by operators",
     PostingKind.CARD_SURPLUS_RECEIVED: "provider paid more than the order's total",
     PostingKind.CARD_SURPLUS_RETURNED: "provider took back an overpayment",

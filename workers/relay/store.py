@@ -7,12 +7,14 @@ every open hold would be read to find that none is due.
 
 from dataclasses import dataclass
 from datetime import datetime
+from typing import Final
 from uuid import UUID
 
 from sqlalchemy import Connection, text
 
 from accounting.journal.debts import CHARGEBACKS, MAKES_A_CLAWBACK, OVER_NETTED
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
+from infra.postgres.deployment import CARD_TOTALS
 from infra.postgres.sweep_marks import ALL_TIME, Window, next_window, set_mark
 from workers.escrow.holds.release_conditions_store import AWAITS_DEBIT, IS_BACKED
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING, is_frozen_sql
@@ -197,12 +199,25 @@ def find_stuck_returns(
     )
 
 
+# For a charged-back payment `p`: its provider has paid it and deducted all of it again, so its holds end. If
+# pairing has left a refund open beside that, the order waits for `holdfast provider correct`.
+_CARD_WENT_BACK: Final = f"""(
+    (SELECT oldest_code >= '{CARD_TOTALS}' FROM deployment) AND p.amount_minor <= (
+        SELECT sum(l.gross_minor) FROM settlement_lines AS l
+        WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
+          AND l.kind IN ('payment', 'capture_reversal') AND l.state = 'applied' AND NOT l.is_for_shop)
+    AND NOT EXISTS (
+        SELECT FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
+        WHERE (r.shop_id, r.order_id) = (p.shop_id, p.order_id)
+          AND part.amount_minor > part.cancelled_minor))"""
+
+
 def find_unsettled_claims(connection: Connection, *, grace_seconds: float, limit: int) -> list[UUID]:
     """
     Return payments whose clawbacks (`claims`) still disagree with the bank after the grace period.
 
-    Three cases: charged back, but the released money is not clawed back; confirmed again, but still clawed
-    back or netted; or a partial debit or credit is not yet allocated.
+    Three cases: charged back, but the released money is not clawed back or a card order has not ended;
+    confirmed again, but still clawed back or netted; or a partial debit or credit is not yet allocated.
     """
     return [
         row.payment_id
@@ -215,7 +230,8 @@ def find_unsettled_claims(connection: Connection, *, grace_seconds: float, limit
                 WHERE CASE
                     WHEN p.funded_at IS NULL
                         THEN p.charged_back_at < statement_timestamp() - make_interval(secs => :grace)
-                             AND h.state = 'released' AND {MAKES_A_CLAWBACK}
+                             AND (h.state = 'released' AND {MAKES_A_CLAWBACK}
+                                  OR h.state IN ('held', 'frozen') AND {_CARD_WENT_BACK})
                     WHEN p.missing_minor <> p.shared_minor
                         THEN d.received_at < statement_timestamp() - make_interval(secs => :grace)
                     WHEN {OVER_NETTED} > 0

@@ -45,6 +45,20 @@ _CAUSES: Final = (
         (_K.CARD_FUNDED, _K.CARD_UNFUNDED),
         "SELECT movement_id, shop_id, '', currency FROM card_movements JOIN payments USING (payment_id)",
     ),
+    _Cause(
+        (
+            *(_K.CARD_REFUND_REOPENED, _K.CARD_REFUND_OFFSET, _K.CARD_REFUND_CANCELLED),
+            *(
+                _K.CARD_SURPLUS_RECEIVED,
+                _K.CARD_SURPLUS_RETURNED,
+                _K.CARD_EXCESS_BORNE,
+                _K.CARD_EXCESS_RETURNED,
+            ),
+        ),
+        # `card_losses_count_once` compares the seller.
+        """SELECT adjustment_id, shop_id, CAST(NULL AS text), currency
+           FROM card_adjustments JOIN payments USING (payment_id)""",
+    ),
     _Cause((_K.PAYOUT_RESERVED,), "SELECT payout_id, shop_id, seller_id, currency FROM withdrawals"),
     _Cause(
         (_K.FEES_PAYOUT_RESERVED, _K.RECOVERED_PAYOUT_RESERVED),
@@ -56,7 +70,7 @@ _CAUSES: Final = (
 _POSTINGS_HAVE_THEIR_ROWS: Final = f"""
     SELECT 'posting ' || p.posting_id || ' (' || p.kind || ' of ' || p.cause_id || ')' AS example,
            (cause.shop_id, cause.currency) IS DISTINCT FROM (p.shop_id, p.currency)
-           OR p.seller_id NOT IN ('', cause.seller_id) AS broken
+           OR (p.seller_id NOT IN ('', cause.seller_id)) IS TRUE AS broken
     FROM postings AS p
     LEFT JOIN ({" UNION ALL ".join(cause.rows for cause in _CAUSES)})
         AS cause(cause_id, shop_id, seller_id, currency) ON cause.cause_id = p.cause_id

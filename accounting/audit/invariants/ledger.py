@@ -127,7 +127,8 @@ _NO_BALANCE_IS_NEGATIVE = f"""
               '{PostingKind.SHORTAGE_RETURNED}', '{PostingKind.SHORTAGE_REFUNDED}',
               '{PostingKind.DIFFERENCE_BORNE}', '{PostingKind.PROVIDER_FEE}',
               '{PostingKind.PROVIDER_FEE_RETURNED}', '{PostingKind.DEPOSIT_RETURNED}',
-              '{PostingKind.SHORTAGE_REPAID}'))
+              '{PostingKind.SHORTAGE_REPAID}', '{PostingKind.CARD_EXCESS_BORNE}',
+              '{PostingKind.CARD_EXCESS_RETURNED}'))
         GROUP BY 1, 2, 3, 4
     ) AS balances
 """

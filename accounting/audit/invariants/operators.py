@@ -20,6 +20,7 @@ _DUAL_CONTROL_ACTIONS: Final = (
     *("claim_undone", "debit_decided", "refund_ended", "shop_payout_ended", "withdrawal_ended"),
     *("credit_combined", "credit_return_ended", "credit_sent_back", "difference_booked", "match_undone"),
     *("bank_payments_cancelled", "shortage_accepted", "credit_split", "debt_repaid", ACCEPTED),
+    *("refund_cancelled", "card_order_corrected"),
 )
 
 

@@ -123,7 +123,12 @@ _NO_RELEASE_AFTER_CHARGE_BACK = f"""
     WHERE h.state = 'released' AND EXISTS (SELECT FROM bank_debits AS d WHERE d.payment_id = p.payment_id)
     UNION ALL
     SELECT h.hold_id::text, (
-        SELECT sum(m.amount_minor) <= 0 FROM card_movements AS m
+        SELECT sum(m.amount_minor) <= 0 FROM (
+            SELECT payment_id, amount_minor, moved_at FROM card_movements
+            UNION ALL
+            SELECT payment_id, amount_minor, booked_at FROM card_adjustments
+            WHERE kind = '{PostingKind.CARD_REFUND_OFFSET}'
+        ) AS m
         WHERE m.payment_id = h.payment_id
           AND m.moved_at < h.released_at + CASE WHEN m.amount_minor > 0 THEN {OVERLAP} ELSE -{OVERLAP} END
     ) IS TRUE

@@ -13,12 +13,12 @@ _REFUNDS_ADD_UP = f"""
            AS broken
     FROM holds AS h
     FULL JOIN (
-        SELECT hold_id, sum(amount_minor) AS amount_minor FROM refund_parts GROUP BY hold_id
+        SELECT hold_id, sum(amount_minor - cancelled_minor) AS amount_minor FROM refund_parts GROUP BY hold_id
     ) AS given ON given.hold_id = h.hold_id
     -- Refunds after the release are clawed back instead.
     LEFT JOIN (
-        SELECT hold_id, sum(amount_minor + fee_minor) AS minor FROM claims WHERE cause = 'refund'
-        GROUP BY hold_id
+        SELECT hold_id, sum(amount_minor + fee_minor) AS minor FROM claims
+        WHERE cause = 'refund' AND returned_at IS NULL GROUP BY hold_id
     ) AS late ON late.hold_id = h.hold_id
     WHERE h.refunded_minor IS DISTINCT FROM 0 OR given.hold_id IS NOT NULL OR late.hold_id IS NOT NULL
     UNION ALL
@@ -27,9 +27,15 @@ _REFUNDS_ADD_UP = f"""
            ELSE parts.amount_minor IS DISTINCT FROM r.amount_minor
                 OR parts.reserved IS DISTINCT FROM r.amount_minor
                 OR coalesce(parts.cancelled, 0)
-                   <> CASE r.state WHEN 'cancelled' THEN r.amount_minor ELSE 0 END
-                OR (r.state = 'cancelled') <> (p.cancelled_at IS NOT NULL)
+                   <> CASE WHEN p.cancelled_at IS NULL THEN 0 ELSE r.amount_minor - card.withdrawn END
+                OR r.state <> 'cancelled' AND p.cancelled_at IS NOT NULL
+                OR r.state = 'cancelled' AND p.cancelled_at IS NULL AND card.withdrawn = 0
+                OR card.withdrawn <> CASE card.withdrawn WHEN 0 THEN 0 ELSE (
+                       SELECT sum(CAST(o.details ->> 'amount' AS bigint)) FROM operator_actions AS o
+                       WHERE o.action = 'refund_cancelled'
+                         AND o.details ->> 'refund_key' = r.refund_key::text) END
                 OR coalesce(parts.settled, 0) - coalesce(parts.returned, 0) + coalesce(parts.cancelled, 0)
+                   + coalesce(adjusted.minor, 0) + card.withdrawn
                    <> r.amount_minor - coalesce(taken.minor, 0)
                       - CASE r.state WHEN 'settled' THEN 0 ELSE coalesce(r.open_minor, r.amount_minor) END
                 -- Each further attempt needs a recorded operator action.
@@ -76,6 +82,16 @@ _REFUNDS_ADD_UP = f"""
         ) AS booked ON booked.cause_id = part.cause_id
         GROUP BY part.refund_key
     ) AS parts ON parts.refund_key = r.refund_key
+    -- A card refund settles in parts, may reopen, and operators may cancel what is open.
+    LEFT JOIN (
+        SELECT refund_key, sum(cancelled_minor) AS withdrawn FROM refund_parts GROUP BY refund_key
+    ) AS card ON card.refund_key = r.refund_key
+    LEFT JOIN (
+        SELECT refund_key, sum(CASE kind WHEN '{PostingKind.CARD_REFUND_REOPENED}' THEN -amount_minor
+                                         WHEN '{PostingKind.CARD_REFUND_CANCELLED}' THEN 0
+                                         ELSE amount_minor END) AS minor
+        FROM card_adjustments GROUP BY refund_key
+    ) AS adjusted ON adjusted.refund_key = r.refund_key
     -- The amount that the bank had already reversed before the refund was submitted.
     LEFT JOIN (
         SELECT refund_key, sum(amount_minor) AS minor FROM taken_parts
@@ -113,7 +129,8 @@ _CLAIMS_ADD_UP = f"""
     -- it takes no more than the seller and the shop received.
     SELECT 'refund clawback ' || c.claim_id,
            NOT (h.refund_days IS NOT NULL
-                AND (c.made_at < h.released_at + make_interval(secs => h.refund_days * h.day_seconds)
+                AND (undone.is_rest
+                     OR c.made_at < h.released_at + make_interval(secs => h.refund_days * h.day_seconds)
                      -- After a data loss it is replayed or imported later than it was requested.
                      OR EXISTS (SELECT FROM replays
                                 WHERE c.made_at BETWEEN asked_at - {OVERLAP}
@@ -122,15 +139,24 @@ _CLAIMS_ADD_UP = f"""
                                 JOIN operator_actions AS o ON o.action = 'refund_adopted'
                                  AND o.details ->> 'refund_key' = r.refund_key::text
                                 WHERE part.hold_id = c.hold_id AND r.requested_at = c.made_at))
-                AND c.taken_minor = c.amount_minor AND c.returned_at IS NULL
+                AND (c.taken_minor = c.amount_minor OR undone.is_rest)
+                AND (c.returned_at IS NULL OR undone.is_cancelled)
                 AND (c.amount_minor = 0 OR total.seller <= h.amount_minor - h.refunded_minor - h.fee_minor)
                 AND total.fee <= h.fee_minor)
     FROM claims AS c
     LEFT JOIN holds AS h ON h.hold_id = c.hold_id
     CROSS JOIN LATERAL (
-        SELECT sum(o.amount_minor) AS seller, sum(o.fee_minor) AS fee FROM claims AS o
+        SELECT coalesce(sum(o.amount_minor), 0) AS seller, coalesce(sum(o.fee_minor), 0) AS fee
+        FROM claims AS o
         WHERE o.hold_id = c.hold_id AND o.returned_at IS NULL
     ) AS total
+    -- Cancelling a card refund reverses its clawback, and books another for what the provider has paid.
+    CROSS JOIN LATERAL (
+        SELECT coalesce(bool_or(a.booked_at = c.returned_at), false) AS is_cancelled,
+               coalesce(bool_or(a.booked_at = c.made_at), false) AS is_rest
+        FROM card_adjustments AS a
+        WHERE a.payment_id = h.payment_id AND a.kind = '{PostingKind.CARD_REFUND_CANCELLED}'
+    ) AS undone
     WHERE c.cause = 'refund'
 """
 

@@ -3,6 +3,7 @@
 from typing import Final
 
 from accounting.audit.invariants.check import Check, derived_id, key_id
+from accounting.journal.card_refunds import open_sql, reimbursed_sql
 from ledger.accounts import AccountKind
 from ledger.postings import PostingKind
 
@@ -73,12 +74,19 @@ _CLEARING_IS_EXPLAINED = f"""
     ) AS expected USING (shop_id, currency)
 """
 
-# The credited amount equals both the order's movements and its applied lines. No refund went to the bank.
+# The credited amount equals the order's movements and, while it is booked by pairing, its applied lines. No
+# refund went to the bank.
 _CARD_PAYMENTS_ADD_UP = f"""
     SELECT 'order ' || p.shop_id || '/' || p.order_id AS example,
            credited.minor <> (SELECT coalesce(sum(amount_minor), 0) FROM card_movements AS m
                               WHERE m.payment_id = p.payment_id)
-           OR credited.minor <> (
+                           + (SELECT coalesce(sum(amount_minor), 0) FROM card_adjustments AS a
+                              WHERE a.payment_id = p.payment_id
+                                AND a.kind = '{PostingKind.CARD_REFUND_OFFSET}')
+           OR p.card_rest_minor IS NULL AND EXISTS (
+               SELECT FROM card_adjustments AS a
+               WHERE a.payment_id = p.payment_id AND a.kind <> '{PostingKind.CARD_REFUND_CANCELLED}')
+           OR p.card_rest_minor IS NULL AND credited.minor <> (
                SELECT coalesce(sum(l.gross_minor), 0)
                FROM settlement_lines AS l JOIN settlements AS s USING (settlement_key)
                WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
@@ -102,6 +110,81 @@ _CARD_PAYMENTS_ADD_UP = f"""
          AND booked.kind IN ('{PostingKind.CARD_FUNDED}', '{PostingKind.CARD_UNFUNDED}')
 """
 
+_K: Final = PostingKind
+# The rule of `ledger.card_totals`, stated again from the rows. `lost` is what sellers bear beside what the
+# shop paid itself: the larger of declared and deducted, up to the order's amount.
+_CARD_LOSSES_COUNT_ONCE = f"""
+    SELECT 'order ' || p.shop_id || '/' || p.order_id AS example,
+           lines.is_unmatched
+           OR credited.minor <> CASE WHEN back.is_paid THEN p.amount_minor - due.chargeback ELSE 0 END
+           OR asked.declared - asked.open
+              <> CASE WHEN back.is_paid THEN least(asked.declared, back.minor) ELSE 0 END
+           OR p.card_rest_minor <> lines.paid - lines.deducted - credited.minor + asked.declared - asked.open
+           OR (greatest(p.card_rest_minor, 0), greatest(-p.card_rest_minor, 0))
+              <> (adjusted.surplus, adjusted.excess)
+           -- Once the chargeback is divided. Operators' clawbacks from the order count towards it.
+           OR back.is_paid AND due.chargeback > 0 AND p.shared_minor = due.chargeback
+              AND due.chargeback NOT BETWEEN borne.minor AND borne.minor + borne.by_operators AS broken
+    FROM payments AS p
+    CROSS JOIN LATERAL (
+        SELECT CASE WHEN p.funded_at IS NULL THEN 0 ELSE p.amount_minor - p.missing_minor END AS minor
+    ) AS credited
+    CROSS JOIN LATERAL (
+        SELECT coalesce(sum(l.gross_minor) FILTER (WHERE l.kind IN ('payment', 'capture_reversal')), 0)
+                   AS paid,
+               coalesce(-sum(l.gross_minor) FILTER (WHERE l.kind NOT IN ('payment', 'capture_reversal')), 0)
+                   AS deducted,
+               coalesce(bool_or(l.gross_minor > 0 AND s.counted_at IS NULL), false) AS is_unmatched
+        FROM settlement_lines AS l JOIN settlements AS s USING (settlement_key)
+        WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
+          AND s.currency = p.currency AND l.state = 'applied' AND l.kind <> 'reserve' AND NOT l.is_for_shop
+    ) AS lines
+    CROSS JOIN LATERAL (
+        SELECT coalesce(sum(part.amount_minor - part.cancelled_minor - {reimbursed_sql("r", "part")}), 0)
+                   AS declared,
+               coalesce(sum({reimbursed_sql("r", "part")}), 0) AS reimbursed,
+               coalesce(sum({open_sql("r", "part")}), 0) AS open
+        FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
+        WHERE (r.shop_id, r.order_id, r.payment_id) = (p.shop_id, p.order_id, p.payment_id)
+          AND p.cancelled_at IS NULL
+    ) AS asked
+    CROSS JOIN LATERAL (
+        SELECT lines.paid >= p.amount_minor AND p.cancelled_at IS NULL AS is_paid,
+               greatest(lines.deducted - (lines.paid - p.amount_minor), 0) AS minor
+    ) AS back
+    CROSS JOIN LATERAL (
+        SELECT least(greatest(asked.declared, back.minor), p.amount_minor - asked.reimbursed) AS minor
+    ) AS lost
+    CROSS JOIN LATERAL (SELECT lost.minor - asked.declared AS chargeback) AS due
+    CROSS JOIN LATERAL (
+        SELECT coalesce(sum(CASE kind WHEN '{_K.CARD_SURPLUS_RECEIVED}' THEN amount_minor
+                                      WHEN '{_K.CARD_SURPLUS_RETURNED}' THEN -amount_minor END), 0)
+                   AS surplus,
+               coalesce(sum(CASE kind WHEN '{_K.CARD_EXCESS_BORNE}' THEN amount_minor
+                                      WHEN '{_K.CARD_EXCESS_RETURNED}' THEN -amount_minor END), 0) AS excess
+        FROM card_adjustments WHERE payment_id = p.payment_id
+    ) AS adjusted
+    CROSS JOIN LATERAL (
+        SELECT sum(h.taken_back_minor + clawed.minor) AS minor, sum(clawed.by_operators) AS by_operators
+        FROM holds AS h
+        CROSS JOIN LATERAL (
+            SELECT coalesce(sum(amount_minor + fee_minor) FILTER (WHERE cause = 'chargeback'), 0) AS minor,
+                   coalesce(sum(amount_minor) FILTER (WHERE cause = 'operator'), 0) AS by_operators
+            FROM claims WHERE hold_id = h.hold_id AND returned_at IS NULL
+        ) AS clawed
+        WHERE h.payment_id = p.payment_id AND due.chargeback > 0
+    ) AS borne
+    WHERE p.card_rest_minor IS NOT NULL
+    UNION ALL
+    SELECT 'adjustment ' || a.adjustment_id,
+           (booked.kind, booked.amount_minor) IS DISTINCT FROM (a.kind, a.amount_minor)
+           OR a.refund_key IS NOT NULL AND NOT EXISTS (
+               SELECT FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
+               WHERE (r.refund_key, r.payment_id, part.seller_id)
+                   = (a.refund_key, a.payment_id, booked.seller_id))
+    FROM card_adjustments AS a LEFT JOIN postings AS booked ON booked.cause_id = a.adjustment_id
+"""
+
 CHECKS: Final = (
     Check(
         4,
@@ -120,5 +203,11 @@ CHECKS: Final = (
         "card_payments_add_up",
         "a card payment is funded only by its provider's lines, and is never refunded by bank transfer",
         _CARD_PAYMENTS_ADD_UP,
+    ),
+    Check(
+        4,
+        "card_losses_count_once",
+        "sellers of a card order bear the larger of its declared refunds and its provider's deductions",
+        _CARD_LOSSES_COUNT_ONCE,
     ),
 )

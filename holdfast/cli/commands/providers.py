@@ -10,7 +10,9 @@ from holdfast.cli.options import GivenShop, JsonOption, LimitOption, owner_id
 from holdfast.cli.output import print_json, print_table
 from holdfast.cli.running import add_command
 from holdfast.environment import Environment
+from workers.escrow.card_orders.commands import CorrectCardOrder
 from workers.payment.settlements.commands import AddProvider, MatchSettlement, ResolveLine
+from workers.query.card_overcharges import find_overcharges
 from workers.query.settlements import find_open_lines, find_providers, find_settlements
 
 _ShopOption = Annotated[GivenShop | None, typer.Option("--shop", help="Only this shop.", callback=owner_id)]
@@ -19,6 +21,7 @@ app = typer.Typer(help="Payment providers for card payments, and their settlemen
 add_command(app, "add", AddProvider)
 add_command(app, "match", MatchSettlement)
 add_command(app, "resolve", ResolveLine)
+add_command(app, "correct", CorrectCardOrder)
 
 
 @app.command("list")
@@ -78,6 +81,34 @@ def list_lines(*, shop: _ShopOption = None, limit: LimitOption = 100, json: Json
                 *(row["provider"], row["settlement"], row["line"], row["kind"], row["reference"] or ""),
                 *(money(row["gross"], row["currency"]), money(row["fee"], row["currency"]), row["why"]),
                 row["cause"] or "",
+            )
+            for row in rows
+        ],
+    )
+
+
+@app.command("overcharges")
+def list_overcharges(*, shop: _ShopOption = None, json: JsonOption = False) -> None:
+    """
+    List the card orders whose refunds and chargebacks release 0.3.1 booked differently from their totals.
+
+    `twice` is what their sellers bore too much. The remedy `correct` is `provider correct`. With `resolve`,
+    the order has a line of kind other in review: if that is a failed refund, use `provider resolve`.
+    """
+    with Environment(Resource.DATABASE).reading() as connection:
+        rows = find_overcharges(connection, shop)
+    if json:
+        print_json(rows)
+        return
+    amounts = ("amount", "declared", "deducted", "twice")
+    print_table(
+        ("shop", "order", *(f"{name}#" for name in amounts), "remedy"),
+        [
+            (
+                row["shop"],
+                row["order"],
+                *(money(row[name], row["currency"]) for name in amounts),
+                row["remedy"],
             )
             for row in rows
         ],

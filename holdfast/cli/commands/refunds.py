@@ -16,6 +16,7 @@ from holdfast.cli.output import print_json, print_table
 from holdfast.cli.running import add_command
 from holdfast.environment import Environment
 from ledger.states import RefundState
+from workers.escrow.card_orders.commands import CancelRefund
 from workers.escrow.disputes.commands import RequestRefund
 from workers.payout.refunds.commands import ResolveRefund, RetryRefund, SettleRefund
 from workers.payout.refunds.store import find_refunds
@@ -23,6 +24,7 @@ from workers.payout.refunds.store import find_refunds
 app = typer.Typer(help="List and request refunds, and resolve failed ones.", no_args_is_help=True)
 add_command(app, "retry", RetryRefund)
 add_command(app, "settle", SettleRefund)
+add_command(app, "cancel", CancelRefund)
 add_command(app, "resolve", ResolveRefund)
 add_command(app, "request", RequestRefund)
 

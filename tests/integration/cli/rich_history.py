@@ -265,12 +265,17 @@ def _what_a_restore_had_forgotten(engine: Engine, shop: str) -> None:
 
 
 def _a_settlement_that_waits(harness: Harness) -> None:
-    """A card order, and a report whose credit has not arrived."""
+    """A card order with a report whose credit has not arrived, and one that is refunded in full."""
     shop, provider = harness.a_shop(), fresh("psp")
     harness.execute("INSERT INTO providers VALUES (:name, :shop, 'generic')", name=provider, shop=shop)
     order = order_data(provider=provider, provider_reference="pi_1")
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(*map(provider_settled, parts_of(provider, "po_1", [line("payment", order)])))
+    refunded = order_data(provider=provider, provider_reference="pi_2", splits={"s-1": 700})
+    harness.send_orders(order_paid(shop, refunded))
+    harness.send_buyer_requests(refund_requested(shop, refunded, {"s-1": 700}))
+    lines = [line("payment", refunded), line("refund", refunded, -700)]
+    harness.send_bank_events(*map(provider_settled, parts_of(provider, "po_2", lines)))
 
 
 def _other_safeguards(harness: Harness) -> None:

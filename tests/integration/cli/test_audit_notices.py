@@ -64,6 +64,7 @@ _SABOTAGE = {
     "settlements_add_up": "UPDATE settlement_lines SET gross_minor = gross_minor + 1",
     "clearing_is_explained": "UPDATE settlement_lines SET state = 'applied'",
     "card_payments_add_up": "UPDATE payments SET funded_at = now() WHERE provider IS NOT NULL",
+    "card_losses_count_once": "UPDATE payments SET card_rest_minor = 1 WHERE provider IS NOT NULL",
     "shortages_add_up": "UPDATE payments SET short_minor = short_minor + 1 WHERE short_minor > 0",
     "suspense_is_explained": """
         UPDATE bank_credits SET amount_minor = amount_minor + 1

@@ -10,6 +10,7 @@ from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.observability.metrics import REFUNDS, begin_at_zero
 from infra.rabbitmq.topology import ESCROW_RELEASE
+from workers.escrow.card_orders.losses import Losses
 from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
 from workers.escrow.clawbacks.part_store import lock_partial_chargebacks, lock_refund_parts
 from workers.escrow.clawbacks.sharing import Allocation
@@ -17,6 +18,8 @@ from workers.escrow.clawbacks.store import find_clawbacks_to_book, find_obsolete
 from workers.escrow.holds.resume import wake
 from workers.escrow.holds.store import lock_holds_of_payments, mark_backing
 from workers.messages import SettleClaims
+from workers.payment.settlements.order_decisions import CardOrder
+from workers.payment.settlements.store import find_reversed_orders
 from workers.payout.refunds.netting import reverse_netting
 from workers.payout.refunds.store import find_over_netted
 from workers.runtime.actors import batch_actor
@@ -41,12 +44,16 @@ def settle_claims(transactions: Transactions, commands: Sequence[SettleClaims]) 
         parted = lock_partial_chargebacks(work.connection, payment_ids)
         lock_holds_of_payments(work.connection, payment_ids)
         mark_backing(work.connection, payment_ids)
+        cards = _find_paid_cards(work, payment_ids)
+        losses = Losses(work, cards) if cards else None
+        parted = [order for order in parted if order.payment_id not in cards]
+        payment_ids = [payment_id for payment_id in payment_ids if payment_id not in cards]
         reopened = _reopen_netted_refunds(work, payment_ids, [order.payment_id for order in parted])
         unclaimed = find_clawbacks_to_book(work.connection, payment_ids)
         allocation = Allocation(work, parted) if parted else None
         undecided = allocation.undecided if allocation else set()
         obsolete = find_obsolete(work.connection, [id_ for id_ in payment_ids if id_ not in undecided])
-        sellers = allocation.holds.values() if allocation else ()
+        sellers = [*(allocation.holds.values() if allocation else ()), *(losses.released if losses else ())]
         keys = sorted({one.key for one in (*unclaimed, *obsolete, *sellers)})
         # Lock all keys before making or reversing clawbacks, so that concurrent runs cannot deadlock.
         lock_debts(work.connection, keys)
@@ -57,6 +64,9 @@ def settle_claims(transactions: Transactions, commands: Sequence[SettleClaims]) 
         return_clawbacks(work, obsolete)
         if allocation:
             allocation.give_back()
+        if losses:
+            losses.allocate(list(cards.values()))
+            made += losses.clawbacks_made
     if made:
         log.warning("charged_back_money_claimed", claims=made)
     if obsolete:
@@ -64,6 +74,12 @@ def settle_claims(transactions: Transactions, commands: Sequence[SettleClaims]) 
     if reopened:
         REFUNDS.labels(result="failed").inc(reopened)
         log.error("netted_refunds_reopened", refunds=reopened, do="see `holdfast refund list --state failed`")
+
+
+def _find_paid_cards(work: UnitOfWork, payment_ids: Sequence[UUID]) -> dict[UUID, CardOrder]:
+    """Return the card orders whose chargeback follows from their totals, and is divided by `Losses`."""
+    orders = find_reversed_orders(work.connection, payment_ids)
+    return {id_: order for id_, order in orders.items() if order.follows_totals and order.totals.is_paid}
 
 
 def _reopen_netted_refunds(work: UnitOfWork, payment_ids: Sequence[UUID], parted: Sequence[UUID]) -> int:

@@ -57,10 +57,15 @@ class Allocation:
     because both depend on the same balances.
     """
 
-    def __init__(self, work: UnitOfWork, orders: Sequence[PartialChargebackOrder]) -> None:
+    def __init__(
+        self, work: UnitOfWork, orders: Sequence[PartialChargebackOrder], *, of_cards: bool = False
+    ) -> None:
+        """Read the orders' money. With `of_cards`, refunds are read only if they bear a chargeback."""
         ids = [order.payment_id for order in orders]
         self.work = work
-        refunds = lock_refund_parts(work.connection, ids)
+        self.standing = find_active_parts(work.connection, ids)
+        has_refunds = not of_cards or any(part.refund_key for part in self.standing)
+        refunds = lock_refund_parts(work.connection, ids) if has_refunds else []
         self.refunds = {(part.refund_key, part.hold_id): part for part in refunds}
         self.changed_refunds: set[UUID] = set()
         self.holds = {hold.hold_id: hold for hold in find_adjustable_holds(work.connection, ids)}
@@ -70,7 +75,6 @@ class Allocation:
         self.refunds_of: dict[UUID, list[UnsentPart]] = defaultdict(list)
         for part in refunds:
             self.refunds_of[self.holds[part.hold_id].payment_id].append(part)
-        self.standing = find_active_parts(work.connection, ids)
         # An order waits if its holds are not booked yet or the bank has not reported its refund's outcome.
         waiting = {
             part.payment_id
@@ -102,14 +106,18 @@ class Allocation:
         reasons = find_last_reasons(self.work.connection, [order.payment_id for order in missing])
         return [claim for order in missing for claim in _take_off(self, order, reasons[order.payment_id])]
 
-    def give_back(self) -> None:
-        """Undo chargeback deductions after a new credit, save all changes, and resume waiting work."""
-        anew = {order.payment_id for order in self.orders if order.needs_reallocation}
-        _put_back(self, [part for part in self.standing if part.payment_id in anew])
+    def save(self) -> None:
+        """Write the holds, and the refunds that have changed."""
         write_charged_back(self.work.connection, list(self.holds.values()))
         changed = [part for part in self.refunds.values() if part.refund_key in self.changed_refunds]
         if changed:
             write_unsent_parts(self.work.connection, changed, now=self.work.now)
+
+    def give_back(self) -> None:
+        """Undo chargeback deductions after a new credit, save all changes, and resume waiting work."""
+        anew = {order.payment_id for order in self.orders if order.needs_reallocation}
+        put_back(self, [part for part in self.standing if part.payment_id in anew])
+        self.save()
         mark_chargeback_allocated(self.work.connection, [order.payment_id for order in self.orders])
         # These orders may still lack another part; a separate transaction deducts it.
         self.work.command_for_each(
@@ -136,38 +144,59 @@ def _take_off(allocation: Allocation, order: PartialChargebackOrder, reason: str
         [part.open_minor for part in unsent],
         [hold.left_to_claim_minor + hold.fee_to_return_minor for hold in released],
     )
-    parts: list[TakenPart] = []
     for hold, share in zip(open_, off_holds, strict=True):
         if share:
-            parts.append(_part_of(hold, share))
-            hold.refunded_minor += share
-            hold.taken_back_minor += share
-            hold.state = hold.state if hold.left_minor else "refunded"
+            take_from_hold(allocation, hold, share)
     for part, share in zip(unsent, off_refunds, strict=True):
         if share:
-            parts.append(_part_of(allocation.holds[part.hold_id], share, refund_key=part.refund_key))
+            hold = allocation.holds[part.hold_id]
+            _take_part(allocation, hold, share, PostingKind.REFUND_TAKEN_BACK, refund_key=part.refund_key)
             part.open_minor -= share
             allocation.changed_refunds.add(part.refund_key)
-    if parts:
-        write_parts(allocation.work.connection, parts, now=allocation.work.now)
-    for taken in parts:
-        kind = PostingKind.HELD_TAKEN_BACK if taken.refund_key is None else PostingKind.REFUND_TAKEN_BACK
-        _post(allocation, taken, kind, taken.amount_minor)
-        if taken.refund_key is None:
-            _emit(allocation, taken, "hold_reduced", HoldReduced)
     return [
-        _clawback(hold, share, reason) for hold, share in zip(released, off_sellers, strict=True) if share
+        clawback_of(hold, share, reason) for hold, share in zip(released, off_sellers, strict=True) if share
     ]
 
 
-def _part_of(hold: AdjustableHold, share: int, *, refund_key: UUID | None = None) -> TakenPart:
+def take_from_hold(allocation: Allocation, hold: AdjustableHold, share: int) -> None:
+    """Deduct a share of a chargeback from an open hold."""
+    part = _take_part(allocation, hold, share, PostingKind.HELD_TAKEN_BACK)
+    hold.refunded_minor += share
+    hold.taken_back_minor += share
+    hold.state = hold.state if hold.left_minor else "refunded"
+    _emit(allocation, part, "hold_reduced", HoldReduced)
+
+
+def return_to_hold(allocation: Allocation, hold: AdjustableHold, minor: int) -> UUID:
+    """
+    Return a cancelled amount of a refund to the hold that it came from; return the cause of the postings.
+
+    It takes the way of a reversed chargeback, so it is released at once if the hold has been.
+    """
+    part = _take_part(allocation, hold, minor, PostingKind.REFUND_TAKEN_BACK)
+    hold.taken_back_minor += minor
+    put_back(allocation, [part])
+    return part.part_id
+
+
+def _take_part(
+    allocation: Allocation,
+    hold: AdjustableHold,
+    share: int,
+    kind: PostingKind,
+    *,
+    refund_key: UUID | None = None,
+) -> TakenPart:
     # The hold's lock keeps the count of parts stable.
     part_id = derive_id(f"taken_part:{hold.parts}", hold.hold_id)
     hold.parts += 1
-    return TakenPart(part_id, hold.payment_id, hold.hold_id, refund_key, share)
+    part = TakenPart(part_id, hold.payment_id, hold.hold_id, refund_key, share)
+    write_parts(allocation.work.connection, [part], now=allocation.work.now)
+    _post(allocation, part, kind, share)
+    return part
 
 
-def _clawback(hold: AdjustableHold, share: int, reason: str) -> Clawback:
+def clawback_of(hold: AdjustableHold, share: int, reason: str) -> Clawback:
     fee = fee_in(
         share,
         left_minor=hold.left_to_claim_minor,
@@ -188,7 +217,7 @@ def _clawback(hold: AdjustableHold, share: int, reason: str) -> Clawback:
     )
 
 
-def _put_back(allocation: Allocation, parts: Sequence[TakenPart]) -> None:
+def put_back(allocation: Allocation, parts: Sequence[TakenPart]) -> None:
     """Restore chargeback deductions to refunds and holds; a released hold's part becomes withdrawable."""
     if not parts:
         return

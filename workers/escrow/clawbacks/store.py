@@ -137,6 +137,21 @@ def find_obsolete(connection: Connection, payment_ids: Sequence[UUID]) -> list[A
     ]
 
 
+def find_chargeback_clawbacks(connection: Connection, payment_ids: Sequence[UUID]) -> list[ActiveClawback]:
+    """Return the clawbacks for these orders' chargebacks that are not reversed."""
+    c = claims.c
+    query = (
+        select(c.claim_id, c.hold_id, c.shop_id, c.seller_id, c.currency, c.amount_minor, c.fee_minor)
+        .add_columns(holds.c.order_id)
+        .join_from(holds, claims, holds.c.hold_id == c.hold_id)
+        .where(holds.c.payment_id.in_(payment_ids), c.cause == "chargeback", c.returned_at.is_(None))
+    )
+    return [
+        ActiveClawback(row[0], row[1], SellerCurrency(*row[2:5]), *row[5:])
+        for row in connection.execute(query.order_by(c.claim_id))
+    ]
+
+
 def without_known(connection: Connection, claims: Sequence[Clawback]) -> list[Clawback]:
     known = {
         row.claim_id

@@ -45,6 +45,11 @@ class ProtectedHold:
         return self.amount_minor - self.refunded_minor
 
     @property
+    def is_charged_back(self) -> bool:
+        """Whether a chargeback has emptied it before its release."""
+        return self.state is HoldState.REFUNDED and self.taken_back_minor > 0
+
+    @property
     def protected(self) -> bool:
         return self.state in _PROTECTED and self.remaining_minor > 0
 
@@ -89,18 +94,21 @@ class GiveBack:
         return sum(part.amount_minor for part in self.parts)
 
 
-def decide_dispute(holds: Sequence[ProtectedHold], seller_ids: Sequence[SellerId] | None) -> Freeze | Refused:
+def decide_dispute(
+    holds: Sequence[ProtectedHold], seller_ids: Sequence[SellerId] | None, *, is_card: bool = False
+) -> Freeze | Refused:
     """
     Decide `dispute.opened`: freeze the order's protected holds, or only those of the named sellers.
 
-    Released money stays with its seller. The dispute is refused if no protected money remains.
+    Released money stays with its seller. The dispute is refused if no protected money remains. A card's
+    chargeback may be this very dispute, so a hold that it has emptied still counts.
     """
     of_order = {hold.seller_id: hold for hold in holds}
     unknown = [seller_id for seller_id in seller_ids or () if seller_id not in of_order]
     if unknown:
         return Refused(Reason.UNKNOWN_SELLER, "seller_ids: not a seller of this order")
     chosen = [of_order[seller_id] for seller_id in seller_ids] if seller_ids else list(holds)
-    protected = tuple(hold for hold in chosen if hold.protected)
+    protected = tuple(hold for hold in chosen if hold.protected or (is_card and hold.is_charged_back))
     if not protected:
         return Refused(Reason.NOT_REFUNDABLE, "no money of this order is still held")
     return Freeze(protected)
@@ -196,7 +204,8 @@ def refuse_cancellation(holds: Sequence[ProtectedHold], *, had_credit: bool) -> 
 
 
 def freeze(hold: ProtectedHold, dispute: UUID) -> ProtectedHold:
-    return replace(hold, state=HoldState.FROZEN, disputes=hold.disputes | {dispute})
+    state = hold.state if hold.is_charged_back else HoldState.FROZEN
+    return replace(hold, state=state, disputes=hold.disputes | {dispute})
 
 
 def give_back(part: RefundOf) -> ProtectedHold:

@@ -25,6 +25,7 @@ from schemas.outgoing import (
     HoldUnfrozen,
 )
 from schemas.reasons import Reason
+from workers.escrow.card_orders.takeover import holds_to_refund
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import (
     Freeze,
@@ -237,7 +238,10 @@ def _lock(work: UnitOfWork, events: Sequence[InboundEvent]) -> WorkingSet:
     order_keys = {
         (event.sender_id, event.data.order_id) for event in events if isinstance(event.data, NAMES_ORDER)
     } | {(dispute.shop_id, dispute.order_id) for dispute in disputes.values()}
-    orders = store.lock_orders(work.connection, order_keys, exclusive=bool(cancelled))
+    may_change = any(
+        isinstance(one.data, OrderCancelled | RefundRequested | DisputeResolved) for one in events
+    )
+    orders = store.lock_orders(work.connection, order_keys, exclusive=may_change)
     return WorkingSet(
         disputes,
         orders,
@@ -314,7 +318,7 @@ def _evaluate_dispute(
     if order is None:
         return Refused(Reason.UNKNOWN_ORDER, "order_id: no such order")
     seller_ids = None if data.seller_ids is None else [SellerId(one) for one in data.seller_ids]
-    return decide_dispute(working_set.holds_of(order), seller_ids)
+    return decide_dispute(working_set.holds_of(order), seller_ids, is_card=order.is_reduced_card)
 
 
 def _resolve_dispute(
@@ -338,7 +342,7 @@ def _resolve_dispute(
     if order is None:
         raise NotHeldYet(f"order {dispute.order_id} of a dispute cannot be found")
     hold_ids = store.find_disputed_holds(work.connection, dispute.dispute_key)
-    disputed = [hold for hold in working_set.holds_of(order) if hold.hold_id in hold_ids]
+    disputed = [hold for hold in holds_to_refund(work, working_set, order) if hold.hold_id in hold_ids]
     decision = decide_refund(disputed, {SellerId(refund.seller_id): refund.amount for refund in data.refunds})
     if isinstance(decision, Refused):
         _reject_resolution(work, event, decision)

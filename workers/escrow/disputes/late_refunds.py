@@ -15,8 +15,10 @@ from accounting.journal.postings import SellerCurrency, lock_available
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
 from ledger.accounts import AccountKind
-from ledger.ids import SellerId, derive_id, refund_part_id
+from ledger.ids import SellerId, refund_clawback_id
+from ledger.states import HoldState
 from schemas.disputes import RefundRequested
+from workers.escrow.card_orders.takeover import find_takeover
 from workers.escrow.clawbacks.booking import make_clawbacks
 from workers.escrow.clawbacks.store import Clawback
 from workers.escrow.disputes import store
@@ -53,6 +55,11 @@ def lock_balances(
             sellers = {refund.seller_id for refund in event.data.refunds}
             holds = [hold for hold in working_set.holds_of(order) if hold.seller_id in sellers]
             keys |= {_key(order, hold.seller_id) for hold in holds if hold.allows_late_refund(asked_at)}
+    for order in working_set.orders.values():
+        # A refund that takes over a card's chargeback changes the share of every seller.
+        if order.is_reduced_card:
+            holds = [hold for hold in working_set.holds_of(order) if hold.state is HoldState.RELEASED]
+            keys |= {_key(order, hold.seller_id) for hold in holds}
     if not keys:
         return
     # This reads all open holds, so do it first: a seller's first debt row blocks the shop's releases.
@@ -73,7 +80,8 @@ def evaluate_refund(
     asked_at: datetime | None,
 ) -> GiveBack | Refused:
     """Decide a refund of held and released money. The whole request is accepted or refused."""
-    holds = working_set.holds_of(order)
+    takeover = find_takeover(work, working_set, order)
+    holds = takeover.holds if takeover else working_set.holds_of(order)
     released = {
         hold.seller_id: hold
         for hold in holds
@@ -86,17 +94,20 @@ def evaluate_refund(
         return of_held
     late: list[RefundOf] = []
     for seller_id, hold in released.items():
-        share = store.find_released_share(work.connection, hold.hold_id)
-        part = decide_late_refund(hold, share, asked[seller_id], is_funded=order.funded, asked_at=asked_at)
+        if takeover:
+            share, is_funded = takeover.released_share(hold.hold_id), True
+        else:
+            share, is_funded = store.find_released_share(work.connection, hold.hold_id), order.funded
+        part = decide_late_refund(hold, share, asked[seller_id], is_funded=is_funded, asked_at=asked_at)
         if isinstance(part, Refused):
             return part
         late.append(part)
-    shortfall = find_shortfall(
-        late,
-        {seller_id: working_set.available[_key(order, seller_id)] for seller_id in released},
-        payable_fees_minor=working_set.payable_fees[order.shop_id, order.currency],
-    )
-    return shortfall or GiveBack((*of_held.parts, *late))
+    parts, fees_minor = (*of_held.parts, *late), working_set.payable_fees[order.shop_id, order.currency]
+    if takeover:
+        available, fees_minor = takeover.find_spendable(parts), fees_minor + takeover.returned_fees_minor
+    else:
+        available = {seller_id: working_set.available[_key(order, seller_id)] for seller_id in released}
+    return find_shortfall(late, available, payable_fees_minor=fees_minor) or GiveBack(parts)
 
 
 def claw_back(
@@ -113,7 +124,7 @@ def claw_back(
     working_set.available[_key(order, hold.seller_id)] -= part.seller_minor
     working_set.payable_fees[order.shop_id, order.currency] -= part.fee_minor
     clawback = Clawback(
-        claim_id=derive_id("refund_claim", refund_part_id(refund_key, hold.hold_id)),
+        claim_id=refund_clawback_id(refund_key, hold.hold_id),
         shop_id=order.shop_id,
         seller_id=hold.seller_id,
         currency=hold.currency,

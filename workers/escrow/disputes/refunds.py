@@ -10,6 +10,7 @@ from ledger.postings import Posting, PostingKind
 from schemas.disputes import DisputeResolved, RefundRequested
 from schemas.outgoing import HoldRefunded, RefundAccepted
 from schemas.reasons import Reason
+from workers.escrow.card_orders.takeover import find_takeover
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import GiveBack, give_back
 from workers.escrow.disputes.late_refunds import claw_back, evaluate_refund
@@ -80,6 +81,8 @@ def give_back_parts(
     """
     row = _refund_row(work, event, order, decision, origin=origin, refund_id=refund_id)
     parts = [RefundPart(part.hold.hold_id, part.hold.seller_id, part.amount_minor) for part in decision.parts]
+    if takeover := find_takeover(work, working_set, order):
+        takeover.begin(decision.parts)
     if not insert_refund(work.connection, row, parts):
         raise LostRace("the refund was booked concurrently by another worker")
     for part in decision.parts:
@@ -113,7 +116,9 @@ def give_back_parts(
                 refund_id=refund_id if origin == "refund" else None,
             ),
         )
-    if row.state == "ready":
+    if takeover:
+        takeover.finish(row.refund_key, decision.total_minor)
+    elif row.state == "ready":
         work.command(PAYOUT_BANK, SubmitRefund(refund_keys=(row.refund_key,)))
 
 

@@ -35,6 +35,8 @@ class Order:
     currency: str
     funded: bool
     cancelled: bool
+    # Its payment provider has taken some or all of it back.
+    is_reduced_card: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,17 +146,17 @@ def lock_orders(
     Share-lock received orders in id order, so their funding cannot change until the transaction ends.
 
     A refund that must wait for its credit is therefore visible when the credit is booked. A cancellation
-    changes the order, and needs the `exclusive` lock from the start: upgrading a shared one could deadlock.
+    changes the order, as does a refund that takes over a card's chargeback. They need the `exclusive` lock
+    from the start: upgrading a shared one could deadlock.
     """
     ordered = sorted(set(keys))
     return {
-        (row.shop_id, row.order_id): Order(
-            row.payment_id, row.shop_id, row.order_id, row.currency, row.funded, row.cancelled
-        )
+        (row.shop_id, row.order_id): Order(*row)
         for row in connection.execute(
             text(f"""
                 SELECT payment_id, shop_id, order_id, currency, funded_at IS NOT NULL AS funded,
-                       cancelled_at IS NOT NULL AS cancelled
+                       cancelled_at IS NOT NULL AS cancelled,
+                       provider IS NOT NULL AND (missing_minor > 0 OR charged_back_at IS NOT NULL)
                 FROM payments
                 WHERE payment_id = ANY(ARRAY({_ORDERS})) AND {filter_sql("state = 'received'")}
                 ORDER BY payment_id FOR {"UPDATE" if exclusive else "SHARE"}

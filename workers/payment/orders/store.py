@@ -294,6 +294,61 @@ def write_card_funding(connection: Connection, changes: Sequence[CardFunding], *
     )
 
 
+class CardPosition(Struct, frozen=True, gc=False):
+    """A card payment that is booked by its totals; minor units. `credit_id` is as in `CardFunding`."""
+
+    payment_id: UUID
+    is_paid: bool
+    credited_minor: int
+    rest_minor: int
+    credit_id: UUID | None
+
+
+def write_card_positions(connection: Connection, changes: Sequence[CardPosition], *, now: datetime) -> None:
+    """Record the positions of locked card payments; a paid one with nothing left is charged back."""
+    # Only the bank events worker has such credits, and the right to record them.
+    has_credits = any(one.credit_id for one in changes)
+    connection.execute(
+        text(f"""
+            UPDATE payments SET
+                funded_at = CASE WHEN given.minor > 0 THEN coalesce(funded_at, :now) END,
+                charged_back_at = CASE WHEN given.minor > 0 THEN NULL
+                                       WHEN given.is_paid OR funded_at IS NOT NULL
+                                       THEN coalesce(charged_back_at, :now) ELSE charged_back_at END,
+                missing_minor = CASE given.minor WHEN 0 THEN 0 ELSE amount_minor - given.minor END,
+                -- Differs from the chargeback until the escrow worker has divided that among the sellers.
+                shared_minor = CASE WHEN given.minor = 0 THEN 0
+                                    WHEN charged_back_at IS NOT NULL THEN amount_minor ELSE shared_minor END,
+                {"settled_by = coalesce(given.credit_id, settled_by)," if has_credits else ""}
+                card_rest_minor = given.rest
+            FROM unnest(CAST(:payments AS uuid[]), CAST(:paid AS boolean[]), CAST(:minors AS bigint[]),
+                        CAST(:rests AS bigint[]), CAST(:credits AS uuid[]))
+                AS given(payment_id, is_paid, minor, rest, credit_id)
+            WHERE payments.payment_id = given.payment_id
+        """),
+        {
+            "payments": uuid_array(one.payment_id for one in changes),
+            "paid": [one.is_paid for one in changes],
+            "minors": array_of([one.credited_minor for one in changes]),
+            "rests": array_of([one.rest_minor for one in changes]),
+            "credits": [one.credit_id for one in changes],
+            "now": now,
+        },
+    )
+
+
+def mark_card_chargebacks_allocated(connection: Connection, chargebacks_minor: Mapping[UUID, int]) -> None:
+    """Record the chargebacks that these card payments' sellers now bear, according to their totals."""
+    connection.execute(
+        text("""
+            UPDATE payments SET shared_minor = given.minor, card_rest_minor = coalesce(card_rest_minor, 0)
+            FROM unnest(CAST(:ids AS uuid[]), CAST(:minors AS bigint[])) AS given(payment_id, minor)
+            WHERE payments.payment_id = given.payment_id
+        """),
+        {"ids": uuid_array(chargebacks_minor), "minors": list(chargebacks_minor.values())},
+    )
+
+
 def mark_chargeback_allocated(connection: Connection, payment_ids: Sequence[UUID]) -> None:
     """Mark these payments' partial chargebacks as allocated; reset the allocation to 0 after a new credit."""
     connection.execute(

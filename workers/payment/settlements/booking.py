@@ -7,41 +7,36 @@ credits, payments, refunds, and last the platform balance.
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from datetime import datetime
 from uuid import UUID
 
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from accounting.journal.unit_of_work import UnitOfWork
-from infra.rabbitmq.topology import ESCROW_DISPUTE, ESCROW_RELEASE, PAYMENT_MATCH
+from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYMENT_MATCH
 from ledger.accounts import HOUSE, NO_SELLER
-from ledger.ids import ShopId, attempt_suffix, derive_id, refund_part_id
+from ledger.ids import ShopId, derive_id
 from ledger.postings import Posting, PostingKind
-from ledger.states import LineState, RefundState
-from schemas.outgoing import OrderFunded, OrderUnfunded, RefundSettled
+from ledger.states import LineState
 from schemas.provider_settled import LineKind
-from workers.escrow.holds.resume import wake
-from workers.messages import ApplySettlements, SettleClaims
+from workers.messages import ApplySettlements
 from workers.ordering.decisions import Prerequisite, order_subject
 from workers.ordering.handlers import defer_commands
 from workers.ordering.store import leave_out_deferred
-from workers.payment.orders.store import CardFunding, write_card_funding
 from workers.payment.settlements import store
 from workers.payment.settlements.cover import Cover
 from workers.payment.settlements.decisions import (
     BankEntry,
-    CardOrder,
     Line,
-    OrderChange,
     Plan,
     SettlementMatch,
     decide_lines,
     decide_matches,
     ways_to_pay,
 )
+from workers.payment.settlements.order_booking import Cause, OrderBooking
+from workers.payment.settlements.order_decisions import OrderChange
 from workers.payment.statement_entries import store as entry_store
 from workers.payment.statement_entries.decisions import OpenCredit, OpenDebit, Reversal
 from workers.payment.statement_entries.matching import debit_posting, unblock_orders
-from workers.payout.refunds import store as refund_store
 
 _K = PostingKind
 
@@ -153,13 +148,12 @@ def _await_refund_requests(work: UnitOfWork, shop_id: ShopId, plan: Plan) -> set
     """
     Defer unexpected refund lines until earlier `refund.requested` events are booked; return their orders.
 
-    A line that overtook its request would be a chargeback, and the request would take the money once more.
+    A line that overtook its request would be a chargeback, which that request may not be able to take over.
     """
     unexpected = {
-        effect.line.line_key: (change.order, effect.line.received_at)
+        line.line_key: (change.order, line.received_at)
         for change in plan.orders
-        for effect in change.effects
-        if effect.line.kind is LineKind.REFUND and not effect.refund_keys
+        for line in change.find_unrequested_refunds()
     }
     new = leave_out_deferred(work.connection, ApplySettlements.NAME, list(unexpected))
     prerequisites = {
@@ -220,10 +214,7 @@ class _Booking:
         self._work, self._shop_id, self._currency = work, shop_id, currency
         self._changed: dict[UUID, Line] = {}
         self._booked: set[UUID] = set()
-        self._movements: list[dict[str, object]] = []
-        self._funding: list[CardFunding] = []
-        self._reversed: set[UUID] = set()
-        self._refunds: list[UUID] = []
+        self._orders = OrderBooking(work)
 
     def apply(self, plan: Plan) -> None:
         for line in plan.to_review:
@@ -260,116 +251,30 @@ class _Booking:
             if line.fee_minor and not line.is_fee_open:
                 self._move_fee(line, is_open=True)
         payment_ids = _lock_orders(self._work, sorted(funded))
+        orders = store.find_orders(self._work.connection, payment_ids)
+        by_totals = {order.payment_id for order in orders.values() if order.follows_totals}
         for line in store.find_applied_lines(self._work.connection, payment_ids):
-            if not line.settles_refund:
-                self._set(self._changed.get(line.line_key, line), LineState.WAITING, is_booked=True)
-        for order in store.find_orders(self._work.connection, payment_ids).values():
-            if order.credited_minor:
-                cause_id = derive_id(f"settlement_reversed:{debit.debit_id}", order.payment_id)
-                self._move_order(
-                    order, cause_id, -order.credited_minor, 0, reason=debit.reason, booked_at=debit.booked_at
-                )
-                self._funding.append(CardFunding(order.payment_id, 0))
+            if line.payment_id in by_totals or not line.settles_refund:
+                reopened = self._changed.get(line.line_key, line)
+                reopened.settles_refund = False
+                self._set(reopened, LineState.WAITING, is_booked=True)
+        for order in orders.values():
+            cause_id = derive_id(f"settlement_reversed:{debit.debit_id}", order.payment_id)
+            self._orders.unfund(order, Cause(cause_id, debit.reason, debit.booked_at))
 
     def finish(self) -> None:
-        work, connection = self._work, self._work.connection
         for line_key in self._booked:
             self._changed[line_key].bookings += 1
-        store.write_lines(connection, self._changed.values(), now=work.now)
-        store.insert_movements(connection, self._movements)
-        self._settle_refunds()
-        if not self._funding:
-            return
-        write_card_funding(connection, self._funding, now=work.now)
-        released_unfunded = wake(work, [one.payment_id for one in self._funding if one.credited_minor])
-        unsettled = sorted(released_unfunded | self._reversed)
-        work.command_for_each(ESCROW_RELEASE, unsettled, lambda ids: SettleClaims(payment_ids=ids))
+        store.write_lines(self._work.connection, self._changed.values(), now=self._work.now)
+        self._orders.finish()
 
     def _change_order(self, change: OrderChange) -> None:
-        order, entry_id = change.order, None
+        self._orders.apply(change)
         for effect in change.effects:
             line = effect.line
             self._set(line, LineState.APPLIED, is_booked=True)
-            if effect.refund_keys:
-                line.settles_refund = True
-                self._refunds += effect.refund_keys
-                continue
-            self._move_order(
-                order,
-                line.cause_id,
-                line.gross_minor,
-                effect.credited_minor,
-                reason=line.kind,
-                booked_at=line.booked_at,
-            )
-            if line.kind is LineKind.PAYMENT:
-                entry_id = line.entry_id
             if line.gross_minor > 0 and line.is_fee_open:
                 self._move_fee(line, is_open=False)
-        if not all(effect.refund_keys for effect in change.effects):
-            credited_minor = change.effects[-1].credited_minor
-            is_restored = change.funds and order.was_reversed
-            self._funding.append(CardFunding(order.payment_id, credited_minor, entry_id, is_restored))
-
-    def _move_order(
-        self,
-        order: CardOrder,
-        cause_id: UUID,
-        minor: int,
-        credited_minor: int,
-        *,
-        reason: str,
-        booked_at: datetime,
-    ) -> None:
-        """Raise or lower an order's credited amount to `credited_minor`, and notify the shop."""
-        work, currency = self._work, self._currency
-        self._post(_K.CARD_FUNDED if minor > 0 else _K.CARD_UNFUNDED, cause_id, abs(minor))
-        self._movements.append(
-            {"movement_id": cause_id, "payment_id": order.payment_id, "amount_minor": minor}
-            | {"reason": str(reason), "moved_at": work.now}
-        )
-        if minor < 0 or order.was_reversed:
-            self._reversed.add(order.payment_id)
-        if minor > 0:
-            funded = OrderFunded(
-                order_id=order.order_id, amount=order.amount_minor, currency=currency, booked_at=booked_at
-            )
-            work.emit(derive_id("order_funded", cause_id), self._shop_id, funded)
-            return
-        unfunded = OrderUnfunded(
-            order_id=order.order_id,
-            amount=-minor,
-            remaining=credited_minor,
-            currency=currency,
-            booked_at=booked_at,
-            reason=str(reason),
-        )
-        work.emit(derive_id("order_unfunded", cause_id), self._shop_id, unfunded)
-
-    def _settle_refunds(self) -> None:
-        if not self._refunds:
-            return
-        work = self._work
-        refunds = store.find_refund_headers(work.connection, self._refunds)
-        work.post(
-            Posting(
-                _K.CARD_REFUND_SETTLED,
-                refund_part_id(part.refund_key, part.hold_id, refunds[part.refund_key].attempt),
-                self._shop_id,
-                part.seller_id,
-                self._currency,
-                part.open_minor,
-            )
-            for part in refund_store.read_parts(work.connection, self._refunds)
-            if part.open_minor
-        )
-        for key, refund in refunds.items():
-            refund_store.mark_ended(work.connection, key, RefundState.SETTLED, reason=None, now=work.now)
-            work.emit(
-                derive_id(f"refund.settled:settled{attempt_suffix(refund.attempt)}", key),
-                self._shop_id,
-                RefundSettled(refund_id=refund.refund_id, order_id=refund.order_id, event_id=refund.event_id),
-            )
 
     def _reopen(self, line: Line) -> None:
         """End a settlement line's manual review, and move its amount out of suspense if it was there."""

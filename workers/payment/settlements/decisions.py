@@ -15,10 +15,11 @@ from uuid import UUID
 
 from msgspec import Struct
 
-from ledger.ids import OrderId, ShopId, derive_id
+from ledger.ids import ShopId, derive_id
 from ledger.states import LineState
-from schemas.provider_settled import LineKind
+from schemas.provider_settled import SIGN_OF_KIND, LineKind
 from workers.payment.settlements.cover import Cover
+from workers.payment.settlements.order_decisions import CardOrder, OrderChange, change_order
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,44 +172,6 @@ class Line(Struct, gc=False):
         return derive_id(f"fee:{self.bookings}", self.line_key)
 
 
-class CardOrder(Struct, frozen=True, gc=False):
-    """An order that is paid through a provider; minor units."""
-
-    payment_id: UUID
-    order_id: OrderId
-    amount_minor: int
-    credited_minor: int
-    was_reversed: bool
-    # Released without funding and not clawed back: the shop's risk, which funding the order ends.
-    exposed_minor: int
-    # The refunds that wait for their line, oldest first, each with its open amount.
-    refunds: tuple[tuple[UUID, int], ...]
-    # Refunds that the shop has paid itself. Sellers have borne them, so their lines must reverse nothing.
-    manual_refunds_minor: int
-    # The id, kind and gross amount of each line that was applied to it.
-    applied: frozenset[tuple[str, str, int]]
-
-
-class Effect(Struct, frozen=True, gc=False):
-    """The effect of a settlement line on its order: refunds settled, or a new credited amount."""
-
-    line: Line
-    credited_minor: int
-    refund_keys: tuple[UUID, ...] = ()
-
-
-class OrderChange(Struct, frozen=True, gc=False):
-    """An order's unbooked settlement lines, applied together so that funding never skips a chargeback."""
-
-    order: CardOrder
-    effects: tuple[Effect, ...]
-    funds: bool
-    # The open fees of the lines that fund it.
-    fee_minor: int
-    # What it takes out of `clearing`.
-    net_minor: int
-
-
 @dataclass(slots=True)
 class Plan:
     """The changes to settlement lines, fees and orders that one transaction books."""
@@ -221,13 +184,13 @@ class Plan:
     of_shop: list[Line] = field(default_factory=list)
     fees: list[Line] = field(default_factory=list)
     orders: list[OrderChange] = field(default_factory=list)
+    # Why lines of known orders cannot be applied, by line key.
+    reasons: dict[UUID, str] = field(default_factory=dict)
 
     def __bool__(self) -> bool:
         return any((self.to_review, self.to_waiting, self.to_suspense, self.of_shop, self.fees, self.orders))
 
 
-# The order in which an order's lines are tried.
-_ORDER_KINDS: Final = (LineKind.PAYMENT, LineKind.REFUND, LineKind.CHARGEBACK, LineKind.CHARGEBACK_REVERSAL)
 _MIN_ORDERS_AT_ONCE: Final = 20_000
 
 
@@ -296,65 +259,22 @@ def _classify(
             continue
         if line.is_for_shop or line.kind is LineKind.RESERVE:
             for_shop.append(line)
-        elif line.payment_id is not None and line.payment_id in orders and line.kind in _ORDER_KINDS:
+        elif line.payment_id is not None and line.payment_id in orders and line.kind in SIGN_OF_KIND:
             of_order[line.payment_id].append(line)
         else:
             unexplained.append(line)
     changes: list[OrderChange] = []
+    reasons: dict[UUID, str] = {}
     for payment_id, its_lines in of_order.items():
-        change, left = _change_order(orders[payment_id], its_lines)
-        unexplained += left
+        change, left = change_order(orders[payment_id], its_lines)
+        unexplained += (line for line, _ in left)
+        reasons |= {line.line_key: reason for line, reason in left}
         if change.effects:
             changes.append(change)
     explained = [*for_shop, *(effect.line for change in changes for effect in change.effects)]
     plan = Plan(
         to_review=[line for line in unexplained if line.state is LineState.WAITING],
         to_waiting=[line for line in explained if line.state is LineState.REVIEW],
+        reasons=reasons,
     )
     return plan, changes, for_shop, unexplained
-
-
-def _change_order(order: CardOrder, lines: Sequence[Line]) -> tuple[OrderChange, list[Line]]:
-    """Apply an order's lines in a valid sequence; return the combined change and the lines left over."""
-    left = sorted(lines, key=lambda line: _ORDER_KINDS.index(line.kind))
-    credited_minor, refunds, applied = order.credited_minor, dict(order.refunds), set(order.applied)
-    effects: list[Effect] = []
-    while effect := next(
-        filter(None, (_effect(line, order, credited_minor, refunds, applied) for line in left)),
-        None,
-    ):
-        effects.append(effect)
-        left.remove(effect.line)
-        applied.add((effect.line.line_id, effect.line.kind, effect.line.gross_minor))
-        credited_minor = effect.credited_minor
-        for refund_key in effect.refund_keys:
-            del refunds[refund_key]
-    funding = [effect.line for effect in effects if effect.line.gross_minor > 0]
-    fee_minor = sum(line.open_fee_minor for line in funding)
-    net_minor = sum(effect.line.gross_minor for effect in effects) - fee_minor
-    return OrderChange(order, tuple(effects), bool(funding), fee_minor, net_minor), left
-
-
-def _effect(
-    line: Line,
-    order: CardOrder,
-    credited_minor: int,
-    refunds: Mapping[UUID, int],
-    applied: Collection[tuple[str, str, int]],
-) -> Effect | None:
-    """Return a settlement line's effect on an order in the given state; None if it cannot apply."""
-    amount_minor, after_minor = order.amount_minor, credited_minor + line.gross_minor
-    if (line.line_id, line.kind, line.gross_minor) in applied:
-        return None
-    if line.kind is LineKind.PAYMENT:
-        return Effect(line, after_minor) if credited_minor == 0 and after_minor == amount_minor else None
-    if line.kind is LineKind.CHARGEBACK_REVERSAL:
-        was_charged_back = any(kind == LineKind.CHARGEBACK for _, kind, _ in applied)
-        return Effect(line, after_minor) if was_charged_back and after_minor == amount_minor else None
-    if line.kind is LineKind.REFUND and credited_minor:
-        same = [key for key, open_minor in refunds.items() if open_minor == -line.gross_minor]
-        if same or sum(refunds.values()) == -line.gross_minor:
-            return Effect(line, credited_minor, tuple(same[:1] or refunds))
-    if line.kind is LineKind.REFUND and -line.gross_minor <= order.manual_refunds_minor:
-        return None
-    return Effect(line, after_minor) if after_minor >= 0 else None

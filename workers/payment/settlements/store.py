@@ -8,18 +8,22 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, insert, select, text, update
 
+from accounting.journal.card_refunds import open_sql, reimbursed_sql
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE, IS_REPLACED, IS_WAITING, PAID_BY_PROVIDER
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import insert_rows
+from infra.postgres.deployment import CARD_TOTALS, is_contracted
 from infra.postgres.lookups import filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql
-from infra.postgres.tables import card_movements, providers, settlement_lines, settlements
+from infra.postgres.tables import card_adjustments, card_movements, providers, settlement_lines, settlements
+from ledger.card_totals import Position, Totals, decide_position
 from ledger.ids import ShopId
 from ledger.states import LineState
 from schemas.provider_settled import LineKind
 from workers.escrow.holds.release_conditions_store import COULD_TAKE, IS_OPEN_REVERSAL
-from workers.payment.settlements.decisions import BankEntry, CardOrder, Line, Settlement
+from workers.payment.settlements.decisions import BankEntry, Line, Settlement
+from workers.payment.settlements.order_decisions import CardOrder, add_lines
 
 _IDS: Final = "CAST(:ids AS uuid[])"
 
@@ -406,48 +410,108 @@ def find_applied_lines(connection: Connection, payment_ids: Collection[UUID]) ->
     )
 
 
+_REFUNDS_OF_PAYMENT: Final = f"""
+    SELECT sum(part.amount_minor - part.cancelled_minor) AS accepted,
+           sum({reimbursed_sql("r", "part")}) AS reimbursed, sum({open_sql("r", "part")}) AS open
+    FROM (SELECT * FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id) OFFSET 0) AS r
+    CROSS JOIN LATERAL (SELECT * FROM refund_parts WHERE refund_key = r.refund_key OFFSET 0) AS part
+    WHERE p.cancelled_at IS NULL
+"""
+_ORDERS: Final = f"""
+    SELECT p.payment_id, p.shop_id, p.order_id, p.currency, p.amount_minor, p.card_rest_minor,
+           p.cancelled_at IS NOT NULL AS is_cancelled,
+           CASE WHEN p.funded_at IS NULL THEN 0 ELSE p.amount_minor - p.missing_minor END AS credited,
+           p.charged_back_at IS NOT NULL OR p.missing_minor > 0 AS was_reversed,
+           CASE WHEN p.funded_at IS NULL THEN (
+               SELECT sum(h.amount_minor - h.refunded_minor - (
+                   SELECT coalesce(sum(c.taken_minor + c.fee_minor), 0) FROM claims AS c
+                   WHERE c.hold_id = h.hold_id AND c.returned_at IS NULL))
+               FROM holds AS h
+               WHERE h.payment_id = p.payment_id AND {filter_sql("h.state = 'released'")}
+           ) END AS exposed,
+           asked.accepted, asked.reimbursed, asked.open,
+           CASE WHEN asked.open > 0 THEN (
+               SELECT json_agg(json_build_array(refund_key, coalesce(open_minor, amount_minor))
+                               ORDER BY requested_at, refund_key)
+               FROM refunds AS r WHERE (r.shop_id, r.order_id) = (p.shop_id, p.order_id)
+                 AND {filter_sql("r.state IN ('waiting', 'ready') AND coalesce(open_minor, 1) > 0")}
+           ) END AS refunds,
+           CASE WHEN asked.accepted > 0 THEN (
+               SELECT sum(amount_minor) FROM taken_parts WHERE payment_id = p.payment_id
+                 AND {filter_sql("refund_key IS NOT NULL AND returned_at IS NULL")}
+           ) END AS taken,
+           CASE WHEN coalesce(p.funded_at, p.charged_back_at) IS NOT NULL OR p.card_rest_minor IS NOT NULL
+                THEN (SELECT json_agg(json_build_array(line_id, kind, gross_minor)) {_APPLIED_TO_PAYMENT})
+           END AS applied
+    FROM ({_PAYMENTS}) AS p CROSS JOIN LATERAL ({_REFUNDS_OF_PAYMENT}) AS asked
+    WHERE p.provider IS NOT NULL AND p.state = 'received'
+"""
+
+
 def find_orders(connection: Connection, payment_ids: Collection[UUID]) -> dict[UUID, CardOrder]:
-    """Read orders that are not cancelled; lock them first to act on the result."""
-    rows = connection.execute(
-        text(f"""
-            SELECT p.payment_id, p.order_id, p.amount_minor,
-                   CASE WHEN p.funded_at IS NULL THEN 0 ELSE p.amount_minor - p.missing_minor END AS credited,
-                   p.charged_back_at IS NOT NULL OR p.missing_minor > 0 AS was_reversed,
-                   CASE WHEN p.funded_at IS NULL THEN (
-                       SELECT sum(h.amount_minor - h.refunded_minor - (
-                           SELECT coalesce(sum(c.taken_minor + c.fee_minor), 0) FROM claims AS c
-                           WHERE c.hold_id = h.hold_id AND c.returned_at IS NULL))
-                       FROM holds AS h
-                       WHERE h.payment_id = p.payment_id AND {filter_sql("h.state = 'released'")}
-                   ) END AS exposed,
-                   (SELECT json_agg(json_build_array(refund_key, coalesce(open_minor, amount_minor))
-                                    ORDER BY requested_at, refund_key)
-                    FROM refunds AS r WHERE (r.shop_id, r.order_id) = (p.shop_id, p.order_id)
-                      AND {filter_sql("r.state IN ('waiting', 'ready') AND coalesce(open_minor, 1) > 0")}
-                   ) AS refunds,
-                   (SELECT coalesce(sum(r.amount_minor) FILTER (WHERE r.attempt > 0), 0) FROM refunds AS r
-                    WHERE (r.shop_id, r.order_id) = (p.shop_id, p.order_id)) AS manual_refunds,
-                   CASE WHEN coalesce(p.funded_at, p.charged_back_at) IS NOT NULL THEN (
-                       SELECT json_agg(json_build_array(line_id, kind, gross_minor)) {_APPLIED_TO_PAYMENT}
-                   ) END AS applied
-            FROM ({_PAYMENTS}) AS p WHERE p.cancelled_at IS NULL
-        """),
-        {"ids": uuid_array(payment_ids)},
+    """Read the card orders among these payments; lock them first to act on the result."""
+    rows = connection.execute(text(_ORDERS), {"ids": uuid_array(payment_ids)}).all()
+    is_finalized = bool(rows) and is_contracted(connection, CARD_TOTALS)
+    return {row.payment_id: _order(row, is_finalized=is_finalized) for row in rows}
+
+
+def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
+    applied = tuple(map(tuple, row.applied or ()))
+    reimbursed_minor, taken_minor = int(row.reimbursed or 0), int(row.taken or 0)
+    declared_minor = int(row.accepted or 0) - reimbursed_minor
+    totals = Totals(row.amount_minor, 0, declared_minor, 0, reimbursed_minor, row.is_cancelled)
+    if applied:
+        totals = add_lines(totals, ((kind, gross_minor) for _, kind, gross_minor in applied))
+    settled_minor = declared_minor - int(row.open or 0) - taken_minor
+    position = Position(row.credited, settled_minor, row.card_rest_minor or 0)
+    return CardOrder(
+        row.payment_id,
+        row.shop_id,
+        row.order_id,
+        row.currency,
+        totals,
+        position,
+        # An order that pairing has booked changes over as soon as both rules agree on it.
+        row.card_rest_minor is not None
+        or (is_finalized and not taken_minor and position == decide_position(totals)),
+        row.was_reversed,
+        max(0, int(row.exposed or 0)),
+        tuple((UUID(key), open_minor) for key, open_minor in row.refunds or ()),
+        taken_minor,
+        applied,
     )
-    return {
-        row.payment_id: CardOrder(
-            row.payment_id,
-            row.order_id,
-            row.amount_minor,
-            row.credited,
-            row.was_reversed,
-            max(0, int(row.exposed or 0)),
-            tuple((UUID(key), open_minor) for key, open_minor in row.refunds or ()),
-            int(row.manual_refunds),
-            frozenset(map(tuple, row.applied or ())),
-        )
-        for row in rows
-    }
+
+
+def find_reversed_orders(connection: Connection, payment_ids: Collection[UUID]) -> dict[UUID, CardOrder]:
+    """Read the card orders among these locked payments whose funding was ever reduced."""
+    query = f"""
+        SELECT payment_id FROM ({lookup_sql("card_movements", "*", {"payment_id": _IDS})}) AS m
+        WHERE amount_minor < 0
+    """
+    reversed_ids = set(connection.scalars(text(query), {"ids": uuid_array(payment_ids)}))
+    return find_orders(connection, reversed_ids) if reversed_ids else {}
+
+
+def find_paired_reversals(connection: Connection, shop_id: ShopId | None) -> dict[UUID, int]:
+    """
+    Return the card orders from which pairing has taken money, as payment ids.
+
+    Each comes with the sum of its positive lines of kind `other` in review, which may be failed refunds.
+    """
+    rows = connection.execute(
+        text("""
+            SELECT p.payment_id, other.minor FROM payments AS p
+            CROSS JOIN LATERAL (
+                SELECT coalesce(sum(l.gross_minor), 0) AS minor FROM settlement_lines AS l
+                WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
+                  AND l.kind = 'other' AND l.gross_minor > 0 AND l.state = 'review'
+            ) AS other
+            WHERE p.payment_id IN (SELECT payment_id FROM card_movements WHERE amount_minor < 0)
+              AND (p.card_rest_minor IS NULL OR other.minor > 0) AND p.shop_id = coalesce(:shop, p.shop_id)
+        """),
+        {"shop": shop_id},
+    )
+    return {payment_id: int(minor) for payment_id, minor in rows}
 
 
 def find_clearing(connection: Connection, shop_id: ShopId, currency: str) -> int:
@@ -498,14 +562,8 @@ def insert_movements(connection: Connection, rows: Sequence[Mapping[str, object]
     insert_rows(connection, card_movements, rows)
 
 
-def find_refund_headers(connection: Connection, refund_keys: Collection[UUID]) -> dict[UUID, Row[Any]]:
-    rows = connection.execute(
-        text(
-            lookup_sql("refunds", "refund_key, refund_id, order_id, event_id, attempt", {"refund_key": _IDS})
-        ),
-        {"ids": uuid_array(refund_keys)},
-    )
-    return {row.refund_key: row for row in rows}
+def insert_adjustments(connection: Connection, rows: Sequence[Mapping[str, object]]) -> None:
+    insert_rows(connection, card_adjustments, rows)
 
 
 # --- operators' decisions -------------------------------------------------------------------------

@@ -33,7 +33,7 @@ from workers.messages import SendCreditBack, SettleClaims, SubmitRefund
 from workers.payment.orders.store import mark_chargeback_unallocated
 from workers.payment.settlements.store import find_paying_provider, has_open_refund_line
 from workers.payment.statement_entries import store as entry_store
-from workers.payout.refunds import credit_return_store, store
+from workers.payout.refunds import card_store, credit_return_store, store
 from workers.payout.refunds.credit_returns import CREDIT_RETURN
 from workers.payout.refunds.handlers import REFUND
 from workers.payout.transfers.commands import ResolveInstruction, resolution_policy
@@ -53,8 +53,8 @@ class ResolvedRefund:
     state: RefundState
 
 
-class _FailedRefundCommand(Command):
-    """Starts the next attempt of a failed refund; above the approval limit it needs a second operator."""
+class RefundCommand(Command):
+    """Acts on one refund, named by its own id or by its dispute's."""
 
     shop: fields.ShopOption
     refund: Annotated[fields.ExternalId | None, Option(help="The refund's id.")] = None
@@ -74,6 +74,10 @@ class _FailedRefundCommand(Command):
     def check(self) -> None:
         if (self.refund is None) == (self.dispute is None):
             raise BadUsage("give either --refund or --dispute")
+
+
+class _FailedRefundCommand(RefundCommand):
+    """Starts the next attempt of a failed refund; above the approval limit it needs a second operator."""
 
     def _above_limit(self, context: Context, refund: store.LockedRefund) -> str | None:
         parts = store.find_refund_sellers(context.connection, refund.refund_key)
@@ -255,6 +259,8 @@ def settle_refund_by_hand(
         CommandFailed: it is unknown, is in another state, or the order was or may have been charged back.
     """
     refund = _lock_to_settle(work, shop_id, origin, refund_id)
+    if refund.is_card:
+        _record_reimbursement(work, refund)
     attempt = _begin_attempt(work, refund, RefundState.SETTLED)
     parts = store.find_outstanding_parts(work.connection, [refund.refund_key]).get(refund.refund_key, [])
     work.post(
@@ -274,6 +280,15 @@ def settle_refund_by_hand(
         RefundSettled(refund_id=refund_id, order_id=attempt.order_id, event_id=refund.event_id),
     )
     return attempt
+
+
+def _record_reimbursement(work: UnitOfWork, refund: store.LockedRefund) -> None:
+    """Record a card refund's open amount as paid by the shop, which takes it out of the declared total."""
+    of_order = card_store.find_parts(work.connection, [refund.payment_id])[refund.payment_id]
+    parts = [part for part in of_order if part.refund_key == refund.refund_key]
+    for part in parts:
+        part.reimbursed_minor += part.open_minor
+    card_store.write_ended(work.connection, parts)
 
 
 def _lock_to_retry(work: UnitOfWork, shop_id: ShopId, origin: str, refund_id: str) -> store.LockedRefund:

@@ -354,8 +354,8 @@ def test_a_chargeback_in_the_same_report_prevents_the_release_of_a_due_order(sho
     order, other = shop.order(), shop.order()
     shop.release(order)
     shop.settle(line("chargeback", order, -10_000), line("payment", order, fee=200), line("payment", other))
-    assert (shop.credited(order, other), shop.why(order), shop.surplus()) == ([0, 10_000], "charged_back", 0)
-    assert emitted(shop, "hold.released") == []
+    assert (shop.credited(order, other), shop.why(order), shop.surplus()) == ([0, 10_000], None, 0)
+    assert (emitted(shop, "hold.released"), shop.balances()["held"]) == ([], 10_000)
 
 
 def test_a_chargeback_does_not_wait_for_its_fee_and_is_undone_by_its_reversal(shop):

@@ -1,0 +1,439 @@
+"""Card refunds and chargebacks: what the shop is told, what is refused, and what operators can undo."""
+
+import threading
+from uuid import uuid4
+
+import pytest
+from sqlalchemy import event, text
+
+from accounting.actions.errors import CommandFailed
+from accounting.audit.invariants import settlements as audit
+from infra.postgres.roles import grant_roles, role_name
+from tests.integration.workers.payment.settlements.test_card_payments import emitted, new_shop, payable, shop
+from tests.workflow_support.books import balance, find_violations
+from tests.workflow_support.cards import audit_findings, line
+from tests.workflow_support.commands import execute
+from tests.workflow_support.events import an_event, fresh, order_data, order_paid, refund_requested
+from tests.workflow_support.harness import Harness, database_engine
+from workers.escrow.card_orders.commands import CancelRefund, CorrectCardOrder
+from workers.escrow.clawbacks.booking import make_clawbacks
+from workers.escrow.clawbacks.store import Clawback
+from workers.payout.refunds.commands import SettleRefund
+from workers.query.card_overcharges import find_overcharges
+from workers.query.order_history import trace_order
+from workers.query.status import find_order_statuses
+from workers.relay.reconciler import sweep
+
+__all__ = ["new_shop", "shop"]
+
+
+def paid(shop, **splits):
+    order = shop.order(
+        splits={name.replace("_", "-"): minor for name, minor in splits.items()} or {"s-1": 10_000}
+    )
+    shop.settle(line("payment", order))
+    return order
+
+
+def request(shop, order, parts):
+    """Request a refund, from `s-1` if `parts` is an amount; return its id."""
+    refund_id, parts = fresh("r"), {"s-1": parts} if isinstance(parts, int) else parts
+    shop.harness.send_buyer_requests(refund_requested(shop.id, order, parts, refund_id=refund_id))
+    return refund_id
+
+
+def send(shop, type_, **data):
+    return shop.harness.send_buyer_requests(an_event(f"/shops/{shop.id}", type_, data))
+
+
+def of(shop, seller="s-1"):
+    found = balance(shop.harness.engine, shop.id, seller, currency=shop.currency)
+    return {name: found[name] for name in ("held", "available", "refundable", "receivable") if name in found}
+
+
+def refunds(shop):
+    query = "SELECT state, open_minor FROM refunds WHERE shop_id = :shop ORDER BY requested_at"
+    return [tuple(row) for row in shop.harness.execute(query, shop=shop.id)]
+
+
+def status(shop, order):
+    with shop.harness.engine.connect() as connection:
+        [found] = find_order_statuses(connection, [(shop.id, order["order_id"])]).values()
+    return found
+
+
+def cancel(shop, refund_id):
+    return shop.command(CancelRefund(shop=shop.id, refund=refund_id, why="never made"))
+
+
+def test_refunds_settle_oldest_first_in_parts_and_reopen_newest_first(shop):
+    order = paid(shop)
+    first, second = request(shop, order, 3_000), request(shop, order, 2_000)
+    shop.settle(line("refund", order, -4_000))
+    assert refunds(shop) == [("settled", 0), ("ready", 1_000)]
+    shop.settle(line("refund", order, -1_000))
+    shop.settle(line("refund_reversal", order, 2_500))
+    assert refunds(shop) == [("ready", 500), ("ready", 2_000)]
+    assert [(one["refund_id"], one["reason"]) for one in emitted(shop, "refund.failed")] == [
+        (second, "reversed_by_provider"),
+        (first, "reversed_by_provider"),
+    ]
+    shop.settle(line("refund", order, -2_500))
+    settled = [one for one in shop.harness.emitted if (one.shop, one.type) == (shop.id, "refund.settled")]
+    assert [one.data["refund_id"] for one in settled] == [first, second, first, second]
+    assert (of(shop), emitted(shop, "order.unfunded")) == ({"held": 5_000}, [])
+    with shop.harness.engine.connect() as connection:
+        seen = [
+            one.what for one in trace_order(connection, shop.id, order["order_id"], outbox=False).timeline()
+        ]
+    assert (seen.count("emitted refund.settled"), seen.count("emitted refund.failed")) == (4, 2)
+
+
+def test_a_later_request_moves_a_chargeback_to_the_seller_that_it_names(shop):
+    order = paid(shop, s_1=6_000, s_2=4_000)
+    shop.settle(line("refund", order, -3_000))
+    assert (of(shop), of(shop, "s-2")) == ({"held": 4_200}, {"held": 2_800})
+    request(shop, order, {"s-2": 3_000})
+    assert (of(shop), of(shop, "s-2")) == ({"held": 6_000}, {"held": 1_000})
+    assert [len(emitted(shop, type_)) for type_ in ("refund.settled", "order.funded")] == [1, 1]
+    assert (shop.credited(order), shop.surplus()) == ([10_000], 0)
+
+
+def test_two_resolutions_of_one_order_in_one_batch_take_over_its_chargeback(shop):
+    order, ids = paid(shop, s_1=6_000, s_2=4_000), {"s-1": fresh("d"), "s-2": fresh("d")}
+    for seller, id_ in ids.items():
+        send(
+            shop,
+            "dispute.opened",
+            dispute_id=id_,
+            order_id=order["order_id"],
+            reason="x",
+            seller_ids=[seller],
+        )
+    shop.settle(line("chargeback", order, -5_000))
+    resolutions = [
+        {"dispute_id": id_, "refunds": [{"seller_id": s, "amount": 2_500}]} for s, id_ in ids.items()
+    ]
+    shop.harness.send_buyer_requests(
+        *(an_event(f"/shops/{shop.id}", "dispute.resolved", r) for r in resolutions)
+    )
+    shop.release(order)
+    assert (of(shop), of(shop, "s-2")) == ({"available": 3_500}, {"available": 1_500})
+
+
+def test_after_the_refund_period_a_request_is_refused_and_the_loss_stays(shop):
+    order = paid(shop, s_1=6_000, s_2=4_000)
+    shop.release(order)
+    shop.settle(line("refund", order, -3_000))
+    request(shop, order, {"s-2": 3_000})
+    assert [one["reason"] for one in emitted(shop, "refund.rejected")] == ["not_refundable"]
+    assert (of(shop), of(shop, "s-2")) == ({"available": 4_200}, {"available": 2_800})
+
+
+@pytest.mark.parametrize(("gone", "left"), [(1_000, ({"available": 6_000}, {})), (1_001, None)])
+def test_moving_a_loss_after_the_release_never_creates_a_debt(new_shop, gone, left):
+    shop = new_shop(refund_days=30)
+    order = paid(shop, s_1=6_000, s_2=4_000)
+    shop.release(order)
+    shop.settle(line("refund", order, -3_000))
+    spent = Clawback(
+        uuid4(), shop.id, "s-2", shop.currency, gone, "operator", "x", name="c-1", operator="ada"
+    )
+    with shop.harness.transactions.begin("spend") as work:
+        make_clawbacks(work, [spent])
+    before = of(shop), of(shop, "s-2")
+    request(shop, order, {"s-2": 3_000})
+    assert (of(shop), of(shop, "s-2")) == (left or before)
+    assert [one["reason"] for one in emitted(shop, "refund.rejected")] == (
+        [] if left else ["insufficient_funds"]
+    )
+
+
+def test_a_request_and_its_line_at_the_same_time_count_once(shop, database_url):
+    orders = [shop.order() for _ in range(12)]
+    shop.settle(*(line("payment", order) for order in orders))
+    settlement_id = shop.report(*(line("refund", order, -3_000) for order in orders))
+    with database_engine(database_url) as engine:
+        other = Harness(engine)
+
+        def ask():
+            for order in orders:
+                other.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 3_000}))
+
+        (asking := threading.Thread(target=ask)).start()
+        shop.entry(-36_000, settlement_id)
+        asking.join()
+        other.close()
+    assert (of(shop), set(refunds(shop)), shop.surplus()) == ({"held": 84_000}, {("settled", 0)}, 0)
+
+
+def test_an_order_whose_whole_amount_went_back_ends_until_its_dispute_is_won(shop):
+    order, dispute_id = paid(shop, s_1=6_000, s_2=4_000), fresh("d")
+    shop.settle(line("chargeback", order, -10_000))
+    found = status(shop, order)
+    assert (found.state, found.why, of(shop), shop.surplus()) == ("refunded", None, {}, 0)
+    send(shop, "dispute.opened", dispute_id=dispute_id, order_id=order["order_id"], reason="fraud")
+    shop.settle(line("chargeback_reversal", order))
+    shop.release(order)
+    assert (shop.why(order), of(shop)) == ("disputed", {"held": 6_000})
+    send(shop, "dispute.resolved", dispute_id=dispute_id, refunds=[])
+    assert (of(shop), of(shop, "s-2"), shop.surplus()) == ({"available": 6_000}, {"available": 4_000}, 0)
+
+
+def test_deductions_beyond_the_order_wait_for_the_platform_balance(shop):
+    order, other = paid(shop), shop.order(20_000)
+    request(shop, order, 3_000)
+    shop.settle(line("refund", order, -3_000))
+    shop.settle(line("chargeback", order, -10_000), line("payment", other))
+    shop.release(order)
+    assert (shop.why(order), shop.credited(other), shop.surplus()) == ("bank_debit", [0], 0)
+    shop.deposit(2_500)
+    assert (of(shop), shop.balances()["fees"], shop.surplus()) == ({"held": 20_000}, 500, 0)
+    shop.settle(line("chargeback_reversal", order))
+    assert (of(shop), payable(shop)) == ({"held": 20_000, "available": 7_000}, 3_500)
+
+
+def test_a_surplus_is_neither_the_shops_nor_the_sellers(shop):
+    order = shop.order()
+    shop.settle(line("payment", order, 12_000))
+    shop.release(order)
+    assert (of(shop), payable(shop), shop.surplus()) == ({"available": 10_000}, 1_000, 0)
+    shop.settle(line("refund", order, -2_000))
+    assert shop.balances() == {"bank_cash": -11_000, "available": 10_000, "fees": 1_000}
+
+
+@pytest.mark.parametrize("together", [True, False])
+def test_the_charge_and_refund_of_a_cancelled_order_cancel_out(shop, together):
+    order = shop.order()
+    send(shop, "order.cancelled", order_id=order["order_id"])
+    lines = [line("payment", order, fee=200), line("refund", order, -4_000), line("refund", order, -6_000)]
+    for some in [lines] if together else [[one] for one in lines]:
+        shop.settle(*some)
+    assert (shop.balances(), shop.surplus()) == ({"bank_cash": -800, "fees": 800}, 0)
+    assert emitted(shop, "order.funded") == emitted(shop, "order.unfunded") == []
+
+
+def test_a_line_id_counts_again_only_after_its_reversal(shop):
+    order = shop.order()
+    shop.settle(payment := line("payment", order))
+    shop.settle(line("capture_reversal", order, -10_000), payment, line("payment", shop.order(1)))
+    assert (shop.credited(order), emitted(shop, "order.unfunded")) == ([10_000], [])
+    shop.settle(refund := line("refund", order, -1_000))
+    shop.settle(refund)
+    assert shop.credited(order) == [9_000]
+
+
+@pytest.mark.parametrize("released", ["never", "before the request", "after the request"])
+def test_cancelling_a_refund_returns_what_the_provider_has_not_paid(new_shop, released):
+    shop = new_shop(refund_days=30, fee_bps=1_000)
+    order = paid(shop, s_1=6_000, s_2=4_000)
+    shop.release(*[order][: released == "before the request"])
+    refund_id = request(shop, order, {"s-1": 1_000, "s-2": 4_000})
+    shop.release(*[order][: released == "after the request"])
+    shop.settle(line("refund", order, -400))
+    assert cancel(shop, refund_id).data["amount"] == 4_600
+    assert [one["reason"] for one in emitted(shop, "refund.failed")] == ["cancelled"]
+    shop.release(order)
+    assert (of(shop), of(shop, "s-2")) == ({"available": 5_040}, {"available": 3_600})
+    assert (refunds(shop), payable(shop), shop.surplus()) == ([("cancelled", 0)], 960, 0)
+    assert [hold.refunded_minor for hold in status(shop, order).holds] == [400, 0]
+    with pytest.raises(CommandFailed, match="already cancelled"):
+        cancel(shop, refund_id)
+
+    # The part that was paid fails too.
+    shop.settle(line("refund_reversal", order, 400))
+    cancel(shop, refund_id)
+    assert (of(shop), payable(shop), shop.surplus()) == ({"available": 5_400}, 1_000, 0)
+
+
+def test_a_cancelled_refund_that_the_provider_pays_after_all_is_borne_once(shop):
+    order = paid(shop)
+    cancel(shop, request(shop, order, 3_000))
+    shop.settle(line("refund", order, -3_000))
+    assert of(shop) == {"held": 7_000}
+
+
+def test_a_refund_of_an_unpaid_order_can_be_cancelled_before_the_order_is(shop):
+    order = shop.order()
+    cancel(shop, request(shop, order, 3_000))
+    assert of(shop) == {"held": 10_000}
+    send(shop, "order.cancelled", order_id=order["order_id"])
+    assert of(shop) == {}
+
+
+def test_a_refund_that_is_reported_or_goes_by_bank_transfer_cannot_be_cancelled(shop):
+    order, by_transfer = paid(shop), order_data(splits={"s-1": 100}, currency=shop.currency)
+    shop.harness.send_orders(order_paid(shop.id, by_transfer))
+    reported = request(shop, order, 3_000)
+    shop.report(line("refund", order, -1_000))
+    for refund_id, error in (
+        (reported, "has reported a refund"),
+        (request(shop, by_transfer, 100), "only a card refund"),
+        ("unknown", "has no refund"),
+    ):
+        with pytest.raises(CommandFailed, match=error):
+            cancel(shop, refund_id)
+
+
+def test_the_shop_can_pay_the_rest_of_a_partly_settled_refund_itself(shop):
+    order = paid(shop)
+    refund_id = request(shop, order, 5_000)
+    shop.settle(line("refund", order, -3_000))
+    shop.command(SettleRefund(shop=shop.id, refund=refund_id, why="cash"))
+    assert (of(shop), shop.balances()["fees"], payable(shop)) == ({"held": 5_000}, 3_000, 1_000)
+    shop.settle(line("refund_reversal", order, 3_000))
+    assert (of(shop), payable(shop)) == ({"held": 5_000, "refundable": 3_000}, 1_000)
+    shop.settle(line("chargeback", order, -4_000))
+    assert (of(shop), shop.surplus()) == ({"held": 4_000}, 0)
+
+
+@pytest.fixture
+def before_finalize(harness):
+    """Return a function that turns the rule of the previous release on or off."""
+
+    def switch(is_on):
+        harness.execute("UPDATE deployment SET oldest_code = :code", code="0077" if is_on else "9999")
+
+    yield switch
+    switch(False)
+
+
+def overcharges(shop):
+    with shop.harness.engine.connect() as connection:
+        return [(row["twice"], row["remedy"]) for row in find_overcharges(connection, shop.id)]
+
+
+# What the previous release met, what its seller then had, the overcharge, and what is right.
+_PAIRED = {
+    "recorded afterwards": ([("refund", 3_000), ("request", 3_000)], 4_000, 3_000, 7_000),
+    "two lines": ([("request", 5_000), ("refund", 3_000), ("refund", 2_000)], 0, 5_000, 5_000),
+    "taken from the refund": ([("request", 8_000), ("refund", 5_000), ("refund", 3_000)], 0, 2_000, 2_000),
+    "released since": ([("refund", 3_000), ("request", 3_000), ("release", 0)], 4_000, 3_000, 7_000),
+    "never settled": ([("request", 4_000), ("release", 0), ("chargeback", 4_000)], 6_000, 0, 6_000),
+    "beyond the order": ([("request", 500), ("refund", 500), ("chargeback", 10_000)], 9_500, 0, 0),
+}
+
+
+@pytest.mark.parametrize("case", _PAIRED)
+def test_an_order_that_pairing_charged_twice_is_listed_and_corrected_by_operators(
+    shop, before_finalize, case
+):
+    steps, had, twice, right = _PAIRED[case]
+    before_finalize(True)
+    order, correct_one = paid(shop), paid(shop, s_2=10_000)
+    shop.settle(line("chargeback", correct_one, -1_000))
+    for kind, minor in steps:
+        if kind == "request":
+            request(shop, order, minor)
+        elif kind == "release":
+            shop.release(order)
+        else:
+            shop.settle(line(kind, order, -minor))
+    correct = CorrectCardOrder(shop=shop.id, order=order["order_id"], why="not compensated")
+    with pytest.raises(CommandFailed, match="--finalize"):
+        shop.command(correct)
+
+    before_finalize(False)
+    shop.scan()
+    sweep(shop.harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)
+    shop.harness.run()
+    assert (of(shop).get("held", of(shop).get("available", 0)), overcharges(shop)) == (
+        had,
+        [(twice, "correct")],
+    )
+    assert shop.command(correct).data["amount"] == twice
+    shop.release(order)
+    assert (of(shop), overcharges(shop), shop.surplus()) == ({"available": right} if right else {}, [], 0)
+    assert len(emitted(shop, "refund.settled")) == 1
+    assert bool(emitted(shop, "hold.restored") or emitted(shop, "seller.debit_reversed")) == bool(twice)
+    for id_ in (order["order_id"], correct_one["order_id"]):
+        with pytest.raises(CommandFailed, match="needs no correction"):
+            shop.command(CorrectCardOrder(shop=shop.id, order=id_, why="again"))
+
+
+def test_a_shop_that_has_compensated_its_seller_gets_the_overcharge_instead(shop, before_finalize):
+    before_finalize(True)
+    order = paid(shop)
+    shop.settle(line("refund", order, -3_000))
+    refund_id = request(shop, order, 3_000)
+    before_finalize(False)
+    with pytest.raises(CommandFailed, match="provider overcharges"):
+        cancel(shop, refund_id)
+    shop.command(SettleRefund(shop=shop.id, refund=refund_id, why="the shop paid the seller"))
+    assert (of(shop), shop.balances()["fees"], overcharges(shop)) == ({"held": 4_000}, 4_000, [])
+
+
+def test_what_pairing_left_waiting_continues_after_finalize(shop, before_finalize):
+    before_finalize(True)
+    lost, captured, failed = paid(shop), shop.order(splits={"s-2": 10_000}), paid(shop, s_3=10_000)
+    shop.settle(line("chargeback", lost, -10_000), *(line("payment", captured, n) for n in (6_000, 4_001)))
+    shop.settle(line("refund", failed, -3_000), line("other", failed, 3_000), line("fee", gross=1))
+    assert (of(shop), shop.credited(captured)) == ({"held": 10_000}, [0])
+    before_finalize(False)
+    shop.scan()
+    sweep(shop.harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)
+    shop.harness.run()
+    assert (of(shop), shop.credited(captured), overcharges(shop)) == ({}, [10_000], [(3_000, "resolve")])
+
+
+def test_each_process_has_the_rights_for_its_part(harness, database_url, new_shop):
+    shop = new_shop(refund_days=30)
+    shop.deposit(5_000)
+    order = paid(shop, s_1=6_000, s_2=4_000)
+    shop.release(order)
+    with harness.engine.begin() as connection:
+        grant_roles(connection)
+    with database_engine(database_url) as engine:
+        role = ["bank_events"]
+        event.listen(engine, "begin", lambda one: one.exec_driver_sql(f"SET LOCAL ROLE {role_name(role[0])}"))
+        shop.harness = restricted = Harness(engine)
+        handle = restricted.handle
+
+        def as_its_worker(*rows):
+            before, role[0] = (
+                role[0],
+                {"escrow": "escrow", "payout": "payout"}.get(rows[0].queue[:6], role[0]),
+            )
+            handle(*rows)
+            role[0] = before
+
+        restricted.handle = as_its_worker
+        shop.settle(line("payment", order, 500), line("chargeback", order, -11_000))
+        role[0] = "escrow"
+        refund_id = request(shop, order, {"s-2": 4_000})
+        role[0] = "bank_events"
+        shop.settle(line("chargeback_reversal", order, 11_000))
+        shop.settle(line("refund", order, -1_500))
+        role[0] = "approvals"
+        execute(restricted, CancelRefund(shop=shop.id, refund=refund_id, why="never made"))
+        restricted.close()
+    shop.harness = harness
+    assert (of(shop), of(shop, "s-2"), shop.surplus()) == ({"available": 6_000}, {"available": 3_000}, 0)
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "UPDATE refund_parts SET cancelled_minor = 1",
+        "UPDATE payments SET missing_minor = missing_minor + 1 WHERE missing_minor > 0",
+        "UPDATE payments SET card_rest_minor = 1",
+        "UPDATE holds SET taken_back_minor = 0",
+        "UPDATE card_adjustments SET amount_minor = amount_minor + 1",
+        "UPDATE card_adjustments SET refund_key = gen_random_uuid()",
+    ],
+)
+def test_the_audit_finds_a_loss_that_is_not_borne_exactly_once(shop, statement):
+    order = paid(shop)
+    request(shop, order, 3_000)
+    shop.settle(line("chargeback", order, -4_000))
+    [check] = [one for one in audit.CHECKS if one.name == "card_losses_count_once"]
+    query = text(f"SELECT count(*) FROM ({check.statement}) AS c WHERE broken IS NOT FALSE")
+    with shop.harness.engine.connect() as connection:
+        assert connection.scalar(query) == 0
+        connection.execute(text(statement))
+        assert connection.scalar(query) > 0
+
+
+def test_the_audit_passes_after_all_of_this(shop):
+    paid(shop)
+    assert (audit_findings(shop.harness.engine), find_violations(shop.harness.engine)) == ({}, {})

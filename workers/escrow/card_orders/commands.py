@@ -1,0 +1,213 @@
+"""Operator actions that return money to the sellers of a card order."""
+
+from typing import Annotated
+from uuid import UUID
+
+from msgspec import structs
+
+from accounting.actions import fields
+from accounting.actions.command import Command
+from accounting.actions.context import Context
+from accounting.actions.errors import CommandFailed
+from accounting.actions.fields import Argument
+from accounting.actions.policy import Approval, Policy
+from accounting.actions.result import Result
+from accounting.amounts import money
+from accounting.journal.debts import lock_debts
+from accounting.journal.postings import lock_available
+from accounting.journal.unit_of_work import UnitOfWork
+from infra.postgres.deployment import CARD_TOTALS
+from ledger.card_totals import decide_position
+from ledger.ids import derive_id, refund_clawback_id
+from ledger.postings import PostingKind
+from ledger.states import RefundState
+from workers.escrow.card_orders.losses import Losses
+from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
+from workers.escrow.clawbacks.decisions import fee_in
+from workers.escrow.clawbacks.sharing import put_back, return_to_hold
+from workers.escrow.clawbacks.store import ActiveClawback, BookedClawback, Clawback, find_clawback
+from workers.escrow.disputes.store import lock_orders
+from workers.escrow.holds.resume import wake
+from workers.escrow.holds.store import lock_holds_of_payments, mark_backing
+from workers.payment.settlements.handlers import resume_settlements
+from workers.payment.settlements.order_booking import Cause, OrderBooking, emit_refund_failed
+from workers.payment.settlements.order_decisions import CardOrder
+from workers.payment.settlements.store import find_orders, has_open_refund_line
+from workers.payout.refunds import card_store
+from workers.payout.refunds.card_store import CardPart
+from workers.payout.refunds.commands import RefundCommand
+from workers.payout.refunds.store import LockedRefund, lock_with_payment
+
+
+def _lock_losses(work: UnitOfWork, payment_id: UUID) -> Losses:
+    """Lock a locked order's holds and the balances of the released ones."""
+    lock_holds_of_payments(work.connection, [payment_id])
+    losses = Losses(work, [payment_id])
+    keys = [hold.key for hold in losses.released]
+    lock_debts(work.connection, keys)
+    lock_available(work.connection, keys)
+    return losses
+
+
+class CancelRefund(RefundCommand):
+    """
+    Return the open amount of a card refund that the provider never paid to its sellers. Needs two operators.
+
+    Check at the provider first. If it deducts the amount after all, the sellers bear it as a chargeback.
+    """
+
+    policy = Policy("refund cancel", Approval.TWO, "cancelling a refund")
+
+    def execute(self, context: Context) -> Result:
+        work = context.work
+        context.require_finalized(CARD_TOTALS, "cannot read a cancelled card refund")
+        context.require_shop(self.shop)
+        refund, order = self._lock(work)
+        losses = _lock_losses(work, order.payment_id)
+        holds = losses.allocation.holds
+        if refund.funded_at is None and (order.was_reversed or losses.released):
+            raise CommandFailed("its order is not funded, so there is no money to return to the sellers")
+        of_order = card_store.find_parts(work.connection, [order.payment_id])[order.payment_id]
+        parts = [part for part in of_order if part.refund_key == refund.refund_key]
+        returned = {part.seller_id: part.open_minor for part in parts if part.open_minor}
+        were_ended = [hold_id for hold_id, hold in holds.items() if hold.state == "refunded"]
+        booking, cause_id = OrderBooking(work), refund.refund_key
+        for part in (part for part in parts if part.open_minor):
+            cause_id = _return_part(work, losses, booking, order, part)
+            part.cancelled_minor, part.open_minor = part.cancelled_minor + part.open_minor, 0
+        card_store.write_ended(work.connection, parts)
+        card_store.write_open(work.connection, parts, now=work.now)
+        booking.finish()
+        losses.save(were_ended)
+        wake(work, [order.payment_id])
+        emit_refund_failed(work, order, parts[0], cause_id, RefundState.CANCELLED.value)
+        details = {"order": order.order_id, "amount": refund.amount_minor, "currency": refund.currency}
+        named = {"refund_key": refund.refund_key, self.origin: self.refund_id, "parts": returned}
+        context.record("refund_cancelled", f"{self.shop}/{order.order_id}", details | named)
+        return Result(
+            details | {"state": RefundState.CANCELLED},
+            f"{money(refund.amount_minor, refund.currency)} is returned to the sellers of {order.order_id}",
+        )
+
+    def _lock(self, work: UnitOfWork) -> tuple[LockedRefund, CardOrder]:
+        refund = lock_with_payment(work.connection, self.shop, self.origin, self.refund_id)
+        if refund is None:
+            raise CommandFailed(f"shop {self.shop} has no refund of {self.origin} {self.refund_id}")
+        if not refund.is_card:
+            raise CommandFailed("only a card refund can be cancelled; Holdfast sends this one to the bank")
+        if refund.state not in {RefundState.WAITING, RefundState.READY}:
+            raise CommandFailed(f"the refund is already {refund.state}")
+        order = find_orders(work.connection, [refund.payment_id])[refund.payment_id]
+        if not order.follows_totals:
+            raise CommandFailed(
+                f"the previous release booked a deduction of order {order.order_id} beside this refund: see"
+                " `holdfast provider overcharges`"
+            )
+        if has_open_refund_line(work.connection, refund.payment_id):
+            raise CommandFailed(
+                "the provider has reported a refund of this order that is not booked yet: see"
+                " `holdfast provider settlements` and `holdfast provider lines`"
+            )
+        return refund, order
+
+
+def _return_part(
+    work: UnitOfWork, losses: Losses, booking: OrderBooking, order: CardOrder, part: CardPart
+) -> UUID:
+    """Return a part's open amount to where it came from; return the cause of that posting."""
+    claim_id = refund_clawback_id(part.refund_key, part.hold_id, part.cancelled_minor)
+    claim = find_clawback(work.connection, claim_id)
+    if claim is None:
+        return return_to_hold(losses.allocation, losses.allocation.holds[part.hold_id], part.open_minor)
+    _reduce_clawback(work, losses, claim, part)
+    return booking.adjust(order, PostingKind.CARD_REFUND_CANCELLED, claim_id, part.open_minor, part)
+
+
+def _reduce_clawback(work: UnitOfWork, losses: Losses, claim: BookedClawback, part: CardPart) -> None:
+    """Reverse the clawback of a refund after the release, and book another for what is not cancelled."""
+    hold = losses.allocation.holds[part.hold_id]
+    whole = ActiveClawback(
+        claim.claim_id, claim.hold_id, claim.key, claim.amount_minor, claim.fee_minor, claim.order_id
+    )
+    return_clawbacks(work, [whole])
+    work.book_postings()
+    stays_minor = claim.amount_minor + claim.fee_minor - part.open_minor
+    if not stays_minor:
+        return
+    fee = fee_in(
+        stays_minor,
+        left_minor=max(0, hold.unclaimed_minor + claim.amount_minor),
+        fee_left_minor=hold.fee_to_return_minor + claim.fee_minor,
+        fee_bps=hold.fee_bps,
+    )
+    rest = Clawback(
+        claim_id=refund_clawback_id(part.refund_key, part.hold_id, part.cancelled_minor + part.open_minor),
+        shop_id=claim.shop_id,
+        seller_id=claim.seller_id,
+        currency=claim.currency,
+        amount_minor=stays_minor - fee,
+        cause="refund",
+        reason=f"the paid part of refund {part.refund_id} after the release",
+        hold_id=claim.hold_id,
+        order_id=claim.order_id,
+        fee_minor=fee,
+    )
+    make_clawbacks(work, [rest])
+
+
+class CorrectCardOrder(Command):
+    """
+    Book an order that `provider overcharges` lists by its totals. Needs two operators.
+
+    Its sellers get back what they bore twice. If the shop has compensated them already, run `refund settle`
+    instead, which gives that money to the shop.
+    """
+
+    policy = Policy("provider correct", Approval.TWO, "correcting a card order")
+
+    shop: fields.ShopArgument
+    order: Annotated[fields.Order, Argument("ORDER", "The order's id.")]
+    why: fields.RequiredWhyOption
+
+    def execute(self, context: Context) -> Result:
+        work = context.work
+        context.require_finalized(CARD_TOTALS, "would charge the order again")
+        context.require_shop(self.shop)
+        locked = lock_orders(work.connection, [(self.shop, self.order)], exclusive=True).values()
+        order = next(iter(find_orders(work.connection, [one.payment_id for one in locked]).values()), None)
+        if order is None:
+            raise CommandFailed(f"shop {self.shop} has no card order {self.order}")
+        if order.follows_totals or not order.totals.is_paid:
+            raise CommandFailed(
+                f"order {self.order} needs no correction: see `holdfast provider overcharges`"
+            )
+        losses = _lock_losses(work, order.payment_id)
+        _restore_refunds(work, losses, order)
+        booking = OrderBooking(work)
+        cause = Cause(derive_id("corrected", order.payment_id), "correction", work.now)
+        booking.rebook(order, order.totals, cause, is_offset=True)
+        booking.finish()
+        mark_backing(work.connection, [order.payment_id])
+        losses.allocate([structs.replace(order, position=decide_position(order.totals))])
+        resume_settlements(work, with_lines=True)
+        details = {"order": self.order, "amount": order.overcharged_minor, "currency": order.currency}
+        context.record("card_order_corrected", f"{self.shop}/{self.order}", details)
+        returned = money(order.overcharged_minor, order.currency)
+        return Result(details, f"order {self.order} is corrected; its sellers get {returned} back")
+
+
+def _restore_refunds(work: UnitOfWork, losses: Losses, order: CardOrder) -> None:
+    """Reopen the amounts that pairing took from the order's refunds, so that the totals can settle them."""
+    taken = [part for part in losses.allocation.standing if part.refund_key is not None]
+    if not taken:
+        return
+    keys = {part.refund_key for part in taken}
+    of_order = card_store.find_parts(work.connection, [order.payment_id])[order.payment_id]
+    parts = {(part.refund_key, part.hold_id): part for part in of_order if part.refund_key in keys}
+    put_back(losses.allocation, taken)
+    for one in taken:
+        parts[one.refund_key or one.part_id, one.hold_id].open_minor += one.amount_minor
+    card_store.write_ended(work.connection, list(parts.values()))
+    card_store.write_open(work.connection, list(parts.values()), now=work.now)
+    # The allocation's own copy of these refunds is for bank transfers, and is not saved.
+    losses.reload()

@@ -1,0 +1,145 @@
+"""
+A refund that takes over a card order's chargeback, because the provider reported the same money first.
+
+The named sellers get their share of the chargeback back, the refund is booked like any other, and what is
+left of the chargeback is divided again. All of it happens in the refund's transaction.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from uuid import UUID
+
+from msgspec import structs
+
+from accounting.journal.debts import lock_debts
+from accounting.journal.postings import lock_available
+from accounting.journal.unit_of_work import UnitOfWork
+from ledger.card_totals import decide_position
+from ledger.ids import SellerId, derive_id
+from ledger.money import fee_minor
+from ledger.states import HoldState
+from workers.escrow.card_orders.losses import Losses, divide
+from workers.escrow.clawbacks.decisions import fee_in
+from workers.escrow.clawbacks.part_store import AdjustableHold
+from workers.escrow.disputes import store
+from workers.escrow.disputes.decisions import ProtectedHold, RefundOf, ReleasedShare
+from workers.escrow.disputes.working_set import WorkingSet
+from workers.escrow.holds.store import mark_backing, write_refunded
+from workers.payment.settlements.order_booking import Cause, OrderBooking
+from workers.payment.settlements.order_decisions import CardOrder
+from workers.payment.settlements.store import find_orders
+
+
+def find_takeover(work: UnitOfWork, working_set: WorkingSet, order: store.Order) -> "Takeover | None":
+    """Return how a refund of this locked order would take over its chargeback; None if there is none."""
+    if not order.is_reduced_card:
+        return None
+    card = find_orders(work.connection, [order.payment_id])[order.payment_id]
+    if not (card.follows_totals and card.chargeback_minor):
+        return None
+    return Takeover(work, working_set, order, card)
+
+
+def holds_to_refund(work: UnitOfWork, working_set: WorkingSet, order: store.Order) -> list[ProtectedHold]:
+    """Return an order's holds as a refund finds them: without a chargeback that it would take over."""
+    takeover = find_takeover(work, working_set, order)
+    return takeover.holds if takeover else working_set.holds_of(order)
+
+
+class Takeover:
+    """A card order with a chargeback, while one refund of it is decided or booked; minor units."""
+
+    def __init__(
+        self, work: UnitOfWork, working_set: WorkingSet, order: store.Order, card: CardOrder
+    ) -> None:
+        self._work, self._working_set, self._order, self._card = work, working_set, order, card
+        self._write_holds()
+        self._losses = Losses(work, [order.payment_id])
+
+    @property
+    def holds(self) -> list[ProtectedHold]:
+        """The order's holds without the chargeback."""
+        return [_without_chargeback(hold) for hold in self._working_set.holds_of(self._order)]
+
+    def released_share(self, hold_id: UUID) -> ReleasedShare:
+        """Return what is refundable of a released hold without the chargeback."""
+        hold = self._losses.allocation.holds[hold_id]
+        seller_minor, fee = self._returned(hold)
+        return ReleasedShare(
+            max(0, hold.unclaimed_minor + seller_minor), hold.fee_to_return_minor + fee, hold.fee_bps
+        )
+
+    @property
+    def returned_fees_minor(self) -> int:
+        """The fees that the chargeback has cost the shop, and that the refund can therefore use."""
+        return sum(self._returned(hold)[1] for hold in self._losses.released)
+
+    def find_spendable(self, parts: Sequence[RefundOf]) -> dict[SellerId, int]:
+        """Return how much the refund may take from each released seller without creating a debt."""
+        holds, asked = self._losses.allocation.holds, {part.hold.hold_id: part for part in parts}
+        rooms = [
+            self._losses.room_minor(hold) - (asked[id_].amount_minor if id_ in asked else 0)
+            for id_, hold in holds.items()
+        ]
+        left_minor = max(0, self._card.chargeback_minor - sum(part.amount_minor for part in parts))
+        shares = dict(zip(holds, divide(left_minor, rooms), strict=True))
+        debts = lock_debts(self._work.connection, [hold.key for hold in self._losses.released])
+        spendable = {}
+        for part in (part for part in parts if part.is_late):
+            hold, share = holds[part.hold.hold_id], self.released_share(part.hold.hold_id)
+            returned_minor, retaken_minor = self._returned(hold)[0], shares[hold.hold_id]
+            retaken_minor -= fee_in(
+                retaken_minor,
+                left_minor=share.seller_minor - part.seller_minor,
+                fee_left_minor=share.fee_minor - part.fee_minor,
+                fee_bps=share.fee_bps,
+            )
+            # Returned money pays the seller's debt first.
+            kept_minor = max(retaken_minor, min(returned_minor, debts[hold.key]))
+            spendable[hold.key.seller_id] = (
+                self._working_set.available[hold.key] + returned_minor - kept_minor
+            )
+        return spendable
+
+    def begin(self, parts: Sequence[RefundOf]) -> None:
+        """Give the sellers that the refund names their share of the chargeback back."""
+        self._losses.lift({part.hold.hold_id for part in parts})
+
+    def finish(self, refund_key: UUID, amount_minor: int) -> None:
+        """Settle the refund that was booked since `begin`, and divide what is left of the chargeback."""
+        work, card, working_set = self._work, self._card, self._working_set
+        self._write_holds()
+        totals = structs.replace(card.totals, declared_minor=card.totals.declared_minor + amount_minor)
+        booking = OrderBooking(work)
+        booking.rebook(
+            card, totals, Cause(derive_id("takeover", refund_key), "refund", work.now), is_offset=True
+        )
+        booking.finish()
+        mark_backing(work.connection, [card.payment_id])
+        self._losses.reload()
+        self._losses.allocate([structs.replace(card, totals=totals, position=decide_position(totals))])
+        # Later events of the round read these.
+        working_set.holds |= store.lock_holds_of(work.connection, [card.payment_id])
+        working_set.orders[card.shop_id, card.order_id] = replace(self._order, funded=True)
+        if keys := [hold.key for hold in self._losses.released]:
+            working_set.available |= lock_available(work.connection, keys)
+            working_set.payable_fees[card.shop_id, card.currency] += self._losses.fee_gain_minor
+
+    def _write_holds(self) -> None:
+        changed = self._working_set.changed
+        ids = [hold_id for hold_id in self._working_set.holds[self._order.payment_id] if hold_id in changed]
+        write_refunded(self._work.connection, [changed.pop(hold_id) for hold_id in ids])
+
+    def _returned(self, hold: AdjustableHold) -> tuple[int, int]:
+        """Return what the seller and the shop get back if a released hold's share is lifted."""
+        fee = fee_minor(hold.left_minor + hold.taken_back_minor, hold.fee_bps) - hold.fee_minor
+        fee += sum(claim.fee_minor for claim in self._losses.clawbacks[hold.hold_id])
+        return self._losses.borne_minor(hold) - fee, fee
+
+
+def _without_chargeback(hold: ProtectedHold) -> ProtectedHold:
+    state = hold.state
+    if hold.is_charged_back:
+        state = HoldState.FROZEN if hold.disputes else HoldState.HELD
+    refunded_minor = hold.refunded_minor - hold.taken_back_minor
+    return replace(hold, state=state, refunded_minor=refunded_minor, taken_back_minor=0)

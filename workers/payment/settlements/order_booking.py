@@ -1,0 +1,288 @@
+"""
+Book a card order's new position: its funding, its refunds' settlement, and its surplus or excess.
+
+The caller has locked the orders. Dividing a chargeback among sellers is left to `workers.escrow.card_orders`.
+"""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+from uuid import UUID
+
+from accounting.journal.unit_of_work import UnitOfWork
+from infra.rabbitmq.topology import ESCROW_RELEASE
+from ledger.accounts import NO_SELLER
+from ledger.card_totals import Totals, decide_position
+from ledger.ids import SellerId, attempt_suffix, derive_id, refund_part_id
+from ledger.postings import Posting, PostingKind
+from ledger.states import RefundState
+from schemas.outgoing import OrderFunded, OrderUnfunded, RefundFailed, RefundSettled
+from schemas.provider_settled import LineKind
+from workers.escrow.holds.resume import wake
+from workers.messages import SettleClaims
+from workers.payment.orders.store import CardFunding, CardPosition, write_card_funding, write_card_positions
+from workers.payment.settlements import store
+from workers.payment.settlements.order_decisions import CardOrder, OrderChange
+from workers.payment.statement_entries.store import find_emitted
+from workers.payout.refunds import card_store
+from workers.payout.refunds import store as refund_store
+from workers.payout.refunds.card_store import CardPart
+from workers.payout.refunds.decisions import take_in_order
+
+_K = PostingKind
+# The `reason` of `refund.failed` when the provider returns money that had settled a refund.
+REVERSED_BY_PROVIDER: Final = "reversed_by_provider"
+
+
+@dataclass(frozen=True, slots=True)
+class Cause:
+    """Why an order's position changes. All ids of the change derive from `cause_id`."""
+
+    cause_id: UUID
+    # For `order.funded` and `order.unfunded`.
+    reason: str
+    booked_at: datetime
+    # The bank entry of the settlement that has the order's payment.
+    entry_id: UUID | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class _Settling:
+    """A change to how much of an order's refunds is settled, of which `offset_minor` was a chargeback."""
+
+    order: CardOrder
+    cause_id: UUID
+    minor: int
+    offset_minor: int
+    is_paid: bool
+
+
+class OrderBooking:
+    """The changes of one transaction to card orders, at most one for each order."""
+
+    def __init__(self, work: UnitOfWork) -> None:
+        self._work = work
+        self._movements: list[dict[str, object]] = []
+        self._adjustments: list[dict[str, object]] = []
+        self._positions: list[CardPosition] = []
+        self._settling: list[_Settling] = []
+        self._reversed: set[UUID] = set()
+        # Of orders that are booked by pairing.
+        self._funding: list[CardFunding] = []
+        self._paired: dict[UUID, CardOrder] = {}
+
+    def apply(self, change: OrderChange) -> None:
+        """Book an order's settlement lines."""
+        if change.totals is None:
+            self._pair(change)
+            return
+        order, lines = change.order, [effect.line for effect in change.effects]
+        before = order.position.credited_minor if order.totals.is_paid else order.totals.amount_minor
+        is_loss = decide_position(change.totals).credited_minor < before
+        named = next((line for line in lines[::-1] if (line.gross_minor < 0) == is_loss), lines[0])
+        entry_id = next((line.entry_id for line in lines if line.kind is LineKind.PAYMENT), None)
+        self.rebook(order, change.totals, Cause(named.cause_id, named.kind, named.booked_at, entry_id))
+
+    def rebook(self, order: CardOrder, totals: Totals, cause: Cause, *, is_offset: bool = False) -> None:
+        """
+        Book the difference between an order's position and the one that follows from `totals`.
+
+        With `is_offset` the provider has reported nothing new, and refunds take the place of a chargeback.
+        """
+        before, after = order.position, decide_position(totals)
+        settled_minor = after.settled_minor - before.settled_minor
+        credited_minor = before.credited_minor
+        if totals.is_paid and not order.totals.is_paid:
+            credited_minor = totals.amount_minor
+            paid = Cause(derive_id("paid", cause.cause_id), LineKind.PAYMENT, cause.booked_at)
+            self._move(order, paid, credited_minor, credited_minor)
+        offset_minor = min(settled_minor, after.credited_minor - credited_minor) if is_offset else 0
+        if moved_minor := after.credited_minor - credited_minor - offset_minor:
+            self._move(order, cause, moved_minor, after.credited_minor)
+        if settled_minor:
+            self._settling.append(
+                _Settling(order, cause.cause_id, settled_minor, offset_minor, totals.is_paid)
+            )
+        for minor, rises, falls in (
+            (after.surplus_minor - before.surplus_minor, _K.CARD_SURPLUS_RECEIVED, _K.CARD_SURPLUS_RETURNED),
+            (after.excess_minor - before.excess_minor, _K.CARD_EXCESS_BORNE, _K.CARD_EXCESS_RETURNED),
+        ):
+            if minor:
+                self.adjust(order, rises if minor > 0 else falls, cause.cause_id, abs(minor))
+        if order.totals.is_paid and not totals.is_paid:
+            self._reversed.add(order.payment_id)
+        self._positions.append(
+            CardPosition(
+                order.payment_id, totals.is_paid, after.credited_minor, after.rest_minor, cause.entry_id
+            )
+        )
+
+    def unfund(self, order: CardOrder, cause: Cause) -> None:
+        """Book an order whose lines are all open again; under pairing, those that settled refunds stay."""
+        if order.follows_totals:
+            totals = order.totals
+            empty = Totals(totals.amount_minor, 0, totals.declared_minor, 0, totals.reimbursed_minor)
+            self.rebook(order, empty, cause)
+        elif order.position.credited_minor:
+            self._move(order, cause, -order.position.credited_minor, 0)
+            self._funding.append(CardFunding(order.payment_id, 0))
+
+    def adjust(
+        self, order: CardOrder, kind: PostingKind, parent_id: UUID, minor: int, part: CardPart | None = None
+    ) -> UUID:
+        """Post an amount for an order, or for one part of its refunds; return the posting's cause."""
+        adjustment_id = derive_id(f"{kind}:{part.refund_key}:{part.hold_id}" if part else kind, parent_id)
+        self._post(order, kind, adjustment_id, minor, part.seller_id if part else NO_SELLER)
+        self._adjustments.append(
+            {"adjustment_id": adjustment_id, "payment_id": order.payment_id, "kind": kind.value}
+            | {"refund_key": part and part.refund_key, "amount_minor": minor, "booked_at": self._work.now}
+        )
+        return adjustment_id
+
+    def finish(self) -> None:
+        """Write the changes, and resume the releases and clawbacks that depend on them."""
+        work, connection = self._work, self._work.connection
+        self._settle_refunds()
+        self._settle_paired_refunds()
+        store.insert_movements(connection, self._movements)
+        store.insert_adjustments(connection, self._adjustments)
+        if self._funding:
+            write_card_funding(connection, self._funding, now=work.now)
+        if self._positions:
+            write_card_positions(connection, self._positions, now=work.now)
+        changed: list[CardFunding | CardPosition] = [*self._funding, *self._positions]
+        released_unfunded = wake(work, [one.payment_id for one in changed if one.credited_minor])
+        unsettled = sorted(released_unfunded | self._reversed)
+        work.command_for_each(ESCROW_RELEASE, unsettled, lambda ids: SettleClaims(payment_ids=ids))
+
+    def _move(self, order: CardOrder, cause: Cause, minor: int, credited_minor: int) -> None:
+        """Raise or lower an order's credited amount to `credited_minor`, and notify the shop."""
+        work, cause_id, amount_minor = self._work, cause.cause_id, order.totals.amount_minor
+        self._post(order, _K.CARD_FUNDED if minor > 0 else _K.CARD_UNFUNDED, cause_id, abs(minor))
+        self._movements.append(
+            {"movement_id": cause_id, "payment_id": order.payment_id, "amount_minor": minor}
+            | {"reason": str(cause.reason), "moved_at": work.now}
+        )
+        if minor < 0 or order.was_reversed:
+            self._reversed.add(order.payment_id)
+        if minor > 0:
+            funded = OrderFunded(
+                order_id=order.order_id,
+                amount=amount_minor,
+                credited=credited_minor if credited_minor < amount_minor else None,
+                currency=order.currency,
+                booked_at=cause.booked_at,
+            )
+            work.emit(derive_id("order_funded", cause_id), order.shop_id, funded)
+            return
+        unfunded = OrderUnfunded(
+            order_id=order.order_id,
+            amount=-minor,
+            remaining=credited_minor,
+            currency=order.currency,
+            booked_at=cause.booked_at,
+            reason=str(cause.reason),
+        )
+        work.emit(derive_id("order_unfunded", cause_id), order.shop_id, unfunded)
+
+    def _settle_refunds(self) -> None:
+        if not self._settling:
+            return
+        work = self._work
+        parts_of = card_store.find_parts(work.connection, [one.order.payment_id for one in self._settling])
+        changed: list[CardPart] = []
+        ended: list[tuple[CardOrder, CardPart, UUID]] = []
+        for one in self._settling:
+            of_refund: dict[UUID, list[CardPart]] = defaultdict(list)
+            for part in parts_of[one.order.payment_id]:
+                of_refund[part.refund_key].append(part)
+            for refund_key, cause_id in self._move_parts(one, parts_of[one.order.payment_id]).items():
+                parts = of_refund[refund_key]
+                changed += parts
+                if one.minor > 0 and not any(part.open_minor for part in parts):
+                    ended.append((one.order, parts[0], cause_id))
+                # If the order lost its funding instead, the buyer still has the refund.
+                elif one.minor < 0 and one.is_paid:
+                    emit_refund_failed(work, one.order, parts[0], cause_id, REVERSED_BY_PROVIDER)
+        card_store.write_open(work.connection, changed, now=work.now)
+        emitted = find_emitted(work.connection, [_settled_id(part) for _, part, _ in ended])
+        for order, part, cause_id in ended:
+            is_first = _settled_id(part) not in emitted
+            event_id = _settled_id(part) if is_first else derive_id("refund_settled", cause_id)
+            _emit_refund_settled(work, order, part, event_id)
+
+    def _move_parts(self, one: _Settling, parts: Sequence[CardPart]) -> dict[UUID, UUID]:
+        """Settle the oldest parts, or reopen the newest; return a cause for each refund that has changed."""
+        moves = [
+            (_K.CARD_REFUND_OFFSET, one.offset_minor),
+            (_K.CARD_REFUND_SETTLED, one.minor - one.offset_minor),
+        ]
+        if one.minor < 0:
+            moves, parts = [(_K.CARD_REFUND_REOPENED, -one.minor)], parts[::-1]
+        causes: dict[UUID, UUID] = {}
+        for kind, minor in moves:
+            shares = take_in_order(minor, [p.open_minor if one.minor > 0 else p.settled_minor for p in parts])
+            if sum(shares) != minor:
+                raise RuntimeError(f"the refunds of order {one.order.order_id} do not match its totals")
+            for part, share in zip(parts, shares, strict=True):
+                if share:
+                    part.open_minor -= share if one.minor > 0 else -share
+                    causes[part.refund_key] = self.adjust(one.order, kind, one.cause_id, share, part)
+        return causes
+
+    def _pair(self, change: OrderChange) -> None:
+        order, entry_id = change.order, None
+        for effect in change.effects:
+            line = effect.line
+            if effect.refund_keys:
+                line.settles_refund = True
+                self._paired |= dict.fromkeys(effect.refund_keys, order)
+                continue
+            cause = Cause(line.cause_id, line.kind, line.booked_at)
+            self._move(order, cause, line.gross_minor, effect.credited_minor)
+            if line.kind is LineKind.PAYMENT:
+                entry_id = line.entry_id
+        if not all(effect.refund_keys for effect in change.effects):
+            credited_minor = change.effects[-1].credited_minor
+            is_restored = change.funds and order.was_reversed
+            self._funding.append(CardFunding(order.payment_id, credited_minor, entry_id, is_restored))
+
+    def _settle_paired_refunds(self) -> None:
+        if not self._paired:
+            return
+        work = self._work
+        parts_of = card_store.find_parts(work.connection, {one.payment_id for one in self._paired.values()})
+        for key, order in self._paired.items():
+            parts = [part for part in parts_of[order.payment_id] if part.refund_key == key]
+            for part in parts:
+                if part.open_minor:
+                    cause_id = refund_part_id(key, part.hold_id, part.attempt)
+                    self._post(order, _K.CARD_REFUND_SETTLED, cause_id, part.open_minor, part.seller_id)
+            refund_store.mark_ended(work.connection, key, RefundState.SETTLED, reason=None, now=work.now)
+            _emit_refund_settled(work, order, parts[0], _settled_id(parts[0]))
+
+    def _post(
+        self, order: CardOrder, kind: PostingKind, cause_id: UUID, minor: int, seller_id: SellerId = NO_SELLER
+    ) -> None:
+        self._work.post([Posting(kind, cause_id, order.shop_id, seller_id, order.currency, minor)])
+
+
+def _settled_id(part: CardPart) -> UUID:
+    return derive_id(f"refund.settled:settled{attempt_suffix(part.attempt)}", part.refund_key)
+
+
+def _emit_refund_settled(work: UnitOfWork, order: CardOrder, part: CardPart, event_id: UUID) -> None:
+    settled = RefundSettled(refund_id=part.refund_id, order_id=order.order_id, event_id=part.event_id)
+    work.emit(event_id, order.shop_id, settled)
+
+
+def emit_refund_failed(
+    work: UnitOfWork, order: CardOrder, part: CardPart, cause_id: UUID, reason: str
+) -> None:
+    """Notify the shop that the buyer does not have all of the refund that `part` belongs to."""
+    failed = RefundFailed(
+        refund_id=part.refund_id, order_id=order.order_id, event_id=part.event_id, reason=reason
+    )
+    work.emit(derive_id("refund_failed", cause_id), order.shop_id, failed)

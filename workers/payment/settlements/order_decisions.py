@@ -1,0 +1,260 @@
+"""
+Pure rules for which of a card order's open settlement lines can be applied, and what they change together.
+
+The amounts follow from `ledger.card_totals`. Release 0.3.1 paired each line with a request instead. That rule
+is kept until `migrate --finalize`, and for orders that it booked differently until operators correct them.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Final
+from uuid import UUID
+
+from msgspec import Struct, structs
+
+from ledger.card_totals import Position, Totals, decide_position
+from ledger.ids import OrderId, ShopId
+from schemas.provider_settled import SIGN_OF_KIND, LineKind
+
+if TYPE_CHECKING:
+    from workers.payment.settlements.decisions import Line
+
+_K = LineKind
+_PAYS: Final = (_K.PAYMENT, _K.CAPTURE_REVERSAL)
+_REVERSES: Final = {
+    _K.CAPTURE_REVERSAL: _K.PAYMENT,
+    _K.CHARGEBACK_REVERSAL: _K.CHARGEBACK,
+    _K.REFUND_REVERSAL: _K.REFUND,
+}
+_REVERSED_BY: Final = {kind: reversal for reversal, kind in _REVERSES.items()}
+_TRIED: Final = {kind: at for at, kind in enumerate(SIGN_OF_KIND)}
+
+
+class CardOrder(Struct, frozen=True, gc=False):
+    """An order that is paid through a provider; minor units."""
+
+    payment_id: UUID
+    shop_id: ShopId
+    order_id: OrderId
+    currency: str
+    # Of the lines that are applied, and what is booked for them.
+    totals: Totals
+    position: Position
+    # False while the order is booked by pairing.
+    follows_totals: bool
+    was_reversed: bool
+    # Released without funding and not clawed back: the shop's risk, which funding the order ends.
+    exposed_minor: int
+    # The refunds that wait for their line, oldest first, each with its open amount.
+    refunds: tuple[tuple[UUID, int], ...]
+    # The part of a chargeback that pairing took from open refunds.
+    taken_from_refunds_minor: int
+    # The id, kind and gross amount of each line that was applied to it.
+    applied: tuple[tuple[str, str, int], ...]
+
+    @property
+    def chargeback_minor(self) -> int:
+        return _chargeback_minor(self.totals, self.position)
+
+    @property
+    def overcharged_minor(self) -> int:
+        """What pairing has cost the sellers beyond what the totals would."""
+        totals = self.totals
+        undeclared_minor = totals.amount_minor - totals.declared_minor - totals.reimbursed_minor
+        borne_minor = min(self.chargeback_minor - self.taken_from_refunds_minor, undeclared_minor)
+        return max(0, borne_minor - _chargeback_minor(totals, decide_position(totals)))
+
+
+def _chargeback_minor(totals: Totals, position: Position) -> int:
+    return totals.amount_minor - position.credited_minor if totals.is_paid else 0
+
+
+def add_lines(totals: Totals, lines: Iterable[tuple[str, int]]) -> Totals:
+    """Return the totals with these further lines, each given as its kind and gross amount."""
+    paid_minor, deducted_minor = totals.paid_minor, totals.deducted_minor
+    for kind, gross_minor in lines:
+        if kind in _PAYS:
+            paid_minor += gross_minor
+        else:
+            deducted_minor -= gross_minor
+    return structs.replace(totals, paid_minor=paid_minor, deducted_minor=deducted_minor)
+
+
+class Effect(Struct, frozen=True, gc=False):
+    """A line that is applied. Under pairing it settles refunds, or sets the order's credited amount."""
+
+    line: "Line"
+    credited_minor: int = 0
+    refund_keys: tuple[UUID, ...] = ()
+
+
+class OrderChange(Struct, frozen=True, gc=False):
+    """An order's unbooked settlement lines, applied together so that funding never skips a chargeback."""
+
+    order: CardOrder
+    effects: tuple[Effect, ...]
+    # With these lines; None under pairing.
+    totals: Totals | None
+    # It takes money out of `clearing` or from the platform balance, so it must be covered.
+    funds: bool
+    # What it costs the shop: the open fees of its positive lines, and deductions beyond the order's amount.
+    fee_minor: int
+    # What it takes out of `clearing`.
+    net_minor: int
+
+    def find_unrequested_refunds(self) -> list["Line"]:
+        """Return its refund lines if they are charged to sellers for lack of a request."""
+        lines = [one.line for one in self.effects if one.line.kind is _K.REFUND and not one.refund_keys]
+        if lines and self.totals is not None:
+            chargeback_minor = _chargeback_minor(self.totals, decide_position(self.totals))
+            return lines if chargeback_minor > self.order.chargeback_minor else []
+        return lines
+
+
+def change_order(order: CardOrder, lines: Sequence["Line"]) -> tuple[OrderChange, list[tuple["Line", str]]]:
+    """Return the combined change of an order's open lines, and those left for review with the reason."""
+    ordered = sorted(lines, key=lambda line: _TRIED[line.kind])
+    totals, excess_minor = None, 0
+    if order.follows_totals:
+        fitting, left = _choose_lines(order, ordered)
+        effects = [Effect(line) for line in fitting]
+        totals = _with(order.totals, fitting)
+        excess_minor = decide_position(totals).excess_minor - order.position.excess_minor
+    else:
+        effects, unpaired = _pair_lines(order, ordered)
+        left = [(line, _why_unpaired(order)) for line in unpaired]
+    funding = [effect.line for effect in effects if effect.line.gross_minor > 0]
+    fee_minor = sum(line.open_fee_minor for line in funding)
+    net_minor = sum(effect.line.gross_minor for effect in effects) - fee_minor
+    funds = bool(funding) or excess_minor > 0
+    return OrderChange(order, tuple(effects), totals, funds, fee_minor + excess_minor, net_minor), left
+
+
+def _with(totals: Totals, lines: Iterable["Line"]) -> Totals:
+    return add_lines(totals, ((line.kind, line.gross_minor) for line in lines))
+
+
+class _Entered:
+    """The lines that have entered an order's totals; sums are positive minor units, by kind."""
+
+    def __init__(self, order: CardOrder) -> None:
+        self.totals = order.totals
+        self.sums = Counter[str]()
+        self._known: set[tuple[str, str, int]] = set()
+        self._repeated = Counter[str]()
+        for key in order.applied:
+            self._count(key)
+
+    def enter(self, line: "Line") -> str | None:
+        """Add a line to the totals, or return why it cannot enter them."""
+        kind, minor = line.kind, abs(line.gross_minor)
+        key, after = (line.line_id, kind, line.gross_minor), _with(self.totals, [line])
+        reverses = _REVERSES.get(kind)
+        # A provider may use an id again for what it has reversed.
+        may_repeat_minor = self._repeated[reverses] if reverses else self.sums[_REVERSED_BY[kind]]
+        if key in self._known and self._repeated[kind] + minor > may_repeat_minor:
+            return "a line with the same id and amount is already applied to the order"
+        if reverses and self.sums[kind] + minor > self.sums[reverses]:
+            return f"it reverses more than the order's {reverses} lines add up to"
+        if kind is _K.REFUND and _may_repeat_reimbursement(after, minor):
+            return "the shop has paid a refund of at least this amount another way"
+        self._count(key)
+        self.totals = after
+        return None
+
+    def _count(self, key: tuple[str, str, int]) -> None:
+        _, kind, gross_minor = key
+        self.sums[kind] += abs(gross_minor)
+        if key in self._known:
+            self._repeated[kind] += abs(gross_minor)
+        self._known.add(key)
+
+
+def _choose_lines(order: CardOrder, lines: Sequence["Line"]) -> tuple[list["Line"], list[tuple["Line", str]]]:
+    """Divide an order's sorted lines into those that enter its totals now, and those that need review."""
+    entered = _Entered(order)
+    fitting: list[Line] = []
+    while True:
+        tried = [(line, entered.enter(line)) for line in lines]
+        fitting += (line for line, reason in tried if reason is None)
+        left = [(line, reason) for line, reason in tried if reason is not None]
+        if len(left) in {0, len(lines)}:
+            break
+        lines = [line for line, _ in left]
+    totals = entered.totals
+    rest_minor = decide_position(totals).rest_minor
+    if not (totals.is_paid or order.totals.is_paid or abs(rest_minor) <= abs(order.position.rest_minor)):
+        # Nothing can be funded, and the lines do not cancel out. They may belong to another order.
+        cause = (
+            "the order is cancelled" if totals.is_cancelled else "the order's payments are below its amount"
+        )
+        return [], left + [(line, f"{cause}, and its lines do not add up to 0") for line in fitting]
+    # Operators should see a second charge, and it may belong to another order.
+    spare_minor = min(rest_minor, totals.paid_minor - totals.amount_minor) if totals.is_paid else 0
+    for line in fitting[::-1]:
+        if line.kind is _K.PAYMENT and line.gross_minor <= spare_minor:
+            fitting.remove(line)
+            left.append((line, "the order is paid without this payment"))
+            spare_minor -= line.gross_minor
+    return fitting, left
+
+
+def _may_repeat_reimbursement(totals: Totals, refund_minor: int) -> bool:
+    """Return whether a refund line, which `totals` include, may be one that the shop has also paid itself."""
+    expected_minor = totals.declared_minor + max(0, totals.paid_minor - totals.amount_minor)
+    return refund_minor <= totals.reimbursed_minor and totals.deducted_minor > expected_minor
+
+
+# --- pairing, the rule of 0.3.1 ---------------------------------------------------------------------
+
+
+def _why_unpaired(order: CardOrder) -> str:
+    if order.totals.is_cancelled:
+        return "the order is cancelled"
+    return (
+        "its amount does not fit the order, which keeps the previous release's rule until `holdfast migrate"
+        " --finalize`, or while `holdfast provider overcharges` lists it"
+    )
+
+
+def _pair_lines(order: CardOrder, lines: Sequence["Line"]) -> tuple[list[Effect], list["Line"]]:
+    """Apply an order's sorted lines one by one, in a valid sequence; also return the lines left over."""
+    left = list(lines)
+    credited_minor, refunds, applied = order.position.credited_minor, dict(order.refunds), set(order.applied)
+    effects: list[Effect] = []
+    while effect := next(
+        filter(None, (_pair(line, order.totals, credited_minor, refunds, applied) for line in left)), None
+    ):
+        effects.append(effect)
+        left.remove(effect.line)
+        applied.add((effect.line.line_id, effect.line.kind, effect.line.gross_minor))
+        credited_minor = effect.credited_minor
+        for refund_key in effect.refund_keys:
+            del refunds[refund_key]
+    return effects, left
+
+
+def _pair(
+    line: "Line",
+    totals: Totals,
+    credited_minor: int,
+    refunds: Mapping[UUID, int],
+    applied: Collection[tuple[str, str, int]],
+) -> Effect | None:
+    """Return a settlement line's effect on an order in the given state; None if it cannot apply."""
+    amount_minor, after_minor = totals.amount_minor, credited_minor + line.gross_minor
+    is_new_kind = line.kind in {_K.CAPTURE_REVERSAL, _K.REFUND_REVERSAL}
+    if totals.is_cancelled or is_new_kind or (line.line_id, line.kind, line.gross_minor) in applied:
+        return None
+    if line.kind is _K.PAYMENT:
+        return Effect(line, after_minor) if credited_minor == 0 and after_minor == amount_minor else None
+    if line.kind is _K.CHARGEBACK_REVERSAL:
+        was_charged_back = any(kind == _K.CHARGEBACK for _, kind, _ in applied)
+        return Effect(line, after_minor) if was_charged_back and after_minor == amount_minor else None
+    if line.kind is _K.REFUND and credited_minor:
+        same = [key for key, open_minor in refunds.items() if open_minor == -line.gross_minor]
+        if same or sum(refunds.values()) == -line.gross_minor:
+            return Effect(line, credited_minor, tuple(same[:1] or refunds))
+    if line.kind is _K.REFUND and -line.gross_minor <= totals.reimbursed_minor:
+        return None
+    return Effect(line, after_minor) if after_minor >= 0 else None
