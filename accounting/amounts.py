@@ -13,7 +13,7 @@ from ledger.money import format_minor
 from schemas.currencies import CURRENCY_DIGITS
 from schemas.fields import MAX_AMOUNT_MINOR
 
-AMOUNT_HELP: Final = "Minor units (1050), or major units with their currency ('10.50 EUR')."
+AMOUNT_HELP: Final = "Major units with their currency ('10.50 EUR'), or minor units (1050)."
 
 _MINOR: Final = re.compile(r"[+-]?[0-9][0-9_]{0,39}")
 _MAJOR: Final = re.compile(r"([+-]?[0-9]{1,40})(?:\.([0-9]{1,40}))? *([A-Z]{3})")

@@ -7,6 +7,7 @@ from sqlalchemy import Connection
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.policy import Resource
 from accounting.operators.store import count_operators, enforce_logins, record_set_up, register_this_login
+from holdfast.approvals.carry_over_store import carry_over_first_approvals
 from holdfast.environment import Environment
 from holdfast.failures import database_failures
 from infra.keys.own import ensure_own_keys
@@ -104,6 +105,9 @@ def upgrade_database(settings: Settings, *, finalize: bool = False, one_operator
         record_set_up(connection)
     if finalize:
         _finalize(environment, alone=one_operator)
+    with environment.changing() as connection:
+        carry_over_first_approvals(connection, seconds=settings.proposal_seconds)
+        record_set_up(connection)
     with environment.reading() as connection:
         revision, waiting = current_revision(connection), pending_contraction(connection)
         contracted = is_contracted(connection, head_revision())

@@ -5,8 +5,8 @@ Its fields are its options, and its docstring is its help. A stored request hold
 as text, so never rename a field.
 
 Every command has a `policy`, which says who may run it, and an `execute`. It may override `check`,
-`required_approval`, `only_restricts`, `execute_directly` and `prepare`. One that commits page by page derives
-from `PagedCommand`.
+`facts`, `find_currency`, `required_approval`, `only_restricts`, `execute_directly` and `prepare`. One that
+commits page by page derives from `PagedCommand`.
 """
 
 from collections.abc import Mapping
@@ -28,6 +28,8 @@ from schemas.fields import format_rfc3339
 
 # A command's options as a request stores them: text, flags, and lists of text.
 Content = Mapping[str, Any]
+# Labels and their values, for people.
+Facts = list[tuple[str, str]]
 
 
 class Rule(Enum):
@@ -64,6 +66,18 @@ class BaseCommand(BaseModel):
     def reason_given(self) -> str:
         """The reason that the action log records."""
         return self.why
+
+    def facts(self, connection: Connection) -> Facts:  # noqa: ARG002 - for subclasses
+        """
+        Read the current state that an approver needs to decide, without locks.
+
+        The console asks again if the result changes before the approval, so give times, not ages.
+        """
+        return []
+
+    def find_currency(self, connection: Connection) -> str | None:  # noqa: ARG002 - for subclasses
+        """Return the currency of amounts given in minor units; override it if there is no such option."""
+        return getattr(self, "currency", None)
 
     def prepare(self, session: Session) -> None:
         """Make any broker or bank calls before the transaction opens; this may run without approval."""

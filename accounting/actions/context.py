@@ -37,6 +37,8 @@ class Request:
     proposal_id: int
     login: str
     proposed_at: datetime
+    first_approver: str | None = None
+    """For a `SecondCall` command: the operator whose open proposal is about the same subject."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +108,17 @@ class Context:
     def is_production(self) -> bool:
         """Whether the database is in production mode, in which configuration changes need two operators."""
         return is_production(self.connection)
+
+    def first_approver(self, drafted_by: str) -> str | None:
+        """
+        Return who agrees to the draft that a `SecondCall` command has stored; None if nobody does any more.
+
+        It is the author of the open proposal. Only until operators are identified by login, when there are no
+        proposals, is it the name on the draft.
+        """
+        if self.session.request is not None:
+            return self.session.request.first_approver
+        return None if are_logins_enforced(self.connection) else drafted_by
 
     def record(self, action: str, subject: str, details: Mapping[str, object] | None = None) -> None:
         """Log an action with its operators and reason; `details` must hold no secret."""

@@ -21,6 +21,10 @@ class BadUsage(CommandFailed):
         super().__init__(message, exit_code=BAD_USAGE)
 
 
+class NotYet(CommandFailed):
+    """The command is refused for now. If it was run as an approval, the proposal stays open."""
+
+
 class ApprovalRequired(BadUsage):
     """The request needs two operators, and only one has made it."""
 

@@ -35,7 +35,7 @@ class Approval(StrEnum):
     """The command only stops or restricts, and works without the `approvals` process."""
     SECOND = "the second operator"
     TWO_CALLS = "two, each with a command"
-    """Maker and checker each run a command; the command itself stores the maker's proposal."""
+    """The maker's run opens the proposal, and the checker may approve it with a command. See `SecondCall`."""
     OWNER = "the database's owner"
     BROKER = "a user of the broker"
 
@@ -51,7 +51,12 @@ class Resource(Flag):
 
 @dataclass(frozen=True, slots=True)
 class SecondCall:
-    """Describes a command that two operators each run, where the first run stores a proposal."""
+    """
+    Describes a proposal that has an effect of its own, such as holding a withdrawal or notifying a shop.
+
+    The maker's run is therefore committed, not a dry run. It leaves a draft in the subject's table, but only
+    the proposal says who agrees: see `Context.first_approver`.
+    """
 
     topic: str
     about: tuple[str, ...]
@@ -59,7 +64,9 @@ class SecondCall:
     maker_action: str
     """The name under which the first operator's run appears in the action log."""
     approve: str
-    """The command that `proposal approve` runs for the checker."""
+    """The command that approves the proposal; `proposal approve` runs it for the checker."""
+    alternatives: tuple[str, ...] = ()
+    """The options of `about` in which a new proposal may differ from the one that it replaces."""
 
 
 @dataclass(frozen=True, slots=True)

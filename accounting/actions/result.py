@@ -1,5 +1,6 @@
 """What a command returns. `holdfast.rendering` turns it into text or JSON."""
 
+import shlex
 from collections.abc import Sequence
 from dataclasses import KW_ONLY, dataclass
 from datetime import UTC, datetime
@@ -30,6 +31,8 @@ class Result:
     """A problem that does not fail the command. An approver sees it too."""
     failure: str | None = None
     """Why the command exits with 1 although its changes are committed."""
+    not_before: datetime | None = None
+    """The end of a proposal's notice period; its lifetime counts from then."""
 
     @property
     def exit_code(self) -> int:
@@ -46,3 +49,11 @@ def moment(instant: datetime | None) -> str:
     return (
         "" if instant is None else format_rfc3339(instant.astimezone(UTC)).replace("T", " ").replace("Z", "")
     )
+
+
+def command_line(command: str, *arguments: object, **options: object) -> str:
+    """Return a command line that a shell runs as printed, even if an id has spaces or begins with `-`."""
+    words = [str(one) for one in arguments]
+    named = [word for name, value in options.items() for word in (f"--{name.replace('_', '-')}", str(value))]
+    rest = [*named, "--", *words] if any(word.startswith("-") for word in words) else [*words, *named]
+    return shlex.join(["holdfast", *command.split(), *rest])

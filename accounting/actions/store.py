@@ -106,3 +106,17 @@ def call(connection: Connection, function: Executable, values: Mapping[str, obje
         if isinstance(cause, PostgresError) and cause.sqlstate == REFUSED:
             raise CommandFailed(cause.diag.message_primary or str(cause)) from None
         raise
+
+
+def is_agreed_sql(command: str, **about: str) -> str:
+    """
+    SQL for whether somebody agrees to a `SecondCall` command's draft; see `Context.first_approver`.
+
+    `command` is SQL for the maker's command name, and `about` for the value of each identifying option.
+    """
+    same = " AND ".join(f"agreed.content ->> '{option}' = {value}" for option, value in about.items())
+    return f"""(NOT EXISTS (SELECT FROM deployment WHERE proven_since IS NOT NULL) OR EXISTS (
+        SELECT FROM proposals AS agreed
+        JOIN operators AS author ON (author.name, author.login) = (agreed.proposed_by, agreed.proposed_login)
+        WHERE agreed.state IN ('proposed', 'approved') AND agreed.expires_at > statement_timestamp()
+          AND author.removed_at IS NULL AND agreed.command = {command} AND {same}))"""

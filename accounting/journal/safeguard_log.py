@@ -113,7 +113,7 @@ SAFEGUARDS: Final[Mapping[str, Safeguard]] = {
 
 # Actions that need no operator's login, and the only tables whose changes each of them explains.
 UNAUTHENTICATED_ACTIONS: Final[Mapping[str, tuple[str, ...]]] = {
-    MIGRATED: ("bounds", "deployment", "holdfast_keys", "operators"),
+    MIGRATED: ("bounds", "deployment", "holdfast_keys", "operators", "proposals"),
     "operator_added": ("deployment", "operators"),
     "forgetting_ended": ("forgotten",),
     "audited_in_full": (),

@@ -149,23 +149,6 @@ def find_weak_points(connection: Connection) -> list[str]:
     return [str(row.said) for row in rows]
 
 
-def decision_counts(connection: Connection, name: str) -> bool:
-    """
-    Return whether an earlier approval or proposal by the operator with this name is still valid.
-
-    Once operators are identified by login, only a registered operator's decision counts.
-    """
-    return bool(
-        connection.execute(
-            text("""
-                SELECT EXISTS (SELECT FROM operators WHERE person = :person AND removed_at IS NULL)
-                    OR NOT EXISTS (SELECT FROM deployment WHERE proven_since IS NOT NULL)
-            """),
-            {"person": person(name)},
-        ).scalar_one()
-    )
-
-
 def count_operators(connection: Connection) -> int:
     """Return the number of active operators."""
     return int(

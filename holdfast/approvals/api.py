@@ -10,19 +10,21 @@ import os
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from hashlib import sha256
 from typing import Any, Final
 
 from sqlalchemy import Connection, Engine
 
-from accounting.actions.command import BaseCommand, Rule
+from accounting.actions.command import BaseCommand, Facts, Rule
 from accounting.actions.context import Session
 from accounting.actions.errors import BadUsage, CommandFailed
+from accounting.actions.fields import Source
 from accounting.actions.policy import Approval, Resource
 from accounting.actions.result import Result
 from holdfast.approvals import store
+from holdfast.approvals.catalogue import all_commands
 from holdfast.approvals.describe import describe_effect, describe_request
 from holdfast.approvals.store import Login, Proposal
 from holdfast.failures import command_failures, database_failures
@@ -42,6 +44,8 @@ class Preview:
 
     proposal: Mapping[str, Any]
     """The stored fields, as `proposal show --json` prints them; `effect` has the actions of a dry run."""
+    facts: Facts = field(default_factory=list)
+    """The current state of what an open proposal is about; see `BaseCommand.facts`."""
 
     @property
     def request(self) -> str:
@@ -57,7 +61,7 @@ class Preview:
     def digest(self) -> str:
         """A hash of the proposal as displayed, so that `Operator.approve` can detect a later change."""
         shown = [self.proposal[key] for key in ("proposal", "command", "content", "effect", "proposed_login")]
-        return sha256(json.dumps(shown, sort_keys=True).encode()).hexdigest()
+        return sha256(json.dumps([shown, self.facts], sort_keys=True).encode()).hexdigest()
 
 
 def require_distinct(name: str | None, approver: str | None) -> None:
@@ -173,14 +177,35 @@ class Operator:
             found = store.find_one(connection, number)
         if found is None:
             raise CommandFailed(f"there is no proposal {number}")
-        return Preview(found)
+        kind = all_commands().get(found["command"])
+        if found["state"] != ProposalState.PROPOSED or kind is None or kind.facts is BaseCommand.facts:
+            return Preview(found)
+        command = kind.decode(found["content"], why=found["why"], source=Source(is_stored=True))
+        return Preview(found, self.facts(command))
+
+    def facts(self, command: BaseCommand) -> Facts:
+        """Return the current state of what a command is about, for an operator who is to agree to it."""
+        with self._connect() as connection:
+            return command.facts(connection)
+
+    def currency_of(self, command: BaseCommand) -> str | None:
+        """Return the currency of a command's amounts; None if what they refer to does not exist."""
+        with self._connect() as connection:
+            return command.find_currency(connection)
 
     def approve(
         self, number: int, *, why: str = "", as_json: bool = False, digest: str | None = None
     ) -> None:
         """Approve a proposal; with `digest`, only if it is unchanged since its preview. See `wait`."""
-        if digest is not None and digest != self.preview(number).digest:
-            raise CommandFailed(f"proposal {number} is not what was shown: review it again")
+        if digest is not None:
+            current = self.preview(number)
+            # For a decided or expired proposal, the database's refusal says more.
+            is_open = current.proposal["state"] in {ProposalState.GIVEN, ProposalState.PROPOSED}
+            if is_open and digest != current.digest:
+                raise CommandFailed(
+                    f"nothing was approved: the facts have changed, so proposal {number} is not what was"
+                    " shown. Review it again"
+                )
         with self._connect() as connection:
             store.approve(connection, number, why=why, as_json=as_json)
 

@@ -3,21 +3,23 @@ Processes one request at a time: checks roles, applies dual control, and execute
 
 An operator's login can insert any request, so nothing in it is trusted. The command's changes, its output and
 the request's final state commit in one transaction, so a crash leaves all or nothing. A command that needs
-approval gets a dry run that is rolled back: its actions are the preview that the approver sees.
+approval gets a dry run that is rolled back: its actions are the preview that the approver sees. A
+`SecondCall` command's first run is committed instead. Either way, only the proposal says who agrees.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Final, cast
+from dataclasses import replace
+from typing import Final
 
 import structlog
 from pydantic import TypeAdapter
 from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import SQLAlchemyError
 
-from accounting.actions.command import BaseCommand, PagedCommand, Rule
+from accounting.actions.command import BaseCommand, Content, PagedCommand, Rule
 from accounting.actions.context import Request, Session
-from accounting.actions.errors import ApprovalRequired, CommandFailed
+from accounting.actions.errors import ApprovalRequired, CommandFailed, NotYet
 from accounting.actions.fields import Source
 from accounting.actions.policy import Actor, Approval, Policy, Role, SecondCall
 from accounting.actions.result import Result
@@ -32,6 +34,7 @@ from infra.crypto.encryption import DecryptionFailed
 from infra.keys.vault import open_vault
 from infra.postgres.states import ProposalState
 from infra.settings import Settings
+from ledger.names import is_same_person
 from workers.runtime.failures import is_unavailable
 
 log = structlog.get_logger(__name__)
@@ -103,7 +106,8 @@ class Executor:
             else:
                 # The maker's call has run, so the approval runs as the checker's own command.
                 about = {name: value for name, value in proposal.content.items() if name in call.about}
-                command = self._commands[call.approve].decode(about, why=proposal.decided_why, source=source)
+                why = (proposal.decided_why or "").strip() or f"approved proposal {proposal.proposal_id}"
+                command = self._commands[call.approve].decode(about, why=why, source=source)
                 self._execute(proposal, command, actor=proposal.approver)
 
     def _execute(
@@ -125,11 +129,10 @@ class Executor:
                 self._write_result(connection, proposal, result)
             return
         with self._locked(proposal) as connection:
-            result = command.run(session, within=connection, rule=rule)
-            if command.policy.second_call is None or not session.actions:
-                self._write_result(connection, proposal, result)
+            if (call := command.policy.second_call) is None:
+                self._write_result(connection, proposal, command.run(session, within=connection, rule=rule))
             else:
-                self._write_call(connection, proposal, session, result)
+                self._run_call(connection, proposal, command, call, session, rule=rule)
 
     def _propose(self, proposal: Proposal, command: BaseCommand) -> None:
         """Store the command's preview for an approver, unless it would change nothing."""
@@ -161,36 +164,80 @@ class Executor:
                 warning=warning,
             )
 
-    def _write_call(
-        self, connection: Connection, proposal: Proposal, session: Session, result: Result
+    def _run_call(
+        self,
+        connection: Connection,
+        request: Proposal,
+        command: BaseCommand,
+        call: SecondCall,
+        session: Session,
+        *,
+        rule: Rule | None,
     ) -> None:
-        """Record one step of a maker-checker command, which each of two operators runs in turn.
-
-        The maker's call opens a proposal, and the checker's call closes it.
-        """
-        policy = self._commands[proposal.command].policy
-        call = cast("SecondCall", policy.second_call)
-        is_maker = session.actions[0].action == call.maker_action
-        actor = proposal.approver or proposal.proposer
-        # For an approval by proposal number, the database has already checked the role.
-        is_unchecked = not is_maker and proposal.approver is None and session.approver is None
-        if is_unchecked and not store.find_roles(connection, actor) & set(policy.area.value):
-            raise _lacks_role(policy, actor)
-        topic = "/".join([call.topic, *(str(proposal.content.get(name, "")) for name in call.about)])
-        others = ProposalState.REJECTED if is_maker else ProposalState.DONE
-        store.close_topic(connection, proposal, topic, state=others, by=actor)
-        if is_maker and proposal.approver is None:
-            store.write_proposed(
-                connection,
-                proposal,
-                roles=policy.area.value,
-                seconds=self._settings.proposal_seconds,
-                effect=_as_effect(session.actions),
-                topic=topic,
-                printed=render(result, as_json=proposal.as_json),
+        """Run a `SecondCall` command, which opens a proposal, approves the open one, or overrides it."""
+        actor = request.approver if request.topic is not None and request.approver else request.proposer
+        about = {name: value for name, value in command.encode().items() if name in call.about}
+        related = self._lock_related(connection, call, about)
+        first = self._find_first(connection, related, call, about)
+        approves = (
+            first is not None
+            and command.policy.name == call.approve
+            and not is_same_person(first.proposed_by, actor.name)
+        )
+        if first is not None and approves and first.proposal_id != request.proposal_id:
+            if not store.find_roles(connection, actor) & set(command.policy.area.value):
+                raise _lacks_role(command.policy, actor)
+            store.write_repeated(connection, request, first.proposal_id)
+            store.write_decision(connection, first, ProposalState.APPROVED, by=actor, why=request.why)
+            request = replace(first, state=ProposalState.APPROVED, as_json=request.as_json)
+        executed = Request(request.proposal_id, actor.login, request.proposed_at, first and first.proposed_by)
+        result = command.run(replace(session, request=executed), within=connection, rule=rule)
+        proposes = bool(session.actions) and session.actions[0].action == call.maker_action
+        if proposes and request.state != ProposalState.GIVEN:
+            number = request.proposal_id
+            raise CommandFailed(
+                f"proposal {number} is out of date: run `holdfast proposal reject {number}` if it is still"
+                " open, and propose it again"
             )
-        else:
-            self._write_result(connection, proposal, result)
+        for other in related if session.actions else ():
+            if other.proposal_id != request.proposal_id:
+                why = f"overridden by `{current_name(command.policy.name)}` in request {request.proposal_id}"
+                store.write_decision(connection, other, ProposalState.REJECTED, by=actor, why=why)
+        if not proposes:
+            self._write_result(connection, request, result)
+            return
+        store.write_proposed(
+            connection,
+            request,
+            roles=command.policy.area.value,
+            seconds=self._settings.proposal_seconds,
+            not_before=result.not_before,
+            effect=_as_effect(session.actions),
+            topic=store.topic_of(call, about),
+            printed=render(result, as_json=request.as_json),
+        )
+
+    def _lock_related(self, connection: Connection, call: SecondCall, about: Content) -> list[Proposal]:
+        """Lock the open proposals that a call with these options approves or overrides."""
+        commands = [
+            name
+            for name, kind in self._commands.items()
+            if kind.policy.second_call is not None and kind.policy.second_call.topic == call.topic
+        ]
+        subject = {name: value for name, value in about.items() if name not in call.alternatives}
+        return store.lock_open_calls(connection, commands, subject)
+
+    def _find_first(
+        self, connection: Connection, related: Sequence[Proposal], call: SecondCall, about: Content
+    ) -> Proposal | None:
+        """Return the latest proposal for exactly this action whose author is still an operator."""
+        for one in reversed(related):
+            is_same = self._commands[one.command].policy.second_call == call and all(
+                one.content.get(name) == about.get(name) for name in call.about
+            )
+            if is_same and store.find_roles(connection, one.proposer):
+                return one
+        return None
 
     def _write_result(self, connection: Connection, proposal: Proposal, result: Result) -> None:
         store.write_outcome(
@@ -203,6 +250,9 @@ class Executor:
 
     def _refuse(self, proposal: Proposal, refusal: CommandFailed) -> None:
         with self._engine.begin() as connection:
+            if isinstance(refusal, NotYet) and proposal.approver is not None:
+                store.write_reopened(connection, proposal, complained=_storable(str(refusal)))
+                return
             store.write_outcome(
                 connection,
                 proposal,

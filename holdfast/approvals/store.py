@@ -9,7 +9,7 @@ from typing import Any, Final
 from sqlalchemy import Connection, func, select, text
 
 from accounting.actions.command import Content
-from accounting.actions.policy import Actor, Role
+from accounting.actions.policy import Actor, Role, SecondCall
 from accounting.actions.store import call
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.namespace import per_installation, schema_of
@@ -235,14 +235,20 @@ def write_proposed(
     topic: str | None = None,
     printed: str | None = None,
     warning: str | None = None,
+    not_before: datetime | None = None,
 ) -> None:
-    """Queue a proposal for a checker with one of `roles`; pass `printed` if the maker's call has run."""
+    """
+    Queue a proposal for a checker with one of `roles`; it expires `seconds` after now or `not_before`.
+
+    Pass `topic` and `printed` if the maker's call has run.
+    """
     connection.execute(
         text("""
             UPDATE proposals
             SET state = 'proposed', takes_role = :roles, effect = CAST(:effect AS jsonb), topic = :topic,
                 printed = :printed, complained = :warning,
-                expires_at = clock_timestamp() + make_interval(secs => :seconds)
+                expires_at = greatest(clock_timestamp(), CAST(:not_before AS timestamptz))
+                             + make_interval(secs => :seconds)
             WHERE (proposal_id, state) = (:id, 'given')
         """),
         {
@@ -253,6 +259,7 @@ def write_proposed(
             "printed": printed,
             "warning": warning,
             "seconds": seconds,
+            "not_before": not_before,
         },
     )
 
@@ -288,23 +295,51 @@ def write_repeated(connection: Connection, proposal: Proposal, repeats: int) -> 
     )
 
 
-def close_topic(
-    connection: Connection, proposal: Proposal, topic: str, *, state: ProposalState, by: Actor
+def topic_of(call: SecondCall, content: Content) -> str:
+    """Return the `topic` of a proposal whose maker's call has run. Releases up to 0.3.1 wrote no JSON."""
+    return json.dumps([call.topic, *(content.get(name) for name in call.about)])
+
+
+def lock_open_calls(connection: Connection, commands: Sequence[str], about: Content) -> list[Proposal]:
+    """Lock the open proposals that one of these commands made with these options, the oldest first."""
+    return [
+        Proposal(**row._mapping)  # noqa: SLF001 - see above
+        for row in connection.execute(
+            text(f"""
+                SELECT {_COLUMNS} FROM proposals
+                WHERE state IN ('proposed', 'approved') AND expires_at > clock_timestamp()
+                  AND topic IS NOT NULL AND command = ANY(CAST(:commands AS text[]))
+                  AND content @> CAST(:about AS jsonb)
+                ORDER BY proposal_id FOR UPDATE
+            """),
+            {"commands": list(commands), "about": json.dumps(about)},
+        )
+    ]
+
+
+def write_decision(
+    connection: Connection, proposal: Proposal, state: ProposalState, *, by: Actor, why: str
 ) -> None:
-    """Close the other open proposals about the same subject, which a later call confirmed or overrode."""
+    """Decide a locked proposal for an operator who has approved or overridden it with a command."""
     connection.execute(
         text("""
             UPDATE proposals SET state = :state, decided_by = :name, decided_login = :login,
-                                 decided_at = clock_timestamp()
-            WHERE topic = :topic AND state = 'proposed' AND proposal_id <> :id
+                                 decided_why = :why, decided_at = clock_timestamp()
+            WHERE proposal_id = :id
         """),
-        {
-            "state": state.value,
-            "name": by.name,
-            "login": by.login,
-            "topic": topic,
-            "id": proposal.proposal_id,
-        },
+        {"state": state.value, "name": by.name, "login": by.login, "why": why, "id": proposal.proposal_id},
+    )
+
+
+def write_reopened(connection: Connection, proposal: Proposal, *, complained: str) -> None:
+    """Remove an approval that came too early, so that the proposal can be approved again."""
+    connection.execute(
+        text("""
+            UPDATE proposals SET state = 'proposed', complained = :complained, decided_by = NULL,
+                                 decided_login = NULL, decided_why = NULL, decided_at = NULL
+            WHERE (proposal_id, state) = (:id, 'approved')
+        """),
+        {"id": proposal.proposal_id, "complained": complained},
     )
 
 

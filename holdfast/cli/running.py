@@ -20,6 +20,7 @@ from accounting.actions.policy import Approval, Resource
 from accounting.actions.result import Result
 from holdfast.approvals.api import Operator, require_distinct
 from holdfast.approvals.describe import describe_approval, describe_pending
+from holdfast.cli.confirming import confirm_bare_amounts
 from holdfast.cli.options import (
     STANDARD_INPUT,
     JsonOption,
@@ -30,6 +31,7 @@ from holdfast.cli.options import (
 from holdfast.cli.output import Printed, print_error, print_json, print_line
 from holdfast.environment import Environment
 from holdfast.rendering import render
+from infra.documents import printable
 from infra.postgres.states import ProposalState
 from infra.settings import SettingsError
 
@@ -78,6 +80,7 @@ def run(
                 "warning: --second-operator is ignored; where approval is needed, another operator gives it"
                 " with `holdfast proposal approve`"
             )
+        confirm_bare_amounts(me, command)
         outcome = me.submit(command, name=operator, approver=second_operator, as_json=json)
         if isinstance(outcome, Result):
             return print_result(outcome, as_json=json)
@@ -124,17 +127,23 @@ def print_outcome(me: Operator, number: int, *, as_json: bool) -> int:
     found = me.wait(number)
     is_open = found.state == ProposalState.PROPOSED
     shown = me.preview(found.proposal_id).proposal if is_open and not as_json else None
+    summary = {"proposal": found.proposal_id, "state": found.state, "expires_at": found.expires_at}
     if found.printed is not None:
         Printed().write(found.printed)
         if shown is not None:
             print_line(describe_approval(shown))
     elif as_json:
-        print_json({"proposal": found.proposal_id, "state": found.state, "expires_at": found.expires_at})
-    elif shown is not None:
-        for line in describe_pending(shown):
-            print_line(line)
+        print_json(summary)
     else:
-        print_line(f"proposal {found.proposal_id} is {found.state}")
+        lines = (
+            [f"proposal {found.proposal_id} is {found.state}"] if shown is None else describe_pending(shown)
+        )
+        if sys.stdout is not None and sys.stdout.isatty():
+            for line in lines:
+                print_line(line)
+        else:
+            # Scripts read a proposal as JSON, whether or not they pass --json.
+            print_json({**summary, "message": "\n".join(map(printable, lines))})
     if found.complained:
         print_error(found.complained)
     return found.exit_code or 0

@@ -658,11 +658,11 @@ proposals = Table(
     _moment("expires_at"),
     # The approver needs one of these roles.
     Column("takes_role", ARRAY(Text), nullable=True),
-    # The proposal's subject, where the checker approves through another command.
+    # The proposal's subject, if the maker's run was committed; see `SecondCall`.
     Column("topic", Text, nullable=True),
     # The actions that a dry run produced: amounts, old and new values.
     Column("effect", JSONB, nullable=True),
-    # The earlier identical proposal by the same login.
+    # The earlier proposal that this request repeats, or approves by running its command.
     Column("repeats", BigInteger, nullable=True),
     Column("decided_by", Text, nullable=True),
     Column("decided_login", Text, nullable=True),

@@ -3,10 +3,12 @@
 from collections import Counter, defaultdict
 from typing import Any
 
-from sqlalchemy import Connection, func, select, text
+from sqlalchemy import Connection, func, literal_column, select, text
 
+from accounting.actions.store import is_agreed_sql
 from infra.postgres.tables import disputes, seller_payouts, shop_payouts, shop_tolerances, shops, transfers
 from ledger.ids import ShopId
+from workers.payout.transfers.store import shop_payout_state_sql
 
 # Remaining balances. Counts money that is at the bank, not orders that the shop has only announced.
 _REMAINING = """
@@ -51,7 +53,9 @@ def find_tolerances(connection: Connection, shop_id: ShopId) -> dict[str, int]:
 def find_latest_payouts(connection: Connection, shop_id: ShopId, *, limit: int) -> list[dict[str, Any]]:
     """Return payouts of a shop's platform balance, latest first, each with its transfer's state if any."""
     c = shop_payouts.c
-    state = func.coalesce(transfers.c.state, c.state).label("state")
+    state = func.coalesce(transfers.c.state, literal_column(shop_payout_state_sql("shop_payouts"))).label(
+        "state"
+    )
     query = (
         select(c.reference, c.source, c.amount_minor, c.currency, c.proposed_at, state)
         .outerjoin_from(shop_payouts, transfers, transfers.c.payout_id == c.payout_id)
@@ -90,6 +94,13 @@ def find_proposed_payouts(connection: Connection, shop_id: ShopId) -> list[dict[
         c.not_before,
         c.proposed_by,
     ).filter_by(shop_id=shop_id, state="proposed")
+    agreed = is_agreed_sql(
+        "'seller payout propose'",
+        shop="seller_payouts.shop_id",
+        seller="seller_payouts.seller_id",
+        destination="seller_payouts.destination_id",
+    )
+    proposed = proposed.where(text(agreed))
     return [dict(row) for row in connection.execute(proposed.order_by(c.not_before, c.payout_id)).mappings()]
 
 

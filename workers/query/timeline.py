@@ -333,6 +333,7 @@ _CHANGES: dict[str, tuple[tuple[str, str], ...]] = {
         ("proposed_at", "{proposed_by} proposed to {verdict}"),
         ("decided_at", "{decided_by} confirmed: {verdict}"),
     ),
+    "lapsed_proposals": (("lapsed_at", "proposal {proposal_id} by {proposed_by} no longer counts: {cause}"),),
     "shop_payouts": (
         ("proposed_at", "{proposed_by} proposed to pay out {source}"),
         ("decided_at", "{decided_by} decided: {state}"),

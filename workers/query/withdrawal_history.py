@@ -7,9 +7,11 @@ from uuid import UUID
 
 from sqlalchemy import Connection
 
+from accounting.actions.store import is_agreed_sql
 from ledger.accounts import NO_SELLER
 from ledger.ids import ShopId, derive_id, difference_id
 from ledger.postings import PostingKind
+from workers.payout.transfers.store import shop_payout_state_sql
 from workers.payout.withdrawals.ids import other_event_ids, withdrawal_answer_id
 from workers.query.bank_trail import find_files
 from workers.query.history import collect_history, find_events, read_rows, values_of
@@ -35,14 +37,36 @@ _TRANSFERS: Final = """
            CASE WHEN bank_said IS NOT NULL THEN touched_at END AS bank_said_at
     FROM transfers WHERE payout_id = ANY(CAST(:payouts AS uuid[]))
 """
-_REVIEWS: Final = """
+_IS_AGREED: Final = is_agreed_sql("'withdrawal ' || verdict", shop=":shop", withdrawal=":withdrawal")
+_REVIEWS: Final = f"""
     SELECT payout_id, verdict, proposed_by, proposed_why, proposed_at, decided_by, decided_why, decided_at
-    FROM withdrawal_reviews WHERE payout_id = ANY(CAST(:payouts AS uuid[]))
+    FROM withdrawal_reviews
+    WHERE payout_id = ANY(CAST(:payouts AS uuid[])) AND (decided_at IS NOT NULL OR {_IS_AGREED})
 """
-_SHOP_PAYOUTS: Final = """
+# First approvals that no longer count, found through the action that logged each.
+_LAPSED: Final = """
+    SELECT p.proposal_id, p.proposed_by, lapse.cause, lapse.lapsed_at
+    FROM operator_actions AS a
+    JOIN proposals AS p USING (proposal_id)
+    CROSS JOIN LATERAL (
+        SELECT 'it was rejected by ' || p.decided_by, p.decided_at WHERE p.state = 'rejected'
+        UNION ALL
+        SELECT 'it could not be executed', p.carried_out_at WHERE p.state = 'refused'
+        UNION ALL
+        SELECT 'it expired', p.expires_at
+        WHERE p.state IN ('proposed', 'approved') AND p.expires_at <= statement_timestamp()
+        UNION ALL
+        SELECT 'its author is no longer an operator', max(o.removed_at) FROM operators AS o
+        WHERE p.state = 'proposed' AND (o.name, o.login) = (p.proposed_by, p.proposed_login)
+        HAVING bool_and(o.removed_at IS NOT NULL)
+        ORDER BY 2 LIMIT 1
+    ) AS lapse(cause, lapsed_at)
+    WHERE a.subject = :subject AND a.action = :action ORDER BY lapse.lapsed_at
+"""
+_SHOP_PAYOUTS: Final = f"""
     SELECT p.payout_id, p.reference, p.source, p.amount_minor, p.currency, p.destination_id,
-           d.masked AS destination, p.state, p.proposed_by, p.proposed_why, p.proposed_at,
-           p.decided_by, p.decided_why, p.decided_at
+           d.masked AS destination, {shop_payout_state_sql("p")} AS state,
+           p.proposed_by, p.proposed_why, p.proposed_at, p.decided_by, p.decided_why, p.decided_at
     FROM shop_payouts AS p
     LEFT JOIN destinations AS d ON (d.shop_id, d.seller_id, d.destination_id)
                                  = (p.shop_id, :nobody, p.destination_id)
@@ -76,6 +100,7 @@ def trace_withdrawal(connection: Connection, shop_id: ShopId, withdrawal_id: str
             "withdrawals": withdrawals,
             "password_attempts": read(_ATTEMPTS),
             "withdrawal_reviews": read(_REVIEWS),
+            "lapsed_proposals": _find_lapsed(connection, f"{shop_id}/{withdrawal_id}", "withdrawal_reviewed"),
             "transfers": transfers,
             "bank_files": find_files(connection, values_of(transfers, "end_to_end_id"), []),
         },
@@ -105,7 +130,12 @@ def trace_shop_payout(connection: Connection, shop_id: ShopId, reference: str, *
         shop_id,
         reference,
         status=None,
-        states={"shop_payouts": payouts, "transfers": transfers, "bank_files": files},
+        states={
+            "shop_payouts": payouts,
+            "lapsed_proposals": _find_lapsed(connection, f"{shop_id}/{reference}", "shop_payout_proposed"),
+            "transfers": transfers,
+            "bank_files": files,
+        },
         causes=payout_ids,
         events=[],
         named=payout_ids,
@@ -142,3 +172,7 @@ def _event_ids(
             for payout_id in payout_ids
         ]
     )
+
+
+def _find_lapsed(connection: Connection, subject: str, maker_action: str) -> list[Row]:
+    return read_rows(connection, _LAPSED, {"subject": subject, "action": maker_action})

@@ -4,8 +4,9 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
-from sqlalchemy import Connection, and_, case, func, literal_column, or_, select
+from sqlalchemy import Connection, and_, case, func, literal_column, or_, select, text
 
+from accounting.actions.store import is_agreed_sql
 from infra.postgres.tables import destinations, transfers, withdrawal_reviews, withdrawals
 from ledger.ids import SellerId, ShopId
 from ledger.states import TransferState, WithdrawalState
@@ -63,6 +64,9 @@ def find_withdrawals(
     table = withdrawals.alias("w")
     w, t, r, d = table.c, transfers.c, withdrawal_reviews.c, destinations.c
     is_pending = w.state == WithdrawalState.PENDING.value
+    agreed = is_agreed_sql(
+        "'withdrawal ' || withdrawal_reviews.verdict", shop="w.shop_id", withdrawal="w.withdrawal_id"
+    )
     shown_state = case((t.state.not_in(_NOT_AT_THE_BANK), t.state), else_=w.state)
     query = (
         select(
@@ -80,7 +84,7 @@ def find_withdrawals(
         )
         .select_from(table)
         .outerjoin(transfers, t.payout_id == w.payout_id)
-        .outerjoin(withdrawal_reviews, and_(r.payout_id == w.payout_id, r.decided_at.is_(None)))
+        .outerjoin(withdrawal_reviews, and_(r.payout_id == w.payout_id, r.decided_at.is_(None), text(agreed)))
         .outerjoin(
             destinations,
             and_(d.shop_id == w.shop_id, d.seller_id == w.seller_id, d.destination_id == w.destination_id),

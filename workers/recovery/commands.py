@@ -5,6 +5,8 @@ from functools import partial
 from typing import Annotated
 from uuid import UUID
 
+from sqlalchemy import Connection
+
 from accounting.actions import fields
 from accounting.actions.approval_limits_store import BoundKind
 from accounting.actions.command import Command
@@ -22,6 +24,7 @@ from workers.payout.instructions import BankStatus, ListedTransfer
 from workers.payout.pauses.commands import submit_waiting
 from workers.payout.withdrawals import commands as payouts
 from workers.payout.withdrawals.ids import end_to_end_id_of, payout_id_of
+from workers.query.disputes import find_order_currency
 from workers.recovery import store
 from workers.recovery.data_loss_store import end_losses, find_losses
 from workers.recovery.decisions import concerns_payouts
@@ -259,6 +262,9 @@ class ImportRefund(_ImportTransfer):
     @property
     def _parts_minor(self) -> dict[SellerId, int]:
         return {seller: amount.minor_in(self._at_bank.currency) for seller, amount in self.parts.items()}
+
+    def find_currency(self, connection: Connection) -> str | None:
+        return find_order_currency(connection, self.shop, self.order)
 
     def prepare(self, session: Session) -> None:
         self._fetch(session, self.refund_key.hex, f"refund {self.refund}")

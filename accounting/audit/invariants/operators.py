@@ -4,6 +4,7 @@ Operator invariants: every change names an operator, and dual control uses two d
 They apply from `proven_since`, the time at which operators began to be identified by database login.
 """
 
+from collections.abc import Mapping
 from typing import Final
 
 from accounting.audit.invariants.check import OVERLAP, Check, listed
@@ -15,13 +16,81 @@ from accounting.journal.safeguard_log import (
     UNAUTHENTICATED_ACTIONS,
 )
 
-# Actions that need dual control regardless of the amount.
-_DUAL_CONTROL_ACTIONS: Final = (
-    *("claim_undone", "debit_decided", "refund_ended", "shop_payout_ended", "withdrawal_ended"),
-    *("credit_combined", "credit_return_ended", "credit_sent_back", "difference_booked", "match_undone"),
-    *("bank_payments_cancelled", "shortage_accepted", "credit_split", "debt_repaid", ACCEPTED),
-    *("refund_cancelled", "card_order_corrected"),
-)
+# Each command under dual control, with the action that it logs. The lists are independent of the commands'
+# policies, and a test holds the two equal.
+ALWAYS: Final = {
+    "actions accept": ACCEPTED,
+    "bank account assign": "cash_assigned",
+    "bank files cancel": "bank_payments_cancelled",
+    "bank files lost": "bank_files_lost",
+    "book charge": "line_booked",
+    "book difference": "difference_booked",
+    "book funding": "line_booked",
+    "book interest": "line_booked",
+    "book write-off": "line_booked",
+    "claim undo": "claim_undone",
+    "dispute resolve": "dispute_resolved",
+    "provider correct": "card_order_corrected",
+    "provider match": "settlement_matched",
+    "provider resolve": "settlement_line_resolved",
+    "refund cancel": "refund_cancelled",
+    "refund end": "refund_ended",
+    "refund request": "refund_requested",
+    "seller unfreeze": "seller_unfrozen",
+    "shop close": "shop_closed",
+    "shop deposit": "deposit_booked",
+    "shop payout end": "shop_payout_ended",
+    "suspense accept": "shortage_accepted",
+    "suspense combine": "credit_combined",
+    "suspense debit": "debit_decided",
+    "suspense end": "credit_return_ended",
+    "suspense repay": "debt_repaid",
+    "suspense return": "credit_sent_back",
+    "suspense split": "credit_split",
+    "suspense undo": "match_undone",
+    "withdrawal end": "withdrawal_ended",
+}
+IN_PRODUCTION: Final = {
+    "bank account end": "bank_account_ended",
+    "bank account payouts": "bank_account_pays_out",
+    "bank key add": "bank_key_added",
+    "payouts resume": "payouts_resumed",
+    "provider add": "provider_added",
+    "seller unlock": "seller_unlocked",
+    "shop collection add": "shop_collection_added",
+    "shop collection end": "shop_collection_ended",
+    "shop destination add": "shop_destination_added",
+    "shop key add": "shop_key_added",
+}
+# Whether these need an approver depends on a limit or an option, which the audit does not evaluate again. It
+# checks those that waited for an approver or name one.
+CONDITIONAL: Final = {
+    "bank account add": "bank_account_added",
+    "bound set": "bound_changed",
+    "claim add": "claim_added",
+    "keys rotate": "own_key_rotated",
+    "operator add": "operator_added",
+    "operator production": "production_unguarded",
+    "quarantine discard": "message_discarded",
+    "recover adopt payout": "payout_adopted",
+    "recover adopt refund": "refund_adopted",
+    "refund retry": "refund_retried",
+    "refund settle": "refund_settled_by_hand",
+    "seller limits": "withdrawal_limits_changed",
+    "shop add": "shop_added",
+    "shop limits": "withdrawal_limits_changed",
+    "suspense assign": "credit_assigned",
+}
+# The maker's action and the checker's.
+TWO_CALLS: Final = {
+    "seller payout approve": ("seller_payout_proposed", "seller_payout_approved"),
+    "seller payout propose": ("seller_payout_proposed", "seller_payout_approved"),
+    "seller reset-password": ("password_reset_proposed", "password_reset_opened"),
+    "shop payout approve": ("shop_payout_proposed", "shop_payout_approved"),
+    "shop payout propose": ("shop_payout_proposed", "shop_payout_approved"),
+    "withdrawal approve": ("withdrawal_reviewed", "withdrawal_approved"),
+    "withdrawal reject": ("withdrawal_reviewed", "withdrawal_rejected"),
+}
 
 
 def _was_operator(login: str, moment: str, roles: str = "o.roles") -> str:
@@ -60,7 +129,26 @@ _CHANGES_ARE_ON_RECORD = f"""
     WHERE d.takes_nothing
 """
 
+
+def _was_production(moment: str) -> str:
+    """SQL for whether the database was in production mode at a time; false before the safeguard log began."""
+    return f"""coalesce((SELECT is_production FROM modes WHERE changed_at <= {moment}
+                         ORDER BY change_id DESC LIMIT 1), false)"""
+
+
+def _actions(commands: Mapping[str, str]) -> str:
+    return listed(sorted(set(commands.values())))
+
+
+_CALLS: Final = ", ".join(f"('{maker}', '{checker}')" for maker, checker in sorted(set(TWO_CALLS.values())))
+# In single-operator mode the action records that there was no approver.
+_WAS_ALONE: Final = "coalesce(a.details ->> 'second_operator' LIKE '(nobody else%', false)"
+
 _TWO_LOGINS_AGREED = f"""
+    WITH modes AS MATERIALIZED (
+        SELECT change_id, changed_at, after ->> 'production' = 'true' AS is_production
+        FROM safeguard_changes WHERE table_name = 'deployment'
+    )
     SELECT 'proposal ' || p.proposal_id AS example,
            p.decided_login = p.proposed_login
            OR NOT {_was_operator("p.proposed_login", "p.proposed_at")}
@@ -68,13 +156,31 @@ _TWO_LOGINS_AGREED = f"""
                AS broken
     FROM proposals AS p WHERE p.state IN ('approved', 'done') AND p.decided_login IS NOT NULL
     UNION ALL
-    -- In single-operator mode the action records that there was no approver.
-    SELECT 'action ' || a.action_id,
-           p.decided_login IS NULL AND a.details ->> 'second_operator' NOT LIKE '(nobody else%'
+    SELECT 'action ' || a.action_id, p.decided_login IS NULL AND NOT {_WAS_ALONE} AND CASE
+        WHEN a.action IN ({_actions(ALWAYS)}) THEN true
+        WHEN p.takes_role IS NOT NULL OR a.details ->> 'second_operator' IS NOT NULL THEN true
+        -- Release 0.2.0 did not mark these actions in single-operator mode.
+        ELSE a.action IN ({_actions(IN_PRODUCTION)}) AND NOT one_operator
+             AND {_was_production("coalesce(p.proposed_at, a.acted_at)")} AND {_was_production("a.acted_at")}
+    END
     FROM operator_actions AS a
     JOIN deployment ON a.acted_at >= proven_since
     LEFT JOIN proposals AS p USING (proposal_id)
-    WHERE a.action IN ({listed(_DUAL_CONTROL_ACTIONS)})
+    WHERE a.action IN ({_actions(ALWAYS | IN_PRODUCTION | CONDITIONAL)})
+    UNION ALL
+    SELECT 'action ' || a.action_id, CASE
+        WHEN p.proposal_id IS NULL THEN true
+        WHEN p.topic IS NOT NULL THEN p.state <> 'done' OR p.decided_login IS DISTINCT FROM a.database_login
+        -- Releases up to 0.3.1 logged a checker's command under its own request, not under the proposal.
+        ELSE NOT EXISTS (
+            SELECT FROM operator_actions AS made
+            WHERE (made.subject, made.action) = (a.subject, calls.maker) AND made.action_id < a.action_id
+              AND (made.database_login <> a.database_login OR made.acted_at < proven_since))
+    END
+    FROM operator_actions AS a
+    JOIN (VALUES {_CALLS}) AS calls(maker, checker) ON calls.checker = a.action
+    JOIN deployment ON a.acted_at >= proven_since
+    LEFT JOIN proposals AS p USING (proposal_id)
 """
 
 CHECKS: Final = (

@@ -4,6 +4,7 @@ from typing import Annotated
 
 import typer
 
+from accounting.actions.errors import CommandFailed
 from holdfast.approvals.describe import describe_approval
 from holdfast.cli.options import JsonOption, LimitOption, WhyOption
 from holdfast.cli.output import print_json, print_line, print_table
@@ -53,12 +54,12 @@ def list_proposals(
 
 @app.command("show")
 def show(proposal: ProposalArgument, *, json: JsonOption = False) -> None:
-    """Show a proposal and what it would change: amounts, old and new values."""
+    """Show a proposal and what it would change: amounts, old and new values, and the current facts."""
     with connected() as me:
         preview = me.preview(proposal)
     found = preview.proposal
     if json:
-        print_json(found)
+        print_json({**found, "facts": [{"label": label, "value": value} for label, value in preview.facts]})
         return
     print_line(f"proposal {proposal} is {found['state']}: {preview.request}")
     print_line(
@@ -67,6 +68,10 @@ def show(proposal: ProposalArgument, *, json: JsonOption = False) -> None:
     )
     for line in preview.changes:
         print_line(f"  {line}")
+    if preview.facts:
+        print_line("current facts:")
+    for label, value in preview.facts:
+        print_line(f"  {label}: {value}")
     if found["decided_by"]:
         print_line(
             f"decided by {found['decided_by']} (login {found['decided_login']}):"
@@ -94,6 +99,13 @@ def approve(
     with connected() as me:
         me.own_name(operator)
         me.approve(proposal, why=why, as_json=json)
+        found = me.wait(proposal)
+        if found.state == ProposalState.PROPOSED:
+            raise CommandFailed(f"{found.complained}. Proposal {proposal} stays open")
+        if found.state == ProposalState.REJECTED:
+            raise CommandFailed(
+                f"proposal {proposal} was rejected by {found.decided_by} before it was executed"
+            )
         raise typer.Exit(print_outcome(me, proposal, as_json=json))
 
 

@@ -8,7 +8,7 @@ import typer
 
 from accounting.actions.errors import BadUsage, CommandFailed, unknown
 from accounting.actions.policy import Resource
-from accounting.actions.result import moment
+from accounting.actions.result import command_line, moment
 from accounting.amounts import money
 from holdfast.cli.options import JsonOption, OptionalShopOption, OrderOption, WithdrawalOption, external_id
 from holdfast.cli.output import print_json, print_line, print_table
@@ -184,9 +184,9 @@ def _print_trail(found: BankTrail) -> None:
         print_line(f"{file['what']} file {file['file']}" + (f": {file['reason']}" if file["reason"] else ""))
     for of in found.about:
         story = "withdrawal" if "withdrawal" in of else "payout" if "payout" in of else "order"
-        print_line(f"see `holdfast trace --shop {of['shop']} --{story} {of[story]}`")
+        print_line(f"see `{command_line('trace', shop=of['shop'], **{story: of[story]})}`")
     if not found.about:
         print_line(
-            "it belongs to no order or withdrawal: see `holdfast suspense list` and `holdfast"
-            " statement --operating`"
+            "it belongs to no order or withdrawal: see `holdfast suspense list`, and `holdfast statement`"
+            " with --operating"
         )

@@ -8,6 +8,7 @@ from starlette.responses import Response
 from accounting.actions.errors import CommandFailed
 from holdfast.approvals.api import Operator
 from holdfast.approvals.catalogue import all_commands
+from holdfast.approvals.effects import effect_of
 from holdfast.approvals.store import Proposal
 from holdfast.command_names import current_name
 from holdfast.console.changes import as_pairs, describe_action
@@ -46,6 +47,9 @@ def show_proposal(visit: Visit, problem: str = "", status: HTTPStatus = HTTPStat
         status,
         proposal=proposal,
         digest=preview.digest,
+        facts=preview.facts,
+        effect=effect_of(proposal["command"]),
+        is_rejection=proposal["command"].endswith(" reject"),
         command=current_name(proposal["command"]),
         explanation=_explain(proposal["command"]),
         options=as_pairs(proposal["content"]),
@@ -81,6 +85,8 @@ def approve(visit: Visit) -> Response:
     # Otherwise the proposal's page says that it is refused, or not executed yet.
     if (outcome := await_outcome(operator, number)) and outcome.state == ProposalState.DONE:
         visit.session.notice = f"Proposal {number} is approved and executed."
+    if outcome and outcome.state == ProposalState.PROPOSED:
+        return show_proposal(visit, "nothing was approved, and the proposal stays open.", HTTPStatus.CONFLICT)
     return redirect(link_to("proposal", None, str(number)))
 
 

@@ -241,8 +241,9 @@ def _a_shop_that_closed(harness: Harness) -> None:
     payee = Payee(platform.shop, harness.a_seller(platform, available=1_000), "d-1")
     harness.execute("UPDATE shops SET closing_since = now() WHERE shop_id = :shop", shop=platform.shop)
     with harness.transactions.begin("propose_seller_payout") as work:
-        propose_seller_payout(work, payee, by="ada", why="", cooling_off=timedelta(), notice=timedelta())
-        approve_seller_payout(work, payee, by="bob", why="")
+        at_once = {"cooling_off": timedelta(), "notice": timedelta()}
+        propose_seller_payout(work, payee, by="ada", why="", first_approver=str, **at_once)
+        approve_seller_payout(work, payee, by="bob", why="", first_approver=str)
     harness.run()
 
 

@@ -87,7 +87,9 @@ def test_dual_control_action_is_proposed_by_one_login_and_executed_by_another(
     assert (proposed.exit_code, proposed.err) == (0, "")
     proposal = house.ada(*claim(shop, seller, 200_000, "c-2"), "--json").json
     assert "amount=2000.00 CNY" in proposed.out
-    assert proposed.out.endswith(f"role finance runs: holdfast proposal approve {proposal['proposal']}\n")
+    assert proposed.json["message"].endswith(
+        f"finance runs: holdfast proposal approve {proposal['proposal']}"
+    )
     assert proposal.keys() == {"proposal", "state", "expires_at"}
     assert house.ada(*claim(shop, seller, 200_000, "c-2")).out == proposed.out, "a repeat prints the same"
     number = str(proposal["proposal"])

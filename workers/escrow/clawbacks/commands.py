@@ -10,13 +10,14 @@ from sqlalchemy import Connection
 
 from accounting.actions import fields
 from accounting.actions.approval_limits_store import BoundKind
-from accounting.actions.command import Command
+from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Argument, Option
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money, required_currency
+from accounting.journal.balances import read_seller_balances
 from accounting.journal.debts import lock_debts
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from accounting.journal.postings import SellerCurrency
@@ -64,6 +65,20 @@ class AddClawback(Command):
             content = json.dumps([self.shop, self.seller, self.amount.minor, self.key.currency, self.why])
             name = f"{now.astimezone(UTC):%Y-%m-%d}-{sha256(content.encode()).hexdigest()[:16]}"
         return key_id("claim", self.shop, name), name
+
+    def facts(self, connection: Connection) -> Facts:
+        currency = self.key.currency
+        balances = read_seller_balances(connection, self.shop, {self.seller})
+        available, owed = next(
+            ((one.available, one.owed) for one in balances if one.currency == currency), (0, 0)
+        )
+        taken = min(available, self.amount.minor)
+        return [
+            ("Withdrawable now", money(available, currency)),
+            ("Debt now", money(owed, currency)),
+            ("Withdrawable afterwards", money(available - taken, currency)),
+            ("Debt afterwards", money(owed + self.amount.minor - taken, currency)),
+        ]
 
     def required_approval(self, context: Context) -> str | None:
         claim_id, _ = self.identity(context.now)

@@ -140,6 +140,10 @@ class ResolveDispute(_DecisionForShop):
         ),
     ] = None
 
+    def find_currency(self, connection: Connection) -> str | None:
+        opened = store.find_opening(connection, self.shop, self.dispute)
+        return None if opened is None else find_order_currency(connection, self.shop, opened.order_id)
+
     def execute(self, context: Context) -> Result:
         work, shop, dispute = context.work, self.shop, self.dispute
         context.require_shop(shop)
@@ -180,6 +184,9 @@ class RequestRefund(_DecisionForShop):
         fields.Parts,
         Option("--part", metavar="SELLER=AMOUNT", help=f"One seller's share; repeatable. {AMOUNT_HELP}"),
     ]
+
+    def find_currency(self, connection: Connection) -> str | None:
+        return find_order_currency(connection, self.shop, self.order)
 
     def execute(self, context: Context) -> Result:
         work, shop, refund = context.work, self.shop, self.refund

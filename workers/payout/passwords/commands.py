@@ -6,13 +6,12 @@ from typing import Annotated, Final
 from sqlalchemy import Connection
 
 from accounting.actions import fields
-from accounting.actions.command import Command
+from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy, SecondCall
 from accounting.actions.result import Result
-from accounting.operators.store import decision_counts
 from infra.postgres.engine import read_now
 from ledger.ids import SellerId
 from ledger.names import is_same_person
@@ -21,6 +20,7 @@ from schemas.seller_enrolled import SellerEnrolled
 from schemas.seller_password_changed import SellerPasswordChanged
 from workers.payout.passwords import reset_store as store
 from workers.payout.sellers.store import find_seller
+from workers.payout.withdrawals.facts import read_seller_facts
 from workers.payout.withdrawals.processing import send_to_review
 
 _REQUEST_TYPES: Final = {SellerEnrolled.TYPE, SellerPasswordChanged.TYPE}
@@ -93,6 +93,9 @@ class ResetPassword(Command):
         if self.cancel == (self.event is not None):
             raise BadUsage("give either --event ID or --cancel")
 
+    def facts(self, connection: Connection) -> Facts:
+        return read_seller_facts(connection, self.shop, self.seller)
+
     def execute(self, context: Context) -> Result:
         connection, by = context.work.connection, context.operator
         context.require_shop(self.shop)
@@ -106,20 +109,21 @@ class ResetPassword(Command):
             context.record("password_reset_cancelled", subject, {"ended": ended})
             return self._result("cancelled", "the reset is cancelled; the old password is valid")
         reset = self._find_proposal(connection, self.event, lockout, now)
-        if reset is None:
+        maker = reset and context.first_approver(reset.proposed_by)
+        if reset is None or maker is None:
             store.propose_reset(connection, self.shop, self.seller, self.event, by=by, why=self.why, now=now)
             context.record("password_reset_proposed", subject, {"event_id": self.event})
             return self._result(
                 "proposed", f"{by} proposed to reset the password; it needs a second operator"
             )
-        if is_same_person(reset.proposed_by, by):
+        if is_same_person(maker, by):
             return self._result(
                 "proposed", f"{by} has already proposed the reset; it needs a second operator"
             )
         until = store.open_reset(
             connection, self.shop, self.seller, reset.reset_id, by=by, why=self.why, now=now
         )
-        details = {"event_id": self.event, "first_name": reset.proposed_by, "valid_until": until}
+        details = {"event_id": self.event, "first_name": maker, "valid_until": until}
         context.record("password_reset_opened", subject, {**details, "was": lockout.as_details()})
         text = "the old password is invalid, and the shop can enrol a new one"
         text += f" until {until:%Y-%m-%d %H:%M:%S} UTC"
@@ -138,11 +142,6 @@ class ResetPassword(Command):
             problem = f"that event has already been decided: {_ASK_AGAIN}"
         if problem is not None:
             raise CommandFailed(f"event {event}: {problem}")
-        if reset is not None and not decision_counts(connection, reset.proposed_by):
-            raise CommandFailed(
-                f"{reset.proposed_by}, who proposed the reset, is not an operator: `--cancel` it, and"
-                f" {_ASK_AGAIN}"
-            )
         return reset
 
     def _result(self, state: str, text: str) -> Result:

@@ -6,8 +6,10 @@ from datetime import datetime, timedelta
 from typing import Any, Final
 from uuid import UUID
 
-from sqlalchemy import Connection, insert, select, text, update
+from sqlalchemy import Connection, select, text, update
+from sqlalchemy.dialects.postgresql import insert
 
+from accounting.actions.store import is_agreed_sql
 from infra.postgres.tables import password_resets, sellers
 from ledger.ids import SellerId, ShopId, new_id
 
@@ -116,16 +118,12 @@ def propose_reset(
     why: str,
     now: datetime,
 ) -> None:
+    """Store a proposed reset; it replaces an undecided one for the same event."""
+    proposed = {"proposed_by": by, "proposed_why": why, "proposed_at": now}
     connection.execute(
-        insert(password_resets).values(
-            reset_id=new_id(),
-            shop_id=shop_id,
-            seller_id=seller_id,
-            event_id=event_id,
-            proposed_by=by,
-            proposed_why=why,
-            proposed_at=now,
-        )
+        insert(password_resets)
+        .values(reset_id=new_id(), shop_id=shop_id, seller_id=seller_id, event_id=event_id, **proposed)
+        .on_conflict_do_update(index_elements=["shop_id", "event_id"], set_=proposed)
     )
 
 
@@ -171,9 +169,13 @@ def cancel_resets(connection: Connection, shop_id: ShopId, seller_id: SellerId, 
 
 def find_proposals(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> list[dict[str, Any]]:
     """Return the proposed resets that await a checker, the latest first."""
+    agreed = is_agreed_sql(
+        "'seller reset-password'", shop="password_resets.shop_id", event="password_resets.event_id"
+    )
     query = (
         select(*password_resets.c["event_id", "proposed_by", "proposed_why", "proposed_at"])
         .filter_by(shop_id=shop_id, seller_id=seller_id, decided_at=None, cancelled_at=None)
+        .where(text(agreed))
         .order_by(password_resets.c.proposed_at.desc())
     )
     return [row._asdict() for row in connection.execute(query)]

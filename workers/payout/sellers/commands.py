@@ -73,8 +73,8 @@ class FreezeSeller(Command):
         context.require_shop(self.shop)
         context.require_finalized(
             _FREEZES_SINCE,
-            "would pay frozen sellers (`holdfast payouts pause --shop` stops all of the shop's payouts"
-            " meanwhile)",
+            f"would pay frozen sellers (`holdfast payouts pause --shop {self.shop} --why upgrade` stops all"
+            " of the shop's payouts meanwhile)",
         )
         return context.work
 

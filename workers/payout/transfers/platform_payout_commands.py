@@ -16,7 +16,7 @@ from uuid import UUID
 from sqlalchemy import Connection
 
 from accounting.actions import fields
-from accounting.actions.command import Command
+from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Argument, Option
@@ -25,7 +25,6 @@ from accounting.actions.result import Result
 from accounting.amounts import money, required_currency
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from accounting.journal.unit_of_work import UnitOfWork
-from accounting.operators.store import decision_counts
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.accounts import NO_SELLER
 from ledger.ids import ShopId
@@ -33,7 +32,7 @@ from ledger.names import is_same_person
 from ledger.postings import Posting, PostingKind
 from ledger.states import ShopPayoutState
 from workers.messages import SubmitTransfer
-from workers.payout.sellers.store import find_destinations
+from workers.payout.sellers.store import find_destinations, list_destinations
 from workers.payout.transfers.commands import ResolveInstruction, resolution_policy
 from workers.payout.transfers.decisions import Source, own_kind
 from workers.payout.transfers.handlers import PAYOUT
@@ -45,6 +44,7 @@ from workers.payout.transfers.store import (
     insert_shop_payout,
     insert_transfers,
     lock_shop_payout,
+    renew_shop_payout,
 )
 from workers.payout.withdrawals.ids import end_to_end_id_of
 
@@ -109,18 +109,36 @@ class ProposeShopPayout(_ShopPayoutCommand):
     def check(self) -> None:
         required_currency(self.currency, self.amount)
 
+    def facts(self, connection: Connection) -> Facts:
+        currency = required_currency(self.currency, self.amount)
+        payable = find_platform_balance(connection, self.shop, currency).payable_minor(Source(self.source))
+        return [
+            ("Can be paid out", money(payable, currency)),
+            *(
+                ("Destination", f"{self.destination}: {one['destination']}, added {one['added_at']:%Y-%m-%d}")
+                for one in list_destinations(connection, self.shop, NO_SELLER)
+                if one["destination_id"] == self.destination
+            ),
+        ]
+
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
         currency, minor = required_currency(self.currency, self.amount), self.amount.minor
         payout = ShopPayout(self.shop, self.reference, Source(self.source), minor, currency, self.destination)
         is_new = propose_shop_payout(context.work, payout, by=context.operator, why=self.why)
+        stored = self._lock(context)
+        is_open = stored.state == ShopPayoutState.PROPOSED
+        if is_open and not is_new and context.first_approver(stored.proposed_by) is None:
+            _refuse_too_much(context.connection, payout)
+            renew_shop_payout(context.connection, payout, by=context.operator, why=self.why, now=context.now)
+            is_new = True
         if is_new:
             self._record(context, "shop_payout_proposed", payout)
         lead = f"{context.operator} proposes" if is_new else "already proposed:"
+        rest = "it needs a second operator" if is_open else f"it was {stored.state} by {stored.decided_by}"
         return Result(
             {"shop": self.shop, "reference": self.reference, "again": not is_new},
-            f"{self._name}: {lead} {money(minor, currency)} of {self.source} to {self.destination}; it needs"
-            " a second operator",
+            f"{self._name}: {lead} {money(minor, currency)} of {self.source} to {self.destination}; {rest}",
         )
 
 
@@ -131,24 +149,24 @@ class ApproveShopPayout(_ShopPayoutCommand):
 
     def execute(self, context: Context) -> Result:
         stored = self._lock(context)
-        payout, maker, checker = stored.payout, stored.proposed_by, stored.decided_by
+        payout, checker = stored.payout, stored.decided_by
         if stored.state == ShopPayoutState.REJECTED:
             raise CommandFailed(f"{self._name} was rejected by {checker}")
         if stored.state == ShopPayoutState.PROPOSED:
-            checker = context.operator
+            maker, checker = context.first_approver(stored.proposed_by), context.operator
+            if maker is None:
+                raise CommandFailed(
+                    f"the proposal of {self._name} was rejected or has expired, or its author is not an"
+                    " operator: propose it again"
+                )
             if is_same_person(maker, checker):
                 raise CommandFailed(f"{checker} proposed payout {self.reference}; it needs a second operator")
-            if not decision_counts(context.connection, maker):
-                raise CommandFailed(
-                    f"{maker}, who proposed payout {self.reference}, is not an operator: reject it, and"
-                    " propose it again under another reference"
-                )
             execute_shop_payout(context.work, payout, by=checker, why=self.why)
             self._record(context, "shop_payout_approved", payout, maker)
         return Result(
             {"shop": self.shop, "reference": self.reference, "state": ShopPayoutState.APPROVED},
             f"{self._name}: {money(payout.amount_minor, payout.currency)} approved by {checker}; `holdfast"
-            " shop payout list` shows its bank status",
+            f" shop payout list {self.shop}` shows its bank status",
         )
 
 
@@ -252,5 +270,5 @@ def _refuse_too_much(connection: Connection, payout: ShopPayout) -> None:
         raise CommandFailed(
             f"{money(payout.amount_minor, payout.currency)} is more than the"
             f" {money(payable, payout.currency)} of {payout.source} that can be paid out: see"
-            " `holdfast shop payout list`"
+            f" `holdfast shop payout list {payout.shop_id}`"
         )

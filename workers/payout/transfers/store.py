@@ -8,6 +8,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, insert, select, text, update
 
+from accounting.actions.store import is_agreed_sql
 from accounting.journal.postings import SellerCurrency
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import shop_payouts, transfers
@@ -170,6 +171,17 @@ def insert_shop_payout(
     )
 
 
+def renew_shop_payout(
+    connection: Connection, payout: ShopPayout, *, by: str, why: str, now: datetime
+) -> None:
+    """Record who has proposed a locked payout again, after its first proposal lapsed."""
+    connection.execute(
+        update(shop_payouts)
+        .filter_by(payout_id=payout.payout_id)
+        .values(proposed_by=by, proposed_why=why, proposed_at=now)
+    )
+
+
 def decide_shop_payout(
     connection: Connection, payout: ShopPayout, state: ShopPayoutState, *, by: str, why: str, now: datetime
 ) -> None:
@@ -180,14 +192,21 @@ def decide_shop_payout(
     )
 
 
+def shop_payout_state_sql(alias: str) -> str:
+    """SQL for a shop payout's state as operators see it: `lapsed` if its proposal is no longer open."""
+    agreed = is_agreed_sql("'shop payout propose'", shop=f"{alias}.shop_id", reference=f"{alias}.reference")
+    return f"CASE WHEN {alias}.state = 'proposed' AND NOT {agreed} THEN 'lapsed' ELSE {alias}.state END"
+
+
 def find_shop_payouts(connection: Connection, shop_id: ShopId) -> list[dict[str, Any]]:
     """Return a shop's platform balance payouts with their transfer status, the latest first."""
     return [
         dict(row)
         for row in connection.execute(
-            text("""
+            text(f"""
                 SELECT p.reference, p.source, p.amount_minor AS amount, p.currency, p.destination_id,
-                       d.masked AS destination, p.state, p.proposed_by, p.proposed_why, p.proposed_at,
+                       d.masked AS destination, {shop_payout_state_sql("p")} AS state,
+                       p.proposed_by, p.proposed_why, p.proposed_at,
                        p.decided_by, p.decided_why, p.decided_at, t.state AS transfer, t.end_to_end_id,
                        t.reason, t.settled_at
                 FROM shop_payouts AS p

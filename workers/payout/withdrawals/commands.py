@@ -7,16 +7,15 @@ from uuid import UUID
 from sqlalchemy import Connection, Row
 
 from accounting.actions import fields
-from accounting.actions.command import Command
+from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context, Session
 from accounting.actions.errors import CommandFailed
 from accounting.actions.policy import Approval, Policy, SecondCall
-from accounting.actions.result import Result
+from accounting.actions.result import Result, command_line
 from accounting.amounts import money
 from accounting.journal.netting import reserve_with_advance
 from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import UnitOfWork
-from accounting.operators.store import decision_counts
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.ids import SellerId, ShopId
 from ledger.states import TransferState, WithdrawalState
@@ -38,6 +37,7 @@ from workers.payout.withdrawals.decisions import (
     decide_resumption,
     decide_review,
 )
+from workers.payout.withdrawals.facts import read_withdrawal_facts
 from workers.payout.withdrawals.ids import (
     adoption_event_id,
     end_to_end_id_of,
@@ -69,19 +69,22 @@ class _ReviewWithdrawal(Command):
     withdrawal: fields.WithdrawalArgument
     why: fields.RequiredReasonOption
 
+    def facts(self, connection: Connection) -> Facts:
+        return read_withdrawal_facts(connection, self.shop, self.withdrawal)
+
     def execute(self, context: Context) -> Result:
         work, by, verdict = context.work, context.operator, self.verdict
         pending = self._lock(work.connection)
-        withdrawal, first = pending.withdrawal, pending.proposal
+        withdrawal, draft = pending.withdrawal, pending.proposal
+        agrees = context.first_approver(draft.proposed_by) if draft and draft.verdict is verdict else None
+        first = None if agrees is None else Proposal(verdict, agrees)
         details = {
             "verdict": verdict,
-            "first_name": first and first.proposed_by,
+            "first_name": agrees,
             "payout_id": withdrawal.payout_id,
             "amount": withdrawal.amount_minor,
             "currency": withdrawal.currency,
         }
-        if first is not None and not decision_counts(work.connection, first.proposed_by):
-            first = None
         subject, state = f"{self.shop}/{self.withdrawal}", "proposed"
         match decide_review(first, verdict=verdict, by=by):
             case ReviewStep.ALREADY_PROPOSED:
@@ -135,8 +138,8 @@ class ApproveWithdrawal(_ReviewWithdrawal):
         if pending.awaits_unfreezing:
             seller = pending.withdrawal.seller_id
             raise CommandFailed(
-                f"withdrawal {self.withdrawal} waits because seller {seller} is frozen: run `holdfast seller"
-                f" unfreeze {self.shop} {seller}` first"
+                f"withdrawal {self.withdrawal} waits because seller {seller} is frozen: run"
+                f" `{command_line('seller unfreeze', self.shop, seller)}` first"
             )
         if pending.reason is Reason.COOLING_OFF and not pending.in_review:
             raise CommandFailed(
@@ -160,7 +163,8 @@ class RejectWithdrawal(_ReviewWithdrawal):
     """
     Reject a pending withdrawal and return its money to the seller. Two operators must each run this.
 
-    The first operator's rejection already stops the withdrawal from continuing automatically.
+    The first operator's rejection already stops the withdrawal from continuing automatically. It then waits
+    for two operators to agree, even if that proposal is rejected or expires.
     """
 
     policy = _review_policy("withdrawal reject")
@@ -168,9 +172,10 @@ class RejectWithdrawal(_ReviewWithdrawal):
 
     def prepare(self, session: Session) -> None:
         if may_have_been_paid(session.engine, session.settings, payout_id_of(self.shop, self.withdrawal)):
+            approve = command_line("withdrawal approve", self.shop, self.withdrawal, why="paid by the bank")
             raise CommandFailed(
                 f"cannot reject withdrawal {self.withdrawal}: the bank received it before a data loss. Run"
-                " `holdfast withdrawal approve`, which books that transfer without repeating it"
+                f" `{approve}`, which books that transfer without repeating it"
             )
 
     def _apply(self, work: UnitOfWork, pending: store.PendingWithdrawal) -> str:

@@ -52,6 +52,14 @@ def lock_spending(connection: Connection, keys: Iterable[SellerCurrency], *, now
     )
 
 
+def find_limits_of(connection: Connection, key: SellerCurrency) -> tuple[Limits, Limits]:
+    """Return the limits of a seller and of the whole shop, without locks."""
+    return (
+        _find_seller_limits(connection, [key]).get(key, Limits()),
+        _find_shop_limits(connection, [key]).get((key.shop_id, key.currency), Limits()),
+    )
+
+
 def _find_shop_limits(connection: Connection, keys: Sequence[SellerCurrency]) -> dict[ShopCurrency, Limits]:
     return {
         (row.shop_id, row.currency): Limits(row.per_withdrawal_minor, row.per_day_minor, row.per_hour_count)

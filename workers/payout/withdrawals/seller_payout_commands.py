@@ -1,17 +1,20 @@
 """Operator payouts to the sellers of a closing shop, who can no longer request withdrawals."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Annotated, Final
 from uuid import UUID
 
+from sqlalchemy import Connection
+
 from accounting.actions import fields
-from accounting.actions.command import Command
+from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
-from accounting.actions.errors import CommandFailed
+from accounting.actions.errors import CommandFailed, NotYet
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Policy, SecondCall
-from accounting.actions.result import Result, moment
+from accounting.actions.result import Result, command_line, moment
 from accounting.amounts import money
 from accounting.journal.postings import SellerCurrency, lock_available
 from accounting.journal.unit_of_work import UnitOfWork
@@ -24,6 +27,7 @@ from workers.payout.pauses.store import find_frozen
 from workers.payout.sellers.store import find_destinations
 from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import Proposed, cooling_off_until, find_objection
+from workers.payout.withdrawals.facts import read_seller_facts, utc
 from workers.payout.withdrawals.processing import accept, reserve
 from workers.payout.withdrawals.store import Withdrawal, find_changes
 from workers.shops.store import find_state
@@ -43,8 +47,14 @@ class Payee:
 
 
 _CHECKER: Final = SecondCall(
-    "seller payout", ("shop", "seller", "destination"), "seller_payout_proposed", "seller payout approve"
+    "seller payout",
+    ("shop", "seller", "destination"),
+    "seller_payout_proposed",
+    "seller payout approve",
+    alternatives=("destination",),
 )
+# `Context.first_approver`
+FirstApprover = Callable[[str], str | None]
 
 
 class _SellerPayoutCommand(Command):
@@ -58,6 +68,19 @@ class _SellerPayoutCommand(Command):
     @property
     def payee(self) -> Payee:
         return Payee(self.shop, self.seller, self.destination)
+
+    def facts(self, connection: Connection) -> Facts:
+        drafts = store.find_seller_payouts(connection, self.shop, self.seller, lock=False).values()
+        withdrawable = store.find_withdrawable(connection, self.shop, self.seller)
+        return [
+            *(("Withdrawable", money(minor, currency)) for currency, minor in withdrawable.items()),
+            *(
+                (f"Notice for {money(one.amount_minor, one.currency)} ends", utc(one.not_before))
+                for one in drafts
+                if one.destination_id == self.destination
+            ),
+            *read_seller_facts(connection, self.shop, self.seller, self.destination),
+        ]
 
     def _record(self, context: Context, action: str, payouts: dict[UUID, Proposed]) -> None:
         amounts = {
@@ -91,11 +114,13 @@ class ProposeSellerPayout(_SellerPayoutCommand):
     Propose to pay out the whole available balance of a seller whose shop is closed.
 
     The shop is notified. A second operator can approve the payout after a notice period, 14 days by default.
+    The proposal expires three days later; a new one then starts a new notice period.
     """
 
     policy = Policy("seller payout propose", Approval.TWO_CALLS, second_call=_CHECKER)
 
     def execute(self, context: Context) -> Result:
+        before = store.find_seller_payouts(context.connection, self.shop, self.seller, lock=False)
         proposed = propose_seller_payout(
             context.work,
             self.payee,
@@ -103,14 +128,17 @@ class ProposeSellerPayout(_SellerPayoutCommand):
             why=self.why,
             cooling_off=timedelta(seconds=context.settings.cooling_off),
             notice=timedelta(seconds=context.settings.closing_notice),
+            first_approver=context.first_approver,
         )
-        self._record(context, "seller_payout_proposed", proposed)
+        if proposed.keys() - before.keys():
+            self._record(context, "seller_payout_proposed", proposed)
         lines = [
             f"{self._describe(one)}: proposed; a second operator can approve it from"
             f" {moment(one.not_before)} UTC"
             for one in proposed.values()
         ]
-        return Result(self._as_data(proposed, SellerPayoutState.PROPOSED), lines)
+        not_before = max(one.not_before for one in proposed.values())
+        return Result(self._as_data(proposed, SellerPayoutState.PROPOSED), lines, not_before=not_before)
 
 
 class ApproveSellerPayout(_SellerPayoutCommand):
@@ -119,7 +147,9 @@ class ApproveSellerPayout(_SellerPayoutCommand):
     policy = Policy("seller payout approve", Approval.TWO_CALLS, second_call=_CHECKER)
 
     def execute(self, context: Context) -> Result:
-        paid = approve_seller_payout(context.work, self.payee, by=context.operator, why=self.why)
+        paid = approve_seller_payout(
+            context.work, self.payee, by=context.operator, why=self.why, first_approver=context.first_approver
+        )
         self._record(context, "seller_payout_approved", paid)
         lines = [
             f"{self._describe(one)} is submitted to the bank as withdrawal {id_.hex}"
@@ -143,12 +173,19 @@ class RejectSellerPayout(_SellerPayoutCommand):
 
 
 def propose_seller_payout(
-    work: UnitOfWork, payee: Payee, *, by: str, why: str, cooling_off: timedelta, notice: timedelta
+    work: UnitOfWork,
+    payee: Payee,
+    *,
+    by: str,
+    why: str,
+    cooling_off: timedelta,
+    notice: timedelta,
+    first_approver: FirstApprover,
 ) -> dict[UUID, Proposed]:
     """
     Propose to pay out a seller's withdrawable balance, one payout per currency, and notify the shop.
 
-    An earlier proposal for the same destination stays, with its notice period; one for another is replaced.
+    An open proposal for the same destination stays, with its notice period; any other is replaced.
 
     Raises:
         CommandFailed: the shop is not closing, no password has confirmed the destination, it is still
@@ -156,8 +193,15 @@ def propose_seller_payout(
     """
     _lock(work, payee)
     _refuse_fresh_destination(work, payee, cooling_off)
-    standing = store.lock_seller_payouts(work.connection, *payee.seller)
-    known = {one.currency: (payout_id, one) for payout_id, one in standing.items()}
+    standing = store.find_seller_payouts(work.connection, *payee.seller, lock=True)
+    known = {}
+    for draft_id, draft in standing.items():
+        if first_approver(draft.proposed_by) is None:
+            store.decide_seller_payout(
+                work.connection, draft_id, SellerPayoutState.REPLACED, by=by, why=why, now=work.now
+            )
+        else:
+            known[draft.currency] = (draft_id, draft)
     proposals: dict[UUID, Proposed] = {}
     for currency, available_minor in store.find_withdrawable(work.connection, *payee.seller).items():
         payout_id, before = known.get(currency, (None, None))
@@ -176,20 +220,27 @@ def propose_seller_payout(
     return proposals
 
 
-def approve_seller_payout(work: UnitOfWork, payee: Payee, *, by: str, why: str) -> dict[UUID, Proposed]:
+def approve_seller_payout(
+    work: UnitOfWork, payee: Payee, *, by: str, why: str, first_approver: FirstApprover
+) -> dict[UUID, Proposed]:
     """
     Execute a seller's proposed payouts, up to the withdrawable balance, and return them.
 
     Each then proceeds as an ordinary withdrawal, without a password check.
 
     Raises:
-        CommandFailed: nothing is proposed, the notice period has not ended, or the approver is the
-            proposer.
+        CommandFailed: nothing is proposed.
+        NotYet: the notice period has not ended, the seller is frozen, or the approver is the proposer.
     """
     _lock(work, payee)
-    proposed = store.lock_seller_payouts(work.connection, *payee.seller)
+    proposed = {
+        payout_id: replace(one, proposed_by=maker)
+        for payout_id, one in store.find_seller_payouts(work.connection, *payee.seller, lock=True).items()
+        if (maker := first_approver(one.proposed_by)) is not None
+    }
     if not proposed:
-        raise CommandFailed(f"no payout to seller {payee.seller_id} is proposed")
+        propose = command_line("seller payout propose", *payee.seller, destination=payee.destination_id)
+        raise CommandFailed(f"no payout to seller {payee.seller_id} is proposed: run `{propose}` first")
     key = (*payee.seller, payee.destination_id)
     if any(one.is_removed for one in find_destinations(work.connection, [key]).values()):
         raise CommandFailed(f"destination {payee.destination_id} of seller {payee.seller_id} was removed")
@@ -213,16 +264,10 @@ def approve_seller_payout(work: UnitOfWork, payee: Payee, *, by: str, why: str) 
             continue
         paid[payout_id] = replace(one, amount_minor=min(one.amount_minor, left))
     if not paid:
-        raise CommandFailed(objections[0])
+        raise NotYet(objections[0])
     for payout_id, one in paid.items():
         store.decide_seller_payout(
-            work.connection,
-            payout_id,
-            SellerPayoutState.APPROVED,
-            by=by,
-            why=why,
-            now=work.now,
-            amount_minor=one.amount_minor,
+            work.connection, payout_id, SellerPayoutState.APPROVED, by=by, why=why, now=work.now, paid=one
         )
         withdrawal = _write_withdrawal(work, payee, payout_id, one)
         reserve(work, [withdrawal])
@@ -239,7 +284,7 @@ def reject_seller_payout(work: UnitOfWork, payee: Payee, *, by: str, why: str) -
     """
     rejected = {
         payout_id: one
-        for payout_id, one in store.lock_seller_payouts(work.connection, *payee.seller).items()
+        for payout_id, one in store.find_seller_payouts(work.connection, *payee.seller, lock=True).items()
         if one.destination_id == payee.destination_id
     }
     if not rejected:
@@ -257,7 +302,7 @@ def _lock(work: UnitOfWork, payee: Payee) -> None:
     if state != "closing":
         raise CommandFailed(
             f"shop {payee.shop_id} is {state or 'unknown'}: operators may pay out only the sellers of a"
-            " closing shop; run `holdfast shop close` first"
+            f" closing shop; run `holdfast shop close {payee.shop_id}` first"
         )
     if payee.seller not in password_store.lock_sellers(work.connection, [payee.seller]):
         raise CommandFailed(f"shop {payee.shop_id} has no enrolled seller {payee.seller_id}")

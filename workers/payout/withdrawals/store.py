@@ -401,6 +401,12 @@ def find_withdrawal_state(
     return None if row is None else (row.payout_id, row.state)
 
 
+def find_withdrawal(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> Row[Any] | None:
+    """Return a withdrawal's row, without a lock."""
+    query = select(withdrawals).filter_by(shop_id=shop_id, withdrawal_id=withdrawal_id)
+    return connection.execute(query).first()
+
+
 def lock_withdrawal(connection: Connection, payout_id: UUID) -> Row[Any] | None:
     """Lock a withdrawal in any state, and return its row."""
     return connection.execute(select(withdrawals).filter_by(payout_id=payout_id).with_for_update()).first()
@@ -441,16 +447,20 @@ def find_withdrawable(connection: Connection, shop_id: ShopId, seller_id: Seller
     return {currency: int(minor) for currency, minor in rows}
 
 
-def lock_seller_payouts(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> dict[UUID, Proposed]:
-    """Lock the payouts that operators have proposed for a seller, in id order."""
-    query = select(seller_payouts).filter_by(
-        shop_id=shop_id, seller_id=seller_id, state=SellerPayoutState.PROPOSED.value
+def find_seller_payouts(
+    connection: Connection, shop_id: ShopId, seller_id: SellerId, *, lock: bool
+) -> dict[UUID, Proposed]:
+    """Return the payouts that operators have proposed for a seller, in id order."""
+    query = (
+        select(seller_payouts)
+        .filter_by(shop_id=shop_id, seller_id=seller_id, state=SellerPayoutState.PROPOSED.value)
+        .order_by(seller_payouts.c.payout_id)
     )
     return {
         row.payout_id: Proposed(
             row.currency, row.amount_minor, row.destination_id, row.not_before, row.proposed_by
         )
-        for row in connection.execute(query.order_by(seller_payouts.c.payout_id).with_for_update())
+        for row in connection.execute(query.with_for_update() if lock else query)
     }
 
 
@@ -480,10 +490,10 @@ def decide_seller_payout(
     by: str,
     why: str,
     now: datetime,
-    amount_minor: int | None = None,
+    paid: Proposed | None = None,
 ) -> None:
-    """Record the decision on a locked proposal; `amount_minor` replaces the proposed amount."""
+    """Record the decision on a locked proposal; `paid` has the final amount and who proposed it last."""
     statement = update(seller_payouts).filter_by(payout_id=payout_id)
-    if amount_minor is not None:
-        statement = statement.values(amount_minor=amount_minor)
+    if paid is not None:
+        statement = statement.values(amount_minor=paid.amount_minor, proposed_by=paid.proposed_by)
     connection.execute(statement.values(state=state.value, decided_by=by, decided_why=why, decided_at=now))

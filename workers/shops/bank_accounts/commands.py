@@ -155,6 +155,10 @@ class AssignCash(_AccountCommand):
     id_: Annotated[fields.ExternalId, Option("--id", help="Your idempotency key for this assignment.")]
     why: fields.RequiredWhyOption
 
+    def find_currency(self, connection: Connection) -> str | None:
+        accounts = (one for one in store.find_bank_accounts(connection) if one["bank"] == self.bank)
+        return next((one["currency"] for one in accounts if comparable(one["account"]) == self.key), None)
+
     def execute(self, context: Context) -> Result:
         work = context.work
         currency = self._lock_registered(work.connection)["currency"]

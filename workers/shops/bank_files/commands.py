@@ -10,7 +10,7 @@ from accounting.actions.context import Context
 from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Argument, Option
 from accounting.actions.policy import Approval, Policy
-from accounting.actions.result import Result
+from accounting.actions.result import Result, command_line
 from banks.iso20022 import file_store
 
 _FileArgument = Annotated[str, Argument("FILE", "The file name, as `bank files list` shows it.")]
@@ -61,7 +61,7 @@ class CancelHeldPayments(Command):
         cancelled = file_store.cancel_held_payments(context.connection, file, self.payment)
         if others := sorted({*self.payment} - {*cancelled}):
             raise CommandFailed(
-                f"{others[0]} is not a held payment of {file}; see `holdfast bank files show {file}`"
+                f"{others[0]} is not a held payment of {file}; see `{command_line('bank files show', file)}`"
             )
         context.record("bank_payments_cancelled", file, {"payments": cancelled, "evidence": self.evidence})
         return Result(

@@ -1,0 +1,84 @@
+"""The current state of a withdrawal and its seller, for the operators who review it."""
+
+from datetime import UTC, datetime
+
+from sqlalchemy import Connection
+
+from accounting.actions.command import Facts
+from accounting.amounts import money
+from accounting.journal.balances import read_seller_balances
+from accounting.journal.postings import SellerCurrency
+from ledger.ids import SellerId, ShopId
+from workers.payout.sellers.freeze_store import find_freeze
+from workers.payout.sellers.store import find_seller
+from workers.payout.withdrawals import store
+from workers.payout.withdrawals.decisions import Limits
+from workers.payout.withdrawals.limit_store import find_limits_of
+
+
+def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> Facts:
+    """Return a withdrawal's amount, seller, destination and limits; nothing if it does not exist."""
+    row = store.find_withdrawal(connection, shop_id, withdrawal_id)
+    if row is None:
+        return []
+    of_seller, of_shop = find_limits_of(connection, SellerCurrency(shop_id, row.seller_id, row.currency))
+    owed = [one for one in read_seller_balances(connection, shop_id, {row.seller_id}) if one.owed > 0]
+    if row.state != "pending":
+        state = f"no longer waits: it is {row.state}"
+    elif row.over_limit == store.PASSWORD_CHANGED:
+        state = "in review, because the password was changed after the request"
+    elif row.over_limit is not None and row.pending_reason == "over_limit":
+        state = f"in review, because it is over the limit {row.over_limit.replace('_', ' ')}"
+    else:
+        state = "pending"
+    return [
+        ("Amount", money(row.amount_minor, row.currency)),
+        ("Withdrawal", state),
+        *([("Cooling-off ends", utc(row.pending_until))] if row.pending_until else []),
+        *read_seller_facts(connection, shop_id, row.seller_id, row.destination_id),
+        ("Seller's limits", _describe_limits(of_seller, row.currency)),
+        ("Shop's limits", _describe_limits(of_shop, row.currency)),
+        *(("Debt", money(one.owed, one.currency)) for one in owed),
+    ]
+
+
+def read_seller_facts(
+    connection: Connection, shop_id: ShopId, seller_id: SellerId, destination_id: str | None = None
+) -> Facts:
+    """Return the account that is to be paid, and the seller's last changes of password and accounts."""
+    seller = find_seller(connection, shop_id, seller_id)
+    if seller is None or seller["enrolled_at"] is None:
+        return [("Seller", f"{seller_id}, not enrolled")]
+    enrolled_at, accounts = seller["enrolled_at"], seller["destinations"]
+    frozen = ", frozen" if find_freeze(connection, shop_id, seller_id) else ""
+    facts = [("Seller", f"{seller_id}, enrolled {utc(enrolled_at)}{frozen}")]
+    if destination_id is not None:
+        masked = next(
+            (one["destination"] for one in accounts if one["destination_id"] == destination_id), None
+        )
+        facts.append(
+            ("Destination", f"{destination_id}: {'unknown or removed' if masked is None else masked}")
+        )
+    changed_at = seller["password_changed_at"]
+    password = f"changed {utc(changed_at)}" if changed_at > enrolled_at else "unchanged since enrolment"
+    if seller["password_reset_until"] is not None:
+        password += "; a reset is open"
+    added = [
+        f"{one['destination_id']} added {utc(one['added_at'])}"
+        for one in accounts
+        if one["added_at"] > enrolled_at
+    ]
+    return [*facts, ("Password", password), ("Accounts", "; ".join(added) or "none added since enrolment")]
+
+
+def utc(instant: datetime) -> str:
+    """Format a time to the second."""
+    return f"{instant.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
+
+
+def _describe_limits(limits: Limits, currency: str) -> str:
+    amounts = ((limits.per_withdrawal_minor, "per withdrawal"), (limits.per_day_minor, "per day"))
+    parts = [f"{money(minor, currency)} {per}" for minor, per in amounts if minor is not None]
+    if limits.per_hour_count is not None:
+        parts.append(f"{limits.per_hour_count} withdrawals per hour")
+    return ", ".join(parts) or "none"
