@@ -236,6 +236,11 @@ class Settings(BaseSettings):
     """Outbox quota of a shop whose queue is full. The rest is published later from stored events."""
     outbox_retention_seconds: PositiveInt = 7 * DAY_SECONDS
     """How long published outbox rows are kept."""
+    broker_requeue_seconds: Annotated[int, Field(ge=20, le=3_600)] = 140
+    """
+    The longest time that the broker takes to requeue the messages of a lost node's consumers. Releases then
+    pause for 20 seconds more. [Lower it](deploying.md#losing-a-broker-node) only with the broker's timeouts.
+    """
     broker_streams: bool = True
     """
     False for a [broker without streams](deploying.md#managed-services), such as Amazon MQ. That overrides

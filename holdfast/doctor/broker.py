@@ -49,6 +49,7 @@ def check_topology() -> Iterator[Diagnosis]:
             kept=kept_inbound(settings),
             streams=settings.broker_streams,
             shop_ids=registered_shops() or (),
+            requeue_seconds=settings.broker_requeue_seconds,
         )
     except ManagementUnavailable as error:
         detail, _, remedy = str(error).rpartition(": ")
@@ -98,6 +99,8 @@ def _reported(findings: Sequence[Finding]) -> Iterator[str]:
     for finding in findings:
         if finding.drift in {Drift.POLICY, Drift.NOT_ALLOWED, Drift.TOO_FEW_REPLICAS}:
             of_many.setdefault((finding.drift, finding.detail), []).append(finding.name)
+        elif finding.drift is Drift.BROKER_REFUSED:
+            yield f"RabbitMQ {finding.detail}"
         else:
             yield f"{finding.drift} {finding.name}"
     for (drift, detail), names in of_many.items():
@@ -125,7 +128,7 @@ def _workers(connection: pika.BlockingConnection) -> Diagnosis:
     if not unattended:
         there = " that exists" if missing else ""
         return Diagnosis("workers", True, f"every work queue{there} has a consumer")
-    workers = sorted({_worker_of(queue) for queue in unattended})
+    workers = sorted({worker_of(queue) for queue in unattended})
     return Diagnosis(
         "workers",
         False,
@@ -134,7 +137,7 @@ def _workers(connection: pika.BlockingConnection) -> Diagnosis:
     )
 
 
-def _worker_of(queue: str) -> str:
+def worker_of(queue: str) -> str:
     """Return the Procfile entry that consumes a work queue."""
     return "bank-events" if queue in {PAYMENT_BANK, PAYMENT_MATCH} else queue.partition(".")[0]
 

@@ -30,6 +30,8 @@ from holdfast.sandbox.errors import LocalServiceError
 OLDEST_POSTGRES: Final = (15,)
 OLDEST_RABBITMQ: Final = (3, 10)
 CACHE_VARIABLE: Final = "HOLDFAST_CACHE_FOLDER"
+# Names the folder of another RabbitMQ's start scripts, whose Erlang must be first on the PATH.
+BROKER_VARIABLE: Final = "HOLDFAST_RABBITMQ_FOLDER"
 _SHARED_FOLDER = Path("/var/tmp")  # noqa: S108 - see `_own_folder`
 
 _DEBIAN_PACKAGES: Final = {"broker": "rabbitmq-server", "database": "postgresql"}
@@ -204,6 +206,11 @@ def _first_usable(candidates: Iterator[Programs], oldest: tuple[int, ...]) -> Pr
 
 
 def _brokers() -> Iterator[Programs]:
+    if named := os.environ.get(BROKER_VARIABLE):
+        if not (script := Path(named, "rabbitmq-server")).is_file():
+            raise LocalServiceError(f"{BROKER_VARIABLE}: there is no {script}")
+        yield Programs(script.resolve().parent, _rabbitmq_version(script.resolve().parent))
+        return
     for root in (None, unpack_root()):
         base = Path("/") if root is None else root
         folder = base / "usr/lib/rabbitmq/bin"

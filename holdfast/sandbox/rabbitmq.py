@@ -39,6 +39,9 @@ _WRONG_COOKIE = "partitioned"
 # The output of `erl_call` when it cannot reach the node.
 _NOT_CONNECTED = "failed to connect to node"
 _CONNECTING_TRIES = 5
+# The timeouts that docs/deploying.md gives for a cluster. Brokers before 4.3 ignore the second one.
+_CLUSTER_TIMEOUTS = "-kernel net_ticktime 15 -rabbit consumer_disconnected_timeout 1000"
+CLUSTER_REQUEUE_SECONDS = 25
 _NOT_INSTALLED = "RabbitMQ is not installed: run `holdfast up`, or set HOLDFAST_BROKER_URL to your server"
 
 
@@ -282,6 +285,7 @@ class PrivateRabbitMQ:
         loopback_only = "-kernel inet_dist_use_interface {127,0,0,1}"
         # File names in UTF-8: without it RabbitMQ 3.10 can't start in a folder such as `дом`.
         any_folder = "+fnl"
+        timeouts = _CLUSTER_TIMEOUTS if self._member else ""
         return {
             **_programs().environment(),
             "LANG": "C.UTF-8",
@@ -302,7 +306,7 @@ class PrivateRabbitMQ:
             # terminal there is no input to allow.
             "RABBITMQ_ALLOW_INPUT": "1",
             "RABBITMQ_SERVER_START_ARGS": "-noinput +B i",
-            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": f"{loopback_only} {any_folder}",
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": f"{loopback_only} {any_folder} {timeouts}".strip(),
             "RABBITMQ_CTL_ERL_ARGS": loopback_only,
         }
 

@@ -5,6 +5,8 @@ Consumers store their probe reports here, and the relay derives the watermarks; 
 A message that moved to a retry lane or a dead-letter queue counts as processed: `workers.ordering` tracks it.
 """
 
+import os
+import socket
 import time
 from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
@@ -16,7 +18,7 @@ import structlog
 from sqlalchemy import Connection, Engine, text
 from sqlalchemy.exc import SQLAlchemyError
 
-from infra.rabbitmq.leases import LEASE_SECONDS, ConsumerLease
+from infra.rabbitmq.leases import DEFAULT_REQUEUE_SECONDS, ConsumerLease, lease_seconds
 from infra.rabbitmq.probes import ProbeReport
 
 log = structlog.get_logger(__name__)
@@ -42,7 +44,19 @@ def find_processed_until(connection: Connection, queues: Collection[str]) -> dat
     return min(watermarks.get(queue, NEVER) for queue in queues)
 
 
-def advance_watermarks(connection: Connection) -> None:
+def _leases_count(queue: str, since: str, until: str) -> str:
+    """Return the SQL condition that the leases named every consumer of a queue between two times."""
+    return f"""(
+        -- Earlier releases consume without a lease.
+        EXISTS (SELECT FROM deployment WHERE oldest_code >= '{_LEASES_SINCE}')
+        -- A failover or a clock step loses all leases. They count again once those would have ended.
+        AND EXISTS (
+            SELECT FROM consumer_leases AS oldest
+            WHERE oldest.queue = {queue} AND oldest.expires_at >= {until}
+              AND oldest.acquired_at < {since} - make_interval(secs => :lease_seconds)))"""
+
+
+def advance_watermarks(connection: Connection, requeue_seconds: int = DEFAULT_REQUEUE_SECONDS) -> None:
     """
     Advance each queue's watermark to the newest probe that all its consumers have processed.
 
@@ -53,27 +67,52 @@ def advance_watermarks(connection: Connection) -> None:
             INSERT INTO queue_progress AS old (queue, processed_until)
             SELECT queue, max(observed_from) FROM probe_reports AS seen
             CROSS JOIN LATERAL (
-                SELECT array_agg(consumer_id) AS ids FROM probe_reports AS report
                 -- A consumer that subscribed later was not counted, and cannot stand in for one that was.
-                WHERE report.queue = seen.queue AND report.subscribed_at < seen.observed_from
+                SELECT count(*) FILTER (WHERE report.subscribed_at < seen.observed_from) AS counted,
+                       array_agg(consumer_id) AS ids
+                FROM probe_reports AS report
+                WHERE report.queue = seen.queue
                   AND report.observed_until BETWEEN seen.observed_until AND clock_timestamp()
             ) AS reported
-            WHERE observed_until <= clock_timestamp() AND (consumers <= cardinality(reported.ids) OR (
-                -- Earlier releases consume without a lease.
-                EXISTS (SELECT FROM deployment WHERE oldest_code >= '{_LEASES_SINCE}')
-                -- A failover or a clock step loses all leases. They count again once those would have ended.
-                AND EXISTS (
-                    SELECT FROM consumer_leases AS lease
-                    WHERE lease.queue = seen.queue AND lease.expires_at >= seen.observed_until
-                      AND lease.acquired_at < seen.observed_from - interval '{LEASE_SECONDS} seconds')
+            WHERE observed_until <= clock_timestamp() AND (consumers <= reported.counted OR (
+                {_leases_count("seen.queue", "seen.observed_from", "seen.observed_until")}
                 AND reported.ids @> ARRAY(
                     SELECT consumer_id FROM consumer_leases AS lease
                     WHERE lease.queue = seen.queue AND lease.expires_at >= seen.observed_from)))
             GROUP BY queue ORDER BY queue
             ON CONFLICT (queue) DO UPDATE SET processed_until = excluded.processed_until
             WHERE old.processed_until NOT BETWEEN excluded.processed_until AND clock_timestamp()
-        """)
+        """),
+        {"lease_seconds": lease_seconds(requeue_seconds)},
     )
+
+
+def count_lease_holders(connection: Connection, requeue_seconds: int) -> dict[str, int]:
+    """Return the number of leases of each queue whose leases name all its consumers."""
+    rows = connection.execute(
+        text(f"""
+            SELECT queue, count(*) AS holders FROM consumer_leases AS lease
+            WHERE expires_at >= now() AND {_leases_count("lease.queue", "now()", "now()")} GROUP BY queue
+        """),
+        {"lease_seconds": lease_seconds(requeue_seconds)},
+    )
+    return {row.queue: row.holders for row in rows}
+
+
+def find_silent_consumers(connection: Connection, queue: str, *, for_seconds: float) -> list[str]:
+    """Describe the holders of a queue's leases that have reported no probe of the last `for_seconds`."""
+    rows = connection.execute(
+        text("""
+            SELECT coalesce(holder, CAST(consumer_id AS text)) AS holder,
+                   extract(epoch FROM expires_at - now()) AS seconds_left
+            FROM consumer_leases LEFT JOIN probe_reports USING (queue, consumer_id)
+            WHERE queue = :queue AND expires_at >= now()
+              AND coalesce(observed_until < now() - make_interval(secs => :seconds), true)
+            ORDER BY 1, 2
+        """),
+        {"queue": queue, "seconds": for_seconds},
+    )
+    return [f"{row.holder} (its lease ends in {row.seconds_left:.0f} s unless renewed)" for row in rows]
 
 
 def delete_old_reports(connection: Connection) -> None:
@@ -142,30 +181,38 @@ def store_report(connection: Connection, report: ProbeReport) -> None:
     )
 
 
-def new_lease(engine: Engine, queue: str) -> ConsumerLease:
+def new_lease(engine: Engine, queue: str, requeue_seconds: int) -> ConsumerLease:
     """Return a lease for a new consumer of a queue."""
 
     def store(consumer_id: UUID) -> bool:
         try:
             with engine.begin() as connection:
-                store_lease(connection, queue, consumer_id)
+                store_lease(connection, queue, consumer_id, requeue_seconds)
         except SQLAlchemyError as error:
             log.warning("consumer_lease_not_stored", queue=queue, error=type(error).__name__)
             return False
         return True
 
-    return ConsumerLease(store)
+    return ConsumerLease(store, requeue_seconds)
 
 
-def store_lease(connection: Connection, queue: str, consumer_id: UUID) -> None:
+def store_lease(
+    connection: Connection, queue: str, consumer_id: UUID, requeue_seconds: int = DEFAULT_REQUEUE_SECONDS
+) -> None:
     connection.execute(
         text("""
-            INSERT INTO consumer_leases AS old (queue, consumer_id, acquired_at, expires_at)
-            VALUES (:queue, :consumer, clock_timestamp(), clock_timestamp() + make_interval(secs => :seconds))
+            INSERT INTO consumer_leases AS old (queue, consumer_id, holder, acquired_at, expires_at)
+            VALUES (:queue, :consumer, :holder, clock_timestamp(),
+                    clock_timestamp() + make_interval(secs => :seconds))
             ON CONFLICT (queue, consumer_id) DO UPDATE SET
                 expires_at = greatest(old.expires_at, excluded.expires_at),
                 acquired_at = CASE WHEN old.expires_at < excluded.acquired_at THEN excluded.acquired_at
                                    ELSE old.acquired_at END
         """),
-        {"queue": queue, "consumer": consumer_id, "seconds": LEASE_SECONDS},
+        {
+            "queue": queue,
+            "consumer": consumer_id,
+            "holder": f"process {os.getpid()} on {socket.gethostname()}",
+            "seconds": lease_seconds(requeue_seconds),
+        },
     )

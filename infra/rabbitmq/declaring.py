@@ -21,6 +21,7 @@ from infra.rabbitmq.topology import (
     MAX_MESSAGE_BYTES,
     OLDEST_RABBITMQ,
     PROBE_PREFIX,
+    REFUSED_RABBITMQ,
     Binding,
     Drift,
     Exchange,
@@ -158,8 +159,21 @@ def verify(
     return findings
 
 
+def check_version(connection_url: str) -> list[Finding]:
+    """Return a finding if Holdfast cannot work with the broker's version."""
+    with connect(connection_url, name="topology") as connection:
+        return list(_version_findings(connection))
+
+
 def _version_findings(connection: pika.BlockingConnection) -> Iterator[Finding]:
     text = str(server_properties(connection).get("version", "unknown"))
+    if re.split(r"[^\d.]", text)[0] in REFUSED_RABBITMQ:
+        yield Finding(
+            Drift.BROKER_REFUSED,
+            "rabbitmq",
+            f"version {text} hides queue depths from the relay, so nothing would be released: install a"
+            " later patch release",
+        )
     numbers = re.match(r"(\d+)\.(\d+)", text)
     if numbers and (int(numbers[1]), int(numbers[2])) < OLDEST_RABBITMQ:
         oldest = ".".join(map(str, OLDEST_RABBITMQ))

@@ -9,13 +9,15 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from infra.rabbitmq.delay_lanes import PERIOD_LANE, lane_of_exchange
+from infra.rabbitmq.leases import DEFAULT_REQUEUE_SECONDS, requeue_seconds_of
 from infra.rabbitmq.management import Holdings
-from infra.rabbitmq.policies import policy_findings
+from infra.rabbitmq.policies import find_disconnected_timeouts, policy_findings
 from infra.rabbitmq.topology import (
     KEPT_PREFIX,
     MARKS_STREAM,
     PROBE_PREFIX,
     REPLICAS,
+    RETAINED_QUEUES,
     Binding,
     Drift,
     Exchange,
@@ -32,6 +34,8 @@ _SHOP_QUEUE = re.compile(r"events\.([a-z0-9-]{1,64})")
 # The remedy for lanes that were declared for a different day length.
 PRUNE = "`holdfast topology prune` deletes it"
 _OLD_LANE = re.compile(r"delay\.(rung\.)?[0-9]+")
+# Erlang's default `net_ticktime`, and the one that docs/deploying.md recommends.
+_DEFAULT_TICKTIME, _SHORT_TICKTIME = 60, 15
 # On 4.x both are part of every broker; on 3.10 an upgraded cluster may lack them.
 _NEEDED_FLAGS = {
     "quorum_queue": "there are no replicated queues without it",
@@ -39,7 +43,12 @@ _NEEDED_FLAGS = {
 }
 
 
-def findings_of(held: Holdings, wanted: Topology, shop_ids: Collection[str] = ()) -> list[Finding]:
+def findings_of(
+    held: Holdings,
+    wanted: Topology,
+    shop_ids: Collection[str] = (),
+    requeue_seconds: int = DEFAULT_REQUEUE_SECONDS,
+) -> list[Finding]:
     """Compare a vhost's actual exchanges, queues and bindings with the expected topology.
 
     The expected state includes the event queues of `shop_ids` and of every shop whose queue exists.
@@ -58,6 +67,7 @@ def findings_of(held: Holdings, wanted: Topology, shop_ids: Collection[str] = ()
             queues=queues,
             shop_queues=frozenset(queue.name for queue in shop_queues),
         ),
+        *_slow_requeuing(held, requeue_seconds),
         *_feature_flags(held.feature_flags or ()),
     ]
 
@@ -131,6 +141,29 @@ def _replicas(held: Sequence[dict[str, Any]], nodes: int) -> Iterator[Finding]:
                 Drift.TOO_FEW_REPLICAS,
                 str(queue["name"]),
                 f"{len(members)} of {wanted} replicas: run `{grow}` for each node that has none",
+            )
+
+
+def _slow_requeuing(held: Holdings, requeue_seconds: int) -> Iterator[Finding]:
+    """Find timeouts with which a lost node's messages may return after their consumers' leases have ended."""
+    setting = f"HOLDFAST_BROKER_REQUEUE_SECONDS is {requeue_seconds}"
+    # Nodes report it only if they collect metrics.
+    reported = max((node.get("net_ticktime", 0) for node in held.nodes or ()), default=0)
+    needed = requeue_seconds_of(net_ticktime=reported, disconnected_timeout_ms=0)
+    if len(held.nodes or ()) > 1 and needed > requeue_seconds:
+        detail = f"it is {reported} and {setting}: lower it, or raise the setting to at least {needed}"
+        yield Finding(Drift.REQUEUE_TOO_SLOW, "net_ticktime", detail)
+    assumed = _DEFAULT_TICKTIME if requeue_seconds >= DEFAULT_REQUEUE_SECONDS else _SHORT_TICKTIME
+    for name, policy, timeout_ms in find_disconnected_timeouts(
+        held.policies or (), held.operator_policies or (), RETAINED_QUEUES
+    ):
+        needed = requeue_seconds_of(net_ticktime=reported or assumed, disconnected_timeout_ms=timeout_ms)
+        if needed > requeue_seconds:
+            yield Finding(
+                Drift.POLICY,
+                name,
+                f"{policy} sets consumer-disconnected-timeout to {timeout_ms} and {setting} (a release can"
+                f" overtake a lost node's messages): remove it, or raise the setting to {needed}",
             )
 
 

@@ -8,6 +8,7 @@ passive declare, and then given `SETTLE_SECONDS` to get its bindings.
 """
 
 import itertools
+import math
 import re
 import threading
 import time
@@ -83,13 +84,14 @@ class Job:
 class Entry:
     """One message of a `publish` call, with its position in that call."""
 
-    __slots__ = ("index", "job", "message", "returned")
+    __slots__ = ("index", "job", "message", "returned", "sent_at")
 
     def __init__(self, message: Outgoing, job: Job, index: int) -> None:
         self.message = message
         self.job = job
         self.index = index
         self.returned = False
+        self.sent_at = math.inf
 
     def resolve(self, outcome: PublishOutcome) -> None:
         """Record the message's outcome."""
@@ -211,6 +213,8 @@ class ExchangeChannel:
         self._backlog: deque[Entry] = deque()
         self._unconfirmed: dict[int, Entry] = {}
         self._oldest_tag = 1
+        self.unconfirmed_since = math.inf
+        """When the oldest unconfirmed message was sent, even if its caller has timed out."""
         self._tags = itertools.count(1)
 
     def __len__(self) -> int:
@@ -298,6 +302,7 @@ class ExchangeChannel:
             delivery_mode=PERSISTENT,
             message_id=message.message_id,
             type=message.type,
+            priority=message.priority,
         )
         try:
             self._channel.basic_publish(
@@ -313,6 +318,8 @@ class ExchangeChannel:
             entry.job.fail(error)
         else:
             self._unconfirmed[next(self._tags)] = entry
+            entry.sent_at = time.monotonic()
+            self.unconfirmed_since = min(self.unconfirmed_since, entry.sent_at)
             if not self._proven:
                 # A channel's methods run in order, so this call is answered only if the channel survives the
                 # publish. A confirm proves the same, but waits for queues, which may never answer.
@@ -359,4 +366,5 @@ class ExchangeChannel:
                 entry.resolve(PublishOutcome.CONFIRMED)
         if method.multiple:
             self._oldest_tag = max(self._oldest_tag, last + 1)
+        self.unconfirmed_since = next((entry.sent_at for entry in self._unconfirmed.values()), math.inf)
         self._on_capacity(self)

@@ -19,13 +19,14 @@ from pika.spec import Basic
 from infra.rabbitmq.amqp import CONNECTION_ERRORS, PERSISTENT, connect
 from infra.rabbitmq.exchange_names import ROUTING_EXCHANGE
 from infra.rabbitmq.messages import Delivery, delivery_from_wire
-from infra.rabbitmq.pika_internals import truncate_oversized_bodies
+from infra.rabbitmq.pika_internals import time_limit, truncate_oversized_bodies
 from infra.rabbitmq.topology import FENCE_KEY, KeptInbound
 from infra.settings import Settings
 
 _OFFSET = "x-stream-offset"
 _PREFETCH = 256
 _ANSWER_SECONDS = 15.0
+_CHUNK_SECONDS = 120.0
 # The ages that a measurement tells apart: steps of 1%, from 0.001 to 1,000 times the age that is wanted.
 _AGE_STEP = 1.01
 _AGE_STEPS = range(-700, 701)
@@ -176,14 +177,15 @@ class KeptReader:
     def _channel(self) -> Iterator[BlockingChannel]:
         connection = connect(self._broker_url, name="kept inbound", blocked_seconds=30)
         try:
-            channel = connection.channel()
-            truncate_oversized_bodies(channel)
-            channel.confirm_delivery()
-            yield channel
+            with time_limit(connection, _CHUNK_SECONDS):
+                channel = connection.channel()
+                truncate_oversized_bodies(channel)
+                channel.confirm_delivery()
+                yield channel
         finally:
             if connection.is_open:
                 # Closing is harmless: unread messages stay in a stream.
-                with suppress(*CONNECTION_ERRORS):
+                with suppress(*CONNECTION_ERRORS), time_limit(connection, _ANSWER_SECONDS):
                     connection.close()
 
 

@@ -3,7 +3,8 @@ Consumer leases: a record in the database of every consumer that may hold a queu
 
 A quorum queue requeues the messages of a crashed node's consumers, but counts those consumers until the node
 returns. They never report a probe, so the broker's count alone would stop all deferred work. Leases give a
-second count: a consumer subscribes only with a lease, and disconnects if it cannot renew it. Once a lease has
+second count: a consumer subscribes only with a lease, and disconnects if it cannot renew it. A lease lasts
+longer than that by the time that the broker may take to notice a lost consumer or node. Once a lease has
 expired, the broker has therefore requeued whatever that consumer held.
 """
 
@@ -16,33 +17,51 @@ from uuid import UUID, uuid4
 
 from infra.rabbitmq.amqp import HEARTBEAT_SECONDS
 
-_RENEW_SECONDS: Final = 10.0
-_RETRY_SECONDS: Final = 2.0
+RENEW_SECONDS: Final = 5.0
+_RETRY_SECONDS: Final = 1.0
 # A consumer disconnects this long after its last renewal.
-USABLE_SECONDS: Final = 30.0
-# The broker may then need three heartbeat intervals to notice, and a moment to requeue.
-LEASE_SECONDS: Final = USABLE_SECONDS + 3 * HEARTBEAT_SECONDS + 15
+USABLE_SECONDS: Final = 20.0
+# From the moment that the broker gives up on a consumer until its messages are back, with a leader election.
+_RETURN_SECONDS: Final = 5
+# What `requeue_seconds_of` gives for the default timeouts of RabbitMQ 4.3, which are the longest.
+DEFAULT_REQUEUE_SECONDS: Final = 140
+
+
+def lease_seconds(requeue_seconds: int) -> float:
+    """Return the length of a lease, given the longest time that the broker takes to requeue messages."""
+    return USABLE_SECONDS + requeue_seconds
+
+
+def requeue_seconds_of(*, net_ticktime: float, disconnected_timeout_ms: float) -> int:
+    """Return how long a cluster with these timeouts may keep the messages of a lost node's consumers."""
+    # Erlang notices a silent node within a quarter more than its tick time.
+    return math.ceil(1.25 * net_ticktime + disconnected_timeout_ms / 1000 + _RETURN_SECONDS)
 
 
 class ConsumerLease:
     """The lease of one broker connection. `store` writes it, and returns whether that succeeded."""
 
-    def __init__(self, store: Callable[[UUID], bool]) -> None:
+    def __init__(self, store: Callable[[UUID], bool], requeue_seconds: int = DEFAULT_REQUEUE_SECONDS) -> None:
         self.consumer_id = uuid4()
+        # The broker notices a silent client within three heartbeat intervals.
+        self.heartbeat_seconds = min(HEARTBEAT_SECONDS, (requeue_seconds - _RETURN_SECONDS) // 3)
         self._store = store
         self._renewal: threading.Thread | None = None
         self._requested_at = self._renewed_at = -math.inf
 
-    def keep(self, *, wait_seconds: float = 0.0) -> bool:
-        """Acquire or renew the lease in the background when due; return whether it may still be used."""
+    @property
+    def is_usable(self) -> bool:
+        return time.monotonic() - self._renewed_at < USABLE_SECONDS
+
+    def renew(self, *, wait_seconds: float = 0.0) -> None:
+        """Acquire or renew the lease in the background, if that is due."""
         now = time.monotonic()
-        is_due = now - self._renewed_at > _RENEW_SECONDS and now - self._requested_at > _RETRY_SECONDS
+        is_due = now - self._renewed_at > RENEW_SECONDS and now - self._requested_at > _RETRY_SECONDS
         if is_due and not (self._renewal and self._renewal.is_alive()):
             self._requested_at = now
             self._renewal = threading.Thread(target=self._renew, name="consumer-lease", daemon=True)
             self._renewal.start()
             self._renewal.join(wait_seconds)
-        return time.monotonic() - self._renewed_at < USABLE_SECONDS
 
     def _renew(self) -> None:
         if self._store(self.consumer_id):

@@ -4,7 +4,6 @@ A stream is used instead of a queue of length 1 because reads are non-destructiv
 held by one relay alone, and relays see each other's marks.
 """
 
-import time
 import uuid
 from contextlib import suppress
 from typing import Any, Protocol
@@ -16,6 +15,7 @@ from pika.spec import Basic
 
 from infra.rabbitmq.amqp import ACCESS_REFUSED, CONNECTION_ERRORS, PERSISTENT, connection_parameters
 from infra.rabbitmq.exchange_names import MARKS_EXCHANGE
+from infra.rabbitmq.pika_internals import time_limit
 from infra.rabbitmq.topology import MARKS_STREAM
 
 _ANSWER_SECONDS = 10.0
@@ -30,6 +30,9 @@ class MarksUnavailable(Exception):
 
 class MarkLog(Protocol):
     """Where a relay keeps marks outside the database."""
+
+    connections: int
+    """How often it has connected to the broker; a restart of the broker ends every connection."""
 
     def read(self) -> list[bytes]:
         """Return the marks written since the last read."""
@@ -47,6 +50,7 @@ class MarksInMemory:
     """
 
     def __init__(self) -> None:
+        self.connections = 0
         self._unread: list[bytes] = []
 
     def read(self) -> list[bytes]:
@@ -61,6 +65,7 @@ class MarkStream:
     """A client of the high-water mark stream, with one lazily opened connection. Not thread-safe."""
 
     def __init__(self, broker_url: str) -> None:
+        self.connections = 0
         self._parameters = connection_parameters(broker_url, name="marks")
         self._parameters.blocked_connection_timeout = _ANSWER_SECONDS
         # None until they are open; with `| Any` calls are still checked.
@@ -78,7 +83,8 @@ class MarkStream:
         """
         try:
             self._open()
-            self._read_to_the_end()
+            with time_limit(self._connection, _ANSWER_SECONDS):
+                self._read_to_the_end()
         except CONNECTION_ERRORS as error:
             self.close()
             raise MarksUnavailable(_describe(error)) from error
@@ -93,7 +99,8 @@ class MarkStream:
         """
         try:
             self._open()
-            self._publish(body, "mark")
+            with time_limit(self._connection, _ANSWER_SECONDS):
+                self._publish(body, "mark")
         except CONNECTION_ERRORS as error:
             self.close()
             raise MarksUnavailable(_describe(error)) from error
@@ -102,7 +109,7 @@ class MarkStream:
         connection, self._connection, self._channel = self._connection, None, None
         self._delivered = []
         if connection is not None and connection.is_open:
-            with suppress(*CONNECTION_ERRORS):
+            with suppress(*CONNECTION_ERRORS), time_limit(connection, _ANSWER_SECONDS):
                 connection.close()
 
     def _open(self) -> None:
@@ -110,18 +117,17 @@ class MarkStream:
             return
         self.close()
         self._connection = pika.BlockingConnection(self._parameters)
-        self._channel = self._connection.channel()
-        self._channel.confirm_delivery()
-        self._channel.basic_qos(prefetch_count=_PREFETCH)
-        self._channel.basic_consume(MARKS_STREAM, self._take, arguments={"x-stream-offset": "first"})
+        self.connections += 1
+        with time_limit(self._connection, _ANSWER_SECONDS):
+            self._channel = self._connection.channel()
+            self._channel.confirm_delivery()
+            self._channel.basic_qos(prefetch_count=_PREFETCH)
+            self._channel.basic_consume(MARKS_STREAM, self._take, arguments={"x-stream-offset": "first"})
 
     def _read_to_the_end(self) -> None:
         look = (_LOOK, str(uuid.uuid4()).encode())
         self._publish(look[1], _LOOK)
-        deadline = time.monotonic() + _ANSWER_SECONDS
         while look not in self._delivered:
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"{MARKS_STREAM} doesn't deliver what is written to it")
             self._connection.process_data_events(time_limit=0.1)
 
     def _publish(self, body: bytes, type_: str) -> None:

@@ -117,6 +117,7 @@ class Outgoing:
     type: str | None = None
     headers: Mapping[str, object] = field(default_factory=dict)
     message_id: str | None = None
+    priority: int | None = None
 
 
 def command_message(

@@ -7,7 +7,8 @@ pyproject.toml.
 
 import hashlib
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, Final, Protocol
 
 import pika
@@ -54,6 +55,35 @@ def server_properties(connection: pika.BlockingConnection) -> Mapping[str, Any]:
     """Return the broker's server properties, including `product` and `version`."""
     # The blocking adapter does not show it; its implementation does.
     return connection._impl.server_properties or {}  # noqa: SLF001
+
+
+def abort(connection: pika.SelectConnection, reason: Exception) -> None:
+    """End a connection without waiting for the broker; its close callbacks get `reason`."""
+    if not connection.is_closed:
+        connection._terminate_stream(reason)  # noqa: SLF001
+
+
+@contextmanager
+def time_limit(connection: pika.BlockingConnection, seconds: float) -> Iterator[None]:
+    """
+    Abort the connection if the block takes longer, so that the call in progress raises `TimeoutError`.
+
+    A node that is cut off from its cluster keeps answering heartbeats, but never confirms or replies.
+    """
+    # The blocking adapter runs its own timers only between calls.
+    inner = connection._impl  # noqa: SLF001
+    late = TimeoutError(f"the broker did not answer within {seconds:.0f} s")
+    timer = inner.ioloop.call_later(seconds, lambda: abort(inner, late))
+    try:
+        yield
+    finally:
+        if not inner.is_closed:
+            inner.ioloop.remove_timeout(timer)
+
+
+def take_all_deliveries(channel: Channel, take: Callable[[Channel, Any, Any, bytes], None]) -> None:
+    """Pass every delivery to `take`; pika rejects or drops those in flight when a consumer is cancelled."""
+    channel._on_deliver = lambda method, header, body: take(channel, method.method, header.properties, body)  # type: ignore[method-assign, assignment]  # noqa: SLF001
 
 
 def truncate_oversized_bodies(channel: Channel | BlockingChannel) -> None:

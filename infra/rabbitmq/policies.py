@@ -14,6 +14,7 @@ from typing import Any
 
 from infra.rabbitmq.topology import Drift, Exchange, Finding, Queue
 
+_HIDDEN = "returned messages are held back, and releases overtake them"
 # What each setting does where it is in effect.
 _OF_QUEUES: Mapping[str, str] = {
     "message-ttl": "messages expire",
@@ -28,6 +29,9 @@ _OF_QUEUES: Mapping[str, str] = {
     "dead-letter-strategy": "messages may be lost in transit",
     "federation-upstream": "messages are moved between brokers, and reordered",
     "federation-upstream-set": "messages are moved between brokers, and reordered",
+    "delayed-retry-type": _HIDDEN,
+    "delayed-retry-min": _HIDDEN,
+    "delayed-retry-max": _HIDDEN,
 }
 _OF_EXCHANGES: Mapping[str, str] = {
     "alternate-exchange": "messages without a queue are diverted, and count as published",
@@ -71,7 +75,20 @@ def policy_findings(
         overflow = found["overflow"].value if "overflow" in found else queue.arguments.get("x-overflow")
         if name in shop_queues and overflow == _REFUSING:
             found = {key: one for key, one in found.items() if key not in _HARMLESS_WHERE_REFUSED}
+        retries = found.get("delayed-retry-type")
+        if name in shop_queues or kind != _KINDS["quorum"] or (retries and retries.value == "disabled"):
+            found = {key: one for key, one in found.items() if not key.startswith("delayed-retry-")}
         yield from _findings(name, queue.arguments, found, _OF_QUEUES)
+
+
+def find_disconnected_timeouts(
+    users: Sequence[Mapping[str, Any]], operators: Sequence[Mapping[str, Any]], names: Sequence[str]
+) -> Iterator[tuple[str, str, int]]:
+    """Yield each of these quorum queues that has a `consumer-disconnected-timeout`, the policy and the ms."""
+    for name in names:
+        found = _in_effect(name, _QUEUES_TAKE | {_KINDS["quorum"]}, users, operators)
+        if (timeout := found.get("consumer-disconnected-timeout")) and isinstance(timeout.value, int):
+            yield name, timeout.policies, timeout.value
 
 
 def _findings(

@@ -6,10 +6,13 @@ Every earlier message is by then finished or held by one of those consumers. A c
 it has finished everything that its channel delivered before it. When all of them have reported, nothing that
 reached the queue before `observed_from` is unfinished. A consumer that dies instead never reports, so the
 messages that it returns to the queue are covered by a later observation.
+
+Behind a backlog the broker's count proves nothing, since more consumers may subscribe before the probe is
+delivered. Such a probe is `UNCOUNTED`, and every holder of a lease must report it (`infra.rabbitmq.leases`).
 """
 
-from dataclasses import dataclass
-from datetime import datetime
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from typing import Final
 from uuid import UUID
 
@@ -19,14 +22,20 @@ from infra.rabbitmq.exchange_names import DELIVER_EXCHANGE
 from infra.rabbitmq.messages import Delivery, Outgoing, command_message
 
 PROBE_TYPE: Final = "probe"
+# More consumers than can ever report.
+UNCOUNTED: Final = 2**31 - 1
 
 
 class Probe(Struct, frozen=True):
-    """A marker message for a queue that was seen empty between two readings of the database's clock."""
+    """A marker message for a queue that was observed between two readings of the database's clock."""
 
     observed_from: datetime
     observed_until: datetime
     consumers: int
+
+
+_LONG_AGO: Final = datetime(1970, 1, 1, tzinfo=UTC)
+VOID_PROBE: Final = Probe(_LONG_AGO, _LONG_AGO, UNCOUNTED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +49,9 @@ class ProbeReport:
 
 
 def probe_message(queue: str, probe: Probe) -> Outgoing:
-    return command_message(queue, PROBE_TYPE, json.encode(probe))
+    message = command_message(queue, PROBE_TYPE, json.encode(probe))
+    # RabbitMQ 4.3 always applies priorities, and the default of 4 would overtake a backlog with a lower one.
+    return replace(message, priority=0) if probe.consumers == UNCOUNTED else message
 
 
 def read_probe(delivery: Delivery) -> Probe | None:

@@ -7,6 +7,7 @@ messages shares the flushes. Each exchange has its own channel, so a missing exc
 others.
 """
 
+import math
 import threading
 import time
 from collections import Counter, deque
@@ -29,6 +30,7 @@ from infra.rabbitmq.exchange_names import (
     UNROUTED_EXCHANGE,
 )
 from infra.rabbitmq.messages import Outgoing, PublishOutcome
+from infra.rabbitmq.pika_internals import abort
 
 log = structlog.get_logger(__name__)
 
@@ -37,6 +39,9 @@ MAX_RECONNECT_SECONDS = 5.0
 CLOSE_SECONDS = 5.0
 # How often a full window is scanned for messages whose callers have timed out.
 EXPIRY_SCAN_SECONDS = 1.0
+# A node that is cut off from its cluster may keep a connection open and never confirm. After this long
+# without a confirm, the publisher reconnects, and may reach another node.
+UNCONFIRMED_SECONDS = 12.0
 
 # The metric labels of delay exchanges are created on their first message.
 _EVERYBODYS_EXCHANGES = (DELIVER_EXCHANGE, DEAD_LETTER_EXCHANGE, UNROUTED_EXCHANGE, EVENTS_EXCHANGE)
@@ -199,6 +204,7 @@ class _PublishingSession:
         self._wake_pending = False
         self._stopped = False
         self._next_expiry_scan_at = 0.0
+        self._ready_at = 0.0
         self.ready = False
         self.was_ready = False
         self.lost_because: BaseException | None = None
@@ -232,7 +238,15 @@ class _PublishingSession:
         connection.add_on_connection_unblocked_callback(self._on_unblocked)
         self.ready = self.was_ready = True
         log.info("publisher_connected", publisher=self._name)
+        self._watch_confirms()
         self._pump()
+
+    def _watch_confirms(self) -> None:
+        oldest = min((channel.unconfirmed_since for channel in self._channels.values()), default=math.inf)
+        if self.ready and time.monotonic() - max(oldest, self._ready_at) > UNCONFIRMED_SECONDS:
+            abort(self._connection, TimeoutError(f"no confirm within {UNCONFIRMED_SECONDS:.0f} s"))
+        else:
+            self._connection.ioloop.call_later(EXPIRY_SCAN_SECONDS, self._watch_confirms)
 
     def _on_channel_end(self, channel: ExchangeChannel, reason: BaseException) -> None:
         if self._channels.get(channel.place) is channel:
@@ -267,6 +281,7 @@ class _PublishingSession:
     def _on_unblocked(self, _connection: Connection, _frame: object) -> None:
         self.blocked_because = None
         self.ready = True
+        self._ready_at = time.monotonic()
         log.info("publisher_unblocked_by_broker", publisher=self._name)
         for channel in list(self._channels.values()):
             channel.flush()

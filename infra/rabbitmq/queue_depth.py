@@ -6,9 +6,11 @@ from dataclasses import dataclass
 import pika
 
 from infra.rabbitmq.amqp import ACCESS_REFUSED, CONNECTION_ERRORS, NOT_FOUND, connect
+from infra.rabbitmq.pika_internals import time_limit
 
 # For a queue that is gone or a broker that does not answer: certainly not 'empty'.
 UNKNOWN_DEPTH = 2**31
+_ANSWER_SECONDS = 5.0
 
 
 class DepthRefused(PermissionError):
@@ -86,14 +88,27 @@ class QueueDepth:
             looks |= self._look([queue_name])
         return lambda queue_name: _depth(looks.get(queue_name))
 
-    def look(self, queue_names: Iterable[str]) -> list[Seen]:
-        """Return the depths and consumer counts of those queues that could be read."""
-        return [look for look in self._look(queue_names).values() if isinstance(look, Seen)]
+    def look(self, queue_names: Iterable[str], *, poll: Collection[str] = ()) -> list[Seen]:
+        """
+        Return the depths and consumer counts of those queues that could be read.
 
-    def _look(self, queue_names: Iterable[str]) -> dict[str, Seen | Missing | NotAllowed]:
+        A node that is cut off from its cluster reports what it last knew. To rule that out, name in `poll`
+        those of the queues that this user may consume: an empty one is polled.
+        """
+        return [look for look in self._look(queue_names, poll).values() if isinstance(look, Seen)]
+
+    def _look(
+        self, queue_names: Iterable[str], poll: Collection[str] = ()
+    ) -> dict[str, Seen | Missing | NotAllowed]:
         try:
-            with connect(self._broker_url, name="queue depth", blocked_seconds=5) as connection:
-                return {look.queue: look for look in look_at_queues(connection, queue_names)}
+            connection = connect(self._broker_url, name="queue depth", blocked_seconds=5)
+            with time_limit(connection, _ANSWER_SECONDS), connection:
+                looks = {look.queue: look for look in look_at_queues(connection, queue_names)}
+                empty = [one.queue for one in looks.values() if isinstance(one, Seen) and not one.messages]
+                if polled := next((name for name in empty if name in poll), None):
+                    # Only a majority of the queue's replicas can answer this. Closing returns a message.
+                    connection.channel().basic_get(polled)
+                return looks
         except CONNECTION_ERRORS:
             return {}
 

@@ -23,9 +23,9 @@ from pika.spec import Basic
 
 from infra.rabbitmq.amqp import CONNECTION_ERRORS, SOCKET_TIMEOUT_SECONDS, connection_parameters
 from infra.rabbitmq.deliveries import DeliveryReader
-from infra.rabbitmq.leases import ConsumerLease
+from infra.rabbitmq.leases import RENEW_SECONDS, ConsumerLease
 from infra.rabbitmq.messages import Delivery, delivery_from_wire
-from infra.rabbitmq.pika_internals import ReadingConnection, truncate_oversized_bodies
+from infra.rabbitmq.pika_internals import ReadingConnection, take_all_deliveries, truncate_oversized_bodies
 from infra.rabbitmq.probes import Probe, ProbeReport, read_probe
 
 log = structlog.get_logger(__name__)
@@ -39,6 +39,10 @@ ACK_PATIENCE_SECONDS = 0.1
 # The read interval of a consumer whose buffer is full. Far below the 15 seconds that RabbitMQ waits for a
 # reader before closing the connection; heartbeats also need these reads.
 SLOW_READ_SECONDS = 1.0
+# A node that is cut off from its cluster may keep its connections open and deliver nothing. So an idle
+# consumer polls its queue, which only the queue's leader can answer, and reconnects if there is no answer.
+IDLE_POLL_SECONDS = 15.0
+LEADER_SECONDS = 8.0
 _OPEN_SECONDS = 4 * SOCKET_TIMEOUT_SECONDS
 _CLOSE_SECONDS = SOCKET_TIMEOUT_SECONDS
 _LEASE_WAIT_SECONDS = 5.0
@@ -46,6 +50,10 @@ _LEASE_WAIT_SECONDS = 5.0
 
 class ConsumerCancelled(Exception):
     """The broker ended the subscription: the queue was deleted, or its leader is gone."""
+
+
+class LeaderSilent(TimeoutError):
+    """The connection is open, but the queue's leader does not answer."""
 
 
 LOST_SESSION: tuple[type[BaseException], ...] = (ConsumerCancelled, *CONNECTION_ERRORS)
@@ -128,7 +136,8 @@ class Session:
     One connection, channel and subscription. Only `settle`, `wake` and `closed` cross threads.
 
     Probes never reach an actor: `report_probe` gets each once all earlier deliveries are finished. With a
-    `lease`, the session subscribes only once it holds the lease, and fails if it cannot renew it.
+    `lease`, the session subscribes only once it holds the lease, and fails if it cannot renew it. It renews
+    the lease only while it has unfinished deliveries or has just heard from the queue's leader.
 
     Raises:
         pika.exceptions.AMQPError, OSError: the subscription could not be opened.
@@ -166,9 +175,16 @@ class Session:
         self._closed = threading.Event()
         self._lock = threading.Lock()
         self.delivered: deque[Buffered] = deque()
-        self.opened_at = time.monotonic()
+        self.opened_at = self._heard_at = time.monotonic()
+        # When the request was sent that the queue's leader has yet to answer.
+        self._asked_at: float | None = None
+        self._last_tag = 0
+        self._has_news = False
+        parameters = connection_parameters(broker_url, name=queue_name)
+        if lease is not None:
+            parameters.heartbeat = lease.heartbeat_seconds
         self._connection = ReadingConnection(
-            connection_parameters(broker_url, name=queue_name),
+            parameters,
             on_open_callback=self._on_open,
             on_open_error_callback=self._on_lost,
             on_close_callback=self._on_lost,
@@ -176,8 +192,10 @@ class Session:
         self._loop = self._connection.ioloop
         self._loop.activate_poller()
         try:
+            self._turn(_OPEN_SECONDS, lambda: bool(self._consumers) or self._lost_because is not None)
             self._turn(
-                _OPEN_SECONDS, lambda: self._consumer_tag is not None or self._lost_because is not None
+                LEADER_SECONDS * bool(self._consumers),
+                lambda: self._consumer_tag is not None or self._lost_because is not None,
             )
             self._raise_if_not_open()
         except BaseException:
@@ -204,18 +222,14 @@ class Session:
             seconds = 0
         self._turn(seconds, lambda: self._woken or bool(self.delivered) or self._lost_because is not None)
         self._woken = False
-        self._keep_lease()
+        self._watch_leader()
         self._raise_if_lost()
         if self._widen:
             self._widen = self._careful = False
             self._unsubscribe(self._subscribe_wide)
 
     def stop_deliveries(self) -> None:
-        """
-        Stop deliveries. Unacknowledged messages stay so until they are settled or the session ends.
-
-        In-flight deliveries that pika parses are requeued at once.
-        """
+        """Stop deliveries. Unacknowledged messages stay so until they are settled or the session ends."""
         if not self._stopped:
             self._stopped = True
             self.delivered.clear()
@@ -244,7 +258,8 @@ class Session:
                 self._flush(patient=False)
             if not (self._connection.is_closed or self._connection.is_closing):
                 self._connection.close()
-            self._turn(_CLOSE_SECONDS, lambda: bool(self._connection.is_closed))
+            # A channel that waits for its queue's leader does not answer.
+            self._turn(0 if self._asked_at else _CLOSE_SECONDS, lambda: bool(self._connection.is_closed))
         except CONNECTION_ERRORS as error:
             # The session is closed either way; unacknowledged messages are redelivered.
             log.debug("session_close_failed", queue=self._queue_name, error=repr(error))
@@ -271,12 +286,36 @@ class Session:
         finally:
             self._loop.remove_timeout(timer)
 
-    def _keep_lease(self, *, wait_seconds: float = 0.0) -> None:
-        if self._lease is not None and not self._lease.keep(wait_seconds=wait_seconds):
+    def _watch_leader(self) -> None:
+        """Poll the queue if it has been silent, and keep the lease while its leader is known to answer."""
+        now = time.monotonic()
+        # Deliveries come from the leader too, and a consumer that holds some must be awaited in any case.
+        if self._has_news or self._stopped or not self._tracker.is_finished_through(self._last_tag):
+            self._heard_at, self._has_news = now, False
+        is_silent = now - self._heard_at > (RENEW_SECONDS if self._lease else IDLE_POLL_SECONDS)
+        if self._asked_at is None:
+            if is_silent and self._channel.is_open:
+                self._asked_at = now
+                self._channel.basic_get(self._queue_name, self._on_polled)
+        elif is_silent and now - self._asked_at > LEADER_SECONDS:
+            self._lose(self._leader_silent())
+        self._keep_lease(renews=not is_silent)
+
+    def _leader_silent(self) -> LeaderSilent:
+        return LeaderSilent(f"the leader of {self._queue_name} did not answer within {LEADER_SECONDS:.0f} s")
+
+    def _keep_lease(self, *, renews: bool = True, wait_seconds: float = 0.0) -> None:
+        if self._lease is None:
+            return
+        if renews:
+            self._lease.renew(wait_seconds=wait_seconds)
+        if not self._lease.is_usable:
             self._lose(TimeoutError("the consumer's lease could not be stored in the database"))
 
     def _raise_if_not_open(self) -> None:
         self._raise_if_lost()
+        if self._consumer_tag is None and self._consumers:
+            raise self._leader_silent()
         if self._consumer_tag is None:
             raise TimeoutError(f"no subscription to {self._queue_name} within {_OPEN_SECONDS:.0f} s")
 
@@ -323,6 +362,9 @@ class Session:
     def _on_channel_open(self, channel: Channel) -> None:
         self._channel = channel
         truncate_oversized_bodies(channel)
+        # A delivery that this session never saw would stay unfinished, and no later probe would be reported.
+        take_all_deliveries(channel, self._on_delivery)
+        channel.add_callback(self._on_answer, [Basic.GetEmpty], one_shot=False)
         channel.add_on_close_callback(self._on_channel_closed)
         channel.add_on_cancel_callback(self._on_cancelled)
         # Not earlier: a process that cannot reach the broker must not hold a lease.
@@ -337,6 +379,19 @@ class Session:
     def _on_lost(self, _connection: Connection, reason: BaseException) -> None:
         self._lose(reason)
 
+    def _on_answer(self, _frame: object = None) -> None:
+        self._asked_at, self._has_news = None, True
+
+    def _on_polled(
+        self, channel: Channel, method: Basic.GetOk, properties: pika.BasicProperties, body: bytes
+    ) -> None:
+        """Accept a message that arrived just in time for a poll."""
+        self._on_answer()
+        self._on_delivery(channel, method, properties, body)
+        # It may have overtaken deliveries that are still on their way, so a probe proves nothing.
+        if self._probes and self._probes[-1][0] == method.delivery_tag:
+            self._probes.pop()
+
     def _on_cancelled(self, _frame: object) -> None:
         self._lose(ConsumerCancelled(f"the broker cancelled the consumer of {self._queue_name}"))
 
@@ -349,6 +404,7 @@ class Session:
 
     def _subscribe(self, prefetch: int) -> None:
         self._consumers += 1
+        self._asked_at = time.monotonic()
         consumer_tag = f"holdfast-{self._consumers}"
         self._connection.reader = DeliveryReader(
             self._queue_name,
@@ -368,6 +424,7 @@ class Session:
     def _subscribed(self, consumer_tag: str) -> None:
         self._consumer_tag = consumer_tag
         self._subscribed_at = time.monotonic()
+        self._on_answer()
         if self._stopped:
             self._unsubscribe()
 
@@ -381,7 +438,11 @@ class Session:
             self._channel.basic_cancel(consumer_tag, callback=(lambda _frame: then()) if then else None)
 
     def _on_delivery(
-        self, _channel: Channel, method: Basic.Deliver, properties: pika.BasicProperties, body: bytes
+        self,
+        _channel: Channel,
+        method: Basic.Deliver | Basic.GetOk,
+        properties: pika.BasicProperties,
+        body: bytes,
     ) -> None:
         """Accept a delivery that the fast path left to pika."""
         headers = properties.headers or {}
@@ -405,6 +466,7 @@ class Session:
             self._widen = False
 
     def _take(self, tag: int, delivery: Delivery) -> None:
+        self._last_tag, self._has_news = tag, True
         # A delivery count is a numeric header, so the fast path leaves such messages to pika.
         if self._careful:
             self._widen = True

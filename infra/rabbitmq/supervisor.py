@@ -1,5 +1,6 @@
 """Run a worker process until it is asked to stop or one of its threads dies."""
 
+import os
 import signal
 import sys
 import threading
@@ -9,6 +10,7 @@ from types import FrameType
 import structlog
 from dramatiq import Worker
 
+from infra.observability.health import Check
 from infra.observability.metrics import WORKER_THREADS
 from infra.rabbitmq.broker import HoldfastBroker
 
@@ -19,17 +21,21 @@ WORKER_IDLE_MS = 200
 WATCH_SECONDS = 0.5
 # Beyond the drain itself: closing connections to a broker that may not answer.
 CLOSE_SECONDS = 3.0
+# A hung worker holds up every release, and not every service manager probes `/livez`.
+HUNG_SECONDS = 30.0
+# After such a worker has drained: a hung thread must not keep the interpreter from exiting.
+_EXIT_SECONDS = 10.0
 # The GIL switch interval; Python's default is 5 ms.
 _SWITCH_SECONDS = 0.001
 
 
-def run(broker: HoldfastBroker, *, threads: int, drain_seconds: float) -> int:
+def run(broker: HoldfastBroker, *, threads: int, drain_seconds: float, live: Check = lambda: None) -> int:
     """
     Work until SIGTERM or SIGINT, then finish the running batches, requeue the rest, and return 0.
 
-    Returns 1 if a thread has died or the broker class reported a fatal error: such a process looks alive but
-    does no work, so it must be restarted. Stopping takes at most `drain_seconds` plus a few seconds for
-    closing connections. Call it from the main thread.
+    Returns 1 if a thread has died, the broker class reported a fatal error, or `live` keeps reporting a
+    problem: such a process looks alive but does no work, so it must be restarted. Stopping takes at most
+    `drain_seconds` plus a few seconds for closing connections. Call it from the main thread.
     """
     asked_to_stop = threading.Event()
 
@@ -51,7 +57,7 @@ def run(broker: HoldfastBroker, *, threads: int, drain_seconds: float) -> int:
             worker.start()
             WORKER_THREADS.set_function(lambda: sum(thread.is_alive() for thread in worker.workers))
             log.info("worker_started", queues=sorted(broker.queues), threads=threads)
-        trouble = _watch(broker, worker, asked_to_stop)
+        trouble = _watch(broker, worker, asked_to_stop, live)
         broker.stop()
         _drain(worker, drain_seconds)
     finally:
@@ -60,14 +66,22 @@ def run(broker: HoldfastBroker, *, threads: int, drain_seconds: float) -> int:
     trouble = trouble or broker.fatal_error
     if trouble is not None:
         log.critical("worker_ended", because=trouble)
+        last_resort = threading.Timer(_EXIT_SECONDS, os._exit, [1])
+        last_resort.daemon = True
+        last_resort.start()
         return 1
     log.info("worker_stopped")
     return 0
 
 
-def _watch(broker: HoldfastBroker, worker: Worker, asked_to_stop: threading.Event) -> str | None:
+def _watch(broker: HoldfastBroker, worker: Worker, asked_to_stop: threading.Event, live: Check) -> str | None:
     """Block until asked to stop and return None, or return a description of a fatal failure."""
+    live_at = time.monotonic()
     while not asked_to_stop.wait(WATCH_SECONDS):
+        if (problem := live()) is None:
+            live_at = time.monotonic()
+        elif time.monotonic() - live_at > HUNG_SECONDS:
+            return problem
         if broker.fatal_error is not None:
             return broker.fatal_error
         dead = [thread.name for thread in worker.workers if not thread.is_alive()]

@@ -51,6 +51,12 @@ WORK_QUEUES: Mapping[str, tuple[str, ...]] = {
     )
 }
 QUEUE_OF_EVENT: Mapping[str, str] = {type_: queue for queue, types in WORK_QUEUES.items() for type_ in types}
+# The queues whose events the stream retains for a replay.
+RETAINED_QUEUES = tuple(
+    queue
+    for queue, types in WORK_QUEUES.items()
+    if any(INBOUND[type_].HANDLING.replay is not None for type_ in types)
+)
 # Unprocessable messages wait in these queues until the relay records them. A message that fails here is
 # retried indefinitely: these queues have no dead-letter queue.
 RECORDED_QUEUES = (QUARANTINE_QUEUE, ORPHANS_QUEUE, *map(dead_letter_queue, WORK_QUEUES))
@@ -82,6 +88,8 @@ MAX_MESSAGE_BYTES = 4 << 20
 REPLICAS = 3
 
 OLDEST_RABBITMQ = (3, 10)
+# These report a queue's depth only to users who may configure it, so a relay could send no probe.
+REFUSED_RABBITMQ = ("4.2.6", "4.3.0")
 _SHOP_ID = re.compile(r"[a-z0-9-]{1,64}")
 
 
@@ -161,9 +169,11 @@ class Drift(StrEnum):
     NOT_ALLOWED = "not_allowed"
     """The object was not checked: the broker denies this user access."""
     BROKER_TOO_OLD = "broker_too_old"
+    BROKER_REFUSED = "broker_refused"
     FEATURE_FLAG_OFF = "feature_flag_off"
     MAX_MESSAGE_SIZE = "max_message_size"
     TOO_FEW_REPLICAS = "too_few_replicas"
+    REQUEUE_TOO_SLOW = "requeue_too_slow"
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from infra.rabbitmq.declaring import STREAM_FLAG, message_size_findings, verify
 from infra.rabbitmq.drift import findings_of, not_checked
+from infra.rabbitmq.leases import DEFAULT_REQUEUE_SECONDS
 from infra.rabbitmq.management import ManagementApi
 from infra.rabbitmq.topology import KEPT_FOR_A_DAY, Drift, Finding, KeptInbound, topology
 from infra.rabbitmq.user_rights import findings_of_rights
@@ -40,6 +41,7 @@ def verify_broker(
     kept: KeptInbound | None = KEPT_FOR_A_DAY,
     streams: bool = True,
     shop_ids: Collection[str] = (),
+    requeue_seconds: int = DEFAULT_REQUEUE_SECONDS,
 ) -> Verdict:
     """
     Compare the broker with the topology, changing nothing.
@@ -70,7 +72,9 @@ def verify_broker(
     known = {(finding.drift, finding.name) for finding in findings}
     findings += [
         finding
-        for finding in findings_of(held, topology(day_seconds, kept, streams=streams), shop_ids)
+        for finding in findings_of(
+            held, topology(day_seconds, kept, streams=streams), shop_ids, requeue_seconds
+        )
         if (finding.drift, finding.name) not in known
     ]
     if rights is not None:

@@ -4,7 +4,8 @@ import itertools
 import random
 import secrets
 import sys
-from contextlib import closing, suppress
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -13,9 +14,8 @@ import pika.exceptions
 
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.operators import register_operators
-from holdfast.sandbox.rabbitmq import PrivateRabbitMQ, RabbitMQCluster
+from holdfast.sandbox.rabbitmq import CLUSTER_REQUEUE_SECONDS, PrivateRabbitMQ, RabbitMQCluster
 from infra.postgres.roles import role_name
-from infra.rabbitmq.management import ManagementApi
 from infra.rabbitmq.topology import WORK_QUEUES
 from tests.chaos.cables import Cable
 from tests.cluster.patroni import PatroniCluster
@@ -35,6 +35,10 @@ _SETTINGS = {
 }
 
 
+def _addresses(nodes) -> list[tuple[str, int]]:
+    return [(url.hostname, url.port) for url in (urlsplit(node.url()) for node in nodes)]
+
+
 class Deployment:
     """The servers and processes. Nothing here stops them: see cleanup.py."""
 
@@ -46,13 +50,15 @@ class Deployment:
         self.broker.start()
         self.database.wait_until_healthy()
         self.database.leader.create_database(DATABASE)
-        nodes = [urlsplit(node.url()) for node in self.broker.nodes]
-        # Never cut: it only stands in for a load balancer.
-        balancer = Cable(lambda: [(node.hostname, node.port) for node in nodes], random.Random(0))
+        # Two load balancers. The workers' has no health check: they must leave an isolated node themselves.
+        self._healthy = list(self.broker.nodes)
+        self._balancer = Cable(lambda: _addresses(self._healthy), random.Random(0))
+        unchecked = Cable(lambda: _addresses(self.broker.nodes), random.Random(0))
+        self._workers_broker_url = unchecked.url(self.broker.nodes[0].url())
         self._folder = folder / "processes"
         self._folder.mkdir()
         self.system = System(
-            broker_url=balancer.url(self.broker.nodes[0].url()),
+            broker_url=self._balancer.url(self.broker.nodes[0].url()),
             database_url=self.database.url(DATABASE),
             folder=self._folder,
         )
@@ -60,6 +66,7 @@ class Deployment:
         for name in [name for name in self._environment if name.startswith("HOLDFAST_")]:
             if name not in _SETTINGS:
                 del self._environment[name]
+        self._environment["HOLDFAST_BROKER_REQUEUE_SECONDS"] = str(CLUSTER_REQUEUE_SECONDS)
         self._bank = Process(
             "bank", [sys.executable, "-m", "banks.simulated"], self._environment, self._folder
         )
@@ -92,17 +99,26 @@ class Deployment:
             process.wait_until_ready()
 
     def _start(self, name: str, number: int) -> Process:
-        environment = self._environment | {"HOLDFAST_DATABASE_URL": self._urls[name]}
+        environment = self._environment | {
+            "HOLDFAST_DATABASE_URL": self._urls[name],
+            "HOLDFAST_BROKER_URL": self._workers_broker_url,
+        }
         process = Process(f"{name}.{number}", PROCESSES[name].command, environment, self._folder)
         process.start()
         return process
 
-    def queue_leader(self, queue: str) -> PrivateRabbitMQ:
-        first = self.broker.nodes[0]
-        with ManagementApi(first.management_url, first.url()) as management:
-            [found] = [one for one in management.read().queues if one["name"] == queue]
-        [node] = [node for node in self.broker.nodes if node.name == found["leader"]]
-        return node
+    @contextmanager
+    def partitioned(self, node: PrivateRabbitMQ) -> Iterator[None]:
+        """Cut a node off from the others; shops and the bank move to those, and workers are not told."""
+        node.partition()
+        self._healthy.remove(node)
+        self._balancer.cut()
+        try:
+            yield
+        finally:
+            node.heal()
+            node.wait_until_ready()
+            self._healthy.append(node)
 
     def wait_until_all_consume(self) -> None:
         """Wait until every process consumes its queues; one copy at work must not hide another that hangs."""

@@ -2,15 +2,17 @@
 
 import time
 from collections.abc import Callable
+from functools import partial
 
-from infra.rabbitmq.leases import LEASE_SECONDS
-from infra.rabbitmq.topology import PAYMENT_INTAKE
+from holdfast.sandbox.rabbitmq import CLUSTER_REQUEUE_SECONDS
+from infra.rabbitmq.leases import lease_seconds
 from tests.cluster.deployment import COPIES, Deployment
 from tests.cluster.pauses import Waits
 from tests.workflow_support.child_processes import PATIENCE_SECONDS, wait_until
 
 # Long enough for orders, a withdrawal and the relay's checkpoints to reach COMMIT.
 _WITHOUT_REPLICATION_SECONDS = 3
+_LEASE_SECONDS = lease_seconds(CLUSTER_REQUEUE_SECONDS)
 
 
 class Faults:
@@ -74,13 +76,19 @@ class Faults:
             standby.start()
         assert not answered, f"the shop got {answered.total()} answers that no standby had"
 
-    def kill_broker_node(self) -> None:
+    def kill_broker_node(self, index: int) -> None:
         """Releases and payouts must resume without the node, once its consumers' leases have expired."""
-        node = self._deployment.queue_leader(PAYMENT_INTAKE)
+        node = self._deployment.broker.nodes[index]
         node.kill()
-        self._wait_for_steps(patience=LEASE_SECONDS + PATIENCE_SECONDS)
+        self._wait_for_steps(patience=_LEASE_SECONDS + 30)
         node.start()
         node.wait_until_ready()
+
+    def partition_broker_node(self) -> None:
+        """The same for a node that stays up. A consumer that reconnects to it takes one more lease."""
+        # Consumers have moved to this node while the others were down.
+        with self._deployment.partitioned(self._deployment.broker.nodes[0]):
+            self._wait_for_steps(patience=_LEASE_SECONDS + 90)
 
     def kill_workers(self) -> None:
         for process in self._deployment.copies.pop(0):
@@ -103,7 +111,10 @@ FAULTS: dict[str, tuple[str, Callable[[Faults], None]]] = {
     "switchover": ("switchover", Faults.switch_over),
     "standby": ("synchronous standby killed", Faults.kill_synchronous_standby),
     "standbys": ("both standbys killed and restarted", Faults.kill_both_standbys),
-    "broker": ("broker node killed", Faults.kill_broker_node),
+    "broker": ("broker node 1 killed", partial(Faults.kill_broker_node, index=0)),
+    "broker-2": ("broker node 2 killed", partial(Faults.kill_broker_node, index=1)),
+    "broker-3": ("broker node 3 killed", partial(Faults.kill_broker_node, index=2)),
+    "partition": ("broker node partitioned", Faults.partition_broker_node),
     "workers": ("one process of each pool killed", Faults.kill_workers),
     "up": ("each pool scaled up to three", Faults.scale_up),
     "down": ("each pool scaled down to one", Faults.scale_down),

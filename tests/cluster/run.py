@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from holdfast.sandbox.programs import versions
 from tests.chaos.accounting import Account, account_for, summary
 from tests.chaos.findings import Inspector
 from tests.chaos.load import Buyers, ShopDriver
@@ -38,7 +39,8 @@ def run(folder: Path, faults: Sequence[str], patroni_overrides: dict[str, object
     def say(line: str) -> None:
         print(f"{time.monotonic() - began:6.1f} s  {line}", flush=True)  # noqa: T201 - the run's output
 
-    say("starting three RabbitMQ nodes, etcd, three Patroni members and two processes of each worker")
+    version = dict(versions())["RabbitMQ"]
+    say(f"starting three nodes of RabbitMQ {version}, etcd, three Patroni members and two of each worker")
     ok, report = _Run(Deployment(folder, patroni_overrides), say).execute(faults)
     say(f"finished\n\n{report}\n\n{'nothing lost, duplicated or early; audit passed' if ok else 'FAILED'}")
     return 0 if ok else 1

@@ -230,7 +230,10 @@ def run_worker(
             thread.start()
         gc.freeze()
         return supervisor.run(
-            process.broker, threads=settings.worker_threads, drain_seconds=settings.drain_seconds
+            process.broker,
+            threads=settings.worker_threads,
+            drain_seconds=settings.drain_seconds,
+            live=lambda: _liveness_problem(process.broker),
         )
     except WrongDeployment as error:
         log.critical("wrong_deployment", problem=str(error))
@@ -253,18 +256,24 @@ def _start_tracing(engine: Engine, name: str) -> "Tracing":
     return start_tracing(engine, process=name)
 
 
+def _liveness_problem(broker: HoldfastBroker) -> str | None:
+    return broker.fatal_error or broker.stalled or overdue()
+
+
 def _serve_health(process: WorkerProcess, watch: DatabaseWatch) -> None:
     settings, broker = process.settings, process.broker
     looked_at = watch_readiness(process.engine, process.vault, process.publisher, broker, broker.stopping)
-
-    def live() -> str | None:
-        return broker.fatal_error or broker.stalled or overdue()
 
     def ready() -> str | None:
         return looked_at() or watch.problem or process.clock.problem or first_problem(process.needs)
 
     try:
-        serve_health(settings.metrics_address, settings.metrics_port, live=live, ready=ready)
+        serve_health(
+            settings.metrics_address,
+            settings.metrics_port,
+            live=lambda: _liveness_problem(broker),
+            ready=ready,
+        )
     except OSError as error:
         raise WrongDeployment(
             f"cannot listen on {settings.metrics_address}:{settings.metrics_port} ({error.strerror}): give"
@@ -408,7 +417,9 @@ def assemble(
         publish_timeout_s=settings.publish_timeout_seconds,
         report_probe=ProbeReporter(engine),
         before_set_aside=lambda delivery: keep_pending(engine, ingress, [delivery]),
-        new_lease=lambda queue: new_lease(engine, queue) if queue in AWAITED_QUEUES else None,
+        new_lease=lambda queue: (
+            new_lease(engine, queue, settings.broker_requeue_seconds) if queue in AWAITED_QUEUES else None
+        ),
     )
     transactions = Transactions(
         engine,

@@ -13,7 +13,7 @@ from holdfast.cli.output import print_error, print_json, print_line, print_table
 from holdfast.doctor.broker import registered_shops
 from holdfast.environment import Environment
 from infra.rabbitmq import access
-from infra.rabbitmq.declaring import apply, restore_shop_queues
+from infra.rabbitmq.declaring import apply, check_version, restore_shop_queues
 from infra.rabbitmq.kept_inbound import kept_inbound
 from infra.rabbitmq.management import ManagementApi, ManagementUnavailable
 from infra.rabbitmq.pruning import prune
@@ -32,6 +32,8 @@ def apply_topology(*, json: JsonOption = False) -> None:
     day_seconds = environment.settings.protection_day_seconds
     kept, streams = kept_inbound(environment.settings), environment.settings.broker_streams
     with broker_failures(environment.settings):
+        for finding in check_version(environment.broker_url):
+            raise CommandFailed(f"RabbitMQ {finding.detail}")
         new = apply(environment.broker_url, day_seconds, kept, streams=streams)
         shop_ids = registered_shops()
         restored = restore_shop_queues(environment.broker_url, shop_ids) if shop_ids else []
@@ -130,6 +132,9 @@ def verify_topology(*, json: JsonOption = False) -> None:
     delivery-limit, message-ttl, expires, max-age, max-length*, dead-letter-*, alternate-exchange,
     federation-upstream*, and an overflow other than reject-publish. A queue's own argument overrides a
     policy, with two exceptions: for limits the lower value applies, and for overflow the policy's.
+
+    It also reports what lets a release overtake a dispute: delayed-retry-*, and a
+    consumer-disconnected-timeout or net_ticktime that is too long for HOLDFAST_BROKER_REQUEUE_SECONDS.
     """
     environment = Environment(Resource.BROKER)
     day_seconds = environment.settings.protection_day_seconds
@@ -141,6 +146,7 @@ def verify_topology(*, json: JsonOption = False) -> None:
                 day_seconds,
                 kept=kept_inbound(environment.settings),
                 streams=environment.settings.broker_streams,
+                requeue_seconds=environment.settings.broker_requeue_seconds,
             )
         except ManagementUnavailable as error:
             raise CommandFailed(str(error)) from error

@@ -10,13 +10,14 @@ from sqlalchemy import text
 from infra.messaging.queue_progress import (
     NEVER,
     advance_watermarks,
+    count_lease_holders,
     delete_old_reports,
     find_processed_until,
     store_lease,
     store_report,
 )
 from infra.postgres.deployment import ensure_day_length
-from infra.rabbitmq.probes import Probe, ProbeReport
+from infra.rabbitmq.probes import UNCOUNTED, Probe, ProbeReport
 from tests.workflow_support.harness import DAY_SECONDS, database_engine
 
 
@@ -121,3 +122,19 @@ def test_deleting_an_expired_lease_does_not_complete_an_earlier_observation(conn
 def test_no_standby_gets_some_of_the_leases(connection):
     query = "SELECT relpersistence FROM pg_class WHERE oid = 'consumer_leases'::regclass"
     assert connection.scalar(text(query)) == "u"
+
+
+def test_behind_a_backlog_every_holder_of_a_lease_must_report_even_one_that_came_later(connection):
+    first, probe = lease(connection), observed(connection, 10, consumers=UNCOUNTED)
+    later = lease(connection, acquired_seconds_ago=5)
+    assert report(connection, probe, consumer=first) == NEVER
+    assert report(connection, probe, consumer=later, subscribed_seconds_ago=5) == probe.observed_from
+
+
+def test_a_shorter_requeue_time_shortens_the_lease_and_the_wait_until_leases_count(connection):
+    consumer = lease(connection, acquired_seconds_ago=50)
+    assert count_lease_holders(connection, 140) == {}
+    assert count_lease_holders(connection, 25) == {"q": 1}
+    store_lease(connection, "other", consumer, 25)
+    query = "SELECT expires_at - acquired_at FROM consumer_leases WHERE queue = 'other'"
+    assert round(connection.scalar(text(query)).total_seconds()) == 45

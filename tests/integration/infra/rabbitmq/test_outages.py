@@ -356,7 +356,7 @@ def test_a_session_holds_messages_only_while_it_can_store_its_lease(url, monkeyp
     assert depth(url, "escrow.hold") == len(BODIES)
 
     stored = []
-    monkeypatch.setattr(leases, "_RENEW_SECONDS", 0)
+    monkeypatch.setattr(leases, "RENEW_SECONDS", 0)
     monkeypatch.setattr(leases, "_RETRY_SECONDS", 0)
     lease = leases.ConsumerLease(lambda id_: stored.append(id_) or True)
     with closing(session_module.Session(url, "escrow.hold", prefetch=10, lease=lease)) as session:

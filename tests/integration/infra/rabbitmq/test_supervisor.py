@@ -111,6 +111,14 @@ def test_a_part_that_has_died_ends_the_process_with_an_error(url: str, wrong: st
     wait_until(lambda: depth(url, "escrow.hold") == 1)
 
 
+def test_it_exits_when_its_liveness_check_keeps_failing(url: str) -> None:
+    _command(url)
+    with _process(url, "600", "hung") as process:
+        _await_line(process, "begun")
+        assert process.wait(30) == 1
+    wait_until(lambda: depth(url, "escrow.hold") == 1)
+
+
 def test_killed_outright_it_loses_nothing(url: str) -> None:
     _command(url, 20)
     with _process(url, "60") as process:

@@ -5,6 +5,7 @@ import threading
 import time
 from collections.abc import Sequence
 
+from infra.rabbitmq import broker as broker_module
 from infra.rabbitmq import supervisor
 from infra.rabbitmq.broker import HoldfastBroker
 from infra.rabbitmq.messages import Delivery, Failure
@@ -67,6 +68,8 @@ if wrong == "consumer":
         return
 
     dramatiq.worker.ConsumerThread.run = end
-code = supervisor.run(broker, threads=2, drain_seconds=2.0)
+if wrong == "hung":
+    broker_module.STUCK_BATCH_SECONDS = supervisor.HUNG_SECONDS = 0.5
+code = supervisor.run(broker, threads=2, drain_seconds=2.0, live=lambda: broker.stalled)
 publisher.close()
 sys.exit(code)

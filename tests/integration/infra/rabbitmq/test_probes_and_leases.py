@@ -1,0 +1,141 @@
+"""A consumer reports every probe, and keeps its lease only while the queue's leader answers."""
+
+import time
+from contextlib import closing
+from datetime import UTC, datetime
+
+import pika
+import pytest
+
+from infra.rabbitmq import leases, publisher
+from infra.rabbitmq import session as session_module
+from infra.rabbitmq.amqp import connect
+from infra.rabbitmq.messages import PublishOutcome
+from infra.rabbitmq.pika_internals import time_limit
+from infra.rabbitmq.probes import UNCOUNTED, Probe, probe_message
+from infra.rabbitmq.session import Session
+from tests.integration.infra.rabbitmq.rabbitmq_support import (
+    Cable,
+    WorkerHarness,
+    amqp,
+    depth,
+    send_commands,
+    wait_until,
+)
+
+QUEUE = "escrow.hold"
+
+
+def send_probes(url, consumers, count=1):
+    now = datetime.now(UTC)
+    with closing(publisher.Publisher(url)) as sender:
+        outcomes = sender.publish([probe_message(QUEUE, Probe(now, now, consumers))] * count)
+    assert set(outcomes) == {PublishOutcome.CONFIRMED}
+
+
+@pytest.fixture
+def hurried(monkeypatch):
+    for module in (leases, session_module):
+        monkeypatch.setattr(module, "RENEW_SECONDS", 0.1)
+    monkeypatch.setattr(leases, "_RETRY_SECONDS", 0)
+
+
+def test_a_delivery_in_flight_while_the_subscription_is_widened_does_not_silence_the_consumer(url):
+    """A killed node's probes return to the queue, where the reconnecting consumers find them."""
+    send_probes(url, consumers=1, count=5)
+    with amqp(url) as channel:
+        for _ in range(5):
+            channel.basic_get(QUEUE)
+    wait_until(lambda: depth(url, QUEUE) == 5)
+    reports = []
+    with closing(Session(url, QUEUE, 10, reports.append)) as session:
+        # Acknowledge the first probe without widening, so that the second is delivered but not read yet.
+        session._turn(30, lambda: bool(reports))
+        session._loop.poll()
+        session._unsubscribe(session._subscribe_wide)
+        session._widen = session._careful = False
+        send_probes(url, consumers=2)
+        wait_until(lambda: session.pump(0.05) or reports[-1].probe.consumers == 2)
+
+
+def test_a_probe_behind_a_backlog_does_not_overtake_messages_of_any_priority(url):
+    priorities = [0, 9, None, 4, 0, 5, 9, 9, 1]
+    for priority in priorities:
+        send_commands(url, b"earlier", priority=priority)
+    send_probes(url, consumers=UNCOUNTED)
+    with amqp(url) as channel:
+        types = [channel.basic_get(QUEUE, auto_ack=True)[1].type for _ in range(len(priorities) + 1)]
+    assert types == ["hold_funds"] * len(priorities) + ["probe"]
+
+
+@pytest.mark.usefixtures("hurried")
+def test_an_idle_consumer_renews_its_lease_only_after_a_round_trip(url, monkeypatch):
+    stored = []
+    lease = leases.ConsumerLease(lambda _id: stored.append(time.monotonic()) or True)
+    with Cable(url) as cable, closing(Session(cable.url, QUEUE, 10, lease=lease)) as session:
+        wait_until(lambda: session.pump(0.02) or len(stored) > 3)
+        monkeypatch.setattr(session_module, "LEADER_SECONDS", 2)
+        cable.silent = True
+        with pytest.raises(session_module.LeaderSilent):
+            wait_until(lambda: session.pump(0.02))
+        # It would have renewed twenty times meanwhile.
+        assert len([at for at in stored if at > session._asked_at]) <= 1
+
+
+@pytest.mark.usefixtures("hurried")
+def test_a_consumer_that_holds_a_message_keeps_its_lease_and_takes_no_more_by_polling(url):
+    send_commands(url, b"first", b"second")
+    stored = []
+    lease = leases.ConsumerLease(lambda id_: stored.append(id_) or True)
+    with closing(Session(url, QUEUE, 1, lease=lease)) as session:
+        # One for the first subscription, and one for the widened one.
+        for _ in range(2):
+            wait_until(lambda: session.pump(0.02) or session.delivered)
+            session.delivered.clear()
+        send_commands(url, b"third")
+        stored.clear()
+        wait_until(lambda: session.pump(0.02) or len(stored) > 3)
+        assert depth(url, QUEUE) == 1
+
+
+def test_a_consumer_that_lost_the_leader_takes_no_lease_until_a_publish_reaches_it(url):
+    stored, handled = [], []
+    with Cable(url) as cable:
+        cable.unplug()
+        harness = WorkerHarness(
+            url,
+            publisher_url=cable.url,
+            new_lease=lambda _queue: leases.ConsumerLease(lambda id_: stored.append(id_) or True),
+        ).on(QUEUE, handled.extend, actor_name="hold_funds")
+        with closing(harness.publisher), closing(harness.broker.consume(QUEUE, timeout=50)) as consumer:
+            consumer._lost(session_module.LeaderSilent())
+            wait_until(lambda: next(consumer) or consumer._failures > 1)
+            assert stored == []
+            cable.plugged = True
+            wait_until(lambda: next(consumer) or consumer.connected)
+            assert stored
+
+
+def test_a_publisher_that_gets_no_confirm_reconnects(url, monkeypatch):
+    with Cable(url) as cable, closing(publisher.Publisher(cable.url)) as sender:
+        message = probe_message(QUEUE, Probe(datetime.now(UTC), datetime.now(UTC), 1))
+        assert sender.publish([message]) == [PublishOutcome.CONFIRMED]
+        monkeypatch.setattr(publisher, "UNCONFIRMED_SECONDS", 0.5)
+        cable.silent = True
+        sender.publish([message], timeout_s=0.2)
+        wait_until(lambda: not sender.connected, patience=20)
+        monkeypatch.undo()
+        cable.silent = False
+        assert sender.publish([message], timeout_s=30) == [PublishOutcome.CONFIRMED]
+
+
+def test_a_blocking_call_ends_at_its_time_limit(url):
+    with Cable(url) as cable:
+        connection = connect(cable.url, name="test")
+        with time_limit(connection, 30):
+            channel = connection.channel()
+        cable.silent = True
+        with pytest.raises(TimeoutError, match="did not answer"), time_limit(connection, 0.2):
+            channel.basic_get(QUEUE)
+        with pytest.raises(pika.exceptions.ConnectionWrongStateError):
+            connection.channel()

@@ -1,0 +1,59 @@
+"""Work waits only for what arrived before its moment, even if a queue is never empty."""
+
+from contextlib import closing
+from types import SimpleNamespace
+
+from sqlalchemy import text
+from structlog.testing import capture_logs
+
+from infra.messaging.queue_progress import advance_watermarks, find_processed_until, new_lease, store_report
+from infra.postgres.deployment import ensure_day_length
+from infra.postgres.engine import read_now
+from infra.rabbitmq import declaring
+from infra.rabbitmq.publisher import Publisher
+from infra.rabbitmq.session import Session
+from tests.integration.infra.rabbitmq.rabbitmq_support import depth, send, wait_until
+from tests.workflow_support.harness import DAY_SECONDS, database_engine
+from workers.relay import probing
+
+QUEUE = "escrow.dispute"
+
+
+def test_a_watermark_advances_through_a_lasting_backlog_but_never_past_an_unfinished_message(
+    broker_url, database_url, monkeypatch
+):
+    monkeypatch.setattr(probing, "STALLED_SECONDS", 0)
+    declaring.apply(broker_url, DAY_SECONDS)
+    settings = SimpleNamespace(broker_url=broker_url, broker_requeue_seconds=140, publish_timeout_seconds=30)
+
+    def report(one):
+        with engine.begin() as connection:
+            store_report(connection, one)
+
+    def watermark():
+        with engine.begin() as connection:
+            advance_watermarks(connection)
+            return find_processed_until(connection, [QUEUE])
+
+    send(broker_url, "holdfast.deliver", QUEUE, *[b"earlier"] * 10)
+    with (
+        database_engine(database_url) as engine,
+        closing(Publisher(broker_url)) as publisher,
+        closing(Session(broker_url, QUEUE, 2, report, new_lease(engine, QUEUE, 140))) as session,
+    ):
+        with engine.begin() as connection:
+            ensure_day_length(connection, DAY_SECONDS)
+            connection.execute(text("UPDATE consumer_leases SET acquired_at = now() - interval '1 hour'"))
+            moment = read_now(connection)
+        prober = probing.Prober(SimpleNamespace(settings=settings, engine=engine, publisher=publisher))
+        with capture_logs() as logs:
+            wait_until(lambda: prober.probe({QUEUE: watermark()}))
+        stalls = [line for line in logs if line["event"] == "work_waits_for_queue"]
+        assert (stalls[-1]["queue"], stalls[-1]["depth"], len(stalls[-1]["silent"])) == (QUEUE, 9, 1)
+        send(broker_url, "holdfast.deliver", QUEUE, *[b"later"] * 30)
+        for _ in range(10):
+            wait_until(lambda: session.pump(0.05) or session.delivered)
+            assert watermark() < moment
+            session.settle([session.delivered.popleft().tag])
+        wait_until(lambda: session.pump(0.05) or watermark() >= moment)
+        assert depth(broker_url, QUEUE) > 20

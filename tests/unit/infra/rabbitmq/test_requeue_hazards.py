@@ -1,0 +1,58 @@
+"""Broker versions and settings with which releases would stop, or overtake a dispute."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from infra.rabbitmq.declaring import _version_findings
+from infra.rabbitmq.drift import findings_of
+from infra.rabbitmq.leases import DEFAULT_REQUEUE_SECONDS, requeue_seconds_of
+from infra.rabbitmq.management import Holdings
+from infra.rabbitmq.topology import Drift, topology
+from infra.settings import Settings
+
+
+def reported(definition=None, *, ticktime=None, requeue_seconds=DEFAULT_REQUEUE_SECONDS):
+    policy = {"name": "p", "pattern": r"^escrow\.dispute$", "apply-to": "queues", "priority": 0}
+    nodes = [{"net_ticktime": ticktime} if ticktime else {}] * 3
+    held = Holdings([], [], [], [policy | {"definition": definition or {}}], [], [], nodes)
+    found = findings_of(held, topology(1), (), requeue_seconds)
+    return [one.name for one in found if one.drift in {Drift.POLICY, Drift.REQUEUE_TOO_SLOW}]
+
+
+@pytest.mark.parametrize(
+    ("version", "is_refused"),
+    [
+        ("4.2.6", True),
+        ("4.3.0", True),
+        ("4.3.0-rc.1", True),
+        ("4.2.5", False),
+        ("4.2.60", False),
+        ("4.3.1", False),
+    ],
+)
+def test_two_versions_are_refused_by_name(version, is_refused):
+    connection = SimpleNamespace(_impl=SimpleNamespace(server_properties={"version": version}))
+    assert [one.drift for one in _version_findings(connection)] == [Drift.BROKER_REFUSED] * is_refused
+
+
+def test_delayed_retries_are_reported_unless_disabled():
+    assert reported({"delayed-retry-type": "returned", "delayed-retry-min": 1000}) == ["escrow.dispute"]
+    assert reported({"delayed-retry-type": "disabled", "delayed-retry-min": 1000}) == []
+
+
+@pytest.mark.parametrize(("requeue_seconds", "longest_ms"), [(140, 60_000), (25, 1_250)])
+def test_a_disconnected_timeout_is_reported_if_it_outlasts_the_lease(requeue_seconds, longest_ms):
+    key = "consumer-disconnected-timeout"
+    assert reported({key: longest_ms}, requeue_seconds=requeue_seconds) == []
+    assert reported({key: longest_ms + 1}, requeue_seconds=requeue_seconds) == ["escrow.dispute"]
+
+
+def test_a_short_lease_needs_a_short_tick_time():
+    assert reported(ticktime=15, requeue_seconds=25) == []
+    assert reported(ticktime=60, requeue_seconds=25) == ["net_ticktime"]
+
+
+def test_the_default_setting_covers_the_brokers_default_timeouts():
+    needed = requeue_seconds_of(net_ticktime=60, disconnected_timeout_ms=60_000)
+    assert Settings.model_fields["broker_requeue_seconds"].default == DEFAULT_REQUEUE_SECONDS == needed

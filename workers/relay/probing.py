@@ -1,0 +1,101 @@
+"""Send probes to the queues that work waits for, and log why a queue's watermark does not advance."""
+
+import math
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime
+
+import structlog
+from sqlalchemy import Connection
+
+from infra.messaging.queue_progress import count_lease_holders, find_silent_consumers
+from infra.postgres.engine import read_now
+from infra.rabbitmq.messages import Outgoing, dead_letter_queue
+from infra.rabbitmq.probes import UNCOUNTED, Probe, probe_message
+from infra.rabbitmq.queue_depth import QueueDepth, Seen
+from workers.runtime.process import WorkerProcess
+
+log = structlog.get_logger(__name__)
+
+# These probes queue up behind the backlog, so they are sent less often.
+_BACKLOG_PROBE_SECONDS = 2.0
+STALLED_SECONDS = 30.0
+
+
+@dataclass(slots=True)
+class _Wait:
+    """A watermark, and the monotonic times at which a stall is logged and a backlog is probed next."""
+
+    watermark: datetime
+    log_at: float
+    probe_backlog_at: float = -math.inf
+
+
+class Prober:
+    def __init__(self, process: WorkerProcess) -> None:
+        self._process = process
+        self._queues = QueueDepth(str(process.settings.broker_url))
+        self._waits: dict[str, _Wait] = {}
+
+    def probe(self, watermarks: Mapping[str, datetime]) -> bool:
+        """Probe these queues, given with their watermarks; return whether any probe was sent."""
+        settings = self._process.settings
+        dead_letters = [dead_letter_queue(queue) for queue in watermarks]
+        with self._connect() as connection:
+            observed_from = read_now(connection)
+        seen = {one.queue: one for one in self._queues.look([*watermarks, *dead_letters], poll=dead_letters)}
+        messages: list[Outgoing] = []
+        with self._connect() as connection:
+            observed_until = read_now(connection)
+            for queue, watermark in watermarks.items():
+                wait = self._track(queue, watermark)
+                look, dead = seen.get(queue), seen.get(dead_letter_queue(queue))
+                _log_stall(connection, queue, wait, look, dead)
+                if look is None or (dead is not None and dead.messages):
+                    continue
+                counted = 0 if look.messages else look.consumers
+                consumers = counted or self._count_by_leases(connection, look, wait)
+                probe = Probe(observed_from, observed_until, counted or UNCOUNTED)
+                # The broker distributes them round-robin. Spare probes make up for interleaved messages.
+                messages += [probe_message(queue, probe)] * (2 * consumers - 1)
+        # Probes that are lost or refused are sent again in the next round.
+        self._process.publisher.publish(messages, timeout_s=settings.publish_timeout_seconds, counted=False)
+        return bool(messages)
+
+    def _count_by_leases(self, connection: Connection, look: Seen, wait: _Wait) -> int:
+        """
+        Return how many consumers to probe where the broker's count is of no use; 0 for no probe now.
+
+        That is so behind a backlog, and if the broker reports neither messages nor consumers: it also does
+        that when it cannot find the queue's leader.
+        """
+        if (look.messages and not look.consumers) or time.monotonic() < wait.probe_backlog_at:
+            return 0
+        wait.probe_backlog_at = time.monotonic() + _BACKLOG_PROBE_SECONDS
+        holders = count_lease_holders(connection, self._process.settings.broker_requeue_seconds)
+        return holders.get(look.queue, 0)
+
+    def _track(self, queue: str, watermark: datetime) -> _Wait:
+        log_at = time.monotonic() + STALLED_SECONDS
+        wait = self._waits.setdefault(queue, _Wait(watermark, log_at))
+        if wait.watermark != watermark:
+            wait.watermark, wait.log_at = watermark, log_at
+        return wait
+
+    def _connect(self) -> Connection:
+        return self._process.engine.connect().execution_options(isolation_level="AUTOCOMMIT")
+
+
+def _log_stall(connection: Connection, queue: str, wait: _Wait, look: Seen | None, dead: Seen | None) -> None:
+    if time.monotonic() >= wait.log_at:
+        wait.log_at = time.monotonic() + STALLED_SECONDS
+        log.warning(
+            "work_waits_for_queue",
+            queue=queue,
+            depth=look and look.messages,
+            consumers=look and look.consumers,
+            dead_letters=dead and dead.messages,
+            silent=find_silent_consumers(connection, queue, for_seconds=STALLED_SECONDS),
+            do="run `holdfast doctor`",
+        )
