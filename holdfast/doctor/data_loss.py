@@ -9,6 +9,7 @@ from holdfast.doctor.diagnosis import Diagnosis
 from infra.postgres.states import LossState
 from workers.query import health
 from workers.recovery.data_loss_store import find_losses
+from workers.recovery.stream_gaps import REPUBLISH
 
 # The relay writes a high-water mark every second.
 _MAX_MARK_AGE_SECONDS: Final = 60.0
@@ -27,6 +28,8 @@ def check_data_loss(connection: Connection) -> Iterator[Diagnosis]:
             if loss.state == LossState.OPEN
             else "the replay is done: run `holdfast recover report`, then `holdfast recover resume`",
         )
+        if loss.gap is not None:
+            yield Diagnosis("memory", False, loss.gap.warning, f"before resuming, {REPUBLISH}")
     age = health.read_high_water_mark_age_seconds(connection)
     if age is not None and age > _MAX_MARK_AGE_SECONDS:
         yield Diagnosis(

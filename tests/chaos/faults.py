@@ -5,7 +5,7 @@ import signal
 import threading
 import time
 from collections.abc import Callable, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import httpx
 
@@ -13,13 +13,15 @@ from tests.chaos.cables import Cable
 from tests.chaos.load import ShopDriver
 from tests.chaos.replay_recovery import ReplayRecovery
 from tests.chaos.world import World
+from tests.workflow_support.postgres_pair import eventually
 
 # For a bank that has just been killed to come back, on a busy machine.
 _BANK_SECONDS = 120
 _COMMIT_SECONDS = 30.0
 _HOLDS_SECONDS = 180.0
 _MERCY = 5
-_LAGGING_FAILOVER = "PostgreSQL killed, a standby that lagged promoted"
+# A data loss that begins this soon after a restart of the broker must be reported with a gap.
+_STILL_SUSPECT = timedelta(seconds=20)
 
 Tell = Callable[[str], None]
 
@@ -35,13 +37,13 @@ class Faults:
         self._draw = draw
         self._note = note
         self._tell = tell
-        self._loses_data = False
+        self._restarted_at: datetime | None = None
         self.all: dict[str, Callable[[], None]] = {
             "PostgreSQL killed with -9": self._kill_database,
             "PostgreSQL read-only": self._refuse_writes,
             "PostgreSQL frozen": self._freeze_database,
             "PostgreSQL killed, its synchronous standby promoted": self._fail_over,
-            _LAGGING_FAILOVER: self._fail_over_lagging,
+            "PostgreSQL killed, a standby that lagged promoted": self._fail_over_lagging,
             "a broker node killed with -9": self._kill_node,
             "a broker node stopped": self._stop_node,
             "a broker node partitioned away": self._partition_node,
@@ -59,7 +61,6 @@ class Faults:
     def inflict(self, stopping: threading.Event, *, only: Sequence[str] = ()) -> None:
         """Go through the faults in a drawn order, again and again."""
         names = sorted(only or self.all)
-        self._loses_data = _LAGGING_FAILOVER in names
         while not stopping.is_set():
             for name in self._draw.sample(names, len(names)):
                 if stopping.is_set():
@@ -117,10 +118,30 @@ class Faults:
             self._pause(3, 6)
             world.wait_for_lost_mark()
             world.fail_over_lagging()
-            self._tell(ReplayRecovery(world.system).recover(then=world.find_unprocessed))
+            self._tell(ReplayRecovery(world.system).recover(then=self._resend))
             world.pair.rebuild_standby()
         finally:
             world.forgetful.clear()
+
+    def _resend(self, gap: tuple[datetime, datetime] | None) -> None:
+        """Have senders resend the withdrawals that a replay withheld, and all that it may have missed."""
+        world = self._world
+        world.find_unprocessed()
+        cut_off_at, _ = world.forgotten[-1]
+        if self._restarted_at is not None and cut_off_at < self._restarted_at + _STILL_SUSPECT:
+            assert gap is not None, "the broker has just restarted, but no gap is reported"
+            assert gap[0] < self._restarted_at < gap[1], f"the restart is not within the gap {gap}"
+        if gap is None:
+            return
+        self._tell(f"senders republish a possible gap of {(gap[1] - gap[0]).total_seconds():.0f} s")
+        self._ask_bank("POST", "/statement/again")
+        for driver in self._drivers.values():
+            driver.to_republish.append(gap)
+        eventually(
+            lambda: not any(driver.to_republish for driver in self._drivers.values()),
+            "the shops have republished",
+            poll_seconds=0.5,
+        )
 
     def _kill_node(self) -> None:
         node = self._draw.choice(self._world.cluster.nodes)
@@ -147,14 +168,10 @@ class Faults:
     def _kill_broker(self) -> None:
         self._world.kills["RabbitMQ node"] += len(self._world.cluster.nodes)
         self._world.cluster.kill()
-        # RabbitMQ confirms messages before its streams are back, and no replay can restore those; see
-        # docs/backup.md. A run without data loss lets the shops publish from the first moment.
-        if self._loses_data:
-            self._world.outside_cable.unplug()
         self._pause(0.5, 1)
+        # Shops publish from the first moment, which RabbitMQ confirms before its streams are back.
         self._world.cluster.start()
-        self._world.wait_for_stream()
-        self._world.outside_cable.plug()
+        self._restarted_at = datetime.now(UTC)
 
     def _cut_commits(self) -> None:
         cable = self._world.database_cable
@@ -212,14 +229,15 @@ class Faults:
         return len(holds)
 
     def _bank_behaves(self, behaviour: str) -> None:
+        self._ask_bank("PUT", "/behaviour", {"behaviour": behaviour, "delay_seconds": 0.5})
+
+    def _ask_bank(self, method: str, path: str, body: object = None) -> None:
         # It may be on its way back up.
         deadline = time.monotonic() + _BANK_SECONDS
         while True:
             try:
-                url = f"{self._world.system.bank_url}/behaviour"
-                httpx.put(
-                    url, json={"behaviour": behaviour, "delay_seconds": 0.5}, timeout=5
-                ).raise_for_status()
+                url = f"{self._world.system.bank_url}{path}"
+                httpx.request(method, url, json=body, timeout=5).raise_for_status()
             except httpx.HTTPError:
                 if time.monotonic() > deadline:
                     raise

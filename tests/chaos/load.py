@@ -101,6 +101,9 @@ class ShopDriver:
         self.load_record = LoadRecord()
         self.to_credit: deque[dict[str, Any]] = deque()
         self.to_dispute: deque[tuple[str, datetime]] = deque()
+        # Periods whose messages are to be published again; each is removed when that is done.
+        self.to_republish: deque[tuple[datetime, datetime]] = deque()
+        self._confirmed: list[tuple[datetime, datetime, Message, list[str]]] = []
         self._url = broker_url
         self._draw = draw
         self._default_days = default_days
@@ -144,6 +147,9 @@ class ShopDriver:
             [name] = self._draw.choices(names, weights)
             self._acts[name]()
             self._resend_unprocessed()
+            while self.to_republish:
+                self._republish(*self.to_republish[0])
+                self.to_republish.popleft()
             while self.to_dispute:
                 self._dispute(*self.to_dispute.popleft())
             # An outage is not made up for: the rate is an upper bound.
@@ -211,6 +217,16 @@ class ShopDriver:
         for event_id in self._unprocessed & self._withdrawals.keys() - self._resent:
             self._resent.add(event_id)
             self._transmit(self._withdrawals[event_id], [event_id])
+
+    def _republish(self, since: datetime, until: datetime) -> None:
+        """Publish the period's messages again, each once and in their order."""
+        of_period = {
+            message.body: (message, event_ids)
+            for sent_at, confirmed_at, message, event_ids in self._confirmed
+            if since <= confirmed_at and sent_at <= until
+        }
+        for message, event_ids in of_period.values():
+            self._transmit(message, event_ids)
 
     def _contradict(self) -> None:
         if self._is_consistent():
@@ -294,6 +310,7 @@ class ShopDriver:
     def _transmit(self, message: Message, event_ids: list[str], *, gives_up: bool = False) -> None:
         """Publish until the broker has confirmed it, as a shop must; some give up after the first failure."""
         while True:
+            sent_at = datetime.now(UTC)
             for event_id in event_ids:
                 self.load_record.said[event_id].attempts += 1
             try:
@@ -318,6 +335,7 @@ class ShopDriver:
             else:
                 for event_id in event_ids:
                     self.load_record.said[event_id].confirmed += 1
+                self._confirmed.append((sent_at, datetime.now(UTC), message, event_ids))
                 return
 
     def _hang_up(self) -> None:

@@ -4,6 +4,7 @@ import contextlib
 import json
 import time
 from collections.abc import Callable
+from datetime import datetime
 from functools import partial
 from typing import Any
 
@@ -23,25 +24,27 @@ class ReplayRecovery:
         self._terminal = Terminal(system.environment)
         self._url = system.environment["HOLDFAST_DATABASE_URL"]
 
-    def recover(self, *, then: Callable[[], None]) -> str:
+    def recover(self, *, then: Callable[[tuple[datetime, datetime] | None], None]) -> str:
         """
         Wait until the lost messages are replayed, resume payouts, and return a summary.
 
         Args:
-            then: called in between, so that shops can resend withheld withdrawals.
+            then: called in between, with the period that the stream may lack, so that senders can resend.
         """
         began = time.monotonic()
         try:
             _await(lambda: bool(self._losses()), "a relay detects the data loss")
             _await(self._is_replayed, "the replay finishes")
             replayed = time.monotonic()
-            then()
+            gap = self._find_gap()
+            then(gap)
             try:
                 _await(self._may_resume, "every transfer of the bank is known")
             except AssertionError as error:
                 # What is left to decide is the finding.
                 raise AssertionError(f"{error}: {self._report()}") from error
             names = self._resume_payouts()
+            assert gap is None or names == "two operators", f"despite a gap, {names} resumed payouts"
             _await(lambda: not self._losses(), "payouts resume")
         finally:
             self._terminal.close()
@@ -59,6 +62,15 @@ class ReplayRecovery:
     def _losses(self) -> list[dict[str, Any]]:
         emitted = self._report()
         return [{"state": "not known"}] if emitted is None else emitted["forgotten"]
+
+    def _find_gap(self) -> tuple[datetime, datetime] | None:
+        reports = []
+        _await(lambda: reports.append(self._report()) or reports[-1] is not None, "`recover report` answers")
+        gaps = [loss["gap"] for loss in reports[-1]["forgotten"] if loss["gap"]]
+        return next(
+            ((datetime.fromisoformat(gap["since"]), datetime.fromisoformat(gap["until"])) for gap in gaps),
+            None,
+        )
 
     def _is_replayed(self) -> bool:
         """Whether every replay has ended, the last one after each loss; a forgery leaves a loss open."""

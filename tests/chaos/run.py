@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from holdfast.sandbox.programs import versions
 from tests.chaos.accounting import Account, Fate, account_for, summary
 from tests.chaos.faults import Faults
 from tests.chaos.findings import Inspector
@@ -119,7 +120,9 @@ def run(options: Options, folder: Path, tell: Tell) -> Report:
 
     world = World(folder, random.Random(draw.random()), options.copies)
     try:
-        tell_with_time(f"seed {options.seed}: starting three broker nodes and a database")
+        tell_with_time(
+            f"seed {options.seed}: starting three nodes of RabbitMQ {dict(versions())['RabbitMQ']}"
+        )
         world.start()
         return _Run(options, world, draw, tell_with_time).execute()
     finally:

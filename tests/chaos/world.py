@@ -10,7 +10,6 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -18,10 +17,7 @@ import psycopg
 
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.errors import LocalServiceError
-from holdfast.sandbox.rabbitmq import RabbitMQCluster
-from infra.rabbitmq.amqp import CONNECTION_ERRORS
-from infra.rabbitmq.kept_inbound import KeptReader
-from infra.rabbitmq.topology import KEPT_FOR_A_DAY
+from holdfast.sandbox.rabbitmq import CLUSTER_REQUEUE_SECONDS, RabbitMQCluster
 from tests.chaos.cables import Address, Cable
 from tests.workflow_support.postgres_pair import Member, PostgresPair, eventually
 from tests.workflow_support.system import DAY_SECONDS, Process, System
@@ -36,7 +32,11 @@ _WATCH_SECONDS = 0.1
 _RESTART_SECONDS = 0.5
 
 # Outages last seconds here, so what is waited for is seconds too; everything else is as in production.
-_SHORT_TIMES = {"HOLDFAST_BANK_TIMEOUT_SECONDS": "2", "HOLDFAST_PUBLISH_TIMEOUT_SECONDS": "5"}
+_SHORT_TIMES = {
+    "HOLDFAST_BANK_TIMEOUT_SECONDS": "2",
+    "HOLDFAST_PUBLISH_TIMEOUT_SECONDS": "5",
+    "HOLDFAST_BROKER_REQUEUE_SECONDS": str(CLUSTER_REQUEUE_SECONDS),
+}
 
 
 def _address(url: str) -> Address:
@@ -213,18 +213,6 @@ class World:
                 return connection.execute(query, [self._cut_off_at]).fetchone()[0] > 2
 
         eventually(has_marks, "a relay writes marks", poll_seconds=0.5)
-
-    def wait_for_stream(self) -> None:
-        """Wait until every node stores messages in the inbound stream."""
-
-        def stores(url: str) -> bool:
-            with contextlib.suppress(*CONNECTION_ERRORS):
-                KeptReader(url, KEPT_FOR_A_DAY.queue.name).find_end()
-                return True
-            return False
-
-        for node in self.cluster.nodes:
-            eventually(partial(stores, node.url()), "the inbound stream is back", poll_seconds=0.5)
 
     def fail_over_lagging(self) -> None:
         self.fail_over()

@@ -1,8 +1,10 @@
 """A lagging standby is promoted under load: events sent to shops are reproduced with the same ids."""
 
+import json
 import threading
 import time
 from collections.abc import Callable, Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Self
 
@@ -10,7 +12,14 @@ import psycopg
 import pytest
 
 from holdfast.sandbox.ports import LOOPBACK
-from tests.recovery.restored_system import emitted_for_holds, enrol, ids_at_bank, is_recovered, report
+from tests.recovery.restored_system import (
+    an_order,
+    emitted_for_holds,
+    enrol,
+    ids_at_bank,
+    is_recovered,
+    report,
+)
 from tests.workflow_support.outsider import Shop, order_data
 from tests.workflow_support.postgres_pair import PostgresPair, eventually
 from tests.workflow_support.system import System
@@ -114,3 +123,42 @@ def test_after_a_lagging_failover_every_answered_order_is_held_again_and_nothing
 def held_orders(pair: PostgresPair) -> list[tuple[str]]:
     with psycopg.connect(pair.url("holdfast")) as connection:
         return connection.execute("SELECT DISTINCT order_id FROM holds").fetchall()
+
+
+@pytest.mark.timeout(900)
+def test_a_replay_after_a_possible_broker_restart_names_the_gap_and_leaves_payouts_paused(
+    system: System, pair: PostgresPair
+) -> None:
+    shop = system.a_shop()
+    enrol(shop, "s")
+    an_order(system, shop, {"s": 5_000})
+    pair.wait_until_caught_up()
+    pair.cut_off_standby()
+    relay = system.processes["relay"]
+    relay.kill()
+    unobserved_at = datetime.now(UTC)
+    relay.start()
+    # Its release takes longer than the new relay's first checkpoints.
+    relay.wait_until_ready()
+    an_order(system, shop, {"s": 100})
+    pair.fail_over()
+
+    def run(*arguments: str) -> tuple[int, str]:
+        return system._terminal.run(["recover", *arguments])
+
+    eventually(lambda: "may have restarted" in run("report")[1], "the report names the gap", poll_seconds=1)
+    [loss] = json.loads(run("report", "--json")[1])["forgotten"]
+    since, until = (datetime.fromisoformat(loss["gap"][name]) for name in ("since", "until"))
+    assert since < unobserved_at < until
+    exit_code, output = run("replay", "--why", "failover")
+    assert exit_code == 1
+    assert f"may lack the events sent from {since:%Y-%m-%d %H:%M:%S}" in output
+    assert not is_recovered(system)
+
+    waiting = shop.withdraws("s", 1_000)
+    shop.wait_for_event("withdrawal.accepted", withdrawal_id=waiting)
+    exit_code, output = run("resume", "--why", "alone", "--operator", "ada")
+    assert (exit_code, "republish" in output) == (2, True)
+    assert ids_at_bank(system) == []
+    assert run("resume", "--why", "republished", "--operator", "ada", "--second-operator", "ben")[0] == 0
+    shop.wait_for_event("payout.settled", withdrawal_id=waiting)

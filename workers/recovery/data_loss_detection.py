@@ -12,10 +12,14 @@ from datetime import datetime
 
 import structlog
 from sqlalchemy import Connection, Engine
+from sqlalchemy.exc import SQLAlchemyError
 
+from infra.messaging.queue_progress import find_processed_until
 from infra.observability.metrics import DATA_LOSSES
+from infra.postgres.engine import read_now
 from infra.postgres.polling import poll
 from infra.rabbitmq.mark_stream import MarkLog, MarksUnavailable
+from infra.rabbitmq.topology import RETAINED_QUEUES
 from workers.recovery.data_loss_store import Loss, record_loss
 from workers.recovery.high_water_store import (
     BadMark,
@@ -31,6 +35,7 @@ from workers.recovery.high_water_store import (
     try_mark_lock,
     write_mark,
 )
+from workers.recovery.stream_gaps import NO_GAP, RECOVERY, Gap, span_unprocessed
 
 log = structlog.get_logger(__name__)
 
@@ -49,6 +54,10 @@ class HighWater:
         self._identity = Identity()
         self._checked_on: tuple[datetime, int] | None = None
         self._is_deaf = False
+        self._connections = 0
+        self._connected_at = NO_GAP.until
+        self.gap: Gap | None = None
+        """The latest period in which no relay was connected to the broker."""
 
     def compare_and_mark(self) -> bool:
         """
@@ -57,7 +66,12 @@ class HighWater:
         Raises:
             SQLAlchemyError: the database is unreachable or accepts no writes.
         """
-        server = poll(self._engine, find_server)
+        try:
+            server = poll(self._engine, find_server)
+        except SQLAlchemyError:
+            # Keep the broker connection alive: its loss would look like a restart of the broker.
+            self._listen()
+            raise
         if server.run != self._checked_on:
             with self._engine.connect() as connection:
                 server = find_server(connection)
@@ -71,8 +85,9 @@ class HighWater:
             if find_server(connection).run != server.run:
                 # Another server took over between the two reads, and the broker may have newer marks.
                 return False
+            self._update_gap(connection)
             loss = self._check(connection, server)
-            mark = write_mark(connection, server, self._identity)
+            mark = write_mark(connection, server, self._identity, self.gap)
         self._unchecked.clear()
         if server.run != self._checked_on and mark.lsn is None:
             log.warning("wal_position_refused", effect="a data loss is still detected, but with less detail")
@@ -105,6 +120,25 @@ class HighWater:
             self._unchecked.append(mark)
         return True
 
+    def _update_gap(self, connection: Connection) -> None:
+        if self._connections != self._stream.connections:
+            now = read_now(connection)
+            last = self._received[-1] if self._received else find_newest(connection)
+            gaps = [self.gap, last.gap, Gap(last.at, now + RECOVERY)] if last else []
+            self.gap = _span_unprocessed(connection, gaps) or NO_GAP
+            self._connections, self._connected_at = self._stream.connections, now
+        for mark in self._unchecked:
+            # Another relay was connected already, so the broker has not restarted since its gap.
+            if self.gap and mark.gap and mark.at >= self._connected_at and mark.gap.until < self.gap.until:
+                self.gap = mark.gap
+
+    def _find_gap(self, connection: Connection, lacking: list[Mark]) -> Gap | None:
+        """Return the period whose lost events the stream may lack."""
+        # A relay that has just started knows only that it was not running, as is usual during a restore.
+        own = self.gap if self._checked_on is not None else None
+        latest = _span_unprocessed(connection, [lacking[-1].gap, own])
+        return latest and _span_unprocessed(connection, [latest, *(mark.gap for mark in lacking)])
+
     def _check(self, connection: Connection, server: Server) -> Loss | None:
         is_new_server = server.run != self._checked_on
         if is_new_server and not self._received:
@@ -119,7 +153,9 @@ class HighWater:
         if not is_new_server and not find_unknown(connection, latest):
             return None
         unknown = find_unknown(connection, self._received)
-        return record_loss(connection, server, self._identity, unknown) if unknown else None
+        if not unknown:
+            return None
+        return record_loss(connection, server, self._identity, unknown, self._find_gap(connection, unknown))
 
     def _publish(self, mark: Mark) -> None:
         try:
@@ -136,3 +172,7 @@ class HighWater:
         if not self._is_deaf:
             log.error("marks_unavailable", problem=str(error))
             self._is_deaf = True
+
+
+def _span_unprocessed(connection: Connection, gaps: list[Gap | None]) -> Gap | None:
+    return span_unprocessed(gaps, processed_until=find_processed_until(connection, RETAINED_QUEUES))

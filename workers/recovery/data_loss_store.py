@@ -26,6 +26,7 @@ from workers.recovery.high_water_store import (
     find_forgotten_actions,
     find_newest,
 )
+from workers.recovery.stream_gaps import NO_GAP, Gap, span_unprocessed
 
 _LOSS: Final = forgotten.c
 
@@ -43,6 +44,7 @@ class Loss:
         links: the number of lost hash chain links.
         wal_bytes: how much of the old server's log was never received.
         actions: the operator actions of that period that the marks list; None if unknown.
+        gap: the period whose lost events the stream may lack, so that senders must republish them.
     """
 
     forgotten_id: UUID
@@ -56,6 +58,7 @@ class Loss:
     wal_bytes: int | None
     state: LossState
     actions: tuple[ListedAction, ...] | None
+    gap: Gap | None = None
 
     def __str__(self) -> str:
         since = f"{self.since:%Y-%m-%d %H:%M:%S.%f}" if self.since else "the beginning"
@@ -75,13 +78,18 @@ class Loss:
         return ", ".join(filter(None, known)) or "extent unknown"
 
 
-def record_loss(connection: Connection, server: Server, identity: Identity, lacking: list[Mark]) -> Loss:
+def record_loss(
+    connection: Connection, server: Server, identity: Identity, lacking: list[Mark], gap: Gap | None = None
+) -> Loss:
     """
     Record a data loss, or extend the open one; `lacking` are the missing high-water marks, oldest first.
 
     An empty `lacking` means that the broker has no marks and another server wrote the last one.
     """
-    newest = lacking[-1] if lacking else None
+    earlier = find_open_loss(connection)
+    gap = span_unprocessed([gap, earlier.gap if earlier else None], processed_until=NO_GAP.until)
+    # The stored mark carries the gap of the whole loss.
+    newest = msgspec.structs.replace(lacking[-1], gap=gap) if lacking else None
     kept = find_newest(connection, before=lacking[0].at if lacking else None)
     same_system = (
         newest is not None
@@ -209,4 +217,5 @@ def _loss(row: Row[Any]) -> Loss:
         None
         if row.actions is None
         else tuple(dict.fromkeys(msgspec.convert(row.actions, list[ListedAction]))),
+        msgspec.convert((row.mark or {}).get("gap"), Gap | None),
     )

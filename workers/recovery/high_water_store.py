@@ -20,6 +20,7 @@ from sqlalchemy.exc import DBAPIError
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.arrays import array_of
 from infra.postgres.tables import IS_ANSWER
+from workers.recovery.stream_gaps import Gap
 
 # The broker keeps marks for less than that; see `infra.rabbitmq.topology`.
 _KEEP_SECONDS = 3_600
@@ -46,7 +47,7 @@ class Mark(Struct, frozen=True):
 
     `outbox_id` and `link_id` are 0 if there is no row yet. A field is None if the server did not provide it.
     `actions` lists recent operator actions, oldest first; only the broker stores them. It is None in marks
-    written by an earlier release.
+    written by an earlier release, and so is `gap`, the latest period in which the broker may have restarted.
     """
 
     mark_id: UUID
@@ -61,6 +62,7 @@ class Mark(Struct, frozen=True):
     link_id: int
     link_hash: bytes | None
     actions: tuple[ListedAction, ...] | None = None
+    gap: Gap | None = None
 
     @property
     def run(self) -> tuple[datetime, int]:
@@ -165,7 +167,7 @@ def _ask_if_allowed(connection: Connection, expression: str) -> Any:  # noqa: AN
         return None
 
 
-def write_mark(connection: Connection, server: Server, identity: Identity) -> Mark:
+def write_mark(connection: Connection, server: Server, identity: Identity, gap: Gap | None = None) -> Mark:
     """Store the database's current position as a high-water mark; delete marks long expired at the broker."""
     row = connection.execute(
         text(f"""
@@ -197,6 +199,7 @@ def write_mark(connection: Connection, server: Server, identity: Identity) -> Ma
         row.link_id,
         None if row.link_hash is None else bytes(row.link_hash),
         _find_actions(connection),
+        gap,
     )
     connection.execute(
         text("DELETE FROM high_water_marks WHERE at < :now - make_interval(secs => :keep)"),

@@ -33,6 +33,7 @@ from workers.recovery.decisions import (
     dump_of_another_server,
     may_be_old,
 )
+from workers.recovery.stream_gaps import REPUBLISH
 
 log = structlog.get_logger(__name__)
 
@@ -119,7 +120,8 @@ def describe_unresolved_loss(losses: Sequence[Loss]) -> str | None:
     """Describe the part of the data loss that only operators can resolve; return None if there is none."""
     unreplayed = [loss for loss in losses if loss.state != LossState.REPLAYED]
     if unreplayed:
-        return f"not replayed yet: {unreplayed[0]}"
+        gap = unreplayed[0].gap
+        return f"{gap.warning}: {REPUBLISH}" if gap else f"not replayed yet: {unreplayed[0]}"
     if any(loss.actions is None for loss in losses):
         return "it is unknown whether operator actions were lost"
     done = sum(len(loss.actions or ()) for loss in losses)

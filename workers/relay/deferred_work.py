@@ -2,21 +2,21 @@
 
 import math
 import time
-from collections.abc import Collection
+from collections.abc import Callable
 from datetime import datetime
 
 from accounting.journal.unit_of_work import Transactions
 from infra.messaging.queue_progress import NEVER, advance_watermarks, find_watermarks
-from infra.postgres.engine import read_now
 from infra.postgres.polling import poll
 from infra.rabbitmq.kept_inbound import kept_inbound
-from infra.rabbitmq.messages import dead_letter_queue
-from infra.rabbitmq.probes import Probe, probe_message
-from infra.rabbitmq.queue_depth import QueueDepth
+from infra.rabbitmq.leases import DEFAULT_REQUEUE_SECONDS
+from infra.rabbitmq.topology import RETAINED_QUEUES
 from workers.messages import COMMANDS
 from workers.ordering import store
 from workers.recovery.replay.coverage import may_need_replay
 from workers.recovery.replay.store import is_replay_open
+from workers.recovery.stream_gaps import Gap
+from workers.relay.probing import Prober
 from workers.runtime.process import WorkerProcess
 
 IDLE_SECONDS = 0.5
@@ -31,7 +31,10 @@ _COMMANDS_AT_ONCE = 500
 
 
 def resume_commands(
-    transactions: Transactions, *, replays_automatically: bool = False
+    transactions: Transactions,
+    *,
+    replays_automatically: bool = False,
+    requeue_seconds: int = DEFAULT_REQUEUE_SECONDS,
 ) -> tuple[int, dict[str, datetime]]:
     """
     Update how far each queue is processed, and send the deferred commands that are now ready.
@@ -42,7 +45,7 @@ def resume_commands(
         # An empty queue says nothing about events lost in a failover. Once requested, the replay holds back
         # releases and withdrawals itself.
         if not (replays_automatically and may_need_replay(work.connection)):
-            advance_watermarks(work.connection)
+            advance_watermarks(work.connection, requeue_seconds)
         store.block_referenced_orders(work.connection)
         watermarks = find_watermarks(work.connection)
         ready = store.take_ready_commands(work.connection, watermarks, limit=_COMMANDS_AT_ONCE)
@@ -56,9 +59,11 @@ def resume_commands(
 class DeferredWork:
     """One relay's loop over deferred work. Several relays may run it at once."""
 
-    def __init__(self, process: WorkerProcess) -> None:
+    def __init__(self, process: WorkerProcess, find_gap: Callable[[], Gap | None] = lambda: None) -> None:
         self._process = process
-        self._queues = QueueDepth(str(process.settings.broker_url))
+        self._prober = Prober(process)
+        self._find_gap = find_gap
+        self._processed_until = NEVER
         self._replays = process.settings.replay_by_itself and kept_inbound(process.settings) is not None
         self._probed_at = self._tidied_at = self._hurry_until = -math.inf
 
@@ -73,6 +78,9 @@ class DeferredWork:
     def _resume_and_probe(self, *, probe_every_seconds: float) -> bool:
         process = self._process
         awaited = poll(process.engine, store.find_awaited_queues)
+        # A gap in the stream stops counting once the database is known to have its events.
+        if (gap := self._find_gap()) and self._processed_until < gap.until <= process.clock.now():
+            awaited |= {queue: max(gap.until, awaited.get(queue, NEVER)) for queue in RETAINED_QUEUES}
         if not awaited:
             return False
         with process.engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
@@ -82,37 +90,20 @@ class DeferredWork:
             if time.monotonic() - self._tidied_at >= _DISCARDED_SECONDS:
                 self._tidied_at = time.monotonic()
                 store.delete_discarded_events(connection)
-        resumed, watermarks = resume_commands(process.transactions, replays_automatically=self._replays)
-        behind = [
-            queue
+        resumed, watermarks = resume_commands(
+            process.transactions,
+            replays_automatically=self._replays,
+            requeue_seconds=process.settings.broker_requeue_seconds,
+        )
+        self._processed_until = min(watermarks.get(queue, NEVER) for queue in RETAINED_QUEUES)
+        behind = {
+            queue: watermarks.get(queue, NEVER)
             for queue, since in awaited.items()
             if queue is not None and watermarks.get(queue, NEVER) < since
-        ]
-        if behind and time.monotonic() - self._probed_at >= probe_every_seconds and self._probe(behind):
-            process.broker.stopping.wait(_REPORT_SECONDS)
-            return True
+        }
+        if behind and time.monotonic() - self._probed_at >= probe_every_seconds:
+            self._probed_at = time.monotonic()
+            if self._prober.probe(behind):
+                process.broker.stopping.wait(_REPORT_SECONDS)
+                return True
         return resumed == _COMMANDS_AT_ONCE
-
-    def _probe(self, queues: Collection[str]) -> bool:
-        """Send progress probes to the queues that have consumers and no backlog; False if there are none."""
-        self._probed_at = time.monotonic()
-        observed_from = self._now()
-        seen = self._queues.look([*queues, *map(dead_letter_queue, queues)])
-        observed_until = self._now()
-        busy = {queue.queue for queue in seen if queue.messages}
-        messages = [
-            probe_message(queue.queue, Probe(observed_from, observed_until, queue.consumers))
-            for queue in seen
-            if queue.queue in queues and busy.isdisjoint((queue.queue, dead_letter_queue(queue.queue)))
-            # The broker distributes them round-robin. Spare probes make up for interleaved messages.
-            for _ in range(2 * queue.consumers - 1)
-        ]
-        # Probes that are lost or refused are sent again in the next round.
-        self._process.publisher.publish(
-            messages, timeout_s=self._process.settings.publish_timeout_seconds, counted=False
-        )
-        return bool(messages)
-
-    def _now(self) -> datetime:
-        with self._process.engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
-            return read_now(connection)

@@ -69,6 +69,7 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
     depth = QueueDepth(str(settings.broker_url))
     marks = MarkStream(str(settings.broker_url)) if settings.broker_streams else MarksInMemory()
     high_water = HighWater(process.engine, marks)
+    deferred = deferred_work.DeferredWork(process, lambda: high_water.gap)
 
     def seal() -> bool:
         with process.engine.begin() as connection:
@@ -98,7 +99,7 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
         # Separate loops, so that no shop's queue delays a command.
         ("commands", lambda: publish_commands(process) > 0, outbox_pause),
         ("events", lambda: publish_events(process) > 0, outbox_pause),
-        ("deferred", deferred_work.DeferredWork(process).run_once, deferred_work.IDLE_SECONDS),
+        ("deferred", deferred.run_once, deferred_work.IDLE_SECONDS),
         ("high_water", high_water.compare_and_mark, settings.mark_seconds),
         ("seal", seal, _SEAL_SECONDS),
         ("chain", partial(chain, process), min(_CHAIN_SECONDS, settings.chain_head_seconds)),

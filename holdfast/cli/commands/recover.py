@@ -21,6 +21,7 @@ from workers.recovery.data_loss_store import Loss, find_losses
 from workers.recovery.decisions import Decision
 from workers.recovery.restore_reconciliation import fetch_transfers, find_decisions
 from workers.recovery.store import find_last_received
+from workers.recovery.stream_gaps import REPUBLISH
 
 app = typer.Typer(help="Recover from data loss after a database restore or failover.", no_args_is_help=True)
 import_app = typer.Typer(
@@ -74,6 +75,8 @@ def _print_text(
 ) -> None:
     for loss in losses:
         print_line(f"data loss ({_STATES[loss.state]}): {loss}")
+        if loss.gap is not None:
+            print_line(f"{loss.gap.warning}: {REPUBLISH}")
     if losses:
         print_table(("sender", "last message before the loss (UTC)"), list(last_heard.items()))
         print_line(

@@ -16,10 +16,12 @@ from holdfast.cli.running import OperatorOption, print_result, submitting
 from holdfast.environment import Environment
 from ledger.states import ReplayState
 from workers.recovery.commands import RequestReplay
+from workers.recovery.replay.coverage import find_gap
 from workers.recovery.replay.store import (
     Replay,
     find_newest_replay,
 )
+from workers.recovery.stream_gaps import REPUBLISH, Gap
 
 _POLL_SECONDS = 0.5
 _CANNOT_COME_BACK = (
@@ -57,8 +59,8 @@ def replay(
     Reprocess the shops' and banks' events that the database lost in a restore or failover.
 
     The relay process reads them from the copy that RabbitMQ keeps in a stream. Events that the database
-    already has are skipped, so it is safe to repeat. Exits 1 if the stream does not reach back far enough, or
-    some events were not accepted.
+    already has are skipped, so it is safe to repeat. Exits 1 if the stream does not reach back far enough or
+    may have a gap, or some events were not accepted.
     """
     command = RequestReplay(since=since, give_up=give_up, why=why)
     with submitting(command) as me:
@@ -69,10 +71,12 @@ def replay(
         return
     environment = Environment(Resource.DATABASE)
     done = _watch(environment, aloud=not json) if wait else _newest(environment)
+    with environment.reading() as connection:
+        gap = find_gap(connection)
     if json:
-        print_json(asdict(done))
+        print_json(asdict(done) | {"gap": gap and asdict(gap)})
     elif done.state is ReplayState.FINISHED:
-        _print_outcome(done)
+        _print_outcome(done, gap)
     if done.state is ReplayState.FINISHED and not (done.is_complete and done.not_taken == done.withheld == 0):
         raise typer.Exit(FAILED)
 
@@ -99,9 +103,11 @@ def _newest(environment: Environment) -> Replay:
     return found
 
 
-def _print_outcome(done: Replay) -> None:
+def _print_outcome(done: Replay, gap: Gap | None) -> None:
     print_line(f"{done.published} lost messages were replayed")
-    if not done.is_complete:
+    if gap is not None:
+        print_line(f"{gap.warning}: {REPUBLISH}. Payouts stay paused until `holdfast recover resume`")
+    elif not done.is_complete:
         print_line(
             "the stream does not reach back far enough: ask shops to resend their events since"
             f" {done.since.isoformat()}, and banks their statements"

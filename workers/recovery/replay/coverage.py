@@ -8,6 +8,7 @@ from workers.recovery.high_water_store import is_unchecked
 from workers.recovery.replay import store
 from workers.recovery.replay.extent import MARGIN
 from workers.recovery.replay.store import Replay
+from workers.recovery.stream_gaps import Gap
 
 
 def request_automatically(connection: Connection) -> None:
@@ -30,6 +31,11 @@ def may_need_replay(connection: Connection) -> bool:
         for loss in find_losses(connection)
     )
     return is_due and not store.is_replay_open(connection)
+
+
+def find_gap(connection: Connection) -> Gap | None:
+    """Return the period of the open data loss whose events the stream may lack."""
+    return next((loss.gap for loss in find_losses(connection) if loss.state is LossState.OPEN), None)
 
 
 def end_loss(connection: Connection, done: Replay) -> None:

@@ -31,7 +31,7 @@ from ledger.states import ReplayState
 from schemas.handling import ReplayKind
 from workers.messages import ReleaseHold
 from workers.recovery.replay import store
-from workers.recovery.replay.coverage import end_loss, request_automatically
+from workers.recovery.replay.coverage import end_loss, find_gap, request_automatically
 from workers.recovery.replay.extent import Extent, leave_out_known
 from workers.recovery.replay.lease import LEASE_SECONDS, Lease, ReplayStopped
 from workers.recovery.replay.outcomes import Awaited
@@ -136,7 +136,11 @@ class _Replaying:
         last = reader.find_end() - 1
         extent = self._extent(reader)
         margin = extent.find_margin()
-        complete = extent.reaches_back(oldest, margin, last)
+        with self._process.engine.connect() as connection:
+            gap = find_gap(connection)
+        if gap is not None:
+            log.error("replay_may_have_gap", since=gap.since.isoformat(), until=gap.until.isoformat())
+        complete = gap is None and extent.reaches_back(oldest, margin, last)
         first = extent.find_left_behind(oldest, margin, self._go_on)
         self._lease.write(
             lambda connection: store.begin_replay(
