@@ -48,7 +48,7 @@ _PROGRESS = {
     "holdfast_oldest_due_hold_seconds": (
         300.0,
         "a releasable hold has been overdue",
-        "check that an escrow worker is running and its `/livez` answers",
+        "see `deferred work`; if none waits, check that an escrow worker and a relay are running",
     ),
 }
 # Longer than the relay's longest retry delay, and than its lease on a row.

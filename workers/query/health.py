@@ -18,6 +18,12 @@ def read_gauge(connection: Connection, name: str) -> float:
     return float(connection.execute(text(gauge.query)).scalar_one())
 
 
+def read_deferred_seconds(connection: Connection) -> dict[str, float]:
+    """Return the age of the oldest deferred work, by the queue that it waits for, or `event`."""
+    [gauge] = [gauge for gauge in GAUGES if gauge.name == "holdfast_oldest_deferred_seconds"]
+    return {waits_for: float(seconds) for waits_for, seconds in connection.execute(text(gauge.query))}
+
+
 def read_outbox_delay_seconds(connection: Connection) -> float:
     """Return how long the oldest unpublished outbox row has been due; 0 if there is none."""
     return float(

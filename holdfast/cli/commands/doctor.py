@@ -14,6 +14,7 @@ from holdfast.doctor.alarms import check_alarms
 from holdfast.doctor.bank import check_bank
 from holdfast.doctor.broker import check_broker, check_topology
 from holdfast.doctor.database import check_database
+from holdfast.doctor.deferred import check_deferred_work
 from holdfast.doctor.diagnosis import Diagnosis, Level, merge_by_name
 from holdfast.doctor.environment import check_settings
 from holdfast.doctor.running import Check, run_checks
@@ -45,6 +46,7 @@ _CHECKS = (
     Check("broker", check_broker),
     Check("broker alarms", check_alarms),
     Check("topology", check_topology),
+    Check("deferred work", check_deferred_work),
     Check("shops", check_shops),
     Check("closing shops", check_closing_shops),
     Check("bank", check_bank, "check the bank connector and HOLDFAST_BANK_URL"),

@@ -1,10 +1,12 @@
 """`holdfast doctor` reports each server fault within 15 s and still runs all other checks."""
 
+import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
+from uuid import uuid4
 
 import psycopg
 import pytest
@@ -13,6 +15,8 @@ from pika.exceptions import ChannelClosedByBroker
 from sqlalchemy import Engine, text
 
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
+from infra.messaging.queue_progress import store_lease
+from infra.postgres.engine import read_now
 from infra.postgres.roles import role_name
 from infra.settings import read_schema
 from tests.integration.cli.broker_access import channel
@@ -28,6 +32,7 @@ from tests.workflow_support.broken_servers import (
 from tests.workflow_support.events import fresh
 from tests.workflow_support.frozen_link import FrozenLink
 from tests.workflow_support.harness import Harness
+from workers.ordering.store import DeferredCommand, insert_deferred_commands
 
 WITHIN_SECONDS = 15.0
 # What every run shows, whatever is broken.
@@ -92,6 +97,31 @@ def test_write_access_is_probed_by_a_rolled_back_write(set_up: Holdfast, engine:
     assert "bank-events, escrow, payment" in checks["workers"]["remedy"]
     with engine.connect() as connection:
         assert connection.execute(text("SELECT count(*) FROM operator_actions")).scalar_one() == before
+
+
+def test_deferred_work_is_explained_by_its_queue_and_its_silent_consumer(
+    set_up: Holdfast, engine: Engine, broker_url: str
+) -> None:
+    assert examine(set_up)["deferred work"]["level"] == "ok"
+    with engine.begin() as connection:
+        deferred = DeferredCommand(
+            "escrow.release", "release_hold", [uuid4()], ["payment.bank"], read_now(connection)
+        )
+        insert_deferred_commands(connection, [deferred])
+        connection.execute(text("UPDATE deferred_commands SET deferred_at = now() - interval '400 seconds'"))
+        store_lease(connection, "payment.bank", uuid4())
+    try:
+        missing = examine(set_up)["deferred work"]
+        with channel(broker_url) as hung:
+            hung.basic_consume("payment.bank", lambda *_: None)
+            silent = examine(set_up)["deferred work"]
+    finally:
+        with engine.begin() as connection:
+            connection.execute(text("TRUNCATE deferred_commands, consumer_leases"))
+    assert not missing["ok"]
+    assert "payment.bank, which has 0 ready messages and 0 consumers" in missing["detail"]
+    assert "start the worker bank-events" in missing["remedy"]
+    assert f"bank-events process {os.getpid()} on" in silent["detail"]
 
 
 def test_a_read_only_database_is_found(set_up: Holdfast, database_url: str) -> None:
