@@ -19,7 +19,7 @@ _CAUSE = """coalesce((
                WHEN p.currency <> s.currency THEN ' is in ' || p.currency
                WHEN p.cancelled_at IS NOT NULL THEN ' is cancelled'
                WHEN l.kind = 'other' THEN ': converted, or of no known kind'
-               ELSE ': the amount does not fit' END
+               ELSE ': the line does not fit it' END
     FROM payments AS p
     WHERE (p.provider, p.provider_reference) = (l.provider, l.order_reference) AND p.state = 'received'
 ), CASE WHEN l.order_reference IS NULL THEN 'it names no order' ELSE 'no order has this reference' END)"""

@@ -318,7 +318,7 @@ class ResolveLine(Command):
         advice = "add --partial if other lines pay the rest" if is_part and is_changed else "use --to-shop"
         raise CommandFailed(
             f"line {self.line}, a {kind} of {money(line.gross_minor, currency)}, {fits} {order_id} of"
-            f" {money(order.amount_minor, currency)}, which has {money(order.credited_minor, currency)}."
+            f" {money(order.amount_minor, currency)}: {plan.reasons[line.line_key]}."
             f" Name another order, or {advice}"
         )
 

@@ -1,13 +1,16 @@
 """A line in manual review stops only itself, and operators can always decide it."""
 
 import pytest
+from sqlalchemy import event
 
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
-from infra.postgres.roles import grant_roles
+from infra.postgres.roles import grant_roles, role_name
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
+from schemas.provider_settled import SIGN_OF_KIND
 from tests.integration.workers.query.test_queries import _ask, _tools
 from tests.workflow_support.cards import CardShop, line
+from tests.workflow_support.commands import execute
 from tests.workflow_support.events import an_event
 from workers.payment.settlements.commands import BookDeposit, MatchSettlement, ResolveLine
 from workers.query.orders import find_order_ids
@@ -23,9 +26,26 @@ def _roles(engine):
         grant_roles(connection)
 
 
+def _as_approvals(connection):
+    connection.exec_driver_sql(f"SET LOCAL ROLE {role_name('approvals')}")
+
+
+class Shop(CardShop):
+    """Its commands run with the rights of the process that executes them in production."""
+
+    def command(self, command):
+        event.listen(self.harness.engine, "begin", _as_approvals)
+        try:
+            result = execute(self.harness, command)
+        finally:
+            event.remove(self.harness.engine, "begin", _as_approvals)
+        self.harness.run()
+        return result
+
+
 @pytest.fixture
 def new_shop(harness):
-    return lambda **terms: CardShop(harness, currency=next(_CURRENCIES), **terms)
+    return lambda **terms: Shop(harness, currency=next(_CURRENCIES), **terms)
 
 
 @pytest.fixture
@@ -134,7 +154,7 @@ def test_one_command_gives_the_shop_all_lines_that_name_no_order(shop):
     assert shop.balances()["fees"] == 1_000 + sum(one["net"] for one in strays)
     assert sorted(one["cause"] for one in open_lines(shop)) == [
         "no order has this reference",
-        f"order {short['order_id']}: the amount does not fit",
+        f"order {short['order_id']}: the line does not fit it",
     ]
     with pytest.raises(CommandFailed, match=f"names an order, such as {short['order_id']}"):
         resolve(all=True, to_shop=True)
@@ -158,9 +178,9 @@ def test_options_that_contradict_each_other_are_refused(options):
 @pytest.mark.parametrize(
     ("kind", "gross", "is_paid", "reason"),
     [
-        ("payment", 9_000, False, "does not fit order .* --partial"),
-        ("payment", 10_000, True, "does not fit order"),
-        ("chargeback_reversal", 500, True, "does not fit order"),
+        ("payment", 9_000, False, "payments are below its amount.* --partial"),
+        ("payment", 10_000, True, "the order is paid without this payment"),
+        ("chargeback_reversal", 500, True, "reverses more than the order's chargeback lines"),
         ("other", 10_000, False, "add --kind with one of payment, chargeback_reversal, refund_reversal"),
     ],
 )
@@ -172,6 +192,28 @@ def test_a_line_that_does_not_fit_its_order_is_refused_and_unchanged(shop, kind,
         resolve(stray, order=order["order_id"])
     shop.scan()
     assert (open_lines(shop), shop.balances()) == before
+
+
+def test_part_payments_with_wrong_references_are_assigned_one_by_one(shop):
+    order, parts = shop.order(), [line("payment", gross=gross, reference="typo") for gross in (6_000, 4_000)]
+    resolve = settle(shop, *parts)
+    resolve(parts[0], order=order["order_id"], partial=True)
+    assert (shop.credited(order), shop.why(order)) == ([0], "other_amount")
+    resolve(parts[1], order=order["order_id"])
+    assert (shop.credited(order), open_lines(shop), shop.surplus()) == ([10_000], [], 0)
+
+
+def test_a_line_of_kind_other_reaches_its_order_as_any_kind(shop):
+    order = shop.order()
+    amounts = {"payment": 10_000, "chargeback": 700, "chargeback_reversal": 700, "refund": 300}
+    amounts |= {"refund_reversal": 300, "capture_reversal": 10_000}
+    assert amounts.keys() == SIGN_OF_KIND.keys()
+    credited = 0
+    for kind, amount in amounts.items():
+        odd = line("other", order, SIGN_OF_KIND[kind] * amount)
+        settle(shop, odd, line("payment", shop.order(20_000)))(odd, order=order["order_id"], kind=kind)
+        credited += odd["gross"]
+        assert (shop.credited(order), shop.surplus()) == ([credited], 0), kind
 
 
 def test_a_converted_payment_funds_an_order_sent_again_in_the_payouts_currency(shop):
