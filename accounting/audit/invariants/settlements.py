@@ -42,8 +42,8 @@ _SETTLEMENTS_ADD_UP = f"""
                UNION ALL
                -- Operators had the shop pay it.
                SELECT CAST(details ->> 'amount' AS bigint) FROM operator_actions
-               WHERE (action, subject) = ('settlement_paid_by_shop', s.provider || '/' || s.settlement_id)
-                 AND s.entry_id = {_PAID_BY_SHOP}
+               WHERE (action, subject) = ('settlement_matched', s.provider || '/' || s.settlement_id)
+                 AND details ->> 'from_shop' IS NOT NULL AND s.entry_id = {_PAID_BY_SHOP}
            ) AS broken
     FROM settlements AS s
     CROSS JOIN LATERAL (

@@ -199,8 +199,8 @@ def _pay_from_shop(context: Context, settlement: Settlement) -> Result:
     review_store.mark_paid_by_shop(context.connection, settlement.settlement_key, cause_id, now=context.now)
     context.work.post([Posting(PostingKind.PROVIDER_FEE, cause_id, shop_id, NO_SELLER, currency, net_minor)])
     request_booking(context.work, [settlement.settlement_key])
-    details = {"shop": shop_id, "amount": net_minor, "currency": currency}
-    context.record("settlement_paid_by_shop", f"{settlement.provider}/{settlement.settlement_id}", details)
+    details = {"from_shop": shop_id, "amount": net_minor, "currency": currency}
+    context.record("settlement_matched", f"{settlement.provider}/{settlement.settlement_id}", details)
     return Result(details, f"{amount} of shop {shop_id} pays settlement {settlement.settlement_id}")
 
 

@@ -1,17 +1,19 @@
 """A line in manual review stops only itself, and operators can always decide it."""
 
 import pytest
-from sqlalchemy import event
+from sqlalchemy import event, text
 
 from accounting.actions.errors import BadUsage, CommandFailed
+from accounting.audit.inbox_signatures import prove_inbox
+from accounting.audit.invariants import settlements as audit
 from accounting.journal.platform_balance import find_platform_balance
 from infra.postgres.roles import grant_roles, role_name
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
 from schemas.provider_settled import SIGN_OF_KIND
 from tests.integration.workers.query.test_queries import _ask, _tools
-from tests.workflow_support.cards import CardShop, line
+from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.commands import execute
-from tests.workflow_support.events import an_event
+from tests.workflow_support.events import an_event, register_signers
 from workers.payment.settlements.commands import BookDeposit, MatchSettlement, ResolveLine
 from workers.query.orders import find_order_ids
 from workers.query.settlements import find_open_lines
@@ -240,6 +242,14 @@ def test_a_failed_payout_that_returns_in_the_next_report_funds_its_orders(shop):
     assert (shop.balances(), shop.surplus()) == ({"bank_cash": -20_800, "held": 20_000, "fees": 800}, 0)
     with pytest.raises(CommandFailed, match="waits for no bank entry"):
         shop.command(pay)
+    assert audit_findings(shop.harness.engine) == {}
+    with shop.harness.engine.connect() as connection:
+        connection.execute(
+            text("UPDATE settlements SET entry_id = gen_random_uuid() WHERE settlement_id = :id"),
+            {"id": failed},
+        )
+        query = f"SELECT example FROM ({audit.CHECKS[0].statement}) AS c WHERE broken"
+        assert connection.scalars(text(query)).all() == [f"settlement {shop.provider}/{failed}"]
 
 
 def test_an_instant_payout_covers_the_line_that_deducts_it(new_shop):
@@ -264,3 +274,16 @@ def test_a_credit_that_may_pay_a_settlement_is_never_a_deposit(new_shop):
     credit = shop.entry(10_000, counter_account=payer)
     with pytest.raises(CommandFailed, match="may pay settlement"):
         shop.command(BookDeposit(bank="sim", line=credit, shop=shop.id, from_provider=True))
+
+
+def test_the_audit_accepts_a_new_kind_only_from_operators(shop):
+    order = shop.order()
+    decided, forged = line("other", order), line("other", gross=5)
+    settle(shop, decided, forged)(decided, order=order["order_id"], kind="payment")
+    with shop.harness.engine.connect() as connection:
+        register_signers(connection)
+        assert prove_inbox(connection, newest=None).broken == ()
+        change = "UPDATE settlement_lines SET kind = 'payment' WHERE line_id = :line"
+        connection.execute(text(change), {"line": forged["line_id"]})
+        [fault] = prove_inbox(connection, newest=None).broken
+    assert fault.endswith(f"{forged['line_id']} differs from its signed event")
