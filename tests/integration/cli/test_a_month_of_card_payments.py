@@ -31,6 +31,22 @@ def major(minor):
     return str(Decimal(minor).scaleb(-2))
 
 
+def stripe_report(name, rows):
+    lines = [
+        f"{name},{fresh('txn')},eur,{major(gross)},{major(fee)},{major(gross - fee)},{category},"
+        + order.get("provider_reference", "")
+        for category, order, gross, fee in rows
+    ]
+    return "\n".join([HEADER, *lines]).encode()
+
+
+def cancelled_order(shop):
+    order = shop.order(4_000)
+    event = an_event(f"/shops/{shop.id}", "order.cancelled", {"order_id": order["order_id"]})
+    shop.harness.send_buyer_requests(event)
+    return order
+
+
 class Bank:
     """Delivers files to the connector's process, and books what it publishes."""
 
@@ -109,20 +125,9 @@ def test_a_month_reconciles_with_at_most_one_approval_per_settlement(set_up, har
         sold.extend(orders)
         return [("charge", order, 10_000, 175) for order in orders]
 
-    def cancelled():
-        order = shop.order(4_000)
-        event = an_event(f"/shops/{shop.id}", "order.cancelled", {"order_id": order["order_id"]})
-        harness.send_buyer_requests(event)
-        return order
-
     def payout(name, day, *rows):
         """Deliver a payout's report and bank entry, and approve its earlier sales with one command."""
-        report = [HEADER] + [
-            f"{name},{fresh('txn')},eur,{major(gross)},{major(fee)},{major(gross - fee)},{category},"
-            + order.get("provider_reference", "")
-            for category, order, gross, fee in rows
-        ]
-        bank.deliver({f"{shop.provider}_{name}.csv": "\n".join(report).encode()}, events=1)
+        bank.deliver({f"{shop.provider}_{name}.csv": stripe_report(name, rows)}, events=1)
         bank.statements(day, sum(gross - fee for *_, gross, fee in rows), "STRIPE", STRIPE)
         shops_own.extend((gross if order in (earlier, {}) else 0) - fee for _, order, gross, fee in rows)
         assert "provider_deduction" not in {shop.why(order) for order in sold}
@@ -135,7 +140,7 @@ def test_a_month_reconciles_with_at_most_one_approval_per_settlement(set_up, har
         assert ran.exit_code == 0, ran.out
         assert (ran.json["closing"], ran.json["difference"], ran.json["in_transit"]) == (bank.balance, 0, [])
 
-    at_once, later = cancelled(), cancelled()
+    at_once, later = cancelled_order(shop), cancelled_order(shop)
     payout(
         "po_1",
         7,
