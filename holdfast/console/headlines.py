@@ -43,6 +43,7 @@ _TO_THE_BUYER: Final[Mapping[str, int]] = {
     PostingKind.REFUND_RETURNED: -1,
     PostingKind.CARD_REFUND_SETTLED: 1,
     PostingKind.CARD_REFUND_REIMBURSED: 1,
+    PostingKind.CARD_REFUND_OFFSET: 1,
     PostingKind.CARD_REFUND_REOPENED: -1,
 }
 

@@ -18,7 +18,12 @@ LABELS: Final[Mapping[str, Mapping[str, str]]] = {
     "payout": _TRANSFER,
     "withdrawal": _TRANSFER | {"checking": "checking the password", "accepted": _TRANSFER["ready"]},
     "refund": _TRANSFER
-    | {"waiting": "awaiting funds", "with_provider": "awaiting the provider", "settled": "refunded"},
+    | {
+        "waiting": "awaiting funds",
+        "with_provider": "awaiting the provider",
+        "settled": "refunded",
+        "charged_back": "ended by a chargeback",
+    },
     "action": {
         "claim_undone": "clawback reversed",
         "credit_assigned": "credit matched",
@@ -64,7 +69,7 @@ LABELS: Final[Mapping[str, Mapping[str, str]]] = {
         "return_cost_borne": "cost of a return",
         "card_funded": "paid by the provider",
         "card_unfunded": "taken back by the provider",
-        "card_refund_offset": "refund reduced by a chargeback",
+        "card_refund_offset": "chargeback counted towards a refund",
         "card_excess_borne": "deduction covered by the shop",
         "card_excess_returned": "deduction returned to the shop",
         "line_suspended": "provider line put in suspense",

@@ -97,7 +97,11 @@ def test_demo_pays_out_beside_packages_with_the_same_names(programs, tmp_path):
         assert ". .holdfast/demo/env" in printed
         settled = "holdfast withdrawal list --shop lantern --state settled --json"
         assert json.loads(run("bash", "-c", f". .holdfast/demo/env && {settled}", cwd=tmp_path))
-        assert "/logout" in console_page("/", printed, tmp_path)
+        overview = console_page("/", printed, tmp_path)
+        assert "not checked" not in overview.lower()
+        assert "Review withdrawals" in overview
+        assert "Match bank entries" in overview
+        run("bash", "-c", ". .holdfast/demo/env && holdfast safeguarding", cwd=tmp_path)
         [status] = json.loads(run(holdfast, "status", "--json", cwd=tmp_path / "schemas"))
         assert {process["state"] for process in status["processes"]} == {"ready"}
     finally:

@@ -11,7 +11,7 @@ import typer
 
 from accounting.actions.errors import FAILED
 from holdfast.cli.options import JsonOption
-from holdfast.cli.output import finish_output, print_error, print_json, print_line
+from holdfast.cli.output import finish_output, print_error, print_json, print_line, silence_logs
 from holdfast.launcher.catalogue import LaunchError
 from holdfast.sandbox.errors import DISK_IS_FULL, LocalServiceError
 from holdfast.sandbox.installation import Installation, installations, local_folder, shown_path
@@ -31,6 +31,7 @@ def demo(
     """Run a demo on temporary local servers: 2,000 orders from payment to payout, then an audit."""
     from holdfast.sandbox.demo.run import run_demo  # noqa: PLC0415 - no other command needs its imports
 
+    silence_logs()
     with _reporting_failures():
         raise typer.Exit(run_demo(bank_files=bank_files, keep=keep))
 

@@ -3,8 +3,7 @@
 Buyers pay on the first day, sellers are paid on the second, and each day's statement is reconciled.
 """
 
-import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import closing
 from typing import Any
 
@@ -12,7 +11,7 @@ from holdfast.sandbox.demo import clients
 from holdfast.sandbox.demo.checks import Check
 from holdfast.sandbox.demo.clients import EventReader, Inbox, Publisher
 from holdfast.sandbox.demo.display import Display, money
-from holdfast.sandbox.demo.errors import DemoFailed
+from holdfast.sandbox.demo.errors import wait_until
 from holdfast.sandbox.demo.mock_bank import MockBank
 from holdfast.sandbox.demo.scenario import (
     Funding,
@@ -29,7 +28,6 @@ from holdfast.sandbox.demo.stage import Stage
 
 _CURRENCY = "EUR"
 _STEP_SECONDS = 120.0
-_POLL_SECONDS = 0.5
 _IBANS = ("NL30MOCK0000000005", "DE89370400440532013000")
 
 
@@ -134,7 +132,7 @@ class BankDays:
         withdrawals = self._shop.withdrawals
         for withdrawal in withdrawals:
             publisher.send(clients.withdrawal_requested(withdrawal, sealing_key))
-        _until(lambda: len(bank.do("GET", "/payments")) >= len(withdrawals), "the payment files")
+        wait_until(lambda: len(bank.do("GET", "/payments")) >= len(withdrawals), "the payment files")
         self._display.report(
             "the sellers withdraw everything; the bank receives the payment files, and the bank day closes"
         )
@@ -151,7 +149,7 @@ class BankDays:
             found.update(self._stage.ask("reconcile", "--account", MockBank.ACCOUNT) or {})
             return bool(found.get("ok")) and found["day"] not in self._shown
 
-        _until(is_reconciled, "`holdfast reconcile` to report that ledger and bank agree")
+        wait_until(is_reconciled, "`holdfast reconcile` to report that ledger and bank agree")
         files = [
             file["file"]
             for file in self._stage.ask("bank", "files", "list")
@@ -170,11 +168,3 @@ class BankDays:
         self._inbox.wait_for(
             lambda: self._inbox.count(type_) >= count, what=f"{count} {type_}", timeout_s=_STEP_SECONDS
         )
-
-
-def _until(is_so: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + _STEP_SECONDS
-    while not is_so():
-        if time.monotonic() > deadline:
-            raise DemoFailed(f"after {_STEP_SECONDS:.0f} s still waiting for {what}")
-        time.sleep(_POLL_SECONDS)

@@ -4,8 +4,7 @@ One order is partly refunded and one is charged back. The simulated bank has no 
 report with the connector's reader and publishes it with the bank's key.
 """
 
-import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -14,7 +13,7 @@ from holdfast.sandbox.demo import clients
 from holdfast.sandbox.demo.checks import Check
 from holdfast.sandbox.demo.clients import BankClient, Inbox, Publisher
 from holdfast.sandbox.demo.display import Display, money
-from holdfast.sandbox.demo.errors import DemoFailed
+from holdfast.sandbox.demo.errors import DemoFailed, wait_until
 from holdfast.sandbox.demo.scenario import (
     Funding,
     Order,
@@ -36,7 +35,6 @@ _PROVIDER = "kiosk-cards"
 _CURRENCY = "CHF"
 _ACCOUNT = "CH9300762011623852957"
 _STEP_SECONDS = 60.0
-_POLL_SECONDS = 0.2
 
 _REPORT = f"""provider,settlement_id,line_id,kind,reference,gross,fee,net,currency
 {_PROVIDER},po-1,1,payment,pay-o-1,100.00,3.00,97.00,{_CURRENCY}
@@ -73,10 +71,7 @@ class CardsAct:
     def play(self, publisher: Publisher, bank: BankClient, sealing_key: Mapping[str, str]) -> None:
         """Run every step of the card scenario; the shop must already be registered."""
         self.stage.run("provider", "add", _PROVIDER, "--shop", _SHOP, "--format", "generic")
-        self.stage.run(
-            "bank", "account", "add", BANK_ID, _ACCOUNT, "--currency", _CURRENCY, "--purpose", "clients"
-        )
-        self.stage.run("bank", "account", "payouts", BANK_ID, _ACCOUNT)
+        self.stage.add_client_account(_ACCOUNT, _CURRENCY)
         self._sell(publisher, sealing_key)
         self._publish_report()
         bank.transfer_in(_NET_MINOR, _CURRENCY, "PAYOUT po-1", _ACCOUNT)
@@ -84,7 +79,7 @@ class CardsAct:
             f"the provider reports 3 payments, a refund and a chargeback, and pays {_shown(_NET_MINOR)}"
         )
         entry = bank.transfer_in(_DEPOSIT_MINOR, _CURRENCY, f"{reference_prefix(_SHOP)}DEPOSIT", _ACCOUNT)
-        _until(lambda: self.stage.has_credit(entry), "the deposit's credit")
+        wait_until(lambda: self.stage.has_credit(entry), "the deposit's credit")
         self.stage.run("shop", "deposit", BANK_ID, entry, "--shop", _SHOP)
         self._report(
             f"two operators book its deposit, which covers the provider's fees of {_shown(_FEES_MINOR)}"
@@ -105,7 +100,7 @@ class CardsAct:
             found["reconcile"] = self.stage.ask("reconcile", "--account", _ACCOUNT)
             return found["reconcile"] is not None and found["reconcile"].get("closing") is not None
 
-        _until(is_reconciled, "`holdfast reconcile` to report that ledger and bank agree")
+        wait_until(is_reconciled, "`holdfast reconcile` to report that ledger and bank agree")
         found["safeguarding"] = self.stage.safeguarding(_CURRENCY)
         left_minor = _DEPOSIT_MINOR - _FEES_MINOR
         wanted = {AccountKind.BANK_CASH: left_minor, AccountKind.FEES: left_minor}
@@ -159,11 +154,3 @@ class CardsAct:
 
 def _shown(amount_minor: int) -> str:
     return f"{money(amount_minor, _CURRENCY)} {_CURRENCY}"
-
-
-def _until(is_so: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + _STEP_SECONDS
-    while not is_so():
-        if time.monotonic() > deadline:
-            raise DemoFailed(f"after {_STEP_SECONDS:.0f} s still waiting for {what}")
-        time.sleep(_POLL_SECONDS)

@@ -324,13 +324,16 @@ def _raw(base64url: str) -> bytes:
 class BankClient:
     """Sends buyers' transfers to the simulated bank and configures how it treats payouts."""
 
-    def __init__(self, bank_url: str) -> None:
+    def __init__(self, bank_url: str, accounts: Mapping[str, str] | None = None) -> None:
+        """`accounts` are the bank accounts that buyers pay into, by currency."""
+        self._accounts = accounts or {}
         self._client = httpx.Client(base_url=bank_url, timeout=20, trust_env=False)
 
     def credit(self, orders: Iterable[Order]) -> None:
         """Simulate the buyers' bank transfers that pay for these orders."""
         lines = [
             {"bank_reference": order.bank_reference, "amount": order.amount, "currency": order.currency}
+            | ({"account": self._accounts[order.currency]} if order.currency in self._accounts else {})
             for order in orders
         ]
         if lines:

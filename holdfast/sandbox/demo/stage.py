@@ -13,6 +13,7 @@ import signal
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import timedelta
 from pathlib import Path
 from typing import Annotated, Any, Self
 
@@ -22,6 +23,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pika.exceptions import AMQPError
 from psycopg.conninfo import make_conninfo
 from pydantic import AfterValidator, AmqpDsn, TypeAdapter, ValidationError
+from sqlalchemy import NullPool, create_engine
 
 from banks.keys import read_signing_key
 from holdfast.sandbox.demo.checks import Check
@@ -31,14 +33,17 @@ from holdfast.sandbox.demo.insiders import try_as_insiders
 from holdfast.sandbox.demo.scenario import Balance, Shop, Signing, reference_prefix
 from holdfast.sandbox.errors import LocalServiceError
 from holdfast.sandbox.installation import Installation, local_folder, make_folder
+from holdfast.sandbox.private_bank import BANK_ID
 from holdfast.sandbox.services import is_private_url
 from holdfast.sandbox.variables import BANK_KEY_VARIABLE, CONNECTOR_VARIABLE
 from infra.database_hosts import check_database_url, conninfo_of
 from infra.files import read_json_object, write_whole
+from infra.postgres.session import connection_arguments, prepare_sessions
 from infra.rabbitmq.queue_depth import Missing, NotAllowed, Seen, look_at_queues
 from infra.rabbitmq.topology import PAYMENT_INTAKE
-from infra.settings import PUBLIC_SCHEMA, read_schema
+from infra.settings import PUBLIC_SCHEMA, PausePayoutsOn, read_schema
 from ledger.accounts import ASSET_KINDS, HOUSE, AccountKind
+from workers.relay.days import Days
 
 # So short that 3 to 7 days pass while somebody watches.
 DAY_SECONDS = 1
@@ -141,6 +146,11 @@ class Stage:
         return _DATABASE_VARIABLE not in self.given
 
     @property
+    def is_explored(self) -> bool:
+        """Whether the demo's own database is kept, for somebody to explore."""
+        return self._keep and self.has_own_database
+
+    @property
     def bank_url(self) -> str:
         return self._installation.bank_url
 
@@ -224,8 +234,23 @@ class Stage:
         if proposal is not None:
             self._installation.run_command("proposal", "approve", str(proposal), as_second=True)
 
+    def record_today(self) -> set[str]:
+        """Record today's reconciliation, as the relay would after midnight; return the currencies done."""
+        arguments = connection_arguments(
+            self._installation.owner_environment()[_DATABASE_VARIABLE], "holdfast-demo"
+        )
+        engine = create_engine("postgresql+psycopg://", connect_args=arguments, poolclass=NullPool)
+        prepare_sessions(engine, {}, schema=self._schema)
+        Days(engine, PausePayoutsOn.NEVER, settled_seconds=-timedelta(days=1).total_seconds()).record()
+        return {row[0] for row in self._query("SELECT currency FROM day_records WHERE subject = ''", {})}
+
+    def add_client_account(self, account: str, currency: str) -> None:
+        """Register an account at the simulated bank for client money, and pay out from it."""
+        self.run("bank", "account", "add", BANK_ID, account, "--currency", currency, "--purpose", "clients")
+        self.run("bank", "account", "payouts", BANK_ID, account)
+
     def safeguarding(self, currency: str) -> dict[str, Any]:
-        """Return the result of `holdfast safeguarding` for one currency; the others have no account."""
+        """Return the result of `holdfast safeguarding` for one currency; others may have no account."""
         found = json.loads(self._installation.run_command("safeguarding", "--json", may_say_no=True))
         return next(
             one for one in (found if isinstance(found, list) else [found]) if one["currency"] == currency

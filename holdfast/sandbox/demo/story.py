@@ -29,6 +29,7 @@ from holdfast.sandbox.demo.display import Display, ShopView, money
 from holdfast.sandbox.demo.disputes import DisputesAct
 from holdfast.sandbox.demo.scenario import Order, Outcome, Shop, Split, Withdrawal, reference_prefix
 from holdfast.sandbox.demo.stage import Stage
+from holdfast.sandbox.demo.working_day import CLIENT_ACCOUNTS, WorkingDay
 
 # Generous for slow machines; a step that takes longer is stuck.
 _STEP_SECONDS = 30.0
@@ -57,7 +58,7 @@ class Story:
         self._inboxes |= {act.shop.shop_id: act.inbox for act in self._cards}
         self._signs: Mapping[str, Sign] = {}
         self._public_keys: Sequence[Mapping[str, str]] = []
-        self._bank = BankClient(stage.bank_url)
+        self._bank = BankClient(stage.bank_url, CLIENT_ACCOUNTS if stage.is_explored else None)
         # Keyed by their defect, for comparison with the quarantine.
         self._not_authentic: dict[str, Message] = {}
         self._refused: dict[str, dict[str, str]] = {shop.shop_id: {} for shop in shops}
@@ -85,7 +86,14 @@ class Story:
                     with self._publisher(act.shop) as publisher:
                         act.play(publisher, self._bank, self._sealing_key)
                 self._await_quarantine()
-            return [*self._check(), *self._stage.try_as_insiders()]
+            checks = self._check()
+            if self._stage.is_explored:
+                shop = self._shops[0]
+                day = WorkingDay(shop, self._inboxes[shop.shop_id], self._stage, self._display)
+                with self._publisher(shop) as publisher:
+                    day.leave_work(publisher, self._bank, self._sealing_key)
+                checks += day.close(self._bank)
+            return [*checks, *self._stage.try_as_insiders()]
 
     # --- steps, in order ---
 
@@ -95,6 +103,8 @@ class Story:
             shops = [*self._shops, self._complaints.shop, *(act.shop for act in self._cards)]
             signs = list(pool.map(self._stage.register, shops))
         self._public_keys = public_keys.result()
+        for currency, account in CLIENT_ACCOUNTS.items() if self._stage.is_explored else ():
+            self._stage.add_client_account(account, currency)
         self._signs = {shop.shop_id: sign for shop, sign in zip(shops, signs, strict=True)}
         for shop in shops:
             word = "a bank credit" if shop.funding == "confirmed" else "the order alone"
