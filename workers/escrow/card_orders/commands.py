@@ -159,8 +159,8 @@ class CorrectCardOrder(Command):
     """
     Book an order that `provider overcharges` lists by its totals. Needs two operators.
 
-    Its sellers get back what they bore twice. If the shop has compensated them already, run `refund settle`
-    instead, which gives that money to the shop.
+    Its sellers get back what they bore twice. If the shop has compensated them already, see the guide to
+    card payments first.
     """
 
     policy = Policy("provider correct", Approval.TWO, "correcting a card order")

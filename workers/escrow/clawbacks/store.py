@@ -18,6 +18,8 @@ from accounting.journal.debts import (
 )
 from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import UnitOfWork
+from infra.postgres.arrays import uuid_array
+from infra.postgres.lookups import lookup_sql
 from infra.postgres.tables import claims, holds, payments, receivables, sellers
 from ledger.ids import OrderId, SellerId, ShopId, derive_id
 from ledger.money import fee_minor, hold_rate_bps
@@ -139,17 +141,18 @@ def find_obsolete(connection: Connection, payment_ids: Sequence[UUID]) -> list[A
 
 def find_chargeback_clawbacks(connection: Connection, payment_ids: Sequence[UUID]) -> list[ActiveClawback]:
     """Return the clawbacks for these orders' chargebacks that are not reversed."""
-    c = claims.c
-    query = (
-        select(c.claim_id, c.hold_id, c.shop_id, c.seller_id, c.currency, c.amount_minor, c.fee_minor)
-        .add_columns(holds.c.order_id)
-        .join_from(holds, claims, holds.c.hold_id == c.hold_id)
-        .where(holds.c.payment_id.in_(payment_ids), c.cause == "chargeback", c.returned_at.is_(None))
+    holds_of = lookup_sql("holds", "hold_id, order_id", {"payment_id": "CAST(:ids AS uuid[])"})
+    rows = connection.execute(
+        text(f"""
+            SELECT c.claim_id, c.hold_id, c.shop_id, c.seller_id, c.currency, c.amount_minor, c.fee_minor,
+                   h.order_id
+            FROM ({holds_of}) AS h
+            CROSS JOIN LATERAL (SELECT * FROM claims WHERE hold_id = h.hold_id OFFSET 0) AS c
+            WHERE c.cause = 'chargeback' AND c.returned_at IS NULL ORDER BY c.claim_id
+        """),
+        {"ids": uuid_array(payment_ids)},
     )
-    return [
-        ActiveClawback(row[0], row[1], SellerCurrency(*row[2:5]), *row[5:])
-        for row in connection.execute(query.order_by(c.claim_id))
-    ]
+    return [ActiveClawback(row[0], row[1], SellerCurrency(*row[2:5]), *row[5:]) for row in rows]
 
 
 def without_known(connection: Connection, claims: Sequence[Clawback]) -> list[Clawback]:

@@ -5,7 +5,7 @@ The amounts follow from `ledger.card_totals`. Release 0.3.1 paired each line wit
 is kept until `migrate --finalize`, and for orders that it booked differently until operators correct them.
 """
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 from uuid import UUID
@@ -139,9 +139,9 @@ class _Entered:
 
     def __init__(self, order: CardOrder) -> None:
         self.totals = order.totals
-        self.sums = Counter[str]()
+        self._sums: dict[str, int] = defaultdict(int)
         self._known: set[tuple[str, str, int]] = set()
-        self._repeated = Counter[str]()
+        self._repeated: dict[str, int] = defaultdict(int)
         for key in order.applied:
             self._count(key)
 
@@ -151,10 +151,10 @@ class _Entered:
         key, after = (line.line_id, kind, line.gross_minor), _with(self.totals, [line])
         reverses = _REVERSES.get(kind)
         # A provider may use an id again for what it has reversed.
-        may_repeat_minor = self._repeated[reverses] if reverses else self.sums[_REVERSED_BY[kind]]
+        may_repeat_minor = self._repeated[reverses] if reverses else self._sums[_REVERSED_BY[kind]]
         if key in self._known and self._repeated[kind] + minor > may_repeat_minor:
             return "a line with the same id and amount is already applied to the order"
-        if reverses and self.sums[kind] + minor > self.sums[reverses]:
+        if reverses and self._sums[kind] + minor > self._sums[reverses]:
             return f"it reverses more than the order's {reverses} lines add up to"
         if kind is _K.REFUND and _may_repeat_reimbursement(after, minor):
             return "the shop has paid a refund of at least this amount another way"
@@ -164,7 +164,7 @@ class _Entered:
 
     def _count(self, key: tuple[str, str, int]) -> None:
         _, kind, gross_minor = key
-        self.sums[kind] += abs(gross_minor)
+        self._sums[kind] += abs(gross_minor)
         if key in self._known:
             self._repeated[kind] += abs(gross_minor)
         self._known.add(key)

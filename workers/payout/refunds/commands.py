@@ -312,7 +312,7 @@ def _lock_to_settle(work: UnitOfWork, shop_id: ShopId, origin: str, refund_id: s
             "an unmatched debit may be a chargeback of this order, so the amount left to refund is not"
             " known yet; see `holdfast suspense list`, then try again"
         )
-    if refund.lost_minor:
+    if refund.lost_minor and not refund.is_card:
         raise CommandFailed(
             f"{money(refund.lost_minor, refund.currency)} of the order was charged back while this refund"
             " was at the bank, so the buyer already has that amount: `holdfast refund retry` sends the rest"

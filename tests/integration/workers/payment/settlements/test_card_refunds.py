@@ -351,16 +351,20 @@ def test_an_order_that_pairing_charged_twice_is_listed_and_corrected_by_operator
             shop.command(CorrectCardOrder(shop=shop.id, order=id_, why="again"))
 
 
-def test_a_shop_that_has_compensated_its_seller_gets_the_overcharge_instead(shop, before_finalize):
+@pytest.mark.parametrize("account", ["held", "available"])
+def test_a_shop_that_has_compensated_its_seller_gets_the_overcharge(new_shop, before_finalize, account):
+    shop = new_shop(refund_days=30)
     before_finalize(True)
     order = paid(shop)
+    if account == "available":
+        shop.release(order)
     shop.settle(line("refund", order, -3_000))
     refund_id = request(shop, order, 3_000)
     before_finalize(False)
     with pytest.raises(CommandFailed, match="provider overcharges"):
         cancel(shop, refund_id)
     shop.command(SettleRefund(shop=shop.id, refund=refund_id, why="the shop paid the seller"))
-    assert (of(shop), shop.balances()["fees"], overcharges(shop)) == ({"held": 4_000}, 4_000, [])
+    assert (of(shop), shop.balances()["fees"], overcharges(shop)) == ({account: 4_000}, 3_000, [])
 
 
 def test_what_pairing_left_waiting_continues_after_finalize(shop, before_finalize):

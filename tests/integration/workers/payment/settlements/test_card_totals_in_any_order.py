@@ -98,7 +98,7 @@ def runs_of(splits, chance, *, per_story):
 
 
 def play(shop, runs):
-    """Give every order its next fact at once, until all have met all of theirs."""
+    """Give every order its next fact at once, until all have met theirs; return the settlements' credits."""
     harness, source = shop.harness, f"/shops/{shop.id}"
     for run in runs:
         run.order = shop.order_data(splits=run.named(run.splits))
@@ -106,6 +106,7 @@ def play(shop, runs):
     disputed = [run for run in runs if any(kind == "dispute" for kind, _ in run.facts)]
     opened = [{"dispute_id": run.id, "order_id": run.order["order_id"], "reason": "x"} for run in disputed]
     harness.send_buyer_requests(*(an_event(source, "dispute.opened", data) for data in opened))
+    credits_ = []
     for step in range(max(len(run.facts) for run in runs)):
         lines, events, due = [], [], []
         for run, (kind, value) in ((run, run.facts[step]) for run in runs if step < len(run.facts)):
@@ -121,12 +122,15 @@ def play(shop, runs):
             else:
                 due.append(run.order)
         if lines:
-            shop.settle(*lines)
+            net, settlement_id = sum(one["net"] for one in lines), shop.report(*lines)
+            entry = shop.entry(net, settlement_id) if net else None
+            credits_ += [(net, settlement_id, entry)] if net > 0 else []
         if events:
             harness.send_buyer_requests(*events)
         shop.release(*due)
         assert shop.surplus() == 0
     shop.scan()
+    return credits_
 
 
 def sellers_of(shop):
@@ -168,3 +172,27 @@ def test_sellers_bear_the_larger_of_declared_and_deducted(harness, currency, spl
     assert (balances["clearing"], balances["suspense"], shop.surplus()) == (0, 0, 0)
     assert balances["received"] + balances["recovered"] + balances["incoming"] == totals["surplus"]
     assert (audit_findings(harness.engine), find_violations(harness.engine)) == ({}, {})
+
+
+@pytest.mark.timeout(900)
+def test_reversing_a_settlements_credit_and_paying_it_again_changes_nothing(harness):
+    shop = CardShop(harness, currency="CHF", refund_days=30)
+    shop.deposit(1_000_000)
+    credits_ = play(shop, list(runs_of(THREE, random.Random(1), per_story=2)))  # noqa: S311
+
+    def standing():
+        owned = {
+            id_: {account: minor for account, minor in has.items() if minor}
+            for id_, has in sellers_of(shop).items()
+        }
+        return owned, [one.type for one in harness.emitted].count("refund.failed"), shop.surplus()
+
+    before = standing()
+    assert len(credits_) > 1
+    for net, settlement_id, entry in credits_:
+        shop.entry(-net, takes_back=entry)
+        assert standing() != before
+        assert (audit_findings(harness.engine), find_violations(harness.engine)) == ({}, {})
+        shop.entry(net, settlement_id)
+        assert standing() == before
+    assert audit_findings(harness.engine) == {}
