@@ -1,0 +1,511 @@
+"""
+One row for each command that needs two operators: a function that prepares its subject.
+
+It returns the arguments with which the first operator proposes it; `--why` is added. The database is in
+production mode, and every approval limit is 0.
+"""
+
+import json
+from contextlib import closing
+from dataclasses import dataclass
+
+from holdfast.command_names import current_name
+from infra.crypto.destinations import destination_context
+from ledger.ids import key_id
+from tests.integration.cli.command_runs import a_public_key
+from tests.integration.cli.forgotten_transfers import forgotten_payout
+from tests.integration.cli.test_quarantine_decisions import a_message, record
+from tests.workflow_support.banks import NO_ANSWER, REJECTED, SETTLED, ScriptedBank
+from tests.workflow_support.cards import CardShop, line
+from tests.workflow_support.commands import execute
+from tests.workflow_support.events import (
+    DESTINATION,
+    bank_credited,
+    bank_debited,
+    credit_data,
+    debit_data,
+    dispute_opened,
+    fresh,
+    order_data,
+    order_paid,
+    refund_requested,
+)
+from tests.workflow_support.harness import Harness
+from workers.escrow.clawbacks.commands import AddClawback
+from workers.payment.statement_entries.commands import ReturnCredit
+from workers.payout.instructions import BankStatus
+from workers.payout.sellers.commands import FreezeSeller
+from workers.payout.transfers.decisions import Source
+from workers.payout.transfers.platform_payout_commands import execute_shop_payout, propose_shop_payout
+from workers.payout.transfers.store import ShopPayout
+
+CASES = {}
+EVIDENCE = ("--paid", "--evidence", "a letter")
+
+
+@dataclass(frozen=True)
+class Case:
+    """`checker` is a command by which the second operator approves, instead of `proposal approve`."""
+
+    maker: tuple
+    stdin: str = ""
+    checker: tuple = ()
+
+
+def case(*names):
+    def register(prepare):
+        for name in names:
+            CASES[name] = prepare
+        return prepare
+
+    return register
+
+
+class World:
+    """A new shop, and what a case adds to it; `bank` is the bank that the recovery commands query."""
+
+    def __init__(self, staff, name, bank=None):
+        self.staff, self.name, self.bank, self.harness = staff, name, bank, staff.harness
+        self.shop = self.harness.a_shop(fee_bps=1_000)
+        self.platform = self.harness.platform(self.shop)
+
+    def case(self):
+        found = CASES[self.name](self)
+        return found if isinstance(found, Case) else Case((*current_name(self.name).split(), *found))
+
+    def seller(self):
+        """Return a seller who can withdraw 90.00."""
+        return self.harness.a_seller(self.platform, available=10_000)
+
+    def order(self, amount=10_000):
+        self.harness.send_orders(order_paid(self.shop, order := order_data(splits={"s-1": amount})))
+        return order
+
+    def paid_order(self):
+        order = self.order()
+        self.harness.send_bank_events(bank_credited(credit_data(order)))
+        return order
+
+    def credit(self, amount=10_000, **changes):
+        credit = credit_data(order_data(), amount=amount, **changes)
+        self.harness.send_bank_events(bank_credited(credit))
+        return credit["statement_line"]
+
+    def debit(self):
+        self.harness.send_bank_events(bank_debited(debit := debit_data(order_data())))
+        return debit["statement_line"]
+
+    def close_shop(self):
+        self.harness.execute("UPDATE shops SET closing_since = now() WHERE shop_id = :s", s=self.shop)
+
+    def account(self, currency="NOK"):
+        self.harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
+        self.harness.execute(
+            "INSERT INTO bank_accounts (bank_id, account_key, account, currency, purpose, is_iban, added_at)"
+            " VALUES ('sim', :account, :account, :currency, 'clients', false, now())",
+            account=(account := a_code()),
+            currency=currency,
+        )
+        return account
+
+    def shop_account(self):
+        self.harness.released_order(self.shop, splits={"s-1": 100_000})
+        self.harness.execute(
+            "INSERT INTO destinations (shop_id, seller_id, destination_id, details_encrypted, masked,"
+            " added_at) VALUES (:shop, '', 'main', :details, 'DE…3000', now())",
+            shop=self.shop,
+            details=self.harness.vault.encrypt(
+                json.dumps(DESTINATION).encode(), destination_context(self.shop, "", "main")
+            ),
+        )
+
+    def at_a_bank(self, answer):
+        """Return a harness whose bank gives this answer to every instruction."""
+        return closing(Harness(self.harness.engine, bank=ScriptedBank(submit=[answer], find=[answer])))
+
+    def sent_long_ago(self, table):
+        self.harness.execute(
+            f"UPDATE {table} SET sent_at = now() - interval '9 days' WHERE state = 'unknown'"
+        )
+
+    def refund(self, answer):
+        with self.at_a_bank(answer) as harness:
+            order = self.paid_order()
+            harness.send_buyer_requests(refund_requested(self.shop, order, {"s-1": 4_000}, refund_id="r-1"))
+
+
+def a_code():
+    return fresh("A").replace("-", "").upper()[:12]
+
+
+@case("actions accept")
+def a_change_by_hand(world):
+    """The harness adds its shops with SQL."""
+    return (f"shops/{world.shop}",)
+
+
+@case("bank account add")
+def a_new_account(world):
+    world.account()
+    return "sim", a_code(), "--currency", "NOK", "--purpose", "clients"
+
+
+@case("bank account assign")
+def cash_without_an_account(world):
+    world.credit(900, currency="SEK")
+    return "sim", world.account("SEK"), "--amount", "9.00 SEK", "--id", fresh("cash")
+
+
+@case("bank account end", "bank account payouts")
+def an_account(world):
+    return "sim", world.account()
+
+
+def _a_payment_file(world, missing_since):
+    world.harness.execute(
+        "INSERT INTO connector.payment_files (message_id, account, currency, instant, execution_day, stage,"
+        f" folder, missing_since) VALUES (:file, 'ACC', 'EUR', false, now(), 'kept', '', {missing_since})",
+        file=(file := fresh("HF")),
+    )
+    return file
+
+
+@case("bank files cancel")
+def a_held_payment(world):
+    world.harness.execute(
+        "INSERT INTO connector.transfers (end_to_end_id, amount_minor, currency, account, instant, state,"
+        " message_id, hold_reason) VALUES (:file, 5000, 'EUR', 'ACC', false, 'pending', :file, 'RVNM')",
+        file=(file := _a_payment_file(world, "NULL")),
+    )
+    return file, "--payment", file, "--evidence", "a letter"
+
+
+@case("bank files lost")
+def a_missing_file(world):
+    _a_payment_file(world, "now()")
+    return ()
+
+
+@case("bank key add")
+def a_banks_key(_world):
+    return "sim", "--ed25519", a_public_key()
+
+
+@case("book funding", "book interest", "book write-off", "suspense return")
+def a_credit(world):
+    return "sim", world.credit()
+
+
+@case("book charge")
+def a_debit(world):
+    return "sim", world.debit()
+
+
+@case("book difference")
+def a_payout_that_came_back_short(world):
+    with world.at_a_bank(SETTLED) as harness:
+        harness.seller_withdraws(world.platform.withdraws(world.seller(), 5_000))
+        sent = harness.bank.submitted[-1].end_to_end_id
+    entry = world.credit(4_750, bank_reference="", kind="transfer_return", end_to_end_id=sent)
+    return "sim", entry, "--borne-by", "house"
+
+
+@case("bound set")
+def a_higher_approval_limit(_world):
+    return "clawbacks", "--amount", "10.00 EUR"
+
+
+@case("claim add")
+def a_clawback(world):
+    return "--shop", world.shop, "--seller", world.seller(), "--amount", "100.00 CNY"
+
+
+@case("claim undo")
+def a_booked_clawback(world):
+    clawback = AddClawback(shop=world.shop, seller=world.seller(), amount="1.00 CNY", name="c-1", why="x")
+    execute(world.harness, clawback)
+    return "c-1", "--shop", world.shop
+
+
+@case("dispute resolve")
+def a_dispute_of_a_closed_shop(world):
+    world.harness.send_buyer_requests(dispute_opened(world.shop, world.paid_order(), dispute_id="d-1"))
+    world.close_shop()
+    return world.shop, "d-1", "--part", "s-1=2.00 CNY"
+
+
+@case("keys rotate")
+def a_rotation_without_overlap(_world):
+    return "--use", "sig", "--overlap-hours", "0"
+
+
+@case("operator add")
+def a_new_login(world):
+    login = world.staff.office.a_login("new").login
+    return fresh("new"), "--login", login, "--role", "finance"
+
+
+@case("operator production")
+def production_off(_world):
+    return ("off",)
+
+
+@case("payouts resume")
+def a_pause(world):
+    assert (
+        world.staff.run(world.staff.sam, "payouts", "pause", "--shop", world.shop, "--why", "x").exit_code
+        == 0
+    )
+    return "--shop", world.shop
+
+
+@case("provider add")
+def a_provider(world):
+    return fresh("psp"), "--shop", world.shop, "--format", "generic"
+
+
+@case("provider correct")
+def a_refund_that_0_3_charged_twice(world):
+    shop, [(release,)] = CardShop(world.harness), world.harness.execute("SELECT oldest_code FROM deployment")
+    world.harness.execute("UPDATE deployment SET oldest_code = '0077'")
+    try:
+        shop.settle(line("payment", order := shop.order()))
+        shop.settle(line("refund", order, -3_000))
+        world.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 3_000}))
+    finally:
+        world.harness.execute("UPDATE deployment SET oldest_code = :release", release=release)
+    return shop.id, order["order_id"]
+
+
+@case("provider match")
+def an_unmatched_settlement(world):
+    shop = CardShop(world.harness)
+    settlement = shop.report(line("payment", shop.order()))
+    return shop.provider, settlement, shop.entry(10_000, "no id")
+
+
+@case("provider resolve")
+def a_line_with_a_typo(world):
+    shop = CardShop(world.harness)
+    typo = line("payment", order := shop.order(), reference="typo")
+    settlement = shop.report(typo)
+    shop.entry(10_000, f"PAYOUT {settlement}")
+    return shop.provider, settlement, typo["line_id"], "--order", order["order_id"]
+
+
+@case("shop deposit")
+def a_deposit(world):
+    shop = CardShop(world.harness)
+    return "sim", shop.entry(400, "deposit"), "--shop", shop.id
+
+
+@case("quarantine discard")
+def a_banks_message(world):
+    record(world.harness.engine, message := a_message(sender="banks/sim"))
+    return "--reason", message.reason
+
+
+@case("recover adopt payout")
+def a_lost_payout(world):
+    forgotten_payout(world.bank, world.shop, "w-1", 4_000)
+    return "--shop", world.shop, "--withdrawal", "w-1", "--seller", world.seller(), "--destination", "d-1"
+
+
+@case("recover adopt refund")
+def a_lost_refund(world):
+    sent = key_id("refund", world.shop, "refund", "r-1").hex
+    world.bank.words[sent], world.bank.amounts[sent] = BankStatus.SETTLED, (4_000, "CNY")
+    order = world.paid_order()["order_id"]
+    return "--shop", world.shop, "--refund", "r-1", "--order", order, "--part", "s-1=40.00 CNY"
+
+
+@case("refund cancel")
+def an_unpaid_card_refund(world):
+    shop = CardShop(world.harness)
+    shop.settle(line("payment", order := shop.order()))
+    world.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 100}, refund_id="r-1"))
+    return "--shop", shop.id, "--refund", "r-1"
+
+
+@case("refund end")
+def a_refund_without_a_status(world):
+    world.refund(NO_ANSWER)
+    world.sent_long_ago("refunds")
+    return world.shop, "r-1", *EVIDENCE
+
+
+@case("refund request")
+def an_order_of_a_closed_shop(world):
+    order = world.paid_order()["order_id"]
+    world.close_shop()
+    return world.shop, "r-1", "--order", order, "--part", "s-1=5.00 CNY"
+
+
+@case("refund retry", "refund settle")
+def a_failed_refund(world):
+    world.refund(REJECTED)
+    return "--shop", world.shop, "--refund", "r-1"
+
+
+@case("seller limits", "shop limits")
+def a_higher_withdrawal_limit(world):
+    whose = (world.shop, world.seller()) if world.name == "seller limits" else (world.shop,)
+    lowered = world.staff.run(world.staff.ada, *world.name.split(), *whose, "--per-day", "1.00 CNY")
+    assert lowered.exit_code == 0, lowered.err
+    return *whose, "--per-day", "2.00 CNY"
+
+
+@case("seller payout propose", "seller payout approve")
+def a_seller_of_a_closed_shop(world):
+    payee = (world.shop, world.seller(), "--destination", "d-1")
+    world.close_shop()
+    checker = ("seller", "payout", "approve", *payee) if world.name.endswith("approve") else ()
+    return Case(("seller", "payout", "propose", *payee), checker=checker)
+
+
+@case("seller reset-password")
+def a_forgotten_password(world):
+    request = world.platform.enrols(seller := world.seller(), password="an entirely new one")
+    world.harness.send_seller_requests(request)
+    return world.shop, seller, "--event", request.envelope.id
+
+
+@case("seller unfreeze")
+def a_frozen_seller(world):
+    execute(world.harness, FreezeSeller(shop=world.shop, seller=(seller := world.seller()), reason="review"))
+    return world.shop, seller
+
+
+@case("seller unlock")
+def a_locked_seller(world):
+    world.harness.execute(
+        "UPDATE sellers SET failed_attempts = 5 WHERE seller_id = :s", s=(seller := world.seller())
+    )
+    return world.shop, seller
+
+
+@case("shop add")
+def a_new_shop(world):
+    assert world.staff.run(world.staff.ada, "topology", "apply").exit_code == 0
+    return fresh("shop"), "--reference-prefix", a_code()
+
+
+@case("shop close")
+def a_shop(world):
+    return (world.shop,)
+
+
+@case("shop collection add")
+def a_new_prefix(world):
+    return world.shop, "--reference-prefix", a_code()
+
+
+@case("shop collection end")
+def a_second_prefix(world):
+    shop = world.harness.a_shop(prefix=(prefix := a_code()), account=a_code())
+    return shop, "--reference-prefix", prefix
+
+
+@case("shop destination add")
+def a_shops_account(world):
+    return Case(("shop", "destination", "add", world.shop, "main", "--file", "-"), json.dumps(DESTINATION))
+
+
+@case("shop key add")
+def a_shops_key(world):
+    return world.shop, "--scope", "orders", "--ed25519", a_public_key()
+
+
+@case("shop payout propose", "shop payout approve")
+def a_shops_fees(world):
+    world.shop_account()
+    fees = ("--from", "fees", "--amount", "40.00 CNY", "--to", "main")
+    checker = ("shop", "payout", "approve", world.shop, "p-1") if world.name.endswith("approve") else ()
+    return Case(("shop", "payout", "propose", world.shop, "p-1", *fees), checker=checker)
+
+
+@case("shop payout end")
+def a_shop_payout_without_a_status(world):
+    world.shop_account()
+    payout = ShopPayout(world.shop, "p-1", Source.FEES, 100, "CNY", "main")
+    with world.at_a_bank(NO_ANSWER) as harness:
+        with harness.transactions.begin("pay_shop") as work:
+            propose_shop_payout(work, payout, by="ada", why="")
+            execute_shop_payout(work, payout, by="ben", why="")
+        harness.run()
+    world.sent_long_ago("transfers")
+    return world.shop, "p-1", *EVIDENCE
+
+
+@case("suspense accept", "suspense assign")
+def a_credit_with_another_reference(world):
+    entry = world.credit(10_100 if world.name == "suspense accept" else 10_000)
+    return "sim", entry, "--shop", world.shop, "--order", world.order()["order_id"]
+
+
+@case("suspense combine")
+def two_credits(world):
+    return (
+        "sim",
+        world.credit(4_000),
+        world.credit(6_000),
+        "--shop",
+        world.shop,
+        "--order",
+        world.order()["order_id"],
+    )
+
+
+@case("suspense debit")
+def a_debit_without_a_credit(world):
+    return "sim", world.debit(), "--nothing"
+
+
+@case("suspense end")
+def a_return_without_a_status(world):
+    entry = world.credit()
+    with world.at_a_bank(NO_ANSWER) as harness:
+        execute(harness, ReturnCredit(bank="sim", line=entry, why="x"))
+        harness.run()
+    world.sent_long_ago("credit_returns")
+    return "sim", entry, *EVIDENCE
+
+
+@case("suspense repay")
+def a_repayment(world):
+    seller = world.seller()
+    execute(world.harness, AddClawback(shop=world.shop, seller=seller, amount="100.00 CNY", why="x"))
+    return "sim", world.credit(1_000), "--shop", world.shop, "--seller", seller
+
+
+@case("suspense split")
+def a_credit_for_two_orders(world):
+    orders = [word for amount in (4_000, 6_000) for word in ("--order", world.order(amount)["order_id"])]
+    return "sim", world.credit(), "--shop", world.shop, *orders
+
+
+@case("suspense undo")
+def a_match(world):
+    credit = credit_data(world.order())
+    world.harness.send_bank_events(bank_credited(credit))
+    return "sim", credit["statement_line"]
+
+
+@case("withdrawal approve", "withdrawal reject")
+def a_withdrawal_over_the_limit(world):
+    world.harness.execute(
+        "INSERT INTO withdrawal_limits (shop_id, scope, seller_id, currency, per_withdrawal_minor)"
+        " VALUES (:shop, 'seller', :seller, 'CNY', 1000)",
+        shop=world.shop,
+        seller=(seller := world.seller()),
+    )
+    world.harness.seller_withdraws(world.platform.withdraws(seller, 4_000, withdrawal_id="w-1"))
+    return world.shop, "w-1"
+
+
+@case("withdrawal end")
+def a_withdrawal_without_a_status(world):
+    with world.at_a_bank(NO_ANSWER) as harness:
+        harness.seller_withdraws(world.platform.withdraws(world.seller(), 4_000, withdrawal_id="w-1"))
+    world.sent_long_ago("transfers")
+    return world.shop, "w-1", *EVIDENCE

@@ -1,0 +1,100 @@
+"""Operators who run commands under their own logins."""
+
+import re
+import shlex
+from contextlib import redirect_stderr, redirect_stdout
+from io import StringIO
+
+import pytest
+
+from accounting.audit.invariants.operators import CHECKS
+from holdfast.approvals.api import Operator
+from holdfast.cli.app import main
+from infra.settings import load_settings
+from tests.integration.cli.command_runs import Ran
+from tests.workflow_support.events import fresh
+from tests.workflow_support.harness import database_engine
+from tests.workflow_support.schemas import in_schema
+
+ROLES = ["support", "finance", "admin"]
+[_TWO_LOGINS] = [check for check in CHECKS if check.name == "two_logins_agreed"]
+
+
+class Terminal(StringIO):
+    def isatty(self):
+        return True
+
+
+class Staff:
+    """ada and ben have every role, and sam only `support`."""
+
+    def __init__(self, office):
+        self.office, self.harness = office, office.harness
+        self.ada, self.ben, self.sam = office.ada, office.ben, office.sam
+        self._spare = office.a_login("eve")
+        self._browsers, self._engines = {}, {}
+
+    def run(self, who, *arguments, stdin="", stream=StringIO):
+        with (
+            pytest.MonkeyPatch.context() as patch,
+            redirect_stdout(stream()) as out,
+            redirect_stderr(stream()) as err,
+        ):
+            patch.setenv("HOLDFAST_DATABASE_URL", who.url)
+            patch.setattr("sys.stdin", stream(stdin))
+            exit_code = main([str(one) for one in arguments])
+        return Ran(exit_code, out.getvalue(), err.getvalue())
+
+    def run_printed(self, who, line):
+        program, *arguments = shlex.split(line)
+        assert program == "holdfast"
+        return self.run(who, *arguments)
+
+    def propose(self, who, *arguments, stdin=""):
+        """Run a command that must become a proposal; return its number and the line that approves it."""
+        ran = self.run(who, *arguments, stdin=stdin)
+        assert ran.exit_code == 0, ran.err
+        text = ran.json["message"] if ran.out.startswith("{") else ran.out
+        printed = re.search(r"runs: (holdfast proposal approve (\d+))$", text, re.MULTILINE)
+        assert printed, ran.out
+        return int(printed[2]), printed[1]
+
+    def operator(self, who):
+        """Return the API that the command line and the console call, on a connection that stays open."""
+        if who.login not in self._engines:
+            self._engines[who.login] = self.office.leaving.enter_context(database_engine(who.url))
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv("HOLDFAST_DATABASE_URL", who.url)
+            return Operator(self._engines[who.login], load_settings())
+
+    def browser(self, who):
+        if who.login not in self._browsers:
+            self._browsers[who.login] = self.office.leaving.enter_context(self.office.logged_in(who))
+        return self._browsers[who.login]
+
+    def hire(self):
+        """Register a new operator with every role, on the login of the last one, who is removed."""
+        name, spare = fresh("eve"), self._spare
+        self.harness.execute(
+            "UPDATE operators SET removed_at = now() WHERE login = :login AND removed_at IS NULL",
+            login=spare.login,
+        )
+        self.harness.execute(
+            "INSERT INTO operators (name, person, login, roles, added_by)"
+            " VALUES (:name, :name, :login, :roles, '')",
+            name=name,
+            login=spare.login,
+            roles=ROLES,
+        )
+        return type(spare)(name, spare.login, spare.password, spare.url)
+
+    def expire(self, number):
+        self.harness.execute("UPDATE proposals SET expires_at = now() WHERE proposal_id = :id", id=number)
+
+    def state_of(self, number):
+        return self.harness.value("SELECT state FROM proposals WHERE proposal_id = :id", id=number)
+
+    def unapproved(self):
+        """Return the findings of the audit's `two_logins_agreed`."""
+        found = f"SELECT example FROM ({_TWO_LOGINS.statement}) AS one WHERE broken IS NOT FALSE"
+        return {row.example for row in self.harness.execute(in_schema(found))}
