@@ -9,6 +9,7 @@ from pydantic_core import PydanticCustomError
 from schwifty import IBAN
 from schwifty.exceptions import SchwiftyException
 
+from schemas.bank_numbers import STRICT_BIC
 from schemas.countries import COUNTRIES
 from schemas.event_data import EventData, Strict
 from schemas.fields import ExternalId, OneLine, OwnerId, Password, SealedToken
@@ -29,6 +30,12 @@ def _valid_iban(text: str) -> str:
     raise PydanticCustomError("iban", "Input should be a valid IBAN")
 
 
+def _valid_bic(text: str) -> str:
+    if not (STRICT_BIC.fullmatch(text) and text[4:6].upper() in COUNTRIES):
+        raise PydanticCustomError("bic", "Input should be a BIC of 8 or 11 characters")
+    return text.upper()
+
+
 def _nameable(text: str) -> str:
     if not is_nameable(text):
         raise PydanticCustomError(
@@ -45,9 +52,13 @@ def _known_country(code: str) -> str:
 
 
 HolderName = Annotated[OneLine, Len(1, 140), AfterValidator(_nameable)]  # ISO 20022's Max140Text
-# Banks require it for payments outside the EEA or SEPA. Omitted when absent, so that a destination without
-# one serialises to the same bytes as in earlier releases, whose stored destinations are compared with it.
-HolderAddress = Annotated[PostalAddress | None, Field(exclude_if=lambda address: address is None)]
+# A destination without an optional field serialises to the same bytes as in earlier releases, whose stored
+# destinations are compared with it.
+_OMITTED_IF_ABSENT = Field(exclude_if=lambda value: value is None)
+# Banks may require these for payments outside the EEA or SEPA.
+HolderAddress = Annotated[PostalAddress | None, _OMITTED_IF_ABSENT]
+AccountType = Annotated[Literal["checking", "savings"] | None, _OMITTED_IF_ABSENT]
+_Bic = Annotated[str, Field(strict=True, max_length=11), AfterValidator(_valid_bic)]
 
 
 class IbanDestination(Strict):
@@ -55,6 +66,8 @@ class IbanDestination(Strict):
     iban: Annotated[str, Field(strict=True, max_length=50, repr=False), AfterValidator(_valid_iban)]
     holder_name: HolderName
     address: HolderAddress = None
+    bic: Annotated[_Bic | None, _OMITTED_IF_ABSENT] = None
+    account_type: AccountType = None
 
 
 class BankAccountDestination(Strict):
@@ -64,6 +77,7 @@ class BankAccountDestination(Strict):
     account_number: Annotated[str, Field(strict=True, pattern=r"^[A-Za-z0-9][A-Za-z0-9-]{0,33}$", repr=False)]
     holder_name: HolderName
     address: HolderAddress = None
+    account_type: AccountType = None
 
 
 def _known_type(value: object) -> object:

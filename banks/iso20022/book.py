@@ -141,14 +141,14 @@ class JournalBook:
 
     def _payee(self, connection: Connection, request: TransferRequest) -> Payee | Refusal:
         match request.destination:
-            case IbanDestination(iban=iban, holder_name=name):
-                return Payee(name, iban, address=request.creditor_address)
+            case IbanDestination(iban=iban, holder_name=name, bic=bic, account_type=kind):
+                return Payee(name, iban, bic or "", "", request.creditor_address, kind or "")
             case BankAccountDestination(
-                account_number=number, bank_code=code, country=country, holder_name=name
+                account_number=number, bank_code=code, country=country, holder_name=name, account_type=kind
             ):
                 if not self._profile.payments.plain_accounts:
                     return Refusal(NO_IBAN)
-                return Payee(name, number, code, country, request.creditor_address)
+                return Payee(name, number, code, country, request.creditor_address, kind or "")
             case ReturnOfCredit(statement_line=line, bank_id=bank_id):
                 payer = None
                 if line is not None and bank_id in (None, self._profile.bank.id):

@@ -68,25 +68,32 @@ class Count:
     doubts: dict[str, list[Extract]]
 
 
-def count_entries(extracts: Sequence[Extract], is_wanted: Callable[[str], bool]) -> Count:
+def count_entries(
+    extracts: Sequence[Extract],
+    is_wanted: Callable[[str], bool],
+    keep_alive: Callable[[], object] = lambda: None,
+) -> Count:
     """Decide which entries are proven and not booked yet.
 
     Args:
         extracts: one account's, in the order of reading; all that show a wanted key, and their neighbours.
         is_wanted: whether to decide about a content key.
+        keep_alive: called often; it must be cheap.
     """
     shown: dict[str, list[tuple[Extract, int]]] = defaultdict(list)
     booked: dict[str, set[str]] = defaultdict(set)
     for extract in extracts:
+        keep_alive()
         for index, (key, _) in enumerate(extract.entries):
             if key and is_wanted(key):
                 shown[key].append((extract, index))
         for index, line in extract.lines:
             booked[extract.entries[index][0]].add(line)
-    history = _History(extracts)
+    history = _History(extracts, keep_alive)
     taken = {(extract, index) for extract in extracts for index, _ in extract.lines}
     count = Count(defaultdict(set), {})
     for key, sightings in shown.items():
+        keep_alive()
         showing = [*dict.fromkeys(extract for extract, _ in sightings)]
         bookings, is_certain = [[one] for one in sightings], True
         if len(showing) > 1:
@@ -132,10 +139,18 @@ class _Chain:
     def balances(self) -> list[int]:
         return _balances(self.opening, self.entries)
 
+    @cached_property
+    def indexes(self) -> dict[int | None, list[int]]:
+        """The indexes of the entries that follow each balance."""
+        by_balance: dict[int | None, list[int]] = {}
+        for index, balance in enumerate(self.balances[:-1]):
+            by_balance.setdefault(balance, []).append(index)
+        return by_balance
+
     def starts_within(self, other: "_Chain") -> Iterator[int]:
         """Yield each index of `other` from which both have the same balance and entries until one ends."""
-        for index, balance in enumerate(other.balances[:-1] if self.entries else ()):
-            if balance == self.opening and other.entries[index] == self.entries[0]:
+        for index in other.indexes.get(self.opening, ()) if self.entries else ():
+            if other.entries[index] == self.entries[0]:
                 rest = other.entries[index : index + len(self.entries)]
                 if rest == self.entries[: len(rest)]:
                     yield index
@@ -286,10 +301,11 @@ def _may_be_reordered(one: _Chain, other: _Chain) -> bool:
 class _History:
     """An account's extracts, assembled into runs when an entry first appears in two of them."""
 
-    def __init__(self, extracts: Sequence[Extract]) -> None:
+    def __init__(self, extracts: Sequence[Extract], keep_alive: Callable[[], object]) -> None:
         self._extracts = extracts
+        self._keep_alive = keep_alive
         self._overlaps: dict[tuple[_Chain, _Chain], set[int]] = {}
-        self._covers: dict[tuple[_Run, _Run], bool] = {}
+        self._certain: dict[object, bool] = {}
         self._may_follow: dict[tuple[_Chain, _Chain], bool] = {}
         self._steps_by_days: dict[tuple[date, date], dict[int, set[int]]] = {}
 
@@ -302,20 +318,25 @@ class _History:
             run, _, offset = self._places[extract]
             by_run[run][offset + index].append((extract, index))
         chosen = _most_in_separate_periods(by_run)
-        is_certain = all(
-            any(self._is_covered(run, by) for by in chosen) for run in by_run if run not in chosen
-        )
-        chains = {self._places[extract][1]: self._places[extract][0] for extract, _ in sightings}
-        is_certain = is_certain and not any(
-            self._may_be_separate(one, other)
-            for one, other in combinations(chains, 2)
-            if (
-                self._overlap(one, other)
-                if chains[one] is chains[other]
-                else not {chains[one], chains[other]} <= {*chosen}
-            )
-        )
-        return [by_run[run][position] for run in chosen for position in sorted(by_run[run])], is_certain
+        # Most entries of a day are shown by the same chains.
+        case = frozenset(self._places[extract][:2] for extract, _ in sightings), frozenset(chosen)
+        if case not in self._certain:
+            self._certain[case] = self._is_certain({chain: run for run, chain in case[0]}, chosen)
+        bookings = [by_run[run][position] for run in chosen for position in sorted(by_run[run])]
+        return bookings, self._certain[case]
+
+    def _is_certain(self, runs: dict[_Chain, _Run], chosen: Collection[_Run]) -> bool:
+        """Whether these chains can show no more of an entry than the chosen runs do."""
+        if not all(any(by.covers(run) for by in chosen) for run in {*runs.values()}.difference(chosen)):
+            return False
+        for one, other in combinations(runs, 2):
+            if runs[one] is runs[other]:
+                is_counted_once = bool(self._overlap(one, other))
+            else:
+                is_counted_once = not (runs[one] in chosen and runs[other] in chosen)
+            if is_counted_once and self._may_be_separate(one, other):
+                return False
+        return True
 
     @cached_property
     def _places(self) -> dict[Extract, tuple[_Run, _Chain, int]]:
@@ -342,6 +363,7 @@ class _History:
 
     def _overlap(self, one: _Chain, other: _Chain) -> set[int]:
         if (one, other) not in self._overlaps:
+            self._keep_alive()
             self._overlaps[one, other] = _overlaps(one, other)
             self._overlaps[other, one] = {-offset for offset in self._overlaps[one, other]}
         return self._overlaps[one, other]
@@ -362,11 +384,6 @@ class _History:
             if not self._overlap(a, b) and (is_overlapping or _may_be_reordered(a, b)):
                 return None
         return _Run(one.offsets | {chain: offset + shift for chain, offset in other.offsets.items()})
-
-    def _is_covered(self, run: _Run, by: _Run) -> bool:
-        if (by, run) not in self._covers:
-            self._covers[by, run] = by.covers(run)
-        return self._covers[by, run]
 
     def _may_be_separate(self, one: _Chain, other: _Chain) -> bool:
         """Whether chains that seem to overlap could also follow each other, because a balance recurs."""

@@ -1,4 +1,4 @@
-"""IBANs (ISO 13616): their check digits, and finding them in text."""
+"""IBANs (ISO 13616): their check digits and countries, and finding them in text."""
 
 import re
 
@@ -7,6 +7,11 @@ from schwifty import IBAN
 from schemas.countries import COUNTRIES
 
 _SHAPE = re.compile(r"[A-Z]{2}[0-9]{2}[A-Z0-9]{11,30}")
+_EEA_CODES = "AT BE BG CY CZ DE DK EE ES FI FR GR HR HU IE IS IT LI LT LU LV MT NL NO PL PT RO SE SI SK"
+# Territories have the IBANs of their country: Jersey's begin with GB.
+_OTHER_SEPA_CODES = "AD AL CH GB GI MC MD ME MK RS SM VA"
+EEA = frozenset(_EEA_CODES.split())
+SEPA_AREA = EEA | frozenset(_OTHER_SEPA_CODES.split())
 
 
 def _compact(number: str) -> str:

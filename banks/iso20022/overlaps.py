@@ -18,7 +18,6 @@ from banks.iso20022.surveys import Survey, read_statements, survey
 
 # A statement may have entries of the days next to its own.
 _NEARBY = timedelta(days=3)
-_KEEP_ALIVE_ENTRIES = 500
 _NAMED_AT_MOST = 3
 
 
@@ -94,7 +93,8 @@ class Overlaps:
             self._import_earlier_files(account, first, last, new)
         days |= extract_store.find_days(self.connection, account, first, last)
         old = extract_store.find_extracts(self.connection, account, first, last, days) if days else []
-        count = count_entries([*old, *new], lambda key: day_of_key(key) in days)
+        keep_alive = partial(reading_store.keep_alive, self.connection)
+        count = count_entries([*old, *new], lambda key: day_of_key(key) in days, keep_alive)
         lines, by_name = defaultdict(set), defaultdict(list)
         for one in old:
             by_name[one.name].append(one)
@@ -115,7 +115,7 @@ class Overlaps:
                 is_new = one.closing_minor not in balances and not one.is_paged
                 self.tallies[one.file][one.position].is_after_gap = is_new
         elsewhere = {key for key, showing in doubts.items() if showing[-1].file != self.file}
-        reported = count_entries(old, elsewhere.__contains__).doubts if elsewhere else {}
+        reported = count_entries(old, elsewhere.__contains__, keep_alive).doubts if elsewhere else {}
         self._report({key: showing for key, showing in doubts.items() if key not in reported})
 
     def _report(self, doubts: dict[str, list[Extract]]) -> None:
@@ -158,9 +158,8 @@ class Overlaps:
         # The entries that each line id without its ordinal may stand for.
         places = defaultdict(list)
         position = index = 0
-        for number, (_, entry) in enumerate(read_statements(path, self.profile)):
-            if not number % _KEEP_ALIVE_ENTRIES:
-                keep_alive()
+        for _, entry in read_statements(path, self.profile):
+            keep_alive()
             if entry is None:
                 position, index = position + 1, 0
             elif entry.is_booked and entry.amount_minor:

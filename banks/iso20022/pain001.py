@@ -1,4 +1,4 @@
-"""Writes pain.001.001.09 payment files, each for one account, service level and execution date.
+"""Writes pain.001 payment files, each for one account, service level and execution date.
 
 A file is written once and can be parsed back. The written files are therefore the connector's record of sent
 payments, even if the database loses data in a restore.
@@ -15,37 +15,35 @@ from xml.sax.saxutils import escape
 from anyascii import anyascii
 
 from banks.iso20022.amounts import WrongAmount, decimal_text, minor_units
-from banks.iso20022.ibans import is_iban
+from banks.iso20022.ibans import EEA, iban_country, is_iban
 from banks.iso20022.messages import Unreadable
 from banks.iso20022.profile import Account, Payments
 from banks.iso20022.xml_files import Fields, read_elements
+from schemas.bank_numbers import CLEARING_SYSTEMS, is_bic
 from schemas.postal_address import PostalAddress
 
 SEPA = "SEPA"
-# Each country's system of bank codes, from ISO 20022's ExternalClearingSystemIdentification1Code.
-CLEARING_SYSTEMS = {
-    "AT": "ATBLZ", "AU": "AUBSB", "CA": "CACPA", "CH": "CHBCC", "CN": "CNAPS", "DE": "DEBLZ", "ES": "ESNCC",
-    "GB": "GBDSC", "GR": "GRBIC", "HK": "HKNCC", "IE": "IENCC", "IN": "INFSC", "IT": "ITNCC", "JP": "JPZGN",
-    "NZ": "NZNCC", "PL": "PLKNR", "PT": "PTNCC", "RU": "RUCBC", "SE": "SESBA", "SG": "SGIBG", "TH": "THCBC",
-    "TW": "TWNCC", "US": "USABA", "ZA": "ZANCC",
-}  # fmt: skip
 
-_NAMESPACE = "urn:iso:std:iso:20022:tech:xsd:pain.001.001.09"
+_NAMESPACE = "urn:iso:std:iso:20022:tech:xsd:"
+# ISO 20022's ExternalOrganisationIdentification1Code; any other scheme is proprietary.
+_ID_SCHEMES = frozenset({
+    "BANK", "BDID", "BOID", "CBID", "CHID", "CINC", "COID", "CUST",
+    "DUNS", "EMPL", "GS1G", "SREN", "SRET", "TXID",
+})  # fmt: skip
+_ACCOUNT_TYPES = {"checking": "CACC", "savings": "SVGS"}
 _MAX_NAME = 70
 _MAX_TEXT = 140
 
 _SEPA_CHARACTERS = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/-?:().,'+ ")
 # Where European banks expect another spelling than anyascii's.
-_WRITTEN_OUT = str.maketrans({
-    "ä": "ae", "ö": "oe", "ü": "ue", "Ä": "Ae", "Ö": "Oe", "Ü": "Ue",
-    "&": "+", "_": "-", "@": "(at)", "`": "'",
-})  # fmt: skip
+_WRITTEN_OUT = str.maketrans({"&": "+", "_": "-", "@": "(at)", "`": "'"})
+_GERMAN = _WRITTEN_OUT | str.maketrans({"ä": "ae", "ö": "oe", "ü": "ue", "Ä": "Ae", "Ö": "Oe", "Ü": "Ue"})
 _NOT_IN_XML = re.compile("[\x00-\x1f\ud800-\udfff\ufffe\uffff]")
 
 
 @dataclass(frozen=True, slots=True)
 class Payee:
-    """Where money goes: an IBAN, or the numbers of a bank and of an account."""
+    """Where money goes: an IBAN with or without a BIC, or the numbers of a bank and of an account."""
 
     name: str = field(repr=False)
     account: str = field(repr=False)
@@ -53,6 +51,8 @@ class Payee:
     # The country of the payee's bank.
     country: str = ""
     address: PostalAddress | None = field(default=None, repr=False)
+    # `checking` or `savings`, if known.
+    account_type: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,16 +78,19 @@ class PaymentFile:
     service_level: str = SEPA
 
 
-def sepa_text(text: str) -> str:
+def sepa_text(text: str, *, german: bool = True) -> str:
     """Transliterate text into the character set that every SEPA bank accepts."""
     if not set(text) <= _SEPA_CHARACTERS:
-        latin = anyascii(unicodedata.normalize("NFC", text).translate(_WRITTEN_OUT)).translate(_WRITTEN_OUT)
+        spelled = unicodedata.normalize("NFC", text).translate(_GERMAN if german else _WRITTEN_OUT)
+        latin = anyascii(spelled).translate(_WRITTEN_OUT)
         text = "".join(character if character in _SEPA_CHARACTERS else " " for character in latin)
     return " ".join(text.split())
 
 
 def _written(text: str, terms: Payments) -> str:
-    return sepa_text(text) if terms.characters == "sepa" else " ".join(_NOT_IN_XML.sub(" ", text).split())
+    if terms.characters == "sepa":
+        return sepa_text(text, german=terms.umlauts == "german")
+    return " ".join(_NOT_IN_XML.sub(" ", text).split())
 
 
 def is_writable(name: str, terms: Payments) -> bool:
@@ -95,17 +98,11 @@ def is_writable(name: str, terms: Payments) -> bool:
     return any(character.isalnum() for character in _written(name, terms)[:_MAX_NAME])
 
 
-def is_bic(bank_code: str, country: str) -> bool:
-    """Whether a bank code is the BIC of a bank in this country."""
-    return bool(
-        re.fullmatch(rf"[A-Z]{{4}}{country or '[A-Z]{2}'}[A-Z0-9]{{2}}(?:[A-Z0-9]{{3}})?", bank_code.upper())
-    )
-
-
 class _Writer:
     def __init__(self, file: PaymentFile, terms: Payments) -> None:
         self._file = file
         self._terms = terms
+        self._is_version_3 = terms.version == "pain.001.001.03"
 
     def text(self, value: str, most: int) -> str:
         # The schema allows no empty text.
@@ -135,23 +132,20 @@ class _Writer:
         sum_ = decimal_text(sum(payment.amount_minor for payment in file.payments), file.account.currency)
         totals = f"<NbOfTxs>{len(file.payments)}</NbOfTxs><CtrlSum>{sum_}</CtrlSum>"
         created = file.created_at.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-        customer = (
-            f"<Id><OrgId><Othr><Id>{escape(terms.customer_id)}</Id></Othr></OrgId></Id>"
-            if terms.customer_id
-            else ""
-        )
+        customer, day = _customer_id(terms), file.execution_day.isoformat()
         yield '<?xml version="1.0" encoding="UTF-8"?>\n'
-        yield f'<Document xmlns="{_NAMESPACE}"><CstmrCdtTrfInitn>\n'
+        yield f'<Document xmlns="{_NAMESPACE}{terms.version}"><CstmrCdtTrfInitn>\n'
         yield f"<GrpHdr><MsgId>{file.message_id}</MsgId><CreDtTm>{created}</CreDtTm>{totals}"
         party = self.text(terms.initiating_party, _MAX_NAME)
         yield f"<InitgPty><Nm>{party}</Nm>{customer}</InitgPty></GrpHdr>\n"
         yield f"<PmtInf><PmtInfId>{file.message_id}</PmtInfId><PmtMtd>TRF</PmtMtd>"
         yield f"<BtchBookg>{str(terms.batch_booking and not file.instant).lower()}</BtchBookg>{totals}"
         yield self._service()
-        yield f"<ReqdExctnDt><Dt>{file.execution_day.isoformat()}</Dt></ReqdExctnDt>"
-        yield f"<Dbtr>{self._party(file.account.holder, terms.address)}</Dbtr>"
+        yield f"<ReqdExctnDt>{day if self._is_version_3 else f'<Dt>{day}</Dt>'}</ReqdExctnDt>"
+        debtor = self._party(file.account.holder, terms.address if _needs_our_address(file) else None)
+        yield f"<Dbtr>{debtor}{customer if terms.customer_id_in_debtor else ''}</Dbtr>"
         yield f"<DbtrAcct>{_account(file.account.id)}<Ccy>{file.account.currency}</Ccy></DbtrAcct>"
-        yield f"<DbtrAgt><FinInstnId>{_agent(file.account.bic)}</FinInstnId></DbtrAgt>"
+        yield f"<DbtrAgt><FinInstnId>{self._our_bank()}</FinInstnId></DbtrAgt>"
         yield "<ChrgBr>SLEV</ChrgBr>\n" if file.service_level == SEPA else "<ChrgBr>SHAR</ChrgBr>\n"
         yield from map(self._payment, file.payments)
         yield "</PmtInf></CstmrCdtTrfInitn></Document>\n"
@@ -159,19 +153,45 @@ class _Writer:
     def _service(self) -> str:
         level = self._file.service_level
         of_level = f"<SvcLvl><Cd>{level}</Cd></SvcLvl>" if level else ""
-        instant = "<LclInstrm><Cd>INST</Cd></LclInstrm>" if self._file.instant else ""
-        return f"<PmtTpInf>{of_level}{instant}</PmtTpInf>" if of_level or instant else ""
+        terms, instrument = self._terms, ""
+        if self._file.instant:
+            instrument = "<LclInstrm><Cd>INST</Cd></LclInstrm>"
+        elif terms.local_instrument and level == (terms.service_level or ""):
+            code = _code(terms.local_instrument, is_proprietary=terms.local_instrument_is_proprietary)
+            instrument = f"<LclInstrm>{code}</LclInstrm>"
+        return f"<PmtTpInf>{of_level}{instrument}</PmtTpInf>" if of_level or instrument else ""
+
+    def _bic(self, bic: str) -> str:
+        return f"<BIC>{bic}</BIC>" if self._is_version_3 else f"<BICFI>{bic}</BICFI>"
+
+    def _our_bank(self) -> str:
+        account = self._file.account
+        bic = self._bic(account.bic) if account.bic else ""
+        member = _clearing_member(account.bank_country, account.bank_code) if account.bank_code else ""
+        return bic + member or "<Othr><Id>NOTPROVIDED</Id></Othr>"
+
+    def _payees_bank(self, payee: Payee) -> str:
+        has_iban = is_iban(payee.account)
+        # A territory has the IBANs of its country, and BICs of its own.
+        if is_bic(payee.bank_code, "" if has_iban else payee.country):
+            bank = self._bic(payee.bank_code.upper())
+        elif has_iban:
+            return ""
+        else:
+            bank = _clearing_member(payee.country, payee.bank_code)
+        return f"<CdtrAgt><FinInstnId>{bank}</FinInstnId></CdtrAgt>"
 
     def _payment(self, payment: Payment) -> str:
         payee = payment.payee
-        agent = _creditor_agent(payee)
+        agent = self._payees_bank(payee)
+        kind = f"<Tp><Cd>{_ACCOUNT_TYPES[payee.account_type]}</Cd></Tp>" if payee.account_type else ""
         text = f"<RmtInf><Ustrd>{self.text(payment.text, _MAX_TEXT)}</Ustrd></RmtInf>" if payment.text else ""
         amount = decimal_text(payment.amount_minor, self._file.account.currency)
         return (
             f"<CdtTrfTxInf><PmtId><EndToEndId>{escape(payment.end_to_end_id)}</EndToEndId></PmtId>"
             f'<Amt><InstdAmt Ccy="{self._file.account.currency}">{amount}</InstdAmt></Amt>{agent}'
             f"<Cdtr>{self._party(payee.name, payee.address)}</Cdtr>"
-            f"<CdtrAcct>{_account(payee.account)}</CdtrAcct>{text}</CdtTrfTxInf>\n"
+            f"<CdtrAcct>{_account(payee.account)}{kind}</CdtrAcct>{text}</CdtTrfTxInf>\n"
         )
 
 
@@ -187,19 +207,32 @@ def _account(number: str) -> str:
     return f"<Id><Othr><Id>{escape(compact)}</Id></Othr></Id>"
 
 
-def _agent(bic: str | None) -> str:
-    return f"<BICFI>{bic}</BICFI>" if bic else "<Othr><Id>NOTPROVIDED</Id></Othr>"
-
-
-def _creditor_agent(payee: Payee) -> str:
-    if is_bic(payee.bank_code, payee.country):
-        return f"<CdtrAgt><FinInstnId>{_agent(payee.bank_code.upper())}</FinInstnId></CdtrAgt>"
-    if is_iban(payee.account):
-        return ""
-    system = f"<ClrSysId><Cd>{CLEARING_SYSTEMS[payee.country]}</Cd></ClrSysId>"
+def _clearing_member(country: str, bank_code: str) -> str:
+    system = f"<ClrSysId><Cd>{CLEARING_SYSTEMS[country]}</Cd></ClrSysId>"
     # Sort codes are written with hyphens, but clearing systems expect none.
-    member = f"<MmbId>{escape(payee.bank_code.replace('-', ''))}</MmbId>"
-    return f"<CdtrAgt><FinInstnId><ClrSysMmbId>{system}{member}</ClrSysMmbId></FinInstnId></CdtrAgt>"
+    return f"<ClrSysMmbId>{system}<MmbId>{escape(bank_code.replace('-', ''))}</MmbId></ClrSysMmbId>"
+
+
+def _code(value: str, *, is_proprietary: bool) -> str:
+    return f"<Prtry>{escape(value)}</Prtry>" if is_proprietary else f"<Cd>{escape(value)}</Cd>"
+
+
+def _customer_id(terms: Payments) -> str:
+    if not terms.customer_id:
+        return ""
+    parts = f"<Id>{escape(terms.customer_id)}</Id>"
+    if scheme := terms.customer_id_scheme:
+        parts += f"<SchmeNm>{_code(scheme, is_proprietary=scheme not in _ID_SCHEMES)}</SchmeNm>"
+    if terms.customer_id_issuer:
+        parts += f"<Issr>{escape(terms.customer_id_issuer)}</Issr>"
+    return f"<Id><OrgId><Othr>{parts}</Othr></OrgId></Id>"
+
+
+def _needs_our_address(file: PaymentFile) -> bool:
+    """Whether a file has more than SEPA payments within the EEA, where some banks refuse an address."""
+    accounts = (file.account.id, *(payment.payee.account for payment in file.payments))
+    is_sepa = file.service_level in (SEPA, "") and file.account.currency == "EUR"
+    return not (is_sepa and all(iban_country(account) in EEA for account in accounts))
 
 
 @dataclass(frozen=True, slots=True)
@@ -237,7 +270,7 @@ def read_payment_file(path: Path) -> KeptFile:
                 account=fields.first("DbtrAcct/Id/IBAN", "DbtrAcct/Id/Othr/Id"),
                 currency=fields.first("DbtrAcct/Ccy"),
                 instant=fields.first("PmtTpInf/LclInstrm/Cd") == "INST",
-                execution_day=date.fromisoformat(fields.first("ReqdExctnDt/Dt")),
+                execution_day=date.fromisoformat(fields.first("ReqdExctnDt/Dt", "ReqdExctnDt")),
                 payments=payments,
             )
         currency = fields.first("Amt/InstdAmt@Ccy")

@@ -26,9 +26,11 @@ from pydantic import (
 )
 
 from banks.iso20022.calendars import BankDays
-from banks.iso20022.ibans import check_iban
+from banks.iso20022.ibans import check_iban, iban_country
 from infra.files import BadText, read_text
 from ledger.references import comparable
+from schemas.bank_numbers import CLEARING_SYSTEMS, find_bank_code_problem
+from schemas.countries import COUNTRIES
 from schemas.fields import CurrencyCode, ExternalId, OneLine, OwnerId
 from schemas.postal_address import PostalAddress
 from schemas.unicode_text import is_nameable
@@ -94,6 +96,12 @@ def _encoding(name: str) -> str:
     return name
 
 
+def _country(code: str) -> str:
+    if code not in COUNTRIES:
+        raise ValueError("must be an ISO 3166-1 country code such as GB")
+    return code
+
+
 def _not_sepa(level: str) -> str:
     if level == "SEPA":
         raise ValueError("must be a level other than SEPA, such as NURG or URGP")
@@ -136,19 +144,44 @@ class Account(_Part):
     currency: CurrencyCode
     holder: Name
     bic: Annotated[str, Field(pattern=_BIC)] | None = None
+    # The bank's national code, such as a sort code or routing number.
+    bank_code: Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9-]{0,34}$")] | None = None
+    # The bank's country, if neither an IBAN nor a BIC shows it.
+    country: Annotated[str, AfterValidator(_country)] | None = None
     # Overrides `statements.book_by` for this account.
     book_by: BookBy | None = None
     # The content of field :25: in MT940, where it is neither the id nor a part of the IBAN.
     mt940_id: ExternalId | None = None
 
+    @property
+    def bank_country(self) -> str:
+        return iban_country(self.id) or (self.bic or "")[4:6] or self.country or ""
+
+    @model_validator(mode="after")
+    def _check_bank_code(self) -> Self:
+        if self.bank_code is None:
+            return self
+        if self.bank_country not in CLEARING_SYSTEMS:
+            raise ValueError(
+                f"bank_code needs a country with a clearing system: {', '.join(CLEARING_SYSTEMS)}"
+            )
+        if problem := find_bank_code_problem(self.bank_country, self.bank_code):
+            raise ValueError(f"bank_code: {problem}")
+        return self
+
 
 class Payments(_Part):
     """The profile's settings for how and when payment files are written."""
 
-    version: Literal["pain.001.001.09"] = "pain.001.001.09"
+    version: Literal["pain.001.001.09", "pain.001.001.03"] = "pain.001.001.09"
     initiating_party: Name
     # The customer id that some banks assign.
     customer_id: Annotated[OneLine, Len(1, 35)] | None = None
+    # The id's scheme (an ISO code such as BANK, or the bank's own name) and issuer.
+    customer_id_scheme: Annotated[OneLine, Len(1, 35)] | None = None
+    customer_id_issuer: Annotated[OneLine, Len(1, 35)] | None = None
+    # Whether the id is written under `Dbtr` as well as under `InitgPty`.
+    customer_id_in_debtor: bool = False
     # Payments are batched until these times of a business day, or until the batch is full.
     write_at: Annotated[tuple[TimeOfDay, ...], Len(1, 24)] = (time(14),)
     at_most: Annotated[PositiveInt, Field(le=100_000)] = 10_000
@@ -159,6 +192,9 @@ class Payments(_Part):
     instant: bool = False
     # Any other level than SEPA applies to every payment.
     service_level: Annotated[str, Field(pattern=r"^[A-Z]{4}$")] | None = "SEPA"
+    # For the files of `service_level`: an ISO code such as CCD, or the bank's own name.
+    local_instrument: Annotated[OneLine, Len(1, 35)] | None = None
+    local_instrument_is_proprietary: bool = False
     # Whether payments that SEPA can't carry are written, in files of their own, and with which level.
     non_sepa: bool = True
     non_sepa_service_level: Annotated[str, Field(pattern=r"^[A-Z]{4}$"), AfterValidator(_not_sepa)] = "NURG"
@@ -168,9 +204,23 @@ class Payments(_Part):
     require_addresses: bool = True
     # The character set: the one that all SEPA banks accept, or any.
     characters: Literal["sepa", "any"] = "sepa"
+    # In the SEPA set, ä becomes "ae" or "a". The default is the spelling of profiles that predate this key.
+    umlauts: Literal["german", "plain"] = "german"
     text: Annotated[OneLine, Len(1, 100)] = "Payout"
     # Whether accounts without an IBAN can be paid, by the number of a bank and of an account.
     plain_accounts: bool = False
+
+    @model_validator(mode="after")
+    def _check_consistency(self) -> Self:
+        if not self.customer_id and (
+            self.customer_id_scheme or self.customer_id_issuer or self.customer_id_in_debtor
+        ):
+            raise ValueError(
+                "customer_id_scheme, customer_id_issuer and customer_id_in_debtor need customer_id"
+            )
+        if self.local_instrument and (self.instant or self.local_instrument == "INST"):
+            raise ValueError("local_instrument: leave it out for instant payments, and set instant = true")
+        return self
 
 
 class Statements(_Part):
@@ -261,6 +311,21 @@ class Profile(_Part):
     def days(self) -> BankDays:
         holidays = None if self.bank.holidays == "TARGET" else frozenset(self.bank.holidays)
         return BankDays(ZoneInfo(self.bank.time_zone), self.payments.cut_off, holidays)
+
+    def warnings(self) -> Iterator[str]:
+        """Yield what is valid, but likely to make the bank refuse or hold payments."""
+        for number, account in enumerate(self.accounts):
+            if account.bank_country in ("CH", "LI") and not (account.bic or account.bank_code):
+                yield f"accounts.{number}.bic: Swiss banks refuse a payment file without their BIC"
+        terms, is_german = (
+            self.payments,
+            {one.bank_country for one in self.accounts} <= {"AT", "CH", "DE", "LI"},
+        )
+        if terms.characters == "sepa" and "umlauts" not in terms.model_fields_set and not is_german:
+            yield (
+                "payments.umlauts: Mäkelä is written as Maekelae, which the payee's bank may not recognise;"
+                ' set it to "plain" for Makela, or to "german"'
+            )
 
     def account(self, number: str | None, currency: str) -> Account | None:
         """Return the account with this number, or the first in the currency if no number is given.

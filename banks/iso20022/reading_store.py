@@ -1,5 +1,6 @@
 """SQL for the connector's journal: incoming bank files, their entries, and the published lines."""
 
+import time
 from collections.abc import Collection, Mapping, Sequence
 from datetime import date
 from typing import Any
@@ -15,8 +16,11 @@ _TRANSFER = "end_to_end_id, amount_minor, currency, account, settled_line, retur
 
 
 def keep_alive(connection: Connection) -> None:
-    """Keep PostgreSQL from ending a transaction as idle while a file is parsed."""
-    connection.exec_driver_sql("SELECT 1")
+    """Keep PostgreSQL from ending a transaction as idle; it sends one query a second at most."""
+    now = time.monotonic()
+    if now - connection.info.get("kept_alive_at", 0) >= 1:
+        connection.info["kept_alive_at"] = now
+        connection.exec_driver_sql("SELECT 1")
 
 
 # --- files ---

@@ -2,9 +2,10 @@
 
 from dataclasses import dataclass, replace
 
-from banks.iso20022.ibans import iban_country
-from banks.iso20022.pain001 import CLEARING_SYSTEMS, SEPA, Payee, is_bic, is_writable
+from banks.iso20022.ibans import EEA, SEPA_AREA, iban_country
+from banks.iso20022.pain001 import SEPA, Payee, is_writable
 from banks.iso20022.profile import Account, Payments
+from schemas.bank_numbers import CLEARING_SYSTEMS, STRICT_BIC, is_bic
 from schemas.postal_address import PostalAddress
 
 # ISO 20022 status reason codes.
@@ -16,11 +17,6 @@ NO_DEBTOR_ADDRESS = "BE07"
 UNKNOWN_CLEARING_SYSTEM = "RC08"
 
 _MAX_SEPA_MINOR = 99_999_999_999
-_EEA_CODES = "AT BE BG CY CZ DE DK EE ES FI FR GR HR HU IE IS IT LI LT LU LV MT NL NO PL PT RO SE SI SK"
-# Territories have the IBANs of their country: Jersey's begin with GB.
-_OTHER_SEPA_CODES = "AD AL CH GB GI MC MD ME MK RS SM VA"
-_EEA = frozenset(_EEA_CODES.split())
-_SEPA_AREA = _EEA | frozenset(_OTHER_SEPA_CODES.split())
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,8 +37,8 @@ class Refusal:
 
 def choose_route(payee: Payee, amount_minor: int, account: Account, terms: Payments) -> Route | Refusal:
     """Choose a payment's service level, or refuse it if the bank's profile cannot carry it."""
-    our_iban_country, their_iban_country = iban_country(account.id), iban_country(payee.account)
-    ours = our_iban_country or (account.bic or "")[4:6] or (terms.address.country if terms.address else "")
+    their_iban_country = iban_country(payee.account)
+    ours = account.bank_country or (terms.address.country if terms.address else "")
     # A bank code without a country comes from a statement, which gives domestic codes that way.
     theirs = their_iban_country or payee.country or ours
     is_euro_transfer = is_within_sepa(account.currency, account.id, payee.account)
@@ -52,9 +48,9 @@ def choose_route(payee: Payee, amount_minor: int, account: Account, terms: Payme
         return Refusal(AMOUNT_NOT_ALLOWED if is_euro_transfer else NOT_SUPPORTED)
     if not is_writable(payee.name, terms):
         return Refusal(NO_CREDITOR_NAME)
-    if not (their_iban_country or is_bic(payee.bank_code, theirs) or theirs in CLEARING_SYSTEMS):
+    if not (their_iban_country or _can_name_bank(payee.bank_code, theirs, terms)):
         return Refusal(UNKNOWN_CLEARING_SYSTEM)
-    within_eea = fits_sepa and {ours, theirs} <= _EEA
+    within_eea = fits_sepa and {ours, theirs} <= EEA
     address = payee.address if not within_eea and _is_usable(payee.address, terms) else None
     if terms.require_addresses and ours != theirs and not within_eea:
         if not _is_usable(terms.address, terms):
@@ -62,6 +58,9 @@ def choose_route(payee: Payee, amount_minor: int, account: Account, terms: Payme
         # SEPA requires the payer's address only.
         if address is None and not fits_sepa:
             return Refusal(NO_CREDITOR_ADDRESS)
+    if fits_sepa:
+        # SEPA needs the IBAN only, and national schemas refuse more.
+        payee = replace(payee, bank_code="", account_type="")
     return Route(
         service_level=terms.non_sepa_service_level if falls_back else terms.service_level or "",
         instant=terms.instant and not falls_back,
@@ -71,7 +70,13 @@ def choose_route(payee: Payee, amount_minor: int, account: Account, terms: Payme
 
 def is_within_sepa(currency: str, *accounts: str) -> bool:
     """Whether a payment is in euros and between IBANs of SEPA countries."""
-    return currency == "EUR" and {iban_country(account) for account in accounts} <= _SEPA_AREA
+    return currency == "EUR" and {iban_country(account) for account in accounts} <= SEPA_AREA
+
+
+def _can_name_bank(bank_code: str, country: str, terms: Payments) -> bool:
+    if not is_bic(bank_code, country):
+        return country in CLEARING_SYSTEMS
+    return terms.version != "pain.001.001.03" or STRICT_BIC.fullmatch(bank_code) is not None
 
 
 def _is_usable(address: PostalAddress | None, terms: Payments) -> bool:

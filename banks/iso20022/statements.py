@@ -296,6 +296,8 @@ class _Reading:
     def _book(self, entries: Sequence[Entry]) -> None:
         tally, indexed = self.tally, dict(enumerate(entries, start=self.entries))
         self.entries += len(entries)
+        # A long run of repeats needs no query.
+        reading_store.keep_alive(self.connection)
         names, stored = self._identify(indexed)
         self.known_names += [name for name in names.values() if name in stored]
         booked = self._booked_entries(entries) if len(stored) < len(names) else None

@@ -19,7 +19,6 @@ from ledger.references import comparable
 
 _SHOWN_DIGITS = 4
 _NAMED_ENTRIES = 3
-_KEEP_ALIVE_ENTRIES = 500
 # A German bank code and account number, which a German IBAN consists of.
 _GERMAN_ACCOUNT = re.compile(r"(\d{8})/0*(\d{1,10})")
 
@@ -106,7 +105,7 @@ def read_statements(
 def survey(
     path: Path, profile: Profile, keep_alive: Callable[[], object] = lambda: None, *, details: bool = False
 ) -> list[Survey]:
-    """Validate a whole file without booking anything; `keep_alive` is called now and then.
+    """Validate a whole file without booking anything; `keep_alive` is called for each entry.
 
     Raises:
         Unreadable: it lacks or contradicts data needed for booking, or its account is not in the profile.
@@ -114,9 +113,8 @@ def survey(
     found: list[Survey] = []
     current: Survey | None = None
     first_currencies: dict[str, str] = {}
-    for number, (statement, entry) in enumerate(read_statements(path, profile, details=details)):
-        if not number % _KEEP_ALIVE_ENTRIES:
-            keep_alive()
+    for statement, entry in read_statements(path, profile, details=details):
+        keep_alive()
         if entry is not None and not (details or entry.servicer_reference):
             # Its id or its content key is in the details, which take as long again to read.
             return survey(path, profile, keep_alive, details=True)

@@ -290,7 +290,9 @@ def route_columns(vault: Vault, end_to_end_id: str, route: Route | Refusal, text
         unset = dict.fromkeys(("service_level", "payee", "payee_location"))
         return {"state": "rejected", "reason": route.reason, "instant": False, **unset}
     payee = route.payee
-    location = json.dumps([payee.country, payee.address.model_dump() if payee.address else None])
+    address = payee.address.model_dump() if payee.address else None
+    # Earlier releases read two values. No destination has an account type while one of them may run.
+    location = json.dumps([payee.country, address, *filter(None, [payee.account_type])])
     return {
         "state": "pending",
         "reason": None,
@@ -313,9 +315,11 @@ def open_payee(vault: Vault, row: Mapping[str, Any]) -> tuple[Payee, str]:
     name, account, bank_code, text = json.loads(
         vault.decrypt(row["payee"], f"connector transfer {end_to_end_id}")
     )
-    country, address = "", None
+    country, address, kind = "", None, []
     if row["payee_location"] is not None:
-        country, address = json.loads(
+        country, address, *kind = json.loads(
             vault.decrypt(row["payee_location"], f"connector location {end_to_end_id}")
         )
-    return Payee(name, account, bank_code, country, PostalAddress(**address) if address else None), text
+    return Payee(
+        name, account, bank_code, country, PostalAddress(**address) if address else None, *kind
+    ), text

@@ -43,6 +43,7 @@ holder = "ACME Corporation"
 
 [payments]
 initiating_party = "ACME Corporation"
+umlauts = "plain"
 every_seconds = 2
 
 [statements]

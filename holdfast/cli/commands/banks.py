@@ -200,16 +200,18 @@ def check_profile(
     """Validate a bank profile and list every error. Needs no broker or database."""
     Environment(Resource.NOTHING)
     mistakes: list[str] = []
+    warnings: list[str] = []
     accounts = ""
     try:
-        accounts = ", ".join(account.id for account in read_profile(file).accounts)
+        profile = read_profile(file)
+        accounts, warnings = ", ".join(account.id for account in profile.accounts), [*profile.warnings()]
     except BadProfile as error:
         mistakes = error.mistakes
     if json:
-        print_json({"file": str(file), "ok": not mistakes, "mistakes": mistakes})
+        print_json({"file": str(file), "ok": not mistakes, "mistakes": mistakes, "warnings": warnings})
     else:
-        for mistake in mistakes:
-            print_line(mistake)
+        for line in (*mistakes, *(f"warning: {warning}" for warning in warnings)):
+            print_line(line)
         if not mistakes:
             print_line(f"{file} is valid, for {accounts}")
     if mistakes:

@@ -13,6 +13,7 @@ from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.crypto.destinations import destination_context, mask_destination
+from infra.postgres.deployment import is_contracted
 from infra.postgres.engine import read_now
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.accounts import NO_SELLER
@@ -23,6 +24,7 @@ from workers.messages import ResumeWithdrawal, SubmitTransfer
 from workers.payout.passwords.store import lock_sellers
 from workers.payout.pauses.store import lock_pauses
 from workers.payout.sellers import freeze_store, store
+from workers.payout.sellers.decisions import DESTINATION_DETAILS, find_destination_problem
 from workers.payout.sellers.freeze_store import ActiveFreeze
 from workers.payout.withdrawals.processing import remove_destination
 
@@ -191,6 +193,10 @@ class AddShopDestination(Command):
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
         account, vault, key = self._account(), context.session.vault, (self.shop, NO_SELLER, self.destination)
+        is_finalized = is_contracted(context.connection, DESTINATION_DETAILS)
+        problem = find_destination_problem(account, is_finalized=is_finalized)
+        if problem is not None and not store.find_destinations(context.connection, [key]):
+            raise CommandFailed(f"--file: {problem}")
         details, masked = account.model_dump_json().encode(), mask_destination(account.model_dump())
         encrypted = vault.encrypt(details, destination_context(*key))
         if store.insert_destination(

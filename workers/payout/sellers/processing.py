@@ -11,6 +11,7 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.crypto.destinations import destination_context, mask_destination
 from infra.crypto.encryption import Vault
 from infra.crypto.witnesses import witness_password
+from infra.postgres.deployment import is_contracted
 from ledger.ids import SellerId, ShopId
 from ledger.states import Purpose
 from schemas.outgoing import SellerAccepted, SellerRejected
@@ -21,6 +22,7 @@ from workers.payout.passwords import store as password_store
 from workers.payout.passwords.checked import Checked
 from workers.payout.passwords.decisions import Proceed
 from workers.payout.sellers import store
+from workers.payout.sellers.decisions import DESTINATION_DETAILS, find_destination_problem
 from workers.refusals import UNKNOWN_DESTINATION, UNKNOWN_SELLER, Refused
 
 
@@ -68,6 +70,14 @@ class SellerRequests:
             return True
         if isinstance(result.content, SealedDestinationRemoval):
             self._decide_removal(work, attempt, result.content.destination_id)
+            return True
+        return self._decide_enrolment_or_change(work, result)
+
+    def _decide_enrolment_or_change(self, work: UnitOfWork, result: Checked) -> bool:
+        attempt = result.turn.attempt
+        if isinstance(result.content, SealedEnrolment) and (invalid := _refuse_new(work, result.content)):
+            # Before the seller is stored, so that a refused first enrolment sets no password.
+            _refuse(work, attempt, invalid, accepted_password=not result.turn.sets_password)
             return True
         new_hash = result.new_hash or ""
         witness = witness_password(self._vault, attempt.shop_id, attempt.seller_id, new_hash)
@@ -117,6 +127,16 @@ def _accept(work: UnitOfWork, attempt: password_store.Attempt) -> None:
         attempt.shop_id,
         SellerAccepted(seller_id=attempt.seller_id, event_id=attempt.event_id),
     )
+
+
+def _refuse_new(work: UnitOfWork, content: SealedEnrolment) -> Refused | None:
+    """Check a destination unless it is stored already: repeating an earlier enrolment must keep working."""
+    key = (ShopId(content.shop_id), SellerId(content.seller_id), content.destination_id)
+    is_finalized = is_contracted(work.connection, DESTINATION_DETAILS)
+    problem = find_destination_problem(content.destination, is_finalized=is_finalized)
+    if problem is None or store.find_destinations(work.connection, [key]):
+        return None
+    return Refused(Reason.INVALID_DATA, f"sealed.destination.{problem}")
 
 
 def _add_destination(work: UnitOfWork, content: SealedEnrolment, vault: Vault) -> Refused | Proceed:

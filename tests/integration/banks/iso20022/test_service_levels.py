@@ -97,3 +97,14 @@ def test_a_payment_file_follows_the_umask_and_its_kept_copy_stays_private(connec
         stat.S_IMODE(path.stat().st_mode) for path in (*connector.out(), connector.kept.path(message_id))
     ]
     assert modes == [0o640, 0o600]
+
+
+def test_a_destinations_bic_and_account_type_reach_the_file(connector):
+    request = {"end_to_end_id": "w-1", "amount": 5, "currency": "EUR", "destination_id": "d"}
+    request["destination"] = TURKISH | {"bic": "TESTTRIS", "account_type": "checking"}
+    request["creditor_address"] = {"town": "İzmir", "country": "TR"}
+    connector.book.submit(TransferRequest.model_validate_json(json.dumps(request)))
+    connector.write()
+    content = connector.out()[0].read_text()
+    assert "<CdtrAgt><FinInstnId><BICFI>TESTTRIS</BICFI>" in content
+    assert "<Tp><Cd>CACC</Cd></Tp></CdtrAcct>" in content

@@ -18,9 +18,10 @@ CLOSED = {"type": "iban", "iban": "NL84MOCK0000000003", "holder_name": "Initech"
 ELSEWHERE = {"type": "iban", "iban": "NL30MOCK0000000005", "holder_name": "Umbrella Logistics"}
 
 
-@pytest.fixture
-def connector(engine: Engine, tmp_path: Path) -> Iterator[Connector]:
-    (tmp_path / "bank.toml").write_text(PROFILE.replace("DE02120300000000202051", MockBank.ACCOUNT))
+@pytest.fixture(params=["pain.001.001.09", "pain.001.001.03"])
+def connector(engine: Engine, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Connector]:
+    profile = PROFILE.replace("[payments]", f'[payments]\nversion = "{request.param}"')
+    (tmp_path / "bank.toml").write_text(profile.replace("DE02120300000000202051", MockBank.ACCOUNT))
     connector = Connector(engine, read_profile(tmp_path / "bank.toml"))
     connector.forget_everything()
     yield connector

@@ -1,5 +1,6 @@
 """Payment files fit the official schema, say what was decided, and can be read back."""
 
+import re
 from dataclasses import replace
 from datetime import UTC, date, datetime
 from importlib.resources import files
@@ -38,11 +39,19 @@ FILE = PaymentFile(
 )
 
 
-@pytest.fixture(scope="module")
-def schema() -> etree.XMLSchema:
-    return etree.XMLSchema(
-        etree.fromstring(files("sepaxml").joinpath("schemas/pain.001.001.09.xsd").read_bytes())
+@pytest.fixture(scope="module", params=["pain.001.001.09", "pain.001.001.03"])
+def written(request):
+    """Write a file in one of the versions, check it against the official schema, and return its text."""
+    schema = etree.XMLSchema(
+        etree.XML(files("sepaxml").joinpath(f"schemas/{request.param}.xsd").read_bytes())
     )
+
+    def write(file, terms):
+        content = write_payment_file(file, terms.model_copy(update={"version": request.param}))
+        schema.assertValid(etree.fromstring(content))
+        return content.decode()
+
+    return write
 
 
 @pytest.mark.parametrize("instant", [False, True])
@@ -50,9 +59,11 @@ def schema() -> etree.XMLSchema:
     "terms",
     [TERMS, Payments(initiating_party="A", service_level=None, characters="any", batch_booking=False)],
 )
-def test_a_file_fits_the_official_schema(schema: etree.XMLSchema, terms: Payments, instant: bool) -> None:  # noqa: FBT001
+def test_a_file_fits_the_official_schema(written, tmp_path, terms, instant):
     file = PaymentFile(FILE.message_id, FILE.created_at, FILE.execution_day, ACCOUNT, instant, FILE.payments)
-    schema.assertValid(etree.fromstring(write_payment_file(file, terms)))
+    (tmp_path / "kept.xml").write_text(written(file, terms))
+    kept = read_payment_file(tmp_path / "kept.xml")
+    assert (kept.execution_day, kept.instant, len(kept.payments)) == (FILE.execution_day, instant, 2)
 
 
 def test_payment_file_is_reproducible_and_lists_its_payments(tmp_path: Path) -> None:
@@ -134,11 +145,12 @@ GERMAN, AMERICAN = Payee("A", BUYERS), Payee("A", "12345", "021000021", "US", AB
         (AMERICAN, 1, "EUR", {}, ("NURG", False)),
         (replace(AMERICAN, country="KE"), 1, "EUR", {}, "RC08"),
         (replace(AMERICAN, country="KE", bank_code="KCBLKENX"), 1, "EUR", {}, ("NURG", False)),
+        (replace(AMERICAN, bank_code="TESTUS11"), 1, "EUR", {"version": "pain.001.001.03"}, "RC08"),
         (replace(GERMAN, name="\U0003fff0"), 1, "EUR", {}, "BE22"),
     ],
 )
 def test_each_payment_gets_its_service_level_or_a_reason(
-    schema, *, payee, amount, currency, changed, expected
+    written, *, payee, amount, currency, changed, expected
 ):
     terms = WITH_ADDRESS.model_copy(update=changed)
     account = ACCOUNT.model_copy(update={"currency": currency})
@@ -147,7 +159,7 @@ def test_each_payment_gets_its_service_level_or_a_reason(
     if not isinstance(route, Refusal):
         payments = [Payment("w-1", amount, route.payee)]
         file = replace(FILE, account=account, payments=payments, service_level=route.service_level)
-        schema.assertValid(etree.fromstring(write_payment_file(file, terms)))
+        written(file, terms)
 
 
 def test_a_foreign_payment_has_addresses_and_its_clearing_system():
@@ -161,3 +173,80 @@ def test_a_foreign_payment_has_addresses_and_its_clearing_system():
         "<StrtNm>Koenigstrasse</StrtNm><BldgNb>1</BldgNb><PstCd>10115</PstCd><TwnNm>Berlin</TwnNm>" in content
     )
     assert "<TwnNm>Izmir</TwnNm><CtrySubDvsn>Ege</CtrySubDvsn><Ctry>TR</Ctry></PstlAdr></Cdtr>" in content
+
+
+def routed(payees, account=ACCOUNT, terms=WITH_ADDRESS):
+    routes = [choose_route(payee, 100, account, terms) for payee in payees]
+    payments = [Payment(f"w-{number}", 100, route.payee) for number, route in enumerate(routes)]
+    return replace(FILE, account=account, payments=payments, service_level=routes[0].service_level)
+
+
+@pytest.mark.parametrize(
+    ("payees", "is_written"),
+    [([GERMAN, Payee("A", "NL91ABNA0417164300")], False), ([GERMAN, SWISS], True), ([AMERICAN], True)],
+)
+def test_our_address_is_written_only_beyond_sepa_within_the_eea(written, payees, is_written):
+    assert ("Berlin" in written(routed(payees), WITH_ADDRESS)) is is_written
+
+
+def test_bic_and_account_type_are_written_outside_sepa_only(written):
+    details = {"bank_code": "TESTTRIS", "account_type": "savings", "address": ABROAD}
+    abroad = written(routed([replace(TURKISH, **details)]), WITH_ADDRESS)
+    assert re.search("<CdtrAgt><FinInstnId><BIC(FI)?>TESTTRIS<.*<Tp><Cd>SVGS</Cd></Tp></CdtrAcct>", abroad)
+    assert not re.search("CdtrAgt|SVGS", written(routed([replace(GERMAN, **details)]), WITH_ADDRESS))
+
+
+@pytest.mark.parametrize(("scheme", "element"), [("BANK", "Cd"), ("SEPA", "Prtry")])
+@pytest.mark.parametrize("in_debtor", [False, True])
+def test_the_customer_id_has_its_scheme_and_issuer(written, scheme, element, in_debtor):
+    options = {"customer_id_scheme": scheme, "customer_id_issuer": "A&B", "customer_id_in_debtor": in_debtor}
+    expected = f"<Id>C-1</Id><SchmeNm><{element}>{scheme}</{element}></SchmeNm><Issr>A&amp;B</Issr>"
+    assert written(FILE, WITH_ADDRESS.model_copy(update=options)).count(expected) == 1 + in_debtor
+
+
+def test_the_local_instrument_belongs_to_the_profiles_own_service_level(written):
+    terms = TERMS.model_copy(update={"local_instrument": "X1", "local_instrument_is_proprietary": True})
+    assert "<LclInstrm><Prtry>X1</Prtry></LclInstrm>" in written(FILE, terms)
+    assert "LclInstrm" not in written(replace(FILE, service_level="NURG"), terms)
+
+
+@pytest.mark.parametrize(
+    ("name", "payee", "expected"),
+    [
+        ("german", GERMAN, ["Maekelae"]),
+        ("plain", GERMAN, ["Makela"]),
+        ("uk", Payee("", "87654321", "99-00-00", "GB"), ["Makela", "GBDSC</Cd></ClrSysId><MmbId>999999<"]),
+        ("us", AMERICAN, ["USABA</Cd></ClrSysId><MmbId>123456780<", "<LclInstrm><Cd>CCD</Cd>"]),
+    ],
+)
+def test_each_example_profile_pays_a_seller_at_home(written, name, payee, expected):
+    profile = read_profile(Path(__file__).parents[4] / "examples" / "banks" / f"{name}.toml")
+    file = routed([replace(payee, name="Mäkelä")], profile.accounts[0], profile.payments)
+    content = written(file, profile.payments)
+    assert ([text for text in expected if text not in content], [*profile.warnings()]) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("before", "added", "message"),
+    [
+        ("[payments]", 'bank_code = "123456789"\ncountry = "US"', "valid checksum"),
+        ("[payments]", 'bank_code = "123456"', "needs a country"),
+        ("[folders]", 'customer_id_scheme = "BANK"', "need customer_id"),
+        ("[folders]", 'local_instrument = "INST"', "set instant = true"),
+        ("[folders]", '[statements]\nmt940_encoding = "cp500"', "includes ASCII"),
+        ("[folders]", '[statements]\nmt940_encoding = "polish"', "includes ASCII"),
+    ],
+)
+def test_a_profile_with_an_unusable_option_is_refused(tmp_path, before, added, message):
+    (tmp_path / "bank.toml").write_text(PROFILE.replace(OURS, "1234").replace(before, f"{added}\n{before}"))
+    with pytest.raises(BadProfile, match=message):
+        read_profile(tmp_path / "bank.toml")
+
+
+@pytest.mark.parametrize(
+    ("account", "keys"),
+    [(OURS, []), (SWISS.account, ["accounts.0.bic"]), ("NL91ABNA0417164300", ["payments.umlauts"])],
+)
+def test_a_profile_warns_of_what_the_bank_may_not_accept(tmp_path, account, keys):
+    (tmp_path / "bank.toml").write_text(PROFILE.replace(OURS, account))
+    assert [one.partition(":")[0] for one in read_profile(tmp_path / "bank.toml").warnings()] == keys

@@ -169,6 +169,12 @@ def test_what_is_sealed_for_another_event_seller_or_shop_is_refused(harness: Har
         (OTHER_DESTINATION | {"account_number": "-----"}, "account_number"),
         (OTHER_DESTINATION | {"bank_code": "--"}, "bank_code"),
         (DESTINATION | {"iban": "DE00370400440532013000"}, "iban"),
+        (DESTINATION | {"bic": "COBADE"}, "bic"),
+        (DESTINATION | {"bic": "COBAZZFF"}, "bic"),
+        (OTHER_DESTINATION | {"account_type": "loan"}, "account_type"),
+        (OTHER_DESTINATION | {"country": "US", "bank_code": "123456789"}, "bank_code"),
+        (OTHER_DESTINATION | {"country": "GB", "bank_code": "99-99-9"}, "bank_code"),
+        (OTHER_DESTINATION | {"country": "GB", "bank_code": "99-99-99"}, "account_number"),
         ({"type": "cheque", "holder_name": "Ada Seller"}, "type"),
     ],
 )

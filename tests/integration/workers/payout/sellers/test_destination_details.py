@@ -1,0 +1,70 @@
+"""A destination's BIC and account type, and the checks that apply to new destinations only."""
+
+import json
+
+import pytest
+
+from infra.crypto.destinations import destination_context
+from infra.postgres.revisions import head_revision
+from tests.workflow_support.events import DESTINATION, WRONG_PASSWORD, fresh
+
+AMERICAN = {
+    "type": "bank_account",
+    "country": "US",
+    "bank_code": "123456780",
+    "account_number": "000123456789",
+    "holder_name": "Ada Seller",
+}
+MISTYPED = AMERICAN | {"bank_code": "123456789"}
+
+
+def enrol(harness, platform, seller, destination, **more):
+    [emitted] = harness.send_seller_requests(platform.enrols(seller, destination=destination, **more))
+    return emitted.data.get("detail", "accepted")
+
+
+@pytest.fixture
+def upgrading(harness):
+    """The database allows release 0.3.1."""
+    harness.execute("INSERT INTO deployment (protection_day_seconds, oldest_code) VALUES (86400, '0077')")
+    yield
+    harness.execute("DELETE FROM deployment")
+
+
+@pytest.mark.usefixtures("upgrading")
+@pytest.mark.parametrize(
+    "destination",
+    [DESTINATION | {"bic": "COBADEFFXXX"}, AMERICAN | {"account_type": "savings"}],
+    ids=["bic", "account_type"],
+)
+def test_details_are_accepted_once_no_older_connector_can_run_and_reach_it(harness, platform, destination):
+    seller = fresh("s")
+    assert enrol(harness, platform, seller, destination).endswith("upgrade is finalized")
+    harness.execute("UPDATE deployment SET oldest_code = :head", head=head_revision())
+    assert enrol(harness, platform, seller, destination) == "accepted"
+    harness.released_order(platform.shop, splits={seller: 500})
+    harness.seller_withdraws(platform.withdraws(seller, 500))
+    assert [instruction.destination for instruction in harness.bank.submitted] == [destination]
+
+
+def test_a_refused_first_enrolment_sets_no_password(harness, platform):
+    seller = fresh("s")
+    assert "valid checksum" in enrol(harness, platform, seller, MISTYPED, password=WRONG_PASSWORD)
+    assert enrol(harness, platform, seller, AMERICAN | {"bank_code": "TESTUS33"}) == "accepted"
+
+
+def test_a_destination_stored_before_the_check_existed_can_be_enrolled_again(harness, platform):
+    seller = fresh("s")
+    assert enrol(harness, platform, seller, AMERICAN) == "accepted"
+    details = json.dumps(MISTYPED, separators=(",", ":")).encode()
+    stored = harness.vault.encrypt(details, destination_context(platform.shop, seller, "d-2"))
+    harness.execute(
+        """
+        INSERT INTO destinations SELECT (jsonb_populate_record(d, CAST(:changed AS jsonb))).*
+        FROM destinations AS d WHERE seller_id = :seller
+        """,
+        changed=json.dumps({"destination_id": "d-2", "details_encrypted": f"\\x{stored.hex()}"}),
+        seller=seller,
+    )
+    assert enrol(harness, platform, seller, MISTYPED, destination_id="d-2") == "accepted"
+    assert "valid checksum" in enrol(harness, platform, seller, MISTYPED, destination_id="d-3")
