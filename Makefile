@@ -87,11 +87,13 @@ quick: ## run one package's unit and handler tests on a PostgreSQL that stays ru
 	@$(set_up) dev
 	HOLDFAST_TEST_KEEP_POSTGRES=1 $(bin)/pytest --quiet $(call in_parallel,2) $(tests_of_dir) $(if $(TEST),-k "$(TEST)")
 
-model: ## manual: run the model and property tests on new random examples (EXAMPLES=300 SEED=7; about 20 minutes)
+model: ## manual: run the model and property tests on new random examples (EXAMPLES=300 HISTORIES=2000 SEED=7; about 30 minutes)
 	@$(set_up) dev
 	seed=$(or $(SEED),$$RANDOM$$RANDOM); echo "SEED=$$seed repeats this run"; \
 	HOLDFAST_MODEL_SEED=$$seed HOLDFAST_MODEL_EXAMPLES=$(or $(EXAMPLES),300) \
-	$(bin)/pytest --hypothesis-seed=$$seed $$(grep -rl --include='test_*.py' '^from hypothesis' tests)
+	HOLDFAST_ORDERING_HISTORIES=$(or $(HISTORIES),2000) \
+	$(bin)/pytest --hypothesis-seed=$$seed $$(grep -rl --include='test_*.py' '^from hypothesis' tests) \
+		tests/integration/ordering
 
 chaos: ## break everything under load for 4 minutes and account for each event (CHAOS="--seconds 600 --seed 7")
 	@$(set_up) dev

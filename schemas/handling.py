@@ -32,7 +32,7 @@ class Blocks(Enum):
     ORDER = auto()
     """The releases and refunds of the order `order_id`."""
     PAYMENT = auto()
-    """The events that need the order `order_id` to exist."""
+    """The events that need the order `order_id` to exist, and the debits of its `bank_reference`."""
     DISPUTE = auto()
     """The resolution of the dispute `dispute_id`."""
     SELLER = auto()
@@ -40,7 +40,7 @@ class Blocks(Enum):
     REFUNDED_SELLERS = auto()
     """The withdrawals of the sellers in `refunds`."""
     CREDITED_ORDERS = auto()
-    """The cancellations and late refunds of the orders that a bank credit may pay."""
+    """The reversals of a bank credit, and the cancellations and late refunds of the orders it may pay."""
     DEBITED_ORDERS = auto()
     """All work on the orders that a bank debit may reverse, and their sellers' requests."""
     REPORTED_ORDERS = auto()

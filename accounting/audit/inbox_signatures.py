@@ -21,6 +21,7 @@ from infra.keys.senders import SIGNED_AFTER_EXPIRY
 from infra.messaging.inbox import inbox_source
 from infra.messaging.signed_messages import KeptMessage, unpack
 from infra.rabbitmq.topology import ESCROW_DISPUTE, WORK_QUEUES
+from schemas.bank_debited import BankDebited
 from schemas.envelope import (
     BATCH_CONTENT_TYPE,
     ID_HEADER,
@@ -287,10 +288,11 @@ def _may_be_missing(connection: Connection, types: set[str], proof_id: UUID, own
     """
     Return whether signed events of these types may lack an inbox row.
 
-    A batch of disputes or refunds can be booked in several transactions, and retention deletes the ids that a
-    duplicate would refer to. Either way the `own` verified rows must be all that these messages added.
+    A batch of disputes, refunds or debits can be booked in several transactions, and retention deletes the
+    ids that a duplicate would refer to. Either way the `own` verified rows must be all that these messages
+    added.
     """
-    is_booked_in_parts = types.issubset(WORK_QUEUES[ESCROW_DISPUTE])
+    is_booked_in_parts = types.issubset([*WORK_QUEUES[ESCROW_DISPUTE], BankDebited.TYPE])
     if not is_booked_in_parts and find_archived_before(connection, Kind.INBOX) is None:
         return False
     added = text("SELECT events FROM signed_messages WHERE proof_id = :proof")

@@ -2,11 +2,12 @@
 
 import json
 from contextlib import closing, contextmanager
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pika
 import psycopg
 
+from infra.rabbitmq.probes import PROBE_TYPE
 from infra.rabbitmq.topology import ESCROW_DISPUTE
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import (
@@ -184,8 +185,8 @@ def test_a_dead_letter_holds_up_its_order_until_it_is_discarded(system):
     shop.wait_for_event("hold.released", order_id=order["order_id"])
 
 
-def a_shop_with_released_money(system):
-    shop, order = system.a_shop(), an_order()
+def a_shop_with_released_money(system, *terms):
+    shop, order = system.a_shop(*terms), an_order()
     shop.send_event("order.paid", order)
     system.buyers_pay(order)
     shop.wait_for_event("hold.released", order_id=order["order_id"])
@@ -219,6 +220,131 @@ def test_a_withdrawal_waits_for_an_earlier_bank_debit_and_its_clawback(system):
         shop.wait_for_event("order.unfunded", order_id=order["order_id"])
         wait_until(lambda: not sql(system, "SELECT FROM deferred_commands"), what="the check is sent on")
     shop.wait_for_event("withdrawal.rejected", withdrawal_id=withdrawal, reason="insufficient_funds")
+
+
+def wait_for_watermark(system, queue, moment):
+    passed = "SELECT FROM queue_progress WHERE queue = %s AND processed_until > %s"
+    wait_until(lambda: sql(system, passed, queue, moment), what=f"{queue} is processed until {moment}")
+
+
+def answer_to(shop, event_id):
+    [answer] = shop.wait_for_events(lambda event: event.data.get("event_id") == event_id, 1)[:1]
+    return answer.type, answer.data.get("reason")
+
+
+def test_a_resolution_does_not_release_what_an_earlier_refund_asks_for(system):
+    shop, order = system.a_shop("--funding", "announced"), an_order()
+    dispute = dispute_of(order)
+    with stopped(system, "payment"):
+        shop.send_event("order.paid", order)
+        shop.send_event("dispute.opened", dispute)
+    release_at = datetime.fromisoformat(shop.wait_for_event("order.held").data["release_at"])
+    shop.wait_for_event("hold.frozen")
+    wait_for_watermark(system, ESCROW_DISPUTE, release_at)
+    with closing(pika.BlockingConnection(pika.URLParameters(system.broker_url))) as hanging:
+        with stopped(system, "escrow"):
+            refund = shop.send_event("refund.requested", refund_of(order, 10_000))
+            channel = hanging.channel()
+            channel.basic_qos(prefetch_count=1)
+            for method, properties, _ in channel.consume(ESCROW_DISPUTE):
+                if properties.type != PROBE_TYPE:
+                    break
+                channel.basic_ack(method.delivery_tag)
+        shop.send_event("dispute.resolved", {"dispute_id": dispute["dispute_id"], "refunds": []})
+        shop.wait_for_event("hold.unfrozen")
+        wait_until_trace_names(system, shop, ESCROW_DISPUTE, "--order", order["order_id"])
+    assert answer_to(shop, refund) == ("refund.accepted", None)
+    assert shop.count_received("hold.released") == 0
+
+
+def test_the_refund_period_is_judged_by_arrival(system):
+    shop, order = a_shop_with_released_money(system, "--refund-days", "8")
+    ends_at = datetime.fromisoformat(shop.wait_for_event("hold.released").data["released_at"])
+    ends_at += timedelta(seconds=8)
+    with stopped(system, "escrow"):
+        in_time = shop.send_event("refund.requested", refund_of(order))
+        assert datetime.now(UTC) < ends_at
+        wait_until(lambda: datetime.now(UTC) > ends_at, what="the refund period is over")
+    assert answer_to(shop, in_time) == ("refund.accepted", None)
+    wait_for_watermark(system, ESCROW_DISPUTE, ends_at)
+    late = shop.send_event("refund.requested", refund_of(order))
+    assert answer_to(shop, late) == ("refund.rejected", "not_refundable")
+
+
+def test_a_withdrawal_waits_for_an_earlier_refund_of_released_money(system):
+    shop, order = a_shop_with_released_money(system, "--refund-days", "3000")
+    shop.wait_for_event("seller.accepted", event_id=shop.enrols("s"))
+    with stopped(system, "escrow"):
+        refund = shop.send_event("refund.requested", refund_of(order, 10_000))
+        withdrawal = shop.withdraws("s", 10_000)
+        booked = "SELECT FROM withdrawals WHERE withdrawal_id = %s"
+        wait_until(lambda: sql(system, booked, withdrawal), what="the withdrawal is booked")
+        wait_until_trace_names(system, shop, ESCROW_DISPUTE, "--withdrawal", withdrawal)
+    assert answer_to(shop, refund) == ("refund.accepted", None)
+    shop.wait_for_event("withdrawal.rejected", withdrawal_id=withdrawal, reason="insufficient_funds")
+
+
+def send_order_and_dispute(system, shop):
+    """Call this while escrow is stopped. Return the dispute's event id once the order is booked."""
+    order = an_order()
+    shop.send_event("order.paid", order)
+    booked = "SELECT FROM payments WHERE order_id = %s"
+    wait_until(lambda: sql(system, booked, order["order_id"]), what="the order is booked")
+    return shop.send_event("dispute.opened", dispute_of(order))
+
+
+def wait_until_due(shop):
+    release_at = datetime.fromisoformat(shop.wait_for_event("order.held").data["release_at"])
+    wait_until(lambda: datetime.now(UTC) > release_at, what="the period is over")
+
+
+def test_a_dispute_that_fails_on_a_locked_inbox_still_blocks_its_order(system):
+    shop = system.a_shop("--funding", "announced")
+    with psycopg.connect(system.environment["HOLDFAST_DATABASE_URL"]) as vacuum:
+        with stopped(system, "escrow"):
+            dispute = send_order_and_dispute(system, shop)
+            vacuum.execute("LOCK TABLE inbox")
+        wait_until_due(shop)
+        failed = "SELECT FROM pending_events WHERE event_id = %s AND has_failed"
+        wait_until(lambda: sql(system, failed, dispute), what="the failed dispute is pending")
+    assert answer_to(shop, dispute) == ("dispute.accepted", None)
+    assert shop.count_received("hold.released") == 0
+
+
+def test_a_failed_dispute_stays_in_its_queue_while_it_cannot_be_recorded(system):
+    shop, tables = system.a_shop("--funding", "announced"), ("inbox", "pending_events")
+    try:
+        with stopped(system, "escrow"):
+            dispute = send_order_and_dispute(system, shop)
+            for table in tables:
+                sql(system, f"ALTER TABLE {table} ADD CONSTRAINT fails CHECK (event_id <> '{dispute}')")
+        wait_until_due(shop)
+        wait_until(lambda: "failure_not_recorded" in system.processes["escrow"].log, what="both have failed")
+        order_id = shop.wait_for_event("order.held").data["order_id"]
+        wait_until_trace_names(system, shop, ESCROW_DISPUTE, "--order", order_id)
+    finally:
+        for table in tables:
+            sql(system, f"ALTER TABLE {table} DROP CONSTRAINT IF EXISTS fails")
+    assert answer_to(shop, dispute) == ("dispute.accepted", None)
+    assert shop.count_received("hold.released") == 0
+
+
+def test_an_expired_key_verifies_what_arrived_before_its_expiry_and_nothing_later(system):
+    shop = system.a_shop("--funding", "announced")
+    [(key_id,)] = sql(system, "SELECT key_id FROM sender_keys WHERE sender_id = %s", shop.id)
+    with stopped(system, "escrow"):
+        dispute = send_order_and_dispute(system, shop)
+        system.holdfast("shop", "key", "add", shop.id, "--scope", "orders", "--ed25519", Ed25519Key().public)
+        expiry = datetime.now(UTC) + timedelta(seconds=5)
+        system.holdfast("shop", "key", "expire", shop.id, str(key_id), "--at", expiry.isoformat())
+        wait_until(lambda: datetime.now(UTC) > expiry, what="the old key has expired")
+    assert answer_to(shop, dispute) == ("dispute.accepted", None)
+    wait_for_watermark(system, ESCROW_DISPUTE, expiry)
+    late = shop.message(shop.event("dispute.opened", dispute_of(an_order())))
+    shop.publish(late)
+    quarantined = "SELECT FROM recorded_messages WHERE body = %s AND reason = 'bad_signature'"
+    wait_until(lambda: sql(system, quarantined, late.body), what="a later message is quarantined")
+    assert shop.count_received("hold.released") == 0
 
 
 def test_every_dispute_lost_in_a_restore_beats_the_release(system):

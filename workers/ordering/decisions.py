@@ -45,9 +45,9 @@ def balance_subject(shop_id: str, seller_id: str) -> str:
     return f"balance/{shop_id}/{seller_id}"
 
 
-def reference_subject(reference: str) -> str:
-    """Return the key of a pending debit's normalised bank reference, whose order may not be booked yet."""
-    return f"reference/{reference}"
+def reference_subject(kind: str, reference: str) -> str:
+    """Return the key of a pending event by its normalised bank reference: `paid`, `credited` or `debited`."""
+    return f"{kind}/{reference}"
 
 
 def card_subject(provider: str, reference: str) -> str:

@@ -48,9 +48,8 @@ class CommandDeferrer:
         for id_, one in prerequisites.items():
             readiness = decide_readiness(one, processed_until=self._processed_until, pending=self._pending)
             if readiness is not Readiness.READY:
-                groups.setdefault(one.subject if readiness is Readiness.AWAITS_EVENT else None, []).append(
-                    id_
-                )
+                subject = one.subject if readiness is Readiness.AWAITS_EVENT else None
+                groups.setdefault(subject, []).append(id_)
         deferred = [
             store.DeferredCommand(
                 queue,

@@ -160,11 +160,39 @@ def find_holds_of_entry(
     return [(row.shop_id, row.order_id, row.seller_id) for row in rows]
 
 
+def find_ordered_references(connection: Connection, references: Collection[str]) -> set[str]:
+    """Return those normalised bank references that a booked order has."""
+    return set(
+        connection.scalars(
+            text("""
+                SELECT reference FROM unnest(CAST(:references AS text[])) AS given(reference)
+                WHERE (SELECT true FROM payments
+                       WHERE state = 'received' AND reference_key = reference LIMIT 1)
+            """),
+            {"references": list(references)},
+        )
+    )
+
+
+def find_credited_references(connection: Connection, references: Collection[str]) -> set[str]:
+    """Return those normalised bank references that a booked credit has."""
+    return set(
+        connection.scalars(
+            text(f"""
+                SELECT reference FROM unnest(CAST(:references AS text[])) AS given(reference)
+                WHERE (SELECT true FROM bank_credits
+                       WHERE {comparable_sql("bank_reference")} = reference LIMIT 1)
+            """),
+            {"references": list(references)},
+        )
+    )
+
+
 def block_referenced_orders(connection: Connection) -> None:
     """
     Make pending debits and reports block the orders with their references, and those orders' sellers.
 
-    An order may be booked after the event has failed. The keys are those of `workers.ordering.decisions`.
+    An order may be booked after the event has left its queue. The keys are those of `decisions`.
     """
     connection.execute(
         text("""
@@ -173,8 +201,8 @@ def block_referenced_orders(connection: Connection) -> None:
                 FROM pending_events CROSS JOIN unnest(subjects) AS given(key)
                 CROSS JOIN LATERAL (
                     SELECT payment_id, shop_id, order_id FROM payments
-                    WHERE starts_with(key, 'reference/') AND state = 'received'
-                      AND reference_key = substring(key FROM '^reference/(.*)')
+                    WHERE starts_with(key, 'debited/') AND state = 'received'
+                      AND reference_key = substring(key FROM '^debited/(.*)')
                     UNION ALL
                     SELECT payment_id, shop_id, order_id FROM payments
                     WHERE starts_with(key, 'card/') AND state = 'received'
@@ -189,7 +217,7 @@ def block_referenced_orders(connection: Connection) -> None:
                     SELECT concat_ws('/', 'seller', p.shop_id, seller_id) FROM holds
                     WHERE payment_id = p.payment_id
                 ) AS blocked(subject)
-                WHERE has_failed GROUP BY source, event_id
+                GROUP BY source, event_id
             )
             UPDATE pending_events AS old
             SET subjects = ARRAY(SELECT DISTINCT unnest(old.subjects || named.subjects) ORDER BY 1)

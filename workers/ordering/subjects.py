@@ -34,7 +34,8 @@ def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> 
         case Blocks.ORDER:
             return [order_subject(sender_id, data.order_id)]
         case Blocks.PAYMENT:
-            return [payment_subject(sender_id, data.order_id)]
+            paid = reference_subject("paid", comparable(data.bank_reference))
+            return [payment_subject(sender_id, data.order_id), paid]
         case Blocks.DISPUTE:
             return [dispute_subject(sender_id, data.dispute_id)]
         case Blocks.SELLER:
@@ -44,7 +45,8 @@ def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> 
         case Blocks.CREDITED_ORDERS:
             reference = comparable(data.bank_reference)
             holds = store.find_holds_of_entry(connection, sender_id, reference=reference, takes_back=None)
-            return [payment_subject(shop_id, order_id) for shop_id, order_id, _ in holds]
+            orders = [payment_subject(shop_id, order_id) for shop_id, order_id, _ in holds]
+            return [reference_subject("credited", reference), *orders]
         case Blocks.DEBITED_ORDERS:
             if data.kind not in {None, DebitKind.REVERSAL}:
                 return []
@@ -62,7 +64,7 @@ def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> 
 
 def _debited(connection: Connection, bank_id: str, reference: str, takes_back: str | None) -> list[str]:
     """Return the orders that a debit may reverse, and their sellers, from whom it would be clawed back."""
-    keys = [reference_subject(reference)] if reference else []
+    keys = [reference_subject("debited", reference)] if reference else []
     holds = store.find_holds_of_entry(connection, bank_id, reference=reference, takes_back=takes_back)
     for shop_id, order_id, seller_id in holds:
         keys += [order_subject(shop_id, order_id), payment_subject(shop_id, order_id)]

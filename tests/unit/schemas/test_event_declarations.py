@@ -30,7 +30,7 @@ _HANDLERS = {
 }
 _FIELDS = {
     Blocks.ORDER: {"order_id"},
-    Blocks.PAYMENT: {"order_id"},
+    Blocks.PAYMENT: {"order_id", "bank_reference"},
     Blocks.DISPUTE: {"dispute_id"},
     Blocks.SELLER: {"seller_id"},
     Blocks.REFUNDED_SELLERS: {"refunds"},

@@ -14,6 +14,7 @@ from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYMENT_BANK, PAYMENT_INTAKE
 from ledger.ids import OrderId, SellerId, derive_id, key_id
+from ledger.references import comparable
 from ledger.states import DisputeState, HoldState
 from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
 from schemas.handling import Asset
@@ -50,7 +51,7 @@ from workers.escrow.disputes.working_set import (
 )
 from workers.escrow.holds.resume import set_timer
 from workers.escrow.holds.store import find_release_times, mark_allowed, write_refunded
-from workers.ordering.decisions import dispute_subject, payment_subject
+from workers.ordering.decisions import dispute_subject, payment_subject, reference_subject
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
 from workers.ordering.store import find_charged_back_sellers
 from workers.refusals import Refused
@@ -132,13 +133,20 @@ def _await_disputes(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[De
 
 def _await_credits(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Deferral]:
     """Defer cancellations until the bank's earlier events are booked; one may be the order's credit."""
-    subjects = {
-        event.key: payment_subject(event.sender_id, event.data.order_id)
+    orders = {
+        event.key: (event.sender_id, event.data.order_id)
         for event in events
         if isinstance(event.data, OrderCancelled) and event.sender_active
     }
-    if not subjects:
+    if not orders:
         return []
+    references = store.find_bank_references(work.connection, set(orders.values()))
+    subjects = {
+        key: reference_subject("credited", comparable(references[order]))
+        if order in references
+        else payment_subject(*order)
+        for key, order in orders.items()
+    }
     deferrer = EventDeferrer(work, subjects, awaits=PAYMENT_BANK)
     return deferrer.defer([event for event in events if event.key in subjects])
 

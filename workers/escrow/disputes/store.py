@@ -111,6 +111,17 @@ def find_whether_held(connection: Connection, keys: Collection[OrderKey]) -> dic
     return {(row.shop_id, row.order_id): bool(row.held) for row in rows}
 
 
+def find_bank_references(connection: Connection, keys: Collection[OrderKey]) -> dict[OrderKey, str]:
+    """Return the bank reference of each known order."""
+    lookup = lookup_sql(
+        "payments", "shop_id, order_id, bank_reference", {"shop_id": _SHOPS, "order_id": _IDS}
+    )
+    rows = connection.execute(
+        text(lookup), {"shops": [shop for shop, _ in keys], "ids": [order for _, order in keys]}
+    )
+    return {(row.shop_id, row.order_id): row.bank_reference for row in rows}
+
+
 def find_refundable_sellers(connection: Connection, keys: Collection[OrderKey]) -> dict[OrderKey, set[str]]:
     """Return, by order, the sellers whose hold is released under terms that allow refunds after that."""
     found: dict[OrderKey, set[str]] = {}

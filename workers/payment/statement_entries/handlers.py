@@ -10,7 +10,7 @@ import structlog
 
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.messaging.ingress import InboundEvent
-from infra.rabbitmq.topology import PAYMENT_BANK, PAYMENT_MATCH
+from infra.rabbitmq.topology import PAYMENT_BANK, PAYMENT_INTAKE, PAYMENT_MATCH
 from ledger.accounts import HOUSE, NO_SELLER
 from ledger.ids import dated_key_ids
 from ledger.postings import Posting, PostingKind
@@ -22,6 +22,9 @@ from schemas.bank_statement_closed import BankStatementClosed
 from schemas.event_data import EventData
 from schemas.reasons import Reason
 from workers.messages import MatchCredits
+from workers.ordering.decisions import reference_subject
+from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
+from workers.ordering.store import find_credited_references, find_ordered_references
 from workers.payment.settlements.handlers import receive_parts, resume_settlements
 from workers.payment.statement_entries import store
 from workers.payment.statement_entries.matching import (
@@ -42,33 +45,66 @@ log = structlog.get_logger(__name__)
 # A payment and its credit may commit at the same moment without seeing each other; this much later
 # both are visible, and matching is tried once more. The overdue scan does the same for anything older.
 _MATCH_AGAIN_MS = 1000
+_BEFORE_REVERSALS: Final = (
+    ("paid", PAYMENT_INTAKE, find_ordered_references),
+    ("credited", PAYMENT_BANK, find_credited_references),
+)
 
 
 @batch_actor(queue=PAYMENT_BANK, message=InboundEvent, name="bank_credited")
-def receive_bank_events(transactions: Transactions, events: Sequence[InboundEvent]) -> None:
+def receive_bank_events(transactions: Transactions, events: Sequence[InboundEvent]) -> list[Deferral]:
     """
     Book `bank.credited` and `bank.debited` events, and record closed statements and providers' settlements.
 
     A credit confirms its payment or goes to suspense. A debit reverses a credit and its confirmation.
+    Return the debits that must wait.
     """
 
-    def book(work: UnitOfWork) -> tuple[list[UUID], list[UUID]]:
+    def book(work: UnitOfWork) -> tuple[list[UUID], list[UUID], list[Deferral]]:
+        deferred = _await_reversed(work, events)
         at_wrong_bank: list[UUID] = []
         unexplained: list[UUID] = []
-        for round_ in in_rounds(events, _entry_keys):
+        for round_ in in_rounds(leave_out(events, deferred) if deferred else events, _entry_keys):
             again: list[InboundEvent] = []
             fresh = take_in(work, round_, answer_ids=_no_answers, rejection=_no_reply, duplicates=again)
             at_wrong_bank += _receive_credits(work, _of(fresh, BankCredited), _of(again, BankCredited))
             unexplained += _receive_debits(work, _of(fresh, BankDebited), _of(again, BankDebited))
             _receive_statements(work, _of(fresh, BankStatementClosed))
             receive_parts(work, fresh)
-        return at_wrong_bank, unexplained
+        return at_wrong_bank, unexplained, deferred
 
-    at_wrong_bank, unexplained = transactions.run("receive_bank_events", book)
+    at_wrong_bank, unexplained, deferred = transactions.run("receive_bank_events", book)
     for credit_id in at_wrong_bank:
         log.error("credit_names_another_banks_account", credit_id=str(credit_id))
     for debit_id in unexplained:
         log.error("bank_took_back_unknown_credit", debit_id=str(debit_id))
+    return deferred
+
+
+def _await_reversed(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Deferral]:
+    """
+    Defer reversals while the `order.paid` or the credit with their reference may still be queued.
+
+    The credit would otherwise be reversed before it funds the order, which would then miss its chargeback.
+    """
+    references = {
+        event.key: comparable(event.data.bank_reference)
+        for event in events
+        if isinstance(event.data, BankDebited)
+        and event.data.kind in {None, DebitKind.REVERSAL}
+        and event.data.bank_reference
+        and not event.is_replayed
+    }
+    if not references:
+        return []
+    deferred: list[Deferral] = []
+    for kind, queue, find_known in _BEFORE_REVERSALS:
+        subjects = {key: reference_subject(kind, reference) for key, reference in references.items()}
+        deferrer = EventDeferrer(work, subjects, awaits=queue, awaits_replay=False)
+        known = find_known(work.connection, set(references.values()))
+        reversals = [event for event in leave_out(events, deferred) if event.key in references]
+        deferred += deferrer.defer([event for event in reversals if references[event.key] not in known])
+    return deferred
 
 
 @batch_actor(queue=PAYMENT_MATCH, message=MatchCredits)

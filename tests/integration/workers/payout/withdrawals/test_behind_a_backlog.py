@@ -6,7 +6,7 @@ from accounting.audit.run import run_audit
 from holdfast.cli import app as cli
 from infra.messaging.outbox import CommandRow
 from infra.postgres.deployment import ensure_day_length
-from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYMENT_BANK, PAYOUT_SELLER
+from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYMENT_BANK, PAYMENT_INTAKE, PAYOUT_SELLER
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     ACCEPTED,
     COOLING_OFF,
@@ -288,3 +288,25 @@ def test_a_debit_that_failed_before_its_order_was_booked_blocks_the_order(harnes
     with harness.backlog(PAYMENT_BANK):
         pass
     assert money(harness, platform, seller) == (10_000, 0)
+
+
+@pytest.mark.parametrize("queue", [PAYMENT_INTAKE, PAYMENT_BANK])
+def test_a_debit_waits_for_the_order_and_the_credit_that_it_reverses(harness, queue):
+    shop, order = harness.a_shop(funding="announced"), order_data()
+    steps = {
+        PAYMENT_INTAKE: lambda: harness.send_orders(order_paid(shop, order)),
+        PAYMENT_BANK: lambda: harness.send_bank_events(bank_credited(credit_data(order))),
+    }
+    slow, debit = steps.pop(queue), bank_debited(debit_data(order))
+    [prompt] = steps.values()
+    with harness.backlog(queue):
+        prompt()
+        harness.send_bank_events(debit)
+        slow()
+    harness.send_bank_events(debit)
+    harness.execute("DELETE FROM pending_events")
+    harness.pass_protection(shop, order["order_id"])
+    harness.fire_timers("release_hold")
+    assert [one.type for one in harness.emitted if one.type in {"order.unfunded", "hold.released"}] == [
+        "order.unfunded"
+    ]

@@ -1,0 +1,207 @@
+"""
+Random histories of one shop, with every inbound type. Like a real shop, each reacts to the state it sees.
+
+A history is a few bursts of events, 20 days apart. Arrival is known only within bounds, so an event that
+comes later may take effect first. A burst therefore has none that would change the outcome of an earlier one:
+
+- Events that reduce money come before those that let it leave.
+- A burst either trades (orders, disputes, releases) or spends (late refunds, withdrawals), so that nothing is
+  spent which only a release in the same burst provides.
+- Two requests never compete for the same money.
+"""
+
+import random
+from dataclasses import dataclass, field
+
+from tests.workflow_support.cards import line, parts_of, provider_settled
+from tests.workflow_support.events import (
+    PASSWORD,
+    SellersPlatform,
+    an_event,
+    bank_credited,
+    bank_debited,
+    credit_data,
+    debit_data,
+    dispute_opened,
+    dispute_resolved,
+    fresh,
+    order_cancelled,
+    order_data,
+    order_delivered,
+    order_paid,
+    refund_requested,
+    statement_closed,
+    statement_data,
+)
+
+# Releases happen on days 0 to 12 of a burst, so each refund period ends between the next two bursts.
+REFUND_DAYS = 21
+SELLERS = ("s-1", "s-2")
+
+
+@dataclass
+class Order:
+    data: dict
+    is_credited: bool = False
+    is_debited: bool = False
+    disputes: list = field(default_factory=list)
+
+    @property
+    def is_card(self):
+        return "provider" in self.data
+
+
+class History:
+    def __init__(self, seed, public_jwk):
+        self.random = random.Random(seed)  # noqa: S311 - repeatable
+        self.shop = f"shop-{seed}"
+        self.terms = {
+            "shop": self.shop,
+            "funding": self.random.choice(["confirmed", "confirmed", "announced"]),
+            "fee": self.random.choice([0, 500]),
+            "refund_days": self.random.choice([0, REFUND_DAYS, REFUND_DAYS, REFUND_DAYS]),
+            "starts": self.random.choice(["payment", "payment", "delivery"]),
+        }
+        self.platform = SellersPlatform(self.shop, public_jwk)
+        self.orders, self.passwords, self.bursts = [], {}, []
+        # By event id: what the event is, for reports.
+        self.labels = {}
+
+    def chance(self, probability):
+        return self.random.random() < probability
+
+    def add(self, event, label=None):
+        self.bursts[-1].append(event)
+        self.labels[event.envelope.id] = label or event.envelope.type
+
+    def next_burst(self, holds, available):
+        """Add a burst. `holds` has the rows of each order by seller, `available` each seller's balance."""
+        self.bursts.append([])
+        if any(available.values()) and self.chance(0.6):
+            self.spend(holds, available)
+        else:
+            self.trade(holds)
+        if self.chance(0.4):
+            self.ask()
+
+    def trade(self, holds):
+        for order in self.orders:
+            own = holds[order.data["order_id"]]
+            held = {seller: one for seller, one in own.items() if one.state in {"held", "frozen"}}
+            if order.is_credited and not order.is_debited and self.chance(0.15):
+                self.debit(order, in_part=len(held) < 2 and self.chance(0.5))
+            elif held and self.chance(0.7):
+                self.refund_held(order, held)
+            if not order.is_credited and held and self.chance(0.6):
+                self.credit(order)
+            while order.disputes and self.chance(0.8):
+                self.add(dispute_resolved(self.shop, order.disputes.pop(), {}))
+        for _ in range(self.random.randint(0 if self.orders else 1, 2)):
+            self.new_order()
+
+    def refund_held(self, order, held):
+        seller = self.random.choice(sorted(held))
+        hold = held[seller]
+        amount = hold.remaining if self.chance(0.6) else self.random.randint(1, hold.remaining)
+        self.add(refund_requested(self.shop, order.data, {seller: amount}), f"refund of a {hold.state} hold")
+
+    def new_order(self):
+        sellers = self.random.sample(SELLERS, self.random.randint(1, 2))
+        card = {"provider": self.shop, "provider_reference": fresh("pi")} if self.chance(0.12) else {}
+        order = Order(order_data(splits={one: self.random.randint(400, 9_000) for one in sellers}, **card))
+        self.orders.append(order)
+        if self.chance(0.1) and not order.is_card:
+            self.credit(order)
+        self.add(order_paid(self.shop, order.data))
+        if self.chance(0.7) and not order.is_credited:
+            self.credit(order)
+        if self.chance(0.1) and not order.is_card:
+            self.add(order_cancelled(self.shop, order.data))
+            return
+        if order.is_credited and self.chance(0.1):
+            self.debit(order, in_part=len(sellers) == 1 and self.chance(0.5))
+        # No refund here exceeds what a partial debit and the other refund leave.
+        part = {sellers[0]: self.random.randint(1, 100)}
+        if self.chance(0.4):
+            self.add(order_delivered(self.shop, order.data))
+        if self.chance(0.4):
+            order.disputes.append(fresh("d"))
+            named = sellers[:1] if self.chance(0.3) else None
+            self.add(dispute_opened(self.shop, order.data, dispute_id=order.disputes[-1], seller_ids=named))
+        if self.chance(0.2):
+            self.add(refund_requested(self.shop, order.data, part), "refund of a new order")
+        if order.disputes and self.chance(0.3):
+            self.add(dispute_resolved(self.shop, order.disputes.pop(), part if self.chance(0.5) else {}))
+
+    def credit(self, order):
+        order.is_credited = True
+        if order.is_card:
+            self.settle(line("payment", order.data))
+        else:
+            self.add(bank_credited(credit_data(order.data)))
+
+    def debit(self, order, *, in_part):
+        order.is_debited = True
+        amount = self.random.randint(1, 100) if in_part else order.data["amount"]
+        if order.is_card:
+            self.settle(line("chargeback", order.data, -amount))
+        else:
+            self.add(bank_debited(debit_data(order.data, amount=amount)))
+
+    def settle(self, one_line):
+        """Add a provider's report, and the bank entry that pays it."""
+        settlement_id, net = fresh("po") + "x", one_line["net"]
+        [part] = parts_of(self.shop, settlement_id, [one_line])
+        self.add(provider_settled(part))
+        entry = {"bank_reference": f"PAYOUT {settlement_id}", "amount": abs(net), "currency": "CNY"}
+        self.add(bank_credited(credit_data(entry)) if net > 0 else bank_debited(debit_data(entry)))
+
+    def spend(self, holds, available):
+        released = [
+            (order, seller, hold)
+            for order in self.orders
+            for seller, hold in sorted(holds[order.data["order_id"]].items())
+            if hold.state == "released"
+        ]
+        for order in self.orders:
+            if order.is_credited and not order.is_debited and self.chance(0.15):
+                self.debit(order, in_part=self.chance(0.5))
+        if released and self.chance(0.7):
+            order, seller, hold = self.random.choice(released)
+            amount = self.random.randint(1, hold.remaining)
+            self.add(refund_requested(self.shop, order.data, {seller: amount}), "refund after the release")
+        for seller in SELLERS:
+            before = self.passwords.get(seller, PASSWORD)
+            self.change_seller(seller)
+            if available.get(seller) and self.chance(0.8):
+                amount = available[seller] if self.chance(0.6) else self.random.randint(1, available[seller])
+                password = self.random.choice([before, self.passwords.get(seller, PASSWORD)])
+                self.add(self.platform.withdraws(seller, amount, password=password))
+
+    def change_seller(self, seller):
+        password = self.passwords.get(seller)
+        if password is None:
+            if self.chance(0.9):
+                self.passwords[seller] = PASSWORD
+                self.add(self.platform.enrols(seller))
+        elif self.chance(0.3):
+            self.passwords[seller] = password + "!"
+            self.add(self.platform.changes_password(seller, old=password, new=password + "!"))
+        elif self.chance(0.3):
+            self.add(self.platform.removes_destination(seller, "d-1", password=password))
+
+    def ask(self):
+        """Add a query or a statement. Neither moves money, whenever it is processed."""
+        day = {"from": "2030-01-01T00:00:00Z", "to": "2030-01-01T01:00:00Z"}
+        questions = {
+            "balance.requested": {},
+            "statement.requested": {"seller_id": "nobody", **day},
+            "order.status_requested": {"order_id": "none"},
+            "withdrawal.status_requested": {"withdrawal_id": "none"},
+            "events.requested": {"since": day["from"], "until": day["to"]},
+        }
+        type_ = self.random.choice([*questions, None])
+        if type_ is None:
+            self.add(statement_closed(statement_data(fresh("account"), "2030-01-01", 0)))
+        else:
+            self.add(an_event(f"/shops/{self.shop}", type_, {"request_id": fresh("q"), **questions[type_]}))
