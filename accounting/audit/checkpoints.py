@@ -268,3 +268,13 @@ def find_last_full_audit(connection: Connection, mark: Mark | None) -> str | Non
 def record_full_audit(connection: Connection, *, messages: int, ok: bool) -> None:
     """Record a full audit under this login, for the alert on audit age."""
     connection.execute(text("SELECT note_full_audit(:messages, :ok)"), {"messages": messages, "ok": ok})
+
+
+def find_failures(connection: Connection) -> set[str]:
+    """Return the checks that failed in the last audit."""
+    return set(connection.scalars(text("SELECT check_name FROM audit_failures")))
+
+
+def record_failures(connection: Connection, checks: Iterable[str]) -> None:
+    """Replace the checks that failed in the last audit, which the console's to-do list shows."""
+    connection.execute(text("SELECT note_audit_failures(CAST(:checks AS text[]))"), {"checks": [*checks]})

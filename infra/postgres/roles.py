@@ -135,6 +135,7 @@ _FUNCTIONS_OF_OPERATORS: Final = (
     "end_sender_key",
     "lower_limits",
     "lower_bound",
+    "note_audit_failures",
     "note_full_audit",
     "note_proven",
     "note_progress",

@@ -1758,6 +1758,14 @@ proven_marks = Table(
     Column("is_progress", Boolean, nullable=False, server_default=text("false")),
 )
 
+# The checks that failed in the last audit. Only the console's to-do list reads this.
+audit_failures = Table(
+    "audit_failures",
+    metadata,
+    Column("check_name", Text, primary_key=True),
+    _moment("failed_since"),
+)
+
 # End-of-day results for an operating account, or for client money in a currency. Rows are immutable: a later
 # result for the same day gets the next number.
 day_records = Table(

@@ -1,103 +1,19 @@
-"""
-Operators' work in Chromium, with an accessibility check of every screen; `make test-console` runs it.
-
-With CONSOLE_SCREENSHOTS set to a folder, it also saves every screen there.
-"""
-
-import os
-import shutil
-from pathlib import Path
+"""Operators' work in Chromium, with an accessibility check of every screen; `make test-console` runs it."""
 
 import pytest
-from playwright.sync_api import expect, sync_playwright
+from playwright.sync_api import expect
 
-from tests.integration.console.office import open_office, pages_of
-
-AXE = Path(__file__).parents[2] / ".local" / "axe" / "node_modules" / "axe-core" / "axe.min.js"
-SIZES = {"desktop": {"width": 1280, "height": 800}, "phone": {"width": 390, "height": 844}}
-# Chromium otherwise contacts its maker's servers.
-OFFLINE = (
-    "--disable-background-networking",
-    "--disable-component-update",
-    "--disable-sync",
-    "--disable-quic",
-)
-VIOLATIONS = """async () => (await axe.run({resultTypes: ["violations"]})).violations.map(
-    one => `${one.id}: ${one.nodes.map(node => node.html).slice(0, 3)}`)"""
-
-expect.set_options(timeout=30_000)
-
-
-@pytest.fixture(scope="module")
-def office(database_url):
-    with open_office(database_url) as office:
-        yield office
-
-
-@pytest.fixture(scope="module")
-def open_tab(office):
-    """Return a function that opens the console in a browser profile of its own."""
-    chromium = shutil.which("chromium")
-    assert chromium, "chromium is not on PATH: run `make test-console`"
-    complaints = []
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=chromium, args=[*OFFLINE, "--disable-gpu"])
-
-        def open_tab():
-            tab = browser.new_context(base_url=office.url, viewport=SIZES["desktop"]).new_page()
-            tab.on(
-                "console",
-                lambda line: "Content Security Policy" in line.text and complaints.append(line.text),
-            )
-            tab.on("request", lambda one: one.url.startswith(office.url) or complaints.append(one.url))
-            tab.goto("/")
-            return tab
-
-        yield open_tab
-        browser.close()
-    assert complaints == []
-
-
-def log_in(tab, who):
-    """Log in by keyboard alone."""
-    expect(tab.get_by_label("Login")).to_be_focused()
-    tab.keyboard.type(who.login)
-    tab.keyboard.press("Tab")
-    tab.keyboard.type(who.password)
-    tab.keyboard.press("Enter")
-    expect(tab.get_by_role("heading", name="Overview")).to_be_visible()
-    return tab
+from tests.console.browser import inspect, log_in, search
+from tests.integration.console.office import pages_of
 
 
 @pytest.fixture(scope="module")
 def ada(open_tab, office):
-    return log_in(open_tab(), office.ada)
-
-
-def inspect(tab, name):
-    """Check the current screen: light on a desktop and dark on a phone."""
-    tab.wait_for_load_state()
-    tab.evaluate(AXE.read_text(encoding="utf-8"))
-    folder = os.environ.get("CONSOLE_SCREENSHOTS")
-    checked = (("phone", "dark"), ("desktop", "light"))
-    for size, scheme in (*((("phone", "light"), ("desktop", "dark")) if folder else ()), *checked):
-        tab.set_viewport_size(SIZES[size])
-        tab.emulate_media(color_scheme=scheme)
-        tab.evaluate("document.getAnimations().forEach(one => one.finish())")
-        if folder:
-            tab.screenshot(path=Path(folder) / f"{name}-{size}-{scheme}.png", full_page=True, caret="initial")
-        if (size, scheme) in checked:
-            assert tab.evaluate(VIOLATIONS) == [], (name, size, scheme)
-            assert tab.evaluate("document.documentElement.scrollWidth") <= SIZES[size]["width"], (name, size)
-
-
-def search(tab, wanted):
-    tab.get_by_role("searchbox").fill(wanted)
-    tab.keyboard.press("Enter")
+    return log_in(open_tab(office.url), office.ada)
 
 
 def test_a_wrong_password_is_explained(open_tab, office):
-    tab = open_tab()
+    tab = open_tab(office.url)
     tab.get_by_label("Login").fill(office.ada.login)
     tab.get_by_label("Password").fill("wrong")
     tab.get_by_role("button", name="Log in").click()
@@ -118,17 +34,17 @@ def test_a_clawback_is_proposed_refused_to_its_proposer_and_approved_by_another(
     ada.get_by_role("button", name="Review").click()
     expect(ada.get_by_text("1,200.50 EUR")).to_be_visible()
     inspect(ada, "confirm")
-    ada.get_by_role("button", name="Confirm").click()
+    ada.locator("#confirm").click()
     expect(ada.get_by_text("You cannot approve your own proposal.")).to_be_visible()
-    expect(ada.get_by_role("button", name="Approve")).to_have_count(0)
+    expect(ada.locator("#approve")).to_have_count(0)
 
-    ben = log_in(open_tab(), office.ben)
+    ben = log_in(open_tab(office.url), office.ben)
     ben.get_by_role("link", name="Approve or reject proposals").click()
     inspect(ben, "approvals")
     ben.get_by_role("link", name="Review proposal").click()
     inspect(ben, "proposal")
     ben.get_by_label("Your password").fill(office.ben.password)
-    ben.get_by_role("button", name="Approve").click()
+    ben.locator("#approve").click()
     expect(ben.get_by_role("status")).to_contain_text("approved and executed")
     ben.get_by_role("button", name="Log out").click()
     expect(ben.get_by_role("heading", name="Log in")).to_be_visible()
@@ -155,6 +71,6 @@ def test_a_suspense_entry_is_matched_to_its_likely_order(ada):
     ada.get_by_role("listitem").filter(has_text="Similar reference").get_by_role("link", name="Match").click()
     ada.get_by_label("Reason").fill("The buyer mistyped the reference")
     ada.get_by_role("button", name="Review").click()
-    ada.get_by_role("button", name="Confirm").click()
+    ada.locator("#confirm").click()
     expect(ada.get_by_role("status")).to_contain_text("o-2000")
     expect(ada.get_by_text("LANTREN-2000")).to_have_count(0)

@@ -16,7 +16,7 @@ MIGRATIONS = "infra/postgres/migrations/"
 # The package that writes each table; a new table needs an entry.
 OWNERS = {
     "accounting/actions/": "bound_uses bounds operator_actions",
-    "accounting/audit/": "proven_marks",
+    "accounting/audit/": "proven_marks audit_failures",
     "accounting/day_close/": "day_records",
     "accounting/journal/": """
         available_balances cash_subtotals chain_heads chain_links chain_progress postings receivables

@@ -80,6 +80,8 @@ def _cases(source: str, since: str, key: str, **given: str) -> str:
 
 def _without_outcome(table: str, since: str, **given: str) -> str:
     """SQL for bank instructions with a conflicting bank response, or without any status for too long."""
+    # As the commands that resolve it count: a transfer may wait for days before it is sent.
+    since = f"coalesce(t.sent_at, {since})"
     return _cases(
         f"""{table} WHERE t.state IN ('sending', 'unknown', 'submitted') AND (
             t.doubted_at IS NOT NULL OR t.state <> 'submitted'
@@ -108,9 +110,12 @@ _CASES: Final[Mapping[TaskKind, str]] = {
     TaskKind.DATA_LOSS: _cases(
         "forgotten WHERE state <> 'ended'", "found_at", "forgotten_id", detail="state"
     ),
-    TaskKind.FAILED_AUDIT: _cases(
+    # An incremental audit skips old rows, so it does not clear the failure of a full one.
+    TaskKind.FAILED_AUDIT: _cases("audit_failures", "failed_since", "check_name", detail="check_name")
+    + " UNION ALL "
+    + _cases(
         """(SELECT * FROM operator_actions WHERE action = 'audited_in_full' ORDER BY acted_at DESC LIMIT 1)
-           AS newest WHERE details -> 'ok' = 'false'""",
+           AS newest WHERE details -> 'ok' = 'false' AND NOT EXISTS (SELECT FROM audit_failures)""",
         "acted_at",
         "action_id",
         detail="'the last full audit failed'",

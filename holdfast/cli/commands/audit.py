@@ -13,7 +13,9 @@ from accounting.audit.archives import ArchiveFolder, check_files
 from accounting.audit.checkpoints import (
     Mark,
     SignedMark,
+    find_failures,
     find_last_full_audit,
+    record_failures,
     record_full_audit,
     write_mark,
     write_progress,
@@ -28,7 +30,7 @@ from accounting.journal.chain import Coverage, read_coverage
 from accounting.operators.store import find_weak_points
 from accounting.retention.archive import list_files
 from holdfast.cli.options import JsonOption
-from holdfast.cli.output import print_json, print_line, print_table, progress
+from holdfast.cli.output import print_error, print_json, print_line, print_table, progress
 from holdfast.environment import Environment
 from infra.settings import SettingsError
 
@@ -77,6 +79,9 @@ def audit(
         except SchemaNotCurrent as error:
             raise CommandFailed(f"{error}: run `holdfast migrate`") from None
         outcome = _read(connection, environment, None if full else find_fitting_mark(connection), folder)
+        failed_before = find_failures(connection)
+    if (failed := {one.check.name for one in outcome.findings if not one.ok}) != failed_before:
+        _record_failures(environment, failed)
     if full or outcome.signed is not None:
         with environment.changing() as connection:
             _leave_marks(connection, outcome, full=full)
@@ -167,6 +172,15 @@ def _open() -> Environment:
         return Environment(Resource.DATABASE | Resource.VAULT)
     except SettingsError:
         return Environment(Resource.DATABASE)
+
+
+def _record_failures(environment: Environment, checks: set[str]) -> None:
+    """Record the failed checks, or only warn if the database is read-only, as a standby is."""
+    try:
+        with environment.changing() as connection:
+            record_failures(connection, checks)
+    except CommandFailed as error:
+        print_error(f"warning: the console will not show this result: {error}")
 
 
 def _leave_marks(connection: Connection, outcome: _Outcome, *, full: bool) -> None:

@@ -93,6 +93,7 @@ FORMS: Final[Mapping[str, Form]] = {
     ),
     "refund-retry": Form("refund retry", "Retry a refund", either=_REFUND),
     "refund-settle": Form("refund settle", "Settle a refund by hand", either=_REFUND),
+    "refund-cancel": Form("refund cancel", "Cancel a card refund", either=_REFUND),
     "dispute-resolve": Form(
         "dispute resolve",
         "Resolve a dispute",
@@ -147,8 +148,19 @@ FORMS: Final[Mapping[str, Form]] = {
     "provider-resolve": Form(
         "provider resolve",
         "Resolve a settlement's line",
+        "Apply the line to an order, or book its amount to the shop's platform balance.",
         labels=_PROVIDER | {"line": "Line", "to_shop": "Book to the shop"},
+        omit=("all",),
     ),
+    "provider-resolve-all": Form(
+        "provider resolve",
+        "Book a settlement's lines to the shop",
+        "Every line in review is added to or deducted from the shop's platform balance, except those that"
+        " name one of the shop's orders.",
+        labels=_PROVIDER | {"all": "All lines", "to_shop": "Book to the shop"},
+        omit=("line", "order", "kind", "partial"),
+    ),
+    "provider-correct": Form("provider correct", "Correct an overcharged card order"),
     # Shops
     "shop-add": Form(
         "shop add",

@@ -39,6 +39,12 @@ _LABELS: Final = {
     "parts": "Refund",
     "why": "Reason",
 }
+_HINTS: Final = {
+    "all": "Each line of the settlement that is in review.",
+    "claim": "The clawback's id.",
+    "currency": "The code of the amounts' currency, such as EUR.",
+    "why": "For the action log, and for whoever approves.",
+}
 
 
 class Kind(StrEnum):
@@ -88,12 +94,8 @@ def derive_fields(command: type[BaseCommand], labels: Mapping[str, str]) -> list
     for option, info in sorted(command.model_fields.items(), key=lambda item: item[0] == "why"):
         kind, choices = _kind_of(info.annotation)
         name = "entry" if option == "line" and "bank" in command.model_fields else option
-        hint = reword(_SHELL_ONLY.sub("", _spelling(info).help), command, labels)
-        if option == "why":
-            hint = "For the action log, and for whoever approves."
-        elif option == "currency":
-            hint = "The code of the amounts' currency, such as EUR."
-        elif re.fullmatch(r"(The|An?) (\w+'s id|statement entry|key id|file name)\.", hint):
+        hint = _HINTS.get(option) or reword(_SHELL_ONLY.sub("", _spelling(info).help), command, labels)
+        if re.fullmatch(r"(The|An?) (\w+'s id|statement entry|key id|file name)\.", hint):
             hint = ""
         is_required = info.is_required() or option == "why" or kind is Kind.YES_OR_NO
         name = "id" if option == "ids" else name

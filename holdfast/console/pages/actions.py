@@ -29,7 +29,7 @@ _MAX_UNCONFIRMED: Final = 20
 _ALONE: Final = "It takes effect now, unless it needs an approver."
 _APPROVALS: Final = {
     Approval.TWO: "It becomes a proposal, which a second operator must approve.",
-    Approval.TWO_CALLS: "It takes effect once two operators have decided the same.",
+    Approval.TWO_CALLS: "It needs two operators. If another has proposed the same, this approves it.",
     Approval.TWO_ABOVE_LIMIT: "It takes effect now, unless the amount or your role needs an approver.",
 }
 # Parameters that say which record a form is about. The form shows those that its link gives as plain text.
@@ -66,8 +66,12 @@ class _Filled:
 
 @dataclass(frozen=True, slots=True)
 class _Unconfirmed:
+    """A reviewed command; `shown` is its parsed values, and `facts` the state that the operator saw."""
+
     filled: _Filled
     command: BaseCommand
+    shown: Pairs
+    facts: Pairs
 
 
 def _read_form(visit: Visit) -> _Filled:
@@ -128,15 +132,23 @@ def review(visit: Visit) -> Response:
         command, shown = build_command(filled.form.kind, filled.fields, filled.values, filled.currency)
     except BadUsage as error:
         return _show(visit, filled, str(error))
+    return _ask(visit, _Unconfirmed(filled, command, shown, visit.act().facts(command)))
+
+
+def _ask(visit: Visit, reviewed: _Unconfirmed, problem: str = "") -> Response:
+    filled, command = reviewed.filled, reviewed.command
     token, unconfirmed = secrets.token_urlsafe(), visit.session.unconfirmed
     for old in [*unconfirmed][: 1 - _MAX_UNCONFIRMED]:
         unconfirmed.pop(old, None)
-    unconfirmed[token] = _Unconfirmed(filled, command)
+    unconfirmed[token] = reviewed
     return visit.render(
         "confirm",
+        HTTPStatus.CONFLICT if problem else HTTPStatus.OK,
+        problem=problem,
         form=filled.form,
         token=token,
-        facts=[*_implied(filled), *shown, *filled.facts],
+        facts=[*_implied(filled), *reviewed.shown],
+        now=reviewed.facts or filled.facts,
         approval=_APPROVALS.get(command.policy.approval, _ALONE),
         needs_password=_may_approve(command),
         change=filled.link(draft=token),
@@ -163,6 +175,9 @@ def confirm(visit: Visit) -> Response:
         )
         raise PageError(message, HTTPStatus.CONFLICT)
     operator, filled = visit.act(), found.filled
+    if (facts := operator.facts(found.command)) != found.facts:
+        message = "The facts have changed, so nothing was done. Check them, and confirm again."
+        return _ask(visit, replace(found, facts=facts), message)
     try:
         if _may_approve(found.command):
             visit.console.sessions.check_password(

@@ -37,7 +37,9 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
         "Recover from data loss", "Payouts are stopped. Start with `holdfast recover report`.", is_urgent=True
     ),
     TaskKind.FAILED_AUDIT: _Wording(
-        "Investigate a failed audit", "Pause payouts. `holdfast audit --full` names the rows.", is_urgent=True
+        "Investigate a failed audit",
+        "`holdfast audit` names the rows; the runbook says what to do.",
+        is_urgent=True,
     ),
     TaskKind.STOPPED_PROCESSES: _Wording(
         "Start stopped processes", "They are not connected to the database.", is_urgent=True
@@ -77,7 +79,7 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     TaskKind.CARD_REFUNDS: _Wording(
         "Follow up card refunds",
         "No provider has reported them after 14 days. Ask the shop to make them.",
-        forms={None: {"refund-settle": "Settle by hand"}},
+        forms={None: {"refund-settle": "Settle by hand", "refund-cancel": "Cancel"}},
     ),
     TaskKind.DEPOSITS: _Wording(
         "Ask shops for a deposit",

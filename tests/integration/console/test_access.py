@@ -9,17 +9,13 @@ import subprocess
 import sys
 import threading
 from contextlib import ExitStack, contextmanager
-from datetime import UTC, datetime, timedelta
-from ipaddress import ip_address
 
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from holdfast.console import sessions
 from holdfast.console.app import ROUTES
 from holdfast.console.protection import HEADERS
+from tests.integration.console.certificates import a_certificate
 from tests.integration.console.office import Browser, text_of, value_of
 from tests.workflow_support.schemas import group_roles, schema_variable
 
@@ -159,18 +155,46 @@ def test_the_owner_is_refused_in_production(office, stranger):
 
 
 @contextmanager
-def trusting_server():
-    """Listen like a PostgreSQL whose pg_hba.conf says `trust`: it admits a session without a password."""
+def a_server_that_answers(answer):
+    """Listen like a PostgreSQL that answers one connection's start-up message with these bytes."""
 
-    def admit(listener):
+    def serve(listener):
         with listener.accept()[0] as client:
             client.recv(1_024)
-            client.sendall(b"R" + struct.pack("!ii", 8, 0) + b"Z" + struct.pack("!i", 5) + b"I")
+            client.sendall(answer)
             client.recv(1_024)
 
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        threading.Thread(target=admit, args=(listener,), daemon=True).start()
+        threading.Thread(target=serve, args=(listener,), daemon=True).start()
         yield f"postgresql://127.0.0.1:{listener.getsockname()[1]}/holdfast?sslmode=disable&gssencmode=disable"
+
+
+def trusting_server():
+    """Its pg_hba.conf says `trust`: it admits a session without a password."""
+    return a_server_that_answers(b"R" + struct.pack("!ii", 8, 0) + b"Z" + struct.pack("!i", 5) + b"I")
+
+
+@pytest.mark.parametrize(
+    ("message", "status", "shown"),
+    [
+        ("Passwort-Authentifizierung für Benutzer »ada« fehlgeschlagen", 403, "Wrong login or password"),
+        ("mot de passe refusé pour l'utilisateur « ada »", 403, "Wrong login or password"),
+        ('ユーザー"ada"のパスワード認証に失敗しました', 403, "Wrong login or password"),
+        ("SASL authentication failed", 403, "Wrong login or password"),
+        ("Datenbank »holdfast«: Benutzer hat das CONNECT-Privileg nicht", 403, "not a registered operator"),
+        ("Datenbank »holdfast« existiert nicht", 503, "The database did not answer"),
+        ("das Datenbanksystem startet", 503, "The database did not answer"),
+    ],
+)
+def test_a_refusal_is_recognised_in_any_language_of_the_server(office, message, status, shown):
+    fields = f"SFATAL\0M{message}\0\0".encode()
+    with (
+        a_server_that_answers(b"E" + struct.pack("!i", len(fields) + 4) + fields) as database_url,
+        office.another_console(database_url=database_url) as url,
+        Browser(url) as browser,
+    ):
+        found = refusal(browser, "ada", "anything")
+    assert (found[0], shown in found[1]) == (status, True), found
 
 
 def test_a_server_that_does_not_check_the_password_admits_nobody(office):
@@ -259,31 +283,15 @@ def test_behind_a_proxy_only_the_proxy_is_served_and_names_the_client(office):
 
         statuses = [log_in("guess", f"198.51.100.{n}, 192.0.2.1").status_code for n in range(6)]
         assert statuses == [403] * 5 + [429], "what the client wrote before the proxy's entry does not count"
+        for same in ("192.0.2.1:4711", "[::ffff:192.0.2.1]:80, 127.0.0.1", "192.0.2.1,127.0.0.1:1"):
+            assert log_in(office.ada.password, same).status_code == 429, same
+        for port in range(5):
+            assert log_in("guess", f"[2001:db8::1]:{port}").status_code == 403
+        assert log_in(office.ada.password, "2001:DB8:0::1").status_code == 429
         accepted = log_in(office.ada.password, "192.0.2.2")
         assert accepted.headers["set-cookie"].startswith("__Host-holdfast-session=")
         assert "Secure" in accepted.headers["set-cookie"]
         assert "max-age" in accepted.headers["strict-transport-security"]
-
-
-def a_certificate(folder):
-    key, name, now = (
-        Ed25519PrivateKey.generate(),
-        x509.Name.from_rfc4514_string("CN=console"),
-        datetime.now(UTC),
-    )
-    certificate = (
-        x509.CertificateBuilder(
-            name, name, key.public_key(), 1, now - timedelta(days=1), now + timedelta(days=1)
-        )
-        .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))]), critical=False)
-        .sign(key, None)
-    )
-    pem = serialization.Encoding.PEM
-    (folder / "crt").write_bytes(certificate.public_bytes(pem))
-    (folder / "key").write_bytes(
-        key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    )
-    return {"console_tls_certificate": str(folder / "crt"), "console_tls_key": str(folder / "key")}
 
 
 def test_the_command_serves_tls_without_any_credential_and_stops_on_sigterm(office, tmp_path):

@@ -1,0 +1,18 @@
+"""A console on each module's database, and one browser for all modules."""
+
+import pytest
+
+from tests.console.browser import chromium
+from tests.integration.console.office import open_office
+
+
+@pytest.fixture(scope="module")
+def office(database_url):
+    with open_office(database_url) as office:
+        yield office
+
+
+@pytest.fixture(scope="session")
+def open_tab():
+    with chromium() as open_tab:
+        yield open_tab
