@@ -190,7 +190,8 @@ class Executor:
             store.write_repeated(connection, request, first.proposal_id)
             store.write_decision(connection, first, ProposalState.APPROVED, by=actor, why=request.why)
             request = replace(first, state=ProposalState.APPROVED, as_json=request.as_json)
-        executed = Request(request.proposal_id, actor.login, request.proposed_at, first and first.proposed_by)
+        maker = None if first is None else first.proposed_by
+        executed = Request(request.proposal_id, actor.login, request.proposed_at, maker)
         result = command.run(replace(session, request=executed), within=connection, rule=rule)
         proposes = bool(session.actions) and session.actions[0].action == call.maker_action
         if proposes and request.state != ProposalState.GIVEN:

@@ -188,9 +188,14 @@ def confirm(visit: Visit) -> Response:
         return _show(visit, filled, str(refusal))
     if isinstance(outcome, Result):
         return _done(visit, filled, render(outcome, as_json=False), outcome.message)
-    request = await_outcome(operator, outcome)
+    return _follow_proposal(visit, filled, outcome)
+
+
+def _follow_proposal(visit: Visit, filled: _Filled, proposal_id: int) -> Response:
+    """Show the result of a submitted command, or its proposal if it is not finished."""
+    request = await_outcome(visit.act(), proposal_id)
     if request is None:
-        return redirect(link_to("proposal", None, str(outcome)))
+        return redirect(link_to("proposal", None, str(proposal_id)))
     if request.exit_code:
         return _show(visit, filled, request.complained or "the request was refused")
     if request.state == ProposalState.DONE:

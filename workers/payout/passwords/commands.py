@@ -109,7 +109,7 @@ class ResetPassword(Command):
             context.record("password_reset_cancelled", subject, {"ended": ended})
             return self._result("cancelled", "the reset is cancelled; the old password is valid")
         reset = self._find_proposal(connection, self.event, lockout, now)
-        maker = reset and context.first_approver(reset.proposed_by)
+        maker = None if reset is None else context.first_approver(reset.proposed_by)
         if reset is None or maker is None:
             store.propose_reset(connection, self.shop, self.seller, self.event, by=by, why=self.why, now=now)
             context.record("password_reset_proposed", subject, {"event_id": self.event})
