@@ -24,7 +24,9 @@ def sum_orders(connection: Connection, shop_id: ShopId, order_ids: Collection[st
     return {currency: int(total) for currency, total in connection.execute(query)} if order_ids else {}
 
 
-def find_disputed_holds(connection: Connection, shop_id: ShopId, dispute_id: str) -> Sequence[Row[Any]]:
+def find_disputed_holds(
+    connection: Connection, shop_id: ShopId, dispute_id: str
+) -> Sequence[Row[*tuple[Any, ...]]]:
     """Return the holds that a dispute froze, with what each can still refund as `held_minor`."""
     held_minor = (holds.c.amount_minor - holds.c.refunded_minor).label("held_minor")
     query = (
@@ -36,7 +38,9 @@ def find_disputed_holds(connection: Connection, shop_id: ShopId, dispute_id: str
     return connection.execute(query.order_by(holds.c.seller_id)).all()
 
 
-def find_refund(connection: Connection, shop_id: ShopId, origin: str, refund_id: str) -> Row[Any] | None:
+def find_refund(
+    connection: Connection, shop_id: ShopId, origin: str, refund_id: str
+) -> Row[*tuple[Any, ...]] | None:
     """Return a refund's order, currency and `open_minor`: the amount less what was charged back."""
     of = refunds.c
     query = select(
