@@ -14,7 +14,7 @@ from sqlalchemy import text
 
 from clients import CURRENCY, SHOP, Order, credit_of, make_order
 from holdfast.sandbox.demo import clients as demo
-from holdfast.sandbox.demo.scenario import Outcome, Seller, Withdrawal
+from holdfast.sandbox.demo.scenario import Seller, Withdrawal, WithdrawalOutcome
 from infra.crypto.passwords import Passwords
 from infra.crypto.signatures import sign_v1a
 from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
@@ -111,7 +111,9 @@ def measure_withdrawals(holdfast: Holdfast, *, sellers: int) -> Withdrawals:
     await_releases(answers, orders)
     requests = [
         demo.withdrawal_requested(
-            Withdrawal(seller, f"{seller.seller_id}-{turn}", 10, CURRENCY, _PASSWORD, Outcome.SETTLED, ""),
+            Withdrawal(
+                seller, f"{seller.seller_id}-{turn}", 10, CURRENCY, _PASSWORD, WithdrawalOutcome.SETTLED, ""
+            ),
             jwk,
         )
         for turn in range(_WITHDRAWALS_PER_SELLER)

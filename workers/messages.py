@@ -92,7 +92,7 @@ class CheckCreditReturn(Command):
     tries: Tries = 0
 
 
-class SettleClaims(Command):
+class SettleClawbacks(Command):
     """Claw back from sellers the released money of charged-back payments, or reverse the clawback."""
 
     NAME: ClassVar[str] = "settle_claims"
@@ -123,7 +123,7 @@ COMMANDS: dict[str, type[Command]] = {
         ResumeWithdrawal,
         SubmitTransfer,
         CheckTransfer,
-        SettleClaims,
+        SettleClawbacks,
         SubmitRefund,
         CheckRefund,
         SendCreditBack,

@@ -18,7 +18,7 @@ _ANY_CURRENCY: Final = "*"
 class BoundKind(StrEnum):
     """The kinds of action that one operator may take alone, up to a limit."""
 
-    CLAIMS = "claims"
+    CLAWBACKS = "claims"
     REFUNDS = "refunds"
     ADOPTIONS = "adoptions"
     ASSIGNMENTS = "assignments"

@@ -23,7 +23,7 @@ from infra.settings import Settings
 from ledger.ids import SellerId, ShopId
 
 _LIMITED_ACTIONS: Final = {
-    BoundKind.CLAIMS: "a clawback",
+    BoundKind.CLAWBACKS: "a clawback",
     BoundKind.REFUNDS: "a refund",
     BoundKind.ADOPTIONS: "an import",
     BoundKind.ASSIGNMENTS: "an assignment",

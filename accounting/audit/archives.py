@@ -13,7 +13,7 @@ from typing import Final
 
 from sqlalchemy import Connection
 
-from accounting.audit.checkpoints import Mark
+from accounting.audit.checkpoints import Checkpoint
 from accounting.audit.invariants.check import Check
 from accounting.audit.run import Finding, finding_of
 from accounting.retention.archive import BadArchive, read_lines
@@ -42,7 +42,7 @@ class ArchiveFolder:
     names: frozenset[str]
 
 
-def check_archives(connection: Connection, mark: Mark | None) -> Iterator[Finding]:
+def check_archives(connection: Connection, mark: Checkpoint | None) -> Iterator[Finding]:
     """Verify the records since a checkpoint; without one, all records and the periods that they cover."""
     keys = find_all_public_signing_keys(connection)
     count, broken = 0, []

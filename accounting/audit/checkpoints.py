@@ -1,5 +1,5 @@
 """
-The audit checkpoint (`Mark`), which lets the next audit skip rows that are already verified.
+The audit checkpoint (`Checkpoint`), which lets the next audit skip rows that are already verified.
 
 A checkpoint records how far the audit got, which checks ran, and digests of the balance subtotals. It is
 signed like the hash chain's heads, so database access alone is not enough to make an audit skip rows.
@@ -37,7 +37,7 @@ _SUBTOTALS: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Mark:
+class Checkpoint:
     """
     The checkpoint of one audit.
 
@@ -78,15 +78,15 @@ class Mark:
         )
 
 
-def read_mark(content: str) -> Mark:
+def read_mark(content: str) -> Checkpoint:
     """
-    Parse a checkpoint that `Mark.write` serialised.
+    Parse a checkpoint that `Checkpoint.write` serialised.
 
     Raises:
         ValueError, KeyError, TypeError: the text is not a valid checkpoint.
     """
     given = json.loads(content)
-    return Mark(
+    return Checkpoint(
         Head(int(given["link"]), bytes.fromhex(given["hash"]), int(given["total_postings"])),
         datetime.fromisoformat(given["proven_at"]),
         int(given["postings_below"]),
@@ -106,7 +106,7 @@ def digest_of(checks: Iterable[Check]) -> str:
 
 def measure(
     connection: Connection, head: Head, checks: Iterable[Check], *, read_in_full_at: datetime | None
-) -> Mark | None:
+) -> Checkpoint | None:
     """
     Build a checkpoint for the audit of this snapshot.
 
@@ -133,7 +133,7 @@ def measure(
         return None
     proven_at = row.proven_at.astimezone(UTC)
     horizon = int(row.horizon)
-    return Mark(
+    return Checkpoint(
         head,
         proven_at,
         int(row.postings_below),
@@ -145,7 +145,7 @@ def measure(
     )
 
 
-def fits(connection: Connection, mark: Mark, checks: Iterable[Check]) -> bool:
+def fits(connection: Connection, mark: Checkpoint, checks: Iterable[Check]) -> bool:
     """Return whether a checkpoint still applies: the database has its history and the checks are the same."""
     return (
         mark.statements == digest_of(checks)
@@ -172,7 +172,7 @@ def fits(connection: Connection, mark: Mark, checks: Iterable[Check]) -> bool:
     )
 
 
-def compare_sums(connection: Connection, mark: Mark) -> dict[str, int]:
+def compare_sums(connection: Connection, mark: Checkpoint) -> dict[str, int]:
     """
     Return the number of subtotals, by check name, for the subtotal tables that still match the checkpoint.
 
@@ -253,7 +253,7 @@ def write_progress(connection: Connection, signed: SignedMark | None) -> None:
     )
 
 
-def find_last_full_audit(connection: Connection, mark: Mark | None) -> str | None:
+def find_last_full_audit(connection: Connection, mark: Checkpoint | None) -> str | None:
     """Return the time of the last full audit in UTC, such as `2026-12-18 19:00`."""
     found: str | None = connection.execute(
         text("""

@@ -12,7 +12,7 @@ from typing import Final
 from sqlalchemy import Connection, text
 
 from accounting.audit import changed_rows as recent
-from accounting.audit.checkpoints import Mark, compare_sums
+from accounting.audit.checkpoints import Checkpoint, compare_sums
 from accounting.audit.invariants.check import Check
 
 # New statements and outbox rows, against the real tables of what they list.
@@ -73,7 +73,7 @@ BOUNDED: Final = _LISTS | _EMITTED | _TOUCHED | BALANCES | _KEYS | _RESOLVED | _
 
 
 def check_incrementally(
-    connection: Connection, checks: Sequence[Check], mark: Mark, on_check: Callable[[str], None]
+    connection: Connection, checks: Sequence[Check], mark: Checkpoint, on_check: Callable[[str], None]
 ) -> Mapping[str, int]:
     """
     Run the incremental checks on the changed rows; return the rows checked by each passing check, by name.

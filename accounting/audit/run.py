@@ -2,7 +2,7 @@
 The audit: check every invariant against the rows, in one snapshot.
 
 The invariants and their SQL are in `accounting.audit.invariants`. They can run at any time, also under load;
-only time-dependent checks have a grace period. A checkpoint (`Mark`) records earlier results: see
+only time-dependent checks have a grace period. A checkpoint (`Checkpoint`) records earlier results: see
 `accounting.audit.incremental`.
 """
 
@@ -15,7 +15,7 @@ from typing import Final
 from sqlalchemy import Connection, text
 
 from accounting.audit.changed_rows import ENTRIES_BY_SUBTOTALS
-from accounting.audit.checkpoints import Mark
+from accounting.audit.checkpoints import Checkpoint
 from accounting.audit.incremental import BALANCES, SEALED, check_incrementally
 from accounting.audit.invariants import (
     at_rest,
@@ -103,7 +103,7 @@ def must_be_current(connection: Connection) -> None:
 def run_audit(
     connection: Connection,
     *,
-    mark: Mark | None = None,
+    mark: Checkpoint | None = None,
     spread: Spread | None = None,
     on_check: Callable[[str], None] = _no_progress,
 ) -> list[Finding]:

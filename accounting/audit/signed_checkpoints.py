@@ -11,7 +11,7 @@ from sqlalchemy import Connection
 
 from accounting.audit.changed_rows import may_copy
 from accounting.audit.checkpoints import (
-    Mark,
+    Checkpoint,
     SignedMark,
     digest_of,
     find_newest_mark,
@@ -46,7 +46,7 @@ class HeadsProof:
     newest: Head | None
 
 
-def find_fitting_mark(connection: Connection) -> Mark | None:
+def find_fitting_mark(connection: Connection) -> Checkpoint | None:
     """Return the newest audit checkpoint, if its signature is valid and it applies to this database."""
     kept = find_newest_mark(connection)
     if kept is None or not may_copy(connection):
@@ -58,7 +58,7 @@ def find_fitting_mark(connection: Connection) -> Mark | None:
     return mark if fits(connection, mark, CHECKS) else None
 
 
-def prove_heads(connection: Connection, mark: Mark | None) -> HeadsProof:
+def prove_heads(connection: Connection, mark: Checkpoint | None) -> HeadsProof:
     """Verify the signatures of the chain's heads since a checkpoint, or of all heads."""
     keys = find_all_public_signing_keys(connection)
     newest = None if mark is None else mark.head
@@ -75,7 +75,7 @@ def prove_heads(connection: Connection, mark: Mark | None) -> HeadsProof:
 
 
 def sign_mark(
-    connection: Connection, vault: Vault | None, heads: HeadsProof, before: Mark | None
+    connection: Connection, vault: Vault | None, heads: HeadsProof, before: Checkpoint | None
 ) -> SignedMark:
     """
     Build and sign a checkpoint of this audit, in the audit's own snapshot.

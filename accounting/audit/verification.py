@@ -9,7 +9,7 @@ from typing import Final
 from sqlalchemy import Connection
 
 from accounting.audit.archives import check_archives
-from accounting.audit.checkpoints import Mark
+from accounting.audit.checkpoints import Checkpoint
 from accounting.audit.inbox_signatures import Proof, prove_inbox, prove_inbox_in_portions
 from accounting.audit.invariants.check import Check
 from accounting.audit.run import Finding, finding_of, must_be_current, run_audit
@@ -44,7 +44,7 @@ class Verification:
 def verify(
     connection: Connection,
     vault: Vault | None,
-    mark: Mark | None,
+    mark: Checkpoint | None,
     *,
     connections: int,
     begin: Callable[[], AbstractContextManager[Connection]],

@@ -15,18 +15,18 @@ from infra.postgres.advisory_locks import lock_names
 # Advisory lock per shop: exclusive to create a seller's first debt, shared to repay debts.
 _DEBTS_BEGIN: Final = "debts"
 
-_CLAIMED: Final = """(
+_CLAWED_BACK: Final = """(
     SELECT coalesce(sum(o.{column}), 0) FROM claims AS o WHERE o.hold_id = h.hold_id AND o.returned_at IS NULL
 )"""
 # For a released hold `h`: the amount that a chargeback must still claw back from the seller after all other
 # clawbacks, and the part of the shop's fee that is reversed with it; minor units, never below 0.
-UNCLAIMED: Final = (
-    f"(h.amount_minor - h.refunded_minor - h.fee_minor - {_CLAIMED.format(column='amount_minor')})"
+UNRECOVERED: Final = (
+    f"(h.amount_minor - h.refunded_minor - h.fee_minor - {_CLAWED_BACK.format(column='amount_minor')})"
 )
-LEFT_TO_CLAIM: Final = f"greatest(0, {UNCLAIMED})"
-FEE_TO_RETURN: Final = f"greatest(0, h.fee_minor - {_CLAIMED.format(column='fee_minor')})"
+LEFT_TO_CLAW_BACK: Final = f"greatest(0, {UNRECOVERED})"
+FEE_TO_RETURN: Final = f"greatest(0, h.fee_minor - {_CLAWED_BACK.format(column='fee_minor')})"
 # Whether a chargeback creates a clawback: the fee is reversed even if operators have clawed back the rest.
-MAKES_A_CLAWBACK: Final = f"({FEE_TO_RETURN} > 0 OR {LEFT_TO_CLAIM} > 0)"
+MAKES_A_CLAWBACK: Final = f"({FEE_TO_RETURN} > 0 OR {LEFT_TO_CLAW_BACK} > 0)"
 # For a payment `p`, in minor units: the part of a partial chargeback deducted from its holds and refunds. The
 # rest was clawed back from its sellers, or is the shop's loss.
 TAKEN_OFF: Final = """(

@@ -23,7 +23,7 @@ from infra.postgres.roles import role_name
 from ledger.names import is_same_person, person
 
 # The kinds of approval limit whose stored value is not their documented name.
-_KIND_NAMES: Final[dict[str, str]] = {BoundKind.CLAIMS: "clawbacks", BoundKind.ADOPTIONS: "imports"}
+_KIND_NAMES: Final[dict[str, str]] = {BoundKind.CLAWBACKS: "clawbacks", BoundKind.ADOPTIONS: "imports"}
 
 NameArgument = Annotated[fields.Text, Argument("NAME", "The operator's name.")]
 

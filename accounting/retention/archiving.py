@@ -47,7 +47,7 @@ _BEGINNING: Final = datetime.fromtimestamp(0, UTC)
 
 
 @dataclass(slots=True)
-class Outcome:
+class RetentionResult:
     """
     Row counts by kind; `waiting` rows were archived earlier.
 
@@ -69,7 +69,7 @@ def apply_retention(
     *,
     connections: int,
     rows_a_file: int = ROWS_A_FILE,
-) -> Outcome:
+) -> RetentionResult:
     """
     Archive and remove rows that are older than their kind's cutoff; a kind without one is left alone.
 
@@ -125,7 +125,7 @@ class _Run:
     key: OwnKey
     head_link_id: int
     rows_a_file: int
-    outcome: Outcome = field(default_factory=Outcome)
+    outcome: RetentionResult = field(default_factory=RetentionResult)
     contested: store.ContestedIds = field(default_factory=store.ContestedIds)
 
     def check_only_copies(self) -> None:

@@ -8,7 +8,7 @@ from accounting.actions.context import Session
 from accounting.actions.errors import CommandFailed
 from accounting.actions.policy import Approval, Policy, Resource
 from accounting.actions.result import Result, Table
-from accounting.retention.archiving import Outcome, apply_retention
+from accounting.retention.archiving import RetentionResult, apply_retention
 from accounting.retention.horizon_store import Kind
 from accounting.retention.store import may_archive
 
@@ -73,7 +73,7 @@ class RunRetention(PagedCommand):
         )
 
 
-def _describe_bad_files(done: Outcome) -> str | None:
+def _describe_bad_files(done: RetentionResult) -> str | None:
     messages = []
     if done.lost:
         messages.append(

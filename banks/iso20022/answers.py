@@ -32,7 +32,7 @@ _HOLDING = {
 }
 
 
-class Outcome(StrEnum):
+class PaymentOutcome(StrEnum):
     """What a bank status code means for a payment; an accepted one is settled only by a later debit."""
 
     ACCEPTED = "accepted"
@@ -52,15 +52,15 @@ class Status:
     doubt: str = ""
 
     @property
-    def outcome(self) -> Outcome:
+    def outcome(self) -> PaymentOutcome:
         if self.code in _ACCEPTING:
-            return Outcome.ACCEPTED
-        return Outcome.REJECTED if self.code in _REJECTING and not self.doubt else Outcome.HELD
+            return PaymentOutcome.ACCEPTED
+        return PaymentOutcome.REJECTED if self.code in _REJECTING and not self.doubt else PaymentOutcome.HELD
 
     @property
     def hold_reason(self) -> str | None:
         """Return why the bank holds the payment, or None; omits the bank's text, which may name the payee."""
-        if self.outcome is not Outcome.HELD:
+        if self.outcome is not PaymentOutcome.HELD:
             return None
         meaning = self.doubt or _HOLDING.get(self.code, "unknown status")
         return f"{self.code} {self.reason}".strip() + f" ({meaning})"
@@ -225,13 +225,13 @@ def payment_statuses(report: StatusReport, payments: Collection[str]) -> dict[st
             own[name] = _specific_status(status, general, own.get(name))
     rejected = sum(status.code in _REJECTING for status in own.values())
     is_complete = rejected >= report.rejected_count and not any(
-        name not in known and status.outcome is not Outcome.ACCEPTED for name, status in listed
+        name not in known and status.outcome is not PaymentOutcome.ACCEPTED for name, status in listed
     )
     if general is not None and general.code == "PART":
         # Banks list the payments that they did not accept, so the others are accepted if that list is usable.
-        has_exceptions = any(status.outcome is not Outcome.ACCEPTED for status in own.values())
+        has_exceptions = any(status.outcome is not PaymentOutcome.ACCEPTED for status in own.values())
         general = Status("ACCP") if has_exceptions and is_complete else general
-    elif not is_complete and (general is None or general.outcome is Outcome.ACCEPTED):
+    elif not is_complete and (general is None or general.outcome is PaymentOutcome.ACCEPTED):
         general = Status("PART")
     return own if general is None else dict.fromkeys(payments, general) | own
 
@@ -253,18 +253,18 @@ def _general_status(report: StatusReport) -> Status | None:
             )
         return group if group.doubt or not status.reason else status
     is_ours = batch_id.upper() in ("", "NOTPROVIDED", report.message_id.upper())
-    if status.outcome is Outcome.REJECTED and not is_ours:
+    if status.outcome is PaymentOutcome.REJECTED and not is_ours:
         return replace(status, doubt="the rejected batch's id differs from the file's")
     # If the bank holds the whole file, its batch is held too.
-    holds_batch = group is not None and group.outcome is Outcome.HELD and group.code != "PART"
-    return group if holds_batch and status.outcome is Outcome.ACCEPTED else status
+    holds_batch = group is not None and group.outcome is PaymentOutcome.HELD and group.code != "PART"
+    return group if holds_batch and status.outcome is PaymentOutcome.ACCEPTED else status
 
 
 def _specific_status(status: Status, general: Status | None, listed_before: Status | None) -> Status:
     """Return the status of a listed payment, taking the status of its file or batch into account."""
     if listed_before is not None and listed_before.outcome is not status.outcome:
         return Status(status.code, doubt=f"also listed as {listed_before.code}")
-    if general is None or general.outcome is not Outcome.REJECTED:
+    if general is None or general.outcome is not PaymentOutcome.REJECTED:
         return status
     if status.code in _REJECTING:
         return replace(status, reason=status.reason or general.reason)

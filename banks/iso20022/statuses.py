@@ -7,7 +7,7 @@ import structlog
 from sqlalchemy import Connection
 
 from banks.iso20022 import answers, reading_store, store
-from banks.iso20022.answers import NO_REASON, Outcome, SentPayment, StatusReport
+from banks.iso20022.answers import NO_REASON, PaymentOutcome, SentPayment, StatusReport
 from banks.iso20022.own_ids import spellings
 
 log = structlog.get_logger(__name__)
@@ -37,7 +37,7 @@ def apply_reports(connection: Connection, reports: Sequence[StatusReport]) -> Ap
             others.append(f"{report.message_id}: {_apply(connection, report)}")
             continue
         name = report.message_id or "no file"
-        status = next((one for one in report.statuses() if one.outcome is not Outcome.ACCEPTED), None)
+        status = next((one for one in report.statuses() if one.outcome is not PaymentOutcome.ACCEPTED), None)
         if status is None:
             others.append(f"refers to {name}, which is not one of our payment files")
         else:
@@ -67,7 +67,7 @@ def _apply(connection: Connection, report: StatusReport) -> str:
     rejected = {
         name: status.reason or NO_REASON
         for name, status in statuses.items()
-        if status.outcome is Outcome.REJECTED
+        if status.outcome is PaymentOutcome.REJECTED
     }
     newly_rejected = reading_store.reject(connection, rejected) if rejected else 0
     store.record_statuses(
@@ -94,5 +94,5 @@ def _payments(connection: Connection, message_id: str) -> list[SentPayment]:
 
 def _with_reason(report: StatusReport) -> str:
     """Describe the report's first status that is not an acceptance, preferring one with a reason."""
-    negative = [status for status in report.statuses() if status.outcome is not Outcome.ACCEPTED]
+    negative = [status for status in report.statuses() if status.outcome is not PaymentOutcome.ACCEPTED]
     return str(next((status for status in negative if status.reason or status.text), negative[0]))

@@ -179,14 +179,14 @@ def _run(arguments: Sequence[str] | None) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class CommandExit:
     """A command's exit code and its error message."""
 
     exit_code: int
     message: str = ""
 
 
-def run_command(arguments: list[str] | None) -> Outcome:
+def run_command(arguments: list[str] | None) -> CommandExit:
     """Run one command; an error becomes a message and an exit code."""
     try:
         exit_code = _app_for(arguments)(args=arguments, prog_name="holdfast", standalone_mode=False)
@@ -194,8 +194,8 @@ def run_command(arguments: list[str] | None) -> Outcome:
         raise
     except Exception as error:  # noqa: BLE001 - see `main`
         message, exit_code = _explain(error)
-        return Outcome(exit_code, message)
-    return Outcome(exit_code if isinstance(exit_code, int) else 0)
+        return CommandExit(exit_code, message)
+    return CommandExit(exit_code if isinstance(exit_code, int) else 0)
 
 
 def _app_for(arguments: Sequence[str] | None) -> typer.Typer:

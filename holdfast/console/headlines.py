@@ -117,13 +117,13 @@ def _refunded(history: History) -> Iterator[tuple[int, str]]:
 
 def _taken_back(history: History) -> Iterator[tuple[int, str]]:
     [payment] = history.states["payments"]
-    claims = [one for one in history.states["claims"] if one["cause"] != "refund"]
+    clawbacks = [one for one in history.states["claims"] if one["cause"] != "refund"]
     if payment["charged_back_at"]:
         yield payment["amount_minor"], "was charged back"
     else:
         yield sum(one["taken_back_minor"] for one in history.states["holds"]), "was charged back"
     yield (
-        sum(one["amount_minor"] for one in claims if not one["returned_at"]),
+        sum(one["amount_minor"] for one in clawbacks if not one["returned_at"]),
         "was clawed back after release",
     )
 

@@ -134,7 +134,7 @@ class Harness:
         return {
             "hold_funds": lambda c: escrow.hold_funds(self.transactions, c, day_seconds=DAY_SECONDS),
             "release_hold": lambda c: escrow.release_hold(self.transactions, c),
-            "settle_claims": lambda c: clawback_handlers.settle_claims(self.transactions, c),
+            "settle_claims": lambda c: clawback_handlers.settle_clawbacks(self.transactions, c),
             "match_credits": lambda c: payment.match_credits(self.transactions, c),
             "apply_settlements": lambda c: apply_settlements(self.transactions, c),
             "check_password": lambda c: password_handlers.check_passwords(

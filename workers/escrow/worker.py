@@ -2,7 +2,7 @@
 
 import sys
 
-from workers.escrow.clawbacks.handlers import settle_claims
+from workers.escrow.clawbacks.handlers import settle_clawbacks
 from workers.escrow.disputes.handlers import receive_recourse
 from workers.escrow.holds.handlers import hold_funds, release_hold
 from workers.runtime.process import WorkerProcess, run_worker
@@ -13,7 +13,7 @@ def declare_actors(process: WorkerProcess) -> None:
     process.declare(receive_recourse, transactions)
     process.declare(hold_funds, transactions, day_seconds=process.settings.protection_day_seconds)
     process.declare(release_hold, transactions)
-    process.declare(settle_claims, transactions)
+    process.declare(settle_clawbacks, transactions)
 
 
 if __name__ == "__main__":

@@ -23,8 +23,8 @@ from infra.rabbitmq.topology import RETAINED_QUEUES
 from workers.recovery.data_loss_store import Loss, record_loss
 from workers.recovery.high_water_store import (
     BadMark,
+    HighWaterMark,
     Identity,
-    Mark,
     Server,
     decode_mark,
     encode_mark,
@@ -49,8 +49,8 @@ class HighWater:
     def __init__(self, engine: Engine, stream: MarkLog) -> None:
         self._engine = engine
         self._stream = stream
-        self._received: deque[Mark] = deque(maxlen=_MARKS_AT_MOST)
-        self._unchecked: deque[Mark] = deque(maxlen=_MARKS_AT_MOST)
+        self._received: deque[HighWaterMark] = deque(maxlen=_MARKS_AT_MOST)
+        self._unchecked: deque[HighWaterMark] = deque(maxlen=_MARKS_AT_MOST)
         self._identity = Identity()
         self._checked_on: tuple[datetime, int] | None = None
         self._is_deaf = False
@@ -132,7 +132,7 @@ class HighWater:
             if self.gap and mark.gap and mark.at >= self._connected_at and mark.gap.until < self.gap.until:
                 self.gap = mark.gap
 
-    def _find_gap(self, connection: Connection, lacking: list[Mark]) -> Gap | None:
+    def _find_gap(self, connection: Connection, lacking: list[HighWaterMark]) -> Gap | None:
         """Return the period whose lost events the stream may lack."""
         # A relay that has just started knows only that it was not running, as is usual during a restore.
         own = self.gap if self._checked_on is not None else None
@@ -157,7 +157,7 @@ class HighWater:
             return None
         return record_loss(connection, server, self._identity, unknown, self._find_gap(connection, unknown))
 
-    def _publish(self, mark: Mark) -> None:
+    def _publish(self, mark: HighWaterMark) -> None:
         try:
             self._stream.write(encode_mark(mark))
         except MarksUnavailable as error:

@@ -17,9 +17,9 @@ from sqlalchemy import Connection, Row, func, select, text, update
 from infra.postgres.states import LossState
 from infra.postgres.tables import forgotten
 from workers.recovery.high_water_store import (
+    HighWaterMark,
     Identity,
     ListedAction,
-    Mark,
     Server,
     adopt_marks,
     encode_mark,
@@ -79,7 +79,11 @@ class Loss:
 
 
 def record_loss(
-    connection: Connection, server: Server, identity: Identity, lacking: list[Mark], gap: Gap | None = None
+    connection: Connection,
+    server: Server,
+    identity: Identity,
+    lacking: list[HighWaterMark],
+    gap: Gap | None = None,
 ) -> Loss:
     """
     Record a data loss, or extend the open one; `lacking` are the missing high-water marks, oldest first.
@@ -135,7 +139,7 @@ def record_loss(
     return _loss(row)
 
 
-def _last_moment(kept: Mark | None, identity: Identity, *, same_system: bool) -> datetime | None:
+def _last_moment(kept: HighWaterMark | None, identity: Identity, *, same_system: bool) -> datetime | None:
     """
     Return the time up to which the restored database still has its data; None if it has no high-water mark.
 

@@ -41,7 +41,7 @@ class ListedAction:
     subject: str
 
 
-class Mark(Struct, frozen=True):
+class HighWaterMark(Struct, frozen=True):
     """
     A high-water mark: the database's latest outbox row, event, chain link and WAL position at one time.
 
@@ -102,11 +102,11 @@ class Identity:
     replayed_at: datetime | None = None
 
 
-def encode_mark(mark: Mark) -> bytes:
+def encode_mark(mark: HighWaterMark) -> bytes:
     return msgspec.json.encode(mark)
 
 
-def decode_mark(body: bytes) -> Mark:
+def decode_mark(body: bytes) -> HighWaterMark:
     """
     Parse a high-water mark from the body of a broker message.
 
@@ -114,7 +114,7 @@ def decode_mark(body: bytes) -> Mark:
         BadMark: the data is not a valid mark.
     """
     try:
-        return msgspec.json.decode(body, type=Mark)
+        return msgspec.json.decode(body, type=HighWaterMark)
     except msgspec.MsgspecError as error:
         raise BadMark(str(error)) from error
 
@@ -167,7 +167,9 @@ def _ask_if_allowed(connection: Connection, expression: str) -> Any:  # noqa: AN
         return None
 
 
-def write_mark(connection: Connection, server: Server, identity: Identity, gap: Gap | None = None) -> Mark:
+def write_mark(
+    connection: Connection, server: Server, identity: Identity, gap: Gap | None = None
+) -> HighWaterMark:
     """Store the database's current position as a high-water mark; delete marks long expired at the broker."""
     row = connection.execute(
         text(f"""
@@ -186,7 +188,7 @@ def write_mark(connection: Connection, server: Server, identity: Identity, gap: 
     lsn = None
     if identity.timeline is not None:
         lsn = connection.execute(text("SELECT CAST(pg_current_wal_insert_lsn() AS text)")).scalar_one()
-    mark = Mark(
+    mark = HighWaterMark(
         uuid4(),
         row.at,
         server.started_at,
@@ -223,7 +225,7 @@ def _find_actions(connection: Connection) -> tuple[ListedAction, ...]:
 
 
 def find_forgotten_actions(
-    connection: Connection, kept: Mark | None, lacking: Sequence[Mark]
+    connection: Connection, kept: HighWaterMark | None, lacking: Sequence[HighWaterMark]
 ) -> list[ListedAction] | None:
     """
     Return the operator actions that the high-water marks list but the database has lost.
@@ -249,7 +251,7 @@ def find_forgotten_actions(
     return [action for action in named if action.at not in here]
 
 
-def find_unknown(connection: Connection, marks: Collection[Mark]) -> list[Mark]:
+def find_unknown(connection: Connection, marks: Collection[HighWaterMark]) -> list[HighWaterMark]:
     """
     Return the high-water marks that the database lacks, or whose event or chain link it lacks; oldest first.
 
@@ -281,7 +283,7 @@ def find_unknown(connection: Connection, marks: Collection[Mark]) -> list[Mark]:
     return sorted((mark for mark in marks if mark.mark_id in unknown), key=lambda mark: mark.at)
 
 
-def find_newest(connection: Connection, *, before: datetime | None = None) -> Mark | None:
+def find_newest(connection: Connection, *, before: datetime | None = None) -> HighWaterMark | None:
     """Return the newest high-water mark that is not part of a data loss, optionally `before` a time."""
     row = connection.execute(
         text("""
@@ -295,7 +297,7 @@ def find_newest(connection: Connection, *, before: datetime | None = None) -> Ma
     ).one_or_none()
     if row is None:
         return None
-    return Mark(**row._asdict())
+    return HighWaterMark(**row._asdict())
 
 
 def is_unchecked(connection: Connection) -> bool:
@@ -314,12 +316,12 @@ def is_unchecked(connection: Connection) -> bool:
     )
 
 
-def adopt_marks(connection: Connection, marks: Sequence[Mark], forgotten_id: UUID) -> None:
+def adopt_marks(connection: Connection, marks: Sequence[HighWaterMark], forgotten_id: UUID) -> None:
     """Store missing high-water marks under a recorded data loss, so that it is detected only once."""
     _insert(connection, marks, forgotten_id=forgotten_id)
 
 
-def _insert(connection: Connection, marks: Sequence[Mark], *, forgotten_id: UUID | None) -> None:
+def _insert(connection: Connection, marks: Sequence[HighWaterMark], *, forgotten_id: UUID | None) -> None:
     connection.execute(
         text("""
             INSERT INTO high_water_marks (mark_id, at, server_started_at, database_oid, system_identifier,
@@ -345,7 +347,7 @@ def _insert(connection: Connection, marks: Sequence[Mark], *, forgotten_id: UUID
     )
 
 
-def _columns(marks: Sequence[Mark]) -> dict[str, Any]:
+def _columns(marks: Sequence[HighWaterMark]) -> dict[str, Any]:
     return {
         "ids": array_of([mark.mark_id for mark in marks]),
         "moments": array_of([mark.at for mark in marks]),

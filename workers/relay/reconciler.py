@@ -45,7 +45,7 @@ from workers.messages import (
     ReleaseHold,
     ResumeWithdrawal,
     SendCreditBack,
-    SettleClaims,
+    SettleClawbacks,
     SubmitRefund,
     SubmitTransfer,
 )
@@ -237,8 +237,8 @@ def _resume_cooled_off(work: UnitOfWork, grace_seconds: float) -> int:
 
 
 def _resume_clawbacks(work: UnitOfWork, grace_seconds: float) -> int:
-    ids = store.find_unsettled_claims(work.connection, grace_seconds=grace_seconds, limit=_LIMIT)
-    work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: SettleClaims(payment_ids=chunk))
+    ids = store.find_unsettled_clawbacks(work.connection, grace_seconds=grace_seconds, limit=_LIMIT)
+    work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: SettleClawbacks(payment_ids=chunk))
     return len(ids)
 
 

@@ -212,7 +212,7 @@ _CARD_WENT_BACK: Final = f"""(
           AND part.amount_minor > part.cancelled_minor))"""
 
 
-def find_unsettled_claims(connection: Connection, *, grace_seconds: float, limit: int) -> list[UUID]:
+def find_unsettled_clawbacks(connection: Connection, *, grace_seconds: float, limit: int) -> list[UUID]:
     """
     Return payments whose clawbacks (`claims`) still disagree with the bank after the grace period.
 

@@ -103,7 +103,7 @@ _TRANSFERS_ARE_ASKED_FOR = f"""
 
 # After a chargeback, released money is clawed back once; the clawback is reversed if the money arrives again.
 # A partial debit or credit must show in holds, refunds and clawbacks within the grace period.
-_CHARGE_BACKS_ARE_CLAIMED = f"""
+_CHARGEBACKS_ARE_CLAWED_BACK = f"""
     SELECT 'hold ' || h.hold_id AS example,
            standing.minor > h.amount_minor - h.refunded_minor
            OR CASE WHEN p.funded_at IS NULL
@@ -176,6 +176,6 @@ CHECKS: Final = (
         9,
         "charge_backs_are_claimed",
         "released money of a charged-back payment is clawed back",
-        _CHARGE_BACKS_ARE_CLAIMED,
+        _CHARGEBACKS_ARE_CLAWED_BACK,
     ),
 )

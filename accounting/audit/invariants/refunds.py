@@ -100,7 +100,7 @@ _REFUNDS_ADD_UP = f"""
 """
 
 # If the credit arrives again, the clawback is reversed in full: paid to the seller, or offset against debt.
-_CLAIMS_ADD_UP = f"""
+_CLAWBACKS_ADD_UP = f"""
     SELECT c.claim_id::text AS example,
            coalesce(booked.taken, 0) <> c.taken_minor
            OR coalesce(booked.owed, 0) <> c.amount_minor - c.taken_minor
@@ -167,5 +167,5 @@ CHECKS: Final = (
         "each refund left its holds once, and is booked as the bank reported",
         _REFUNDS_ADD_UP,
     ),
-    Check(4, "claims_add_up", "each clawback was taken from its seller or is still owed", _CLAIMS_ADD_UP),
+    Check(4, "claims_add_up", "each clawback was taken from its seller or is still owed", _CLAWBACKS_ADD_UP),
 )

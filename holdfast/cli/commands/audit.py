@@ -11,7 +11,7 @@ from accounting.actions.errors import FAILED, BadUsage, CommandFailed
 from accounting.actions.policy import Resource
 from accounting.audit.archives import ArchiveFolder, check_files
 from accounting.audit.checkpoints import (
-    Mark,
+    Checkpoint,
     SignedMark,
     find_failures,
     find_last_full_audit,
@@ -44,7 +44,7 @@ class _Outcome:
     weak_points: list[str]
     days: list[DayRecord]
     proof: Proof
-    mark: Mark | None
+    mark: Checkpoint | None
     last_full: str | None
     signed: SignedMark | None
     no_mark: str
@@ -108,7 +108,7 @@ def _list_folder(path: Path, *, full: bool) -> ArchiveFolder:
 
 
 def _read(
-    connection: Connection, environment: Environment, mark: Mark | None, folder: ArchiveFolder | None
+    connection: Connection, environment: Environment, mark: Checkpoint | None, folder: ArchiveFolder | None
 ) -> _Outcome:
     """Check everything, or only what is new since a checkpoint, in one snapshot."""
     vault = environment.vault if environment.has_vault else None

@@ -21,7 +21,7 @@ add_command(app, "undo", UndoClawback)
 
 
 @app.command("list")
-def list_claims(
+def list_clawbacks(
     shop: ShopOption,
     seller: SellerOption = None,
     *,

@@ -16,12 +16,12 @@ from holdfast.sandbox.demo.mock_bank import MockBank
 from holdfast.sandbox.demo.scenario import (
     Funding,
     Order,
-    Outcome,
     Seller,
     Shop,
     Signing,
     Split,
     Withdrawal,
+    WithdrawalOutcome,
     reference_prefix,
 )
 from holdfast.sandbox.demo.stage import Stage
@@ -69,7 +69,7 @@ def build_shop() -> Shop:
             ),
             _CURRENCY,
             seller.password,
-            Outcome.SETTLED,
+            WithdrawalOutcome.SETTLED,
             "the full available balance",
         )
         for seller in sellers

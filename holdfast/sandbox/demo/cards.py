@@ -17,12 +17,12 @@ from holdfast.sandbox.demo.errors import DemoFailed, wait_until
 from holdfast.sandbox.demo.scenario import (
     Funding,
     Order,
-    Outcome,
     Seller,
     Shop,
     Signing,
     Split,
     Withdrawal,
+    WithdrawalOutcome,
     reference_prefix,
 )
 from holdfast.sandbox.demo.stage import Stage
@@ -55,7 +55,9 @@ def build_card_shop() -> Shop:
         Order(_SHOP, id_, "b-1", _CURRENCY, (Split("s-01", minor),), f"{reference_prefix(_SHOP)}{id_}", None)
         for id_, minor in (("o-1", 10_000), ("o-2", 8_000), ("o-3", _CHARGED_BACK_MINOR))
     )
-    withdrawal = Withdrawal(seller, "w-1", _RELEASED_MINOR, _CURRENCY, seller.password, Outcome.SETTLED, "")
+    withdrawal = Withdrawal(
+        seller, "w-1", _RELEASED_MINOR, _CURRENCY, seller.password, WithdrawalOutcome.SETTLED, ""
+    )
     return Shop(_SHOP, _CURRENCY, Signing.ED25519, Funding.CONFIRMED, 3, orders, (seller,), (withdrawal,))
 
 

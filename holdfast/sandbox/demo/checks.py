@@ -8,9 +8,9 @@ from typing import Any
 from holdfast.sandbox.demo.clients import Event, Inbox
 from holdfast.sandbox.demo.scenario import (
     Balance,
-    Outcome,
     Shop,
     Withdrawal,
+    WithdrawalOutcome,
     expected_accounts,
     expected_balances,
 )
@@ -189,8 +189,8 @@ def check_audit(*, ok: bool, checks: Sequence[Mapping[str, Any]]) -> Check:
 def outcomes_of(withdrawal: Withdrawal, inbox: Inbox) -> list[str]:
     """Return a withdrawal's outcomes from the events that its shop received; there should be exactly one."""
     ended = {
-        "payout.settled": Outcome.SETTLED,
-        "payout.failed": Outcome.REJECTED_BY_BANK,
+        "payout.settled": WithdrawalOutcome.SETTLED,
+        "payout.failed": WithdrawalOutcome.REJECTED_BY_BANK,
     }
     return [
         ended[type_].value if type_ in ended else str(event.data["reason"])

@@ -37,7 +37,7 @@ class Funding(StrEnum):
     ANNOUNCED = "announced"
 
 
-class Outcome(StrEnum):
+class WithdrawalOutcome(StrEnum):
     """The expected outcome of a demo withdrawal."""
 
     SETTLED = "settled"
@@ -106,7 +106,7 @@ class Withdrawal:
     amount: int
     currency: str
     password: str = field(repr=False)
-    outcome: Outcome
+    outcome: WithdrawalOutcome
     note: str
 
 
@@ -197,23 +197,25 @@ def _lantern(shop_id: str) -> Shop:
     first, second, third = sellers
     released = _released(orders, Funding.CONFIRMED)
     withdrawals = (
-        _withdrawal(first, 1, released["s-01"], Outcome.WRONG_PASSWORD, "with a wrong password"),
+        _withdrawal(first, 1, released["s-01"], WithdrawalOutcome.WRONG_PASSWORD, "with a wrong password"),
         _withdrawal(
             first,
             2,
             released["s-01"] + orders[_UNPAID].amount,
-            Outcome.INSUFFICIENT_FUNDS,
+            WithdrawalOutcome.INSUFFICIENT_FUNDS,
             "including the order that the bank never credited",
         ),
-        _withdrawal(first, 3, released["s-01"], Outcome.SETTLED, "the full available balance"),
+        _withdrawal(first, 3, released["s-01"], WithdrawalOutcome.SETTLED, "the full available balance"),
         _withdrawal(
             second,
             4,
             released["s-02"],
-            Outcome.SETTLED,
+            WithdrawalOutcome.SETTLED,
             "while the bank accepts the transfer but never responds",
         ),
-        _withdrawal(third, 5, released["s-03"] // 2, Outcome.SETTLED, "half of the available balance"),
+        _withdrawal(
+            third, 5, released["s-03"] // 2, WithdrawalOutcome.SETTLED, "half of the available balance"
+        ),
     )
     return Shop(shop_id, "EUR", Signing.HMAC, Funding.CONFIRMED, 3, tuple(orders), sellers, withdrawals)
 
@@ -244,14 +246,16 @@ def _harbour(shop_id: str) -> Shop:
     first, second = sellers
     released = _released(orders, Funding.ANNOUNCED)
     withdrawals = (
-        _withdrawal(first, 1, released["s-01"], Outcome.SETTLED, "the full available balance"),
-        _withdrawal(second, 2, released["s-02"], Outcome.REJECTED_BY_BANK, "to a closed account"),
+        _withdrawal(first, 1, released["s-01"], WithdrawalOutcome.SETTLED, "the full available balance"),
+        _withdrawal(second, 2, released["s-02"], WithdrawalOutcome.REJECTED_BY_BANK, "to a closed account"),
     )
     return Shop(shop_id, "JPY", Signing.ED25519, Funding.ANNOUNCED, 4, tuple(orders), sellers, withdrawals)
 
 
-def _withdrawal(seller: Seller, number: int, amount: int, outcome: Outcome, told: str) -> Withdrawal:
-    password = "not the pass phrase" if outcome is Outcome.WRONG_PASSWORD else seller.password
+def _withdrawal(
+    seller: Seller, number: int, amount: int, outcome: WithdrawalOutcome, told: str
+) -> Withdrawal:
+    password = "not the pass phrase" if outcome is WithdrawalOutcome.WRONG_PASSWORD else seller.password
     return Withdrawal(seller, f"w-{number:02}", amount, seller.currency, password, outcome, told)
 
 
@@ -339,6 +343,6 @@ def expected_accounts(shop: Shop) -> dict[AccountKind, int]:
 def _paid_out(withdrawals: Sequence[Withdrawal]) -> dict[str, int]:
     totals: dict[str, int] = defaultdict(int)
     for withdrawal in withdrawals:
-        if withdrawal.outcome is Outcome.SETTLED:
+        if withdrawal.outcome is WithdrawalOutcome.SETTLED:
             totals[withdrawal.seller.seller_id] += withdrawal.amount
     return totals

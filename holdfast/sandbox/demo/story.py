@@ -27,7 +27,7 @@ from holdfast.sandbox.demo.checks import (
 from holdfast.sandbox.demo.clients import BankClient, EventReader, Inbox, Message, Publisher, Sign
 from holdfast.sandbox.demo.display import Display, ShopView, money
 from holdfast.sandbox.demo.disputes import DisputesAct
-from holdfast.sandbox.demo.scenario import Order, Outcome, Shop, Split, Withdrawal, reference_prefix
+from holdfast.sandbox.demo.scenario import Order, Shop, Split, Withdrawal, WithdrawalOutcome, reference_prefix
 from holdfast.sandbox.demo.stage import Stage
 from holdfast.sandbox.demo.working_day import CLIENT_ACCOUNTS, WorkingDay
 
@@ -248,12 +248,15 @@ class Story:
             with self._publisher(shop) as publisher:
                 for withdrawal in shop.withdrawals:
                     publisher.send(clients.withdrawal_requested(withdrawal, self._sealing_key))
-                    if withdrawal.outcome in {Outcome.WRONG_PASSWORD, Outcome.INSUFFICIENT_FUNDS}:
+                    if withdrawal.outcome in {
+                        WithdrawalOutcome.WRONG_PASSWORD,
+                        WithdrawalOutcome.INSUFFICIENT_FUNDS,
+                    }:
                         # Show the reply before the next attempt.
                         self._await_outcome(shop, withdrawal)
         for shop in self._shops:
             for withdrawal in shop.withdrawals:
-                if withdrawal.outcome in {Outcome.SETTLED, Outcome.REJECTED_BY_BANK}:
+                if withdrawal.outcome in {WithdrawalOutcome.SETTLED, WithdrawalOutcome.REJECTED_BY_BANK}:
                     self._await_outcome(shop, withdrawal)
 
     def _await_outcome(self, shop: Shop, withdrawal: Withdrawal) -> None:
@@ -265,7 +268,7 @@ class Story:
         amount = f"{money(withdrawal.amount, withdrawal.currency)} {withdrawal.currency}"
         self._report(
             f"{shop.shop_id}/{withdrawal.seller.seller_id} withdraws {amount} {withdrawal.note}: {ended}",
-            style="green" if ended == Outcome.SETTLED else "yellow",
+            style="green" if ended == WithdrawalOutcome.SETTLED else "yellow",
         )
 
     def _await_quarantine(self) -> None:

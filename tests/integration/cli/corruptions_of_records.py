@@ -3,7 +3,7 @@
 from tests.integration.cli.corruptions import A_HELD, Corruption
 
 _AN_ACTION = "(SELECT max(action_id) FROM operator_actions WHERE action = 'payout_adopted')"
-_A_CLAIM = "00000000-0000-8000-8000-00000000beef"
+_A_CLAWBACK = "00000000-0000-8000-8000-00000000beef"
 
 OF_RECORDS: tuple[Corruption, ...] = (
     Corruption(
@@ -117,11 +117,11 @@ OF_RECORDS: tuple[Corruption, ...] = (
         f"""
             INSERT INTO claims (claim_id, shop_id, seller_id, currency, amount_minor, taken_minor, cause,
                                 reason, operator, made_at)
-            SELECT '{_A_CLAIM}', shop_id, seller_id, currency, 100, 0, 'operator', 'x', 'ada',
+            SELECT '{_A_CLAWBACK}', shop_id, seller_id, currency, 100, 0, 'operator', 'x', 'ada',
                    clock_timestamp()
             FROM holds LIMIT 1
         """,
         ("changes_are_on_record", "claims_add_up"),
-        f"SELECT 'claim {_A_CLAIM}'",
+        f"SELECT 'claim {_A_CLAWBACK}'",
     ),
 )

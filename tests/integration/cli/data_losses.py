@@ -4,14 +4,14 @@ from datetime import UTC, datetime, timedelta
 from uuid import UUID
 
 from workers.recovery.data_loss_store import record_loss
-from workers.recovery.high_water_store import Identity, Mark, find_server, write_mark
+from workers.recovery.high_water_store import HighWaterMark, Identity, find_server, write_mark
 
 
 def record_a_loss(connection, actions=()):
     """Record that the database lacks a checkpoint which lists these actions; return the loss's id."""
     server = find_server(connection)
     write_mark(connection, server, Identity())
-    lacking = Mark(
+    lacking = HighWaterMark(
         mark_id=UUID(int=datetime.now(UTC).microsecond + 1),
         at=server.now + timedelta(seconds=1),
         server_started_at=server.started_at - timedelta(hours=1),

@@ -8,7 +8,7 @@ from typing import cast
 from sqlalchemy import Connection, text
 
 from accounting.audit.changed_rows import OVERLAP
-from accounting.audit.checkpoints import Mark, measure
+from accounting.audit.checkpoints import Checkpoint, measure
 from accounting.audit.run import CHECKS
 from accounting.journal.chain import find_links
 from tests.workflow_support.harness import Harness
@@ -17,21 +17,21 @@ from workers.runtime.process import WorkerProcess
 _EMPTY = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 
 
-def mark_of_now(connection: Connection, *, reads_again: timedelta = OVERLAP) -> Mark:
+def mark_of_now(connection: Connection, *, reads_again: timedelta = OVERLAP) -> Checkpoint:
     """Return what an audit of this moment leaves; what is as old as `reads_again` is not read again."""
     newest = connection.execute(text("SELECT max(link_id) FROM chain_links")).scalar_one()
     mark = measure(connection, find_links(connection, [newest])[newest], CHECKS, read_in_full_at=None)
     assert mark is not None
-    return Mark(
-        **{name: getattr(mark, name) for name in Mark.__slots__}
+    return Checkpoint(
+        **{name: getattr(mark, name) for name in Checkpoint.__slots__}
         | {"proven_at": mark.proven_at + OVERLAP - reads_again}
     )
 
 
-def mark_of_the_beginning(connection: Connection) -> Mark:
+def mark_of_the_beginning(connection: Connection) -> Checkpoint:
     """Return the mark of an empty ledger: everything is new since."""
     mark = mark_of_now(connection)
-    return Mark(
+    return Checkpoint(
         mark.head,
         datetime(2000, 1, 1, tzinfo=UTC),
         0,

@@ -6,7 +6,7 @@ from datetime import timedelta
 from sqlalchemy import Connection, Engine, text
 
 from accounting.audit.changed_rows import may_copy
-from accounting.audit.checkpoints import Mark
+from accounting.audit.checkpoints import Checkpoint
 from accounting.audit.incremental import BOUNDED
 from accounting.audit.run import CHECKS, run_audit
 from infra.postgres.roles import grant_roles, role_name
@@ -16,7 +16,7 @@ from tests.integration.cli.rich_history import history
 __all__ = ["history"]
 
 
-def read_in_full(connection: Connection, mark: Mark) -> set[str]:
+def read_in_full(connection: Connection, mark: Checkpoint) -> set[str]:
     """Return which bounded checks found something among the copies, and so had to read everything."""
     findings = run_audit(connection, mark=mark)
     assert [finding.check.name for finding in findings if not finding.ok] == []

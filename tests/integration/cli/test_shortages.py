@@ -31,7 +31,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import EmittedEvent, Harness, ask_about_ended, database_engine
 from tests.workflow_support.races import met_at_a_lock
-from workers.messages import SettleClaims
+from workers.messages import SettleClawbacks
 from workers.payment.statement_entries.handlers import receive_bank_events
 from workers.payment.statement_entries.suspense import accept_credit
 from workers.relay.reconciler import sweep
@@ -315,7 +315,7 @@ def test_the_escrow_role_may_restore_a_netted_sum(make_harness, shop, database_u
         grant_roles(connection)
     with database_engine(database_url) as engine:
         listen(engine, "begin", lambda one: one.exec_driver_sql(f"SET LOCAL ROLE {role_name('escrow')}"))
-        Harness(engine).handle(*(row for row in commands if row.command == SettleClaims.NAME))
+        Harness(engine).handle(*(row for row in commands if row.command == SettleClawbacks.NAME))
         with engine.connect() as connection:
             assert find_platform_balance(connection, shop.id, "CNY").fees_minor == 100
 

@@ -116,40 +116,45 @@ def _return_part(
 ) -> UUID:
     """Return a part's open amount to where it came from; return the cause of that posting."""
     claim_id = refund_clawback_id(part.refund_key, part.hold_id, part.cancelled_minor)
-    claim = find_clawback(work.connection, claim_id)
-    if claim is None:
+    clawback = find_clawback(work.connection, claim_id)
+    if clawback is None:
         return return_to_hold(losses.allocation, losses.allocation.holds[part.hold_id], part.open_minor)
-    _reduce_clawback(work, losses, claim, part)
+    _reduce_clawback(work, losses, clawback, part)
     return booking.adjust(order, PostingKind.CARD_REFUND_CANCELLED, claim_id, part.open_minor, part)
 
 
-def _reduce_clawback(work: UnitOfWork, losses: Losses, claim: BookedClawback, part: CardPart) -> None:
+def _reduce_clawback(work: UnitOfWork, losses: Losses, clawback: BookedClawback, part: CardPart) -> None:
     """Reverse the clawback of a refund after the release, and book another for what is not cancelled."""
     hold = losses.allocation.holds[part.hold_id]
     whole = ActiveClawback(
-        claim.claim_id, claim.hold_id, claim.key, claim.amount_minor, claim.fee_minor, claim.order_id
+        clawback.claim_id,
+        clawback.hold_id,
+        clawback.key,
+        clawback.amount_minor,
+        clawback.fee_minor,
+        clawback.order_id,
     )
     return_clawbacks(work, [whole])
     work.book_postings()
-    stays_minor = claim.amount_minor + claim.fee_minor - part.open_minor
+    stays_minor = clawback.amount_minor + clawback.fee_minor - part.open_minor
     if not stays_minor:
         return
     fee = fee_in(
         stays_minor,
-        left_minor=max(0, hold.unclaimed_minor + claim.amount_minor),
-        fee_left_minor=hold.fee_to_return_minor + claim.fee_minor,
+        left_minor=max(0, hold.unrecovered_minor + clawback.amount_minor),
+        fee_left_minor=hold.fee_to_return_minor + clawback.fee_minor,
         fee_bps=hold.fee_bps,
     )
     rest = Clawback(
         claim_id=refund_clawback_id(part.refund_key, part.hold_id, part.cancelled_minor + part.open_minor),
-        shop_id=claim.shop_id,
-        seller_id=claim.seller_id,
-        currency=claim.currency,
+        shop_id=clawback.shop_id,
+        seller_id=clawback.seller_id,
+        currency=clawback.currency,
         amount_minor=stays_minor - fee,
         cause="refund",
         reason=f"the paid part of refund {part.refund_id} after the release",
-        hold_id=claim.hold_id,
-        order_id=claim.order_id,
+        hold_id=clawback.hold_id,
+        order_id=clawback.order_id,
         fee_minor=fee,
     )
     make_clawbacks(work, [rest])

@@ -45,34 +45,36 @@ class Losses:
         orders = [PartialChargebackOrder(payment_id, 0, 0) for payment_id in self._payment_ids]
         self.allocation = Allocation(self._work, orders, of_cards=True)
         self.clawbacks: dict[UUID | None, list[ActiveClawback]] = defaultdict(list)
-        for claim in find_chargeback_clawbacks(self._work.connection, self._payment_ids):
-            self.clawbacks[claim.hold_id].append(claim)
+        for clawback in find_chargeback_clawbacks(self._work.connection, self._payment_ids):
+            self.clawbacks[clawback.hold_id].append(clawback)
 
     @property
     def released(self) -> list[AdjustableHold]:
         return [hold for hold in self.allocation.holds.values() if hold.state == "released"]
 
     def borne_minor(self, hold: AdjustableHold) -> int:
-        claims = self.clawbacks[hold.hold_id]
-        return hold.taken_back_minor + sum(claim.amount_minor + claim.fee_minor for claim in claims)
+        clawbacks = self.clawbacks[hold.hold_id]
+        return hold.taken_back_minor + sum(
+            clawback.amount_minor + clawback.fee_minor for clawback in clawbacks
+        )
 
     def room_minor(self, hold: AdjustableHold) -> int:
         """Return how much a hold would have left without the chargeback."""
         if hold.state != "released":
             return hold.left_minor + hold.taken_back_minor
-        return max(0, hold.unclaimed_minor + hold.fee_to_return_minor + self.borne_minor(hold))
+        return max(0, hold.unrecovered_minor + hold.fee_to_return_minor + self.borne_minor(hold))
 
     def lift(self, hold_ids: Collection[UUID]) -> None:
         """Give these holds back all that they bear."""
         allocation = self.allocation
-        claims = [claim for hold_id in hold_ids for claim in self.clawbacks[hold_id]]
+        clawbacks = [clawback for hold_id in hold_ids for clawback in self.clawbacks[hold_id]]
         parts = [part for part in allocation.standing if part.hold_id in hold_ids and not part.refund_key]
-        if not (claims or parts):
+        if not (clawbacks or parts):
             return
         before = {hold.hold_id: (hold.state, hold.fee_minor) for hold in allocation.holds.values()}
-        return_clawbacks(self._work, claims)
+        return_clawbacks(self._work, clawbacks)
         put_back(allocation, parts)
-        self.fee_gain_minor += sum(claim.fee_minor for claim in claims)
+        self.fee_gain_minor += sum(clawback.fee_minor for clawback in clawbacks)
         self.fee_gain_minor += sum(hold.fee_minor - before[id_][1] for id_, hold in allocation.holds.items())
         self.save([id_ for id_, (state, _) in before.items() if state == "refunded"])
 
@@ -108,14 +110,14 @@ class Losses:
     def _take(self, shares: Mapping[UUID, int]) -> None:
         work, allocation = self._work, self.allocation
         reasons = find_last_reasons(work.connection, self._payment_ids)
-        claims = []
+        clawbacks = []
         for hold_id, share in shares.items():
             hold = allocation.holds[hold_id]
             if (minor := share - self.borne_minor(hold)) and hold.is_open:
                 take_from_hold(allocation, hold, minor)
             elif minor:
-                claims.append(clawback_of(hold, minor, reasons[hold.payment_id]))
-        self.clawbacks_made += make_clawbacks(work, claims)
-        self.fee_gain_minor -= sum(claim.fee_minor for claim in claims)
+                clawbacks.append(clawback_of(hold, minor, reasons[hold.payment_id]))
+        self.clawbacks_made += make_clawbacks(work, clawbacks)
+        self.fee_gain_minor -= sum(clawback.fee_minor for clawback in clawbacks)
         allocation.save()
         work.book_postings()

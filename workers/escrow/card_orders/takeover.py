@@ -66,7 +66,7 @@ class Takeover:
         hold = self._losses.allocation.holds[hold_id]
         seller_minor, fee = self._returned(hold)
         return ReleasedShare(
-            max(0, hold.unclaimed_minor + seller_minor), hold.fee_to_return_minor + fee, hold.fee_bps
+            max(0, hold.unrecovered_minor + seller_minor), hold.fee_to_return_minor + fee, hold.fee_bps
         )
 
     @property
@@ -133,7 +133,7 @@ class Takeover:
     def _returned(self, hold: AdjustableHold) -> tuple[int, int]:
         """Return what the seller and the shop get back if a released hold's share is lifted."""
         fee = fee_minor(hold.left_minor + hold.taken_back_minor, hold.fee_bps) - hold.fee_minor
-        fee += sum(claim.fee_minor for claim in self._losses.clawbacks[hold.hold_id])
+        fee += sum(clawback.fee_minor for clawback in self._losses.clawbacks[hold.hold_id])
         return self._losses.borne_minor(hold) - fee, fee
 
 

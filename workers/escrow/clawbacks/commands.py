@@ -85,7 +85,7 @@ class AddClawback(Command):
         if store.find_clawback(context.connection, claim_id) is not None:
             return None
         parts = {self.seller: self.amount.minor}
-        return context.above_limit(BoundKind.CLAIMS, self.shop, parts, self.key.currency)
+        return context.above_limit(BoundKind.CLAWBACKS, self.shop, parts, self.key.currency)
 
     def execute(self, context: Context) -> Result:
         connection, key, currency = context.work.connection, self.key, self.key.currency
@@ -169,7 +169,7 @@ class AddClawback(Command):
                 f"order {self.order} was charged back, so its released money is clawed back automatically."
                 f" {remedy}"
             )
-        most = store.find_unclaimed_share(connection, hold.hold_id)
+        most = store.find_unrecovered_share(connection, hold.hold_id)
         if self.amount.minor > most:
             raise CommandFailed(
                 f"cannot claw back {money(self.amount.minor, hold.currency)}: seller {self.seller} has"

@@ -17,7 +17,7 @@ from workers.escrow.clawbacks.sharing import Allocation
 from workers.escrow.clawbacks.store import find_clawbacks_to_book, find_obsolete
 from workers.escrow.holds.resume import wake
 from workers.escrow.holds.store import lock_holds_of_payments, mark_backing
-from workers.messages import SettleClaims
+from workers.messages import SettleClawbacks
 from workers.payment.settlements.order_decisions import CardOrder
 from workers.payment.settlements.store import find_reversed_orders
 from workers.payout.refunds.netting import reverse_netting
@@ -28,8 +28,8 @@ log = structlog.get_logger(__name__)
 begin_at_zero(REFUNDS, ["failed"])
 
 
-@batch_actor(queue=ESCROW_RELEASE, message=SettleClaims)
-def settle_claims(transactions: Transactions, commands: Sequence[SettleClaims]) -> None:
+@batch_actor(queue=ESCROW_RELEASE, message=SettleClawbacks)
+def settle_clawbacks(transactions: Transactions, commands: Sequence[SettleClawbacks]) -> None:
     """
     Bring the clawbacks of these payments in line with the bank's current credits and debits.
 
@@ -49,18 +49,18 @@ def settle_claims(transactions: Transactions, commands: Sequence[SettleClaims]) 
         parted = [order for order in parted if order.payment_id not in cards]
         payment_ids = [payment_id for payment_id in payment_ids if payment_id not in cards]
         reopened = _reopen_netted_refunds(work, payment_ids, [order.payment_id for order in parted])
-        unclaimed = find_clawbacks_to_book(work.connection, payment_ids)
+        to_book = find_clawbacks_to_book(work.connection, payment_ids)
         allocation = Allocation(work, parted) if parted else None
         undecided = allocation.undecided if allocation else set()
         obsolete = find_obsolete(work.connection, [id_ for id_ in payment_ids if id_ not in undecided])
         sellers = [*(allocation.holds.values() if allocation else ()), *(losses.released if losses else ())]
-        keys = sorted({one.key for one in (*unclaimed, *obsolete, *sellers)})
+        keys = sorted({one.key for one in (*to_book, *obsolete, *sellers)})
         # Lock all keys before making or reversing clawbacks, so that concurrent runs cannot deadlock.
         lock_debts(work.connection, keys)
         lock_available(work.connection, keys)
         if allocation:
             allocation.free(obsolete)
-        made = make_clawbacks(work, [*unclaimed, *(allocation.take() if allocation else ())])
+        made = make_clawbacks(work, [*to_book, *(allocation.take() if allocation else ())])
         return_clawbacks(work, obsolete)
         if allocation:
             allocation.give_back()

@@ -8,7 +8,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from accounting.journal.debts import CHARGEBACKS, FEE_TO_RETURN, UNCLAIMED
+from accounting.journal.debts import CHARGEBACKS, FEE_TO_RETURN, UNRECOVERED
 from accounting.journal.postings import SellerCurrency
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import taken_parts
@@ -50,9 +50,9 @@ class AdjustableHold:
     fee_minor: int
     fee_bps: int | Fraction
     is_disputed: bool
-    unclaimed_minor: int
+    unrecovered_minor: int
     fee_to_return_minor: int
-    claims: int
+    clawbacks: int
     parts: int
 
     @property
@@ -64,9 +64,9 @@ class AdjustableHold:
         return self.amount_minor - self.refunded_minor
 
     @property
-    def left_to_claim_minor(self) -> int:
+    def left_to_claw_back_minor(self) -> int:
         # A manual clawback may exceed the remaining amount.
-        return max(0, self.unclaimed_minor)
+        return max(0, self.unrecovered_minor)
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,19 +136,19 @@ def find_adjustable_holds(connection: Connection, payment_ids: Sequence[UUID]) -
             row.fee_minor,
             hold_rate_bps(row.fee_bps, row.split_fee_minor, row.amount_minor),
             row.is_disputed,
-            int(row.unclaimed),
+            int(row.unrecovered),
             int(row.fee_to_return),
-            row.claims,
+            row.clawbacks,
             row.parts,
         )
         for row in connection.execute(
             text(f"""
-                SELECT h.*, {UNCLAIMED} AS unclaimed, {FEE_TO_RETURN} AS fee_to_return,
+                SELECT h.*, {UNRECOVERED} AS unrecovered, {FEE_TO_RETURN} AS fee_to_return,
                        EXISTS (SELECT FROM dispute_holds AS f
                                JOIN disputes AS d ON d.dispute_key = f.dispute_key AND d.state = 'open'
                                WHERE f.hold_id = h.hold_id) AS is_disputed,
                        (SELECT count(*) FROM claims AS c
-                        WHERE c.hold_id = h.hold_id AND c.cause = 'chargeback') AS claims,
+                        WHERE c.hold_id = h.hold_id AND c.cause = 'chargeback') AS clawbacks,
                        (SELECT count(*) FROM taken_parts AS t WHERE t.hold_id = h.hold_id) AS parts
                 FROM holds AS h WHERE h.payment_id = ANY(CAST(:ids AS uuid[])) ORDER BY h.seller_id
             """),

@@ -38,7 +38,7 @@ from workers.escrow.clawbacks.part_store import (
 from workers.escrow.clawbacks.store import ActiveClawback, Clawback
 from workers.escrow.holds.resume import wake
 from workers.escrow.holds.store import write_charged_back
-from workers.messages import SettleClaims
+from workers.messages import SettleClawbacks
 from workers.payment.orders.store import mark_chargeback_allocated
 from workers.payout.refunds.store import UnsentPart, write_unsent_parts
 
@@ -93,18 +93,20 @@ class Allocation:
             if order.payment_id in held and not (order.needs_reallocation and order.payment_id in waiting)
         ]
 
-    def free(self, claims: Sequence[ActiveClawback]) -> None:
+    def free(self, clawbacks: Sequence[ActiveClawback]) -> None:
         """Add the clawbacks that this transaction reverses to what their holds have left to claw back."""
-        for claim in claims:
-            if claim.hold_id is not None and claim.hold_id in self.holds:
-                self.holds[claim.hold_id].unclaimed_minor += claim.amount_minor
-                self.holds[claim.hold_id].fee_to_return_minor += claim.fee_minor
+        for clawback in clawbacks:
+            if clawback.hold_id is not None and clawback.hold_id in self.holds:
+                self.holds[clawback.hold_id].unrecovered_minor += clawback.amount_minor
+                self.holds[clawback.hold_id].fee_to_return_minor += clawback.fee_minor
 
     def take(self) -> list[Clawback]:
         """Deduct partial chargebacks from open holds and refunds; return the clawbacks to book."""
         missing = [order for order in self.orders if not order.needs_reallocation]
         reasons = find_last_reasons(self.work.connection, [order.payment_id for order in missing])
-        return [claim for order in missing for claim in _take_off(self, order, reasons[order.payment_id])]
+        return [
+            clawback for order in missing for clawback in _take_off(self, order, reasons[order.payment_id])
+        ]
 
     def save(self) -> None:
         """Write the holds, and the refunds that have changed."""
@@ -123,7 +125,7 @@ class Allocation:
         self.work.command_for_each(
             ESCROW_RELEASE,
             [order.payment_id for order in self.orders if order.needs_reallocation and order.missing_minor],
-            lambda ids: SettleClaims(payment_ids=ids),
+            lambda ids: SettleClawbacks(payment_ids=ids),
         )
         wake(self.work, [order.payment_id for order in self.orders])
 
@@ -142,7 +144,7 @@ def _take_off(allocation: Allocation, order: PartialChargebackOrder, reason: str
         order.missing_minor - order.shared_minor,
         [hold.left_minor for hold in open_],
         [part.open_minor for part in unsent],
-        [hold.left_to_claim_minor + hold.fee_to_return_minor for hold in released],
+        [hold.left_to_claw_back_minor + hold.fee_to_return_minor for hold in released],
     )
     for hold, share in zip(open_, off_holds, strict=True):
         if share:
@@ -199,12 +201,12 @@ def _take_part(
 def clawback_of(hold: AdjustableHold, share: int, reason: str) -> Clawback:
     fee = fee_in(
         share,
-        left_minor=hold.left_to_claim_minor,
+        left_minor=hold.left_to_claw_back_minor,
         fee_left_minor=hold.fee_to_return_minor,
         fee_bps=hold.fee_bps,
     )
     return Clawback(
-        claim_id=derive_id(f"chargeback:{hold.claims}", hold.hold_id),
+        claim_id=derive_id(f"chargeback:{hold.clawbacks}", hold.hold_id),
         shop_id=hold.key.shop_id,
         seller_id=hold.key.seller_id,
         currency=hold.key.currency,

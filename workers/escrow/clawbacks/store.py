@@ -11,10 +11,10 @@ from sqlalchemy import Connection, Text, cast, func, select, text
 from accounting.journal.debts import (
     CHARGEBACKS,
     FEE_TO_RETURN,
-    LEFT_TO_CLAIM,
+    LEFT_TO_CLAW_BACK,
     MAKES_A_CLAWBACK,
     TAKEN_OFF,
-    UNCLAIMED,
+    UNRECOVERED,
 )
 from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import UnitOfWork
@@ -69,7 +69,7 @@ def find_clawbacks_to_book(connection: Connection, payment_ids: Sequence[UUID]) 
     return [
         Clawback(
             # The hold's lock keeps the count stable; a credit may be charged back more than once.
-            claim_id=derive_id(f"chargeback:{row.earlier_claims}", row.hold_id),
+            claim_id=derive_id(f"chargeback:{row.earlier_clawbacks}", row.hold_id),
             shop_id=row.shop_id,
             seller_id=row.seller_id,
             currency=row.currency,
@@ -83,9 +83,9 @@ def find_clawbacks_to_book(connection: Connection, payment_ids: Sequence[UUID]) 
         for row in connection.execute(
             text(f"""
                 SELECT h.hold_id, h.shop_id, h.order_id, h.seller_id, h.currency,
-                       {FEE_TO_RETURN} AS fee_minor, {LEFT_TO_CLAIM} AS left_minor, p.bank_reference,
+                       {FEE_TO_RETURN} AS fee_minor, {LEFT_TO_CLAW_BACK} AS left_minor, p.bank_reference,
                        debit.reason, (SELECT count(*) FROM claims AS c
-                        WHERE c.hold_id = h.hold_id AND c.cause = 'chargeback') AS earlier_claims
+                        WHERE c.hold_id = h.hold_id AND c.cause = 'chargeback') AS earlier_clawbacks
                 FROM holds AS h
                 JOIN payments AS p ON p.payment_id = h.payment_id
                 CROSS JOIN LATERAL (
@@ -155,15 +155,15 @@ def find_chargeback_clawbacks(connection: Connection, payment_ids: Sequence[UUID
     return [ActiveClawback(row[0], row[1], SellerCurrency(*row[2:5]), *row[5:]) for row in rows]
 
 
-def without_known(connection: Connection, claims: Sequence[Clawback]) -> list[Clawback]:
+def without_known(connection: Connection, clawbacks: Sequence[Clawback]) -> list[Clawback]:
     known = {
         row.claim_id
         for row in connection.execute(
             text("SELECT claim_id FROM claims WHERE claim_id = ANY(CAST(:ids AS uuid[]))"),
-            {"ids": [claim.claim_id for claim in claims]},
+            {"ids": [clawback.claim_id for clawback in clawbacks]},
         )
     }
-    return [claim for claim in claims if claim.claim_id not in known]
+    return [clawback for clawback in clawbacks if clawback.claim_id not in known]
 
 
 def mark_returned(connection: Connection, owed: Mapping[UUID, int | None], *, now: datetime) -> None:
@@ -178,24 +178,24 @@ def mark_returned(connection: Connection, owed: Mapping[UUID, int | None], *, no
     )
 
 
-def claim_row(work: UnitOfWork, claim: Clawback, *, taken: int, owed: int) -> dict[str, object]:
+def clawback_row(work: UnitOfWork, clawback: Clawback, *, taken: int, owed: int) -> dict[str, object]:
     """Build a `claims` row. `taken` is the amount collected; `owed` is the seller's total debt afterwards."""
     return {
-        "claim_id": claim.claim_id,
-        "shop_id": claim.shop_id,
-        "seller_id": claim.seller_id,
-        "currency": claim.currency,
-        "amount_minor": claim.amount_minor,
+        "claim_id": clawback.claim_id,
+        "shop_id": clawback.shop_id,
+        "seller_id": clawback.seller_id,
+        "currency": clawback.currency,
+        "amount_minor": clawback.amount_minor,
         "taken_minor": taken,
-        "fee_minor": claim.fee_minor,
-        "cause": claim.cause,
-        "reason": claim.reason,
-        "hold_id": claim.hold_id,
-        "order_id": claim.order_id,
-        "name": claim.name,
+        "fee_minor": clawback.fee_minor,
+        "cause": clawback.cause,
+        "reason": clawback.reason,
+        "hold_id": clawback.hold_id,
+        "order_id": clawback.order_id,
+        "name": clawback.name,
         "owed_minor": owed,
-        "operator": claim.operator,
-        "second_operator": claim.second_operator,
+        "operator": clawback.operator,
+        "second_operator": clawback.second_operator,
         "made_at": work.now,
     }
 
@@ -288,12 +288,12 @@ def lock_seller_hold(
     return None if row is None else SellerHold(*row)
 
 
-def find_unclaimed_share(connection: Connection, hold_id: UUID) -> int:
+def find_unrecovered_share(connection: Connection, hold_id: UUID) -> int:
     """Return the seller's share of a hold after refunds, the fee and clawbacks; minor units."""
     hold = connection.execute(
         text(f"""
             SELECT h.state, h.amount_minor - h.refunded_minor AS left_minor, h.fee_bps, h.split_fee_minor,
-                   h.amount_minor, {UNCLAIMED} AS unclaimed_minor
+                   h.amount_minor, {UNRECOVERED} AS unrecovered_minor
             FROM holds AS h WHERE h.hold_id = :id
         """),
         {"id": hold_id},
@@ -302,7 +302,7 @@ def find_unclaimed_share(connection: Connection, hold_id: UUID) -> int:
         return 0
     rate_bps = hold_rate_bps(hold.fee_bps, hold.split_fee_minor, hold.amount_minor)
     fee_to_come = 0 if hold.state == "released" else fee_minor(hold.left_minor, rate_bps)
-    return max(0, int(hold.unclaimed_minor) - fee_to_come)
+    return max(0, int(hold.unrecovered_minor) - fee_to_come)
 
 
 def lock_and_check_chargeback(connection: Connection, hold_id: UUID) -> bool:

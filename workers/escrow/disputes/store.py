@@ -8,7 +8,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, select, text
 
-from accounting.journal.debts import FEE_TO_RETURN, LEFT_TO_CLAIM
+from accounting.journal.debts import FEE_TO_RETURN, LEFT_TO_CLAW_BACK
 from accounting.reconciliation.settlement_store import AWAITS_COVER
 from infra.postgres.bulk import insert_rows
 from infra.postgres.lookups import filter_sql, lookup_sql
@@ -222,7 +222,7 @@ def find_released_share(connection: Connection, hold_id: UUID) -> ReleasedShare:
     """Read what is still refundable of a locked, released hold."""
     row = connection.execute(
         text(f"""
-            SELECT {LEFT_TO_CLAIM} AS seller_left, {FEE_TO_RETURN} AS fee_left,
+            SELECT {LEFT_TO_CLAW_BACK} AS seller_left, {FEE_TO_RETURN} AS fee_left,
                    h.fee_bps, h.split_fee_minor, h.amount_minor
             FROM holds AS h WHERE h.hold_id = :id
         """),

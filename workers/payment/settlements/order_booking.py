@@ -21,7 +21,7 @@ from ledger.states import RefundState
 from schemas.outgoing import OrderFunded, OrderUnfunded, RefundFailed, RefundSettled
 from schemas.provider_settled import LineKind
 from workers.escrow.holds.resume import wake
-from workers.messages import SettleClaims
+from workers.messages import SettleClawbacks
 from workers.payment.orders.store import CardFunding, CardPosition, write_card_funding, write_card_positions
 from workers.payment.settlements import store
 from workers.payment.settlements.order_decisions import CardOrder, OrderChange
@@ -155,7 +155,7 @@ class OrderBooking:
         changed: list[CardFunding | CardPosition] = [*self._funding, *self._positions]
         released_unfunded = wake(work, [one.payment_id for one in changed if one.credited_minor])
         unsettled = sorted(released_unfunded | self._reversed)
-        work.command_for_each(ESCROW_RELEASE, unsettled, lambda ids: SettleClaims(payment_ids=ids))
+        work.command_for_each(ESCROW_RELEASE, unsettled, lambda ids: SettleClawbacks(payment_ids=ids))
 
     def _move(self, order: CardOrder, cause: Cause, minor: int, credited_minor: int) -> None:
         """Raise or lower an order's credited amount to `credited_minor`, and notify the shop."""

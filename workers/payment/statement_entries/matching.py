@@ -13,7 +13,7 @@ from ledger.ids import ShopId, derive_id
 from ledger.postings import Posting, PostingKind
 from schemas.outgoing import OrderFunded, OrderPaymentDiffers, OrderUnfunded
 from workers.escrow.holds.resume import wake
-from workers.messages import MatchCredits, SettleClaims
+from workers.messages import MatchCredits, SettleClawbacks
 from workers.payment.statement_entries import part_store, store
 from workers.payment.statement_entries.decisions import (
     Credited,
@@ -104,7 +104,7 @@ def book_reversals(
         elif is_new:
             work.post([debit_posting(PostingKind.CREDIT_TAKEN_BACK, pair.debit, HOUSE)])
     refund_store.hold_back_refunds(work.connection, payment_ids, now=work.now)
-    work.command_for_each(ESCROW_RELEASE, payment_ids, lambda ids: SettleClaims(payment_ids=ids))
+    work.command_for_each(ESCROW_RELEASE, payment_ids, lambda ids: SettleClawbacks(payment_ids=ids))
     unblock_orders(work, waited)
     return [pair for pair in pairs if pair.is_repayment]
 
@@ -270,7 +270,7 @@ def confirm_matches(
             went_before
             | {m.payment.payment_id for m in matches if m.payment.charged_back or m.payment.lacks_a_part}
         ),
-        lambda ids: SettleClaims(payment_ids=ids),
+        lambda ids: SettleClawbacks(payment_ids=ids),
     )
     return {match.credit.credit_id for match in matches}
 

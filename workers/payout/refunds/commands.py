@@ -29,7 +29,7 @@ from ledger.ids import OrderId, ShopId, attempt_suffix, derive_id, refund_attemp
 from ledger.postings import Posting, PostingKind
 from ledger.states import RefundState, TransferState
 from schemas.outgoing import RefundSettled
-from workers.messages import SendCreditBack, SettleClaims, SubmitRefund
+from workers.messages import SendCreditBack, SettleClawbacks, SubmitRefund
 from workers.payment.orders.store import mark_chargeback_unallocated
 from workers.payment.settlements.store import find_paying_provider, has_open_refund_line
 from workers.payment.statement_entries import store as entry_store
@@ -357,7 +357,7 @@ def _reallocate_chargeback(work: UnitOfWork, refund: store.LockedRefund) -> None
     reversed.
     """
     mark_chargeback_unallocated(work.connection, refund.payment_id, refund.lost_minor)
-    work.command(ESCROW_RELEASE, SettleClaims(payment_ids=(refund.payment_id,)))
+    work.command(ESCROW_RELEASE, SettleClawbacks(payment_ids=(refund.payment_id,)))
 
 
 def _begin_attempt(work: UnitOfWork, refund: store.LockedRefund, state: RefundState) -> ResolvedRefund:

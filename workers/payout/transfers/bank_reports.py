@@ -30,7 +30,14 @@ from workers.payout.refunds.handlers import REFUND
 from workers.payout.transfers import bank_report_store as store
 from workers.payout.transfers.decisions import Instruction, matches_instruction
 from workers.payout.transfers.handlers import PAYOUT
-from workers.payout.transfers.life_cycle import Discrepancy, LifeCycle, Outcome, RowT, TransferTools, book
+from workers.payout.transfers.life_cycle import (
+    BookingResult,
+    Discrepancy,
+    LifeCycle,
+    RowT,
+    TransferTools,
+    book,
+)
 from workers.runtime.actors import batch_actor
 
 log = structlog.get_logger(__name__)
@@ -52,7 +59,7 @@ def book_lines(transactions: Transactions, commands: Sequence[BookLines]) -> Non
         matching = _find_matching(work, lines, instructions)
         known = _find_keys(work, [line.end_to_end_id for line in matching])
         confirmed = {line.line_id for line in matching if instructions[line.end_to_end_id].is_over}
-        outcomes: list[Outcome[Any]] = []
+        outcomes: list[BookingResult[Any]] = []
         # Book outgoing transfers before returns.
         for came_back in (False, True):
             reported = [line for line in matching if line.reported.came_back is came_back]
@@ -113,7 +120,7 @@ def _book(
     keys: Mapping[str, UUID],
     lines: Sequence[store.Line],
     confirmed: set[UUID],
-) -> Outcome[RowT]:
+) -> BookingResult[RowT]:
     """Book statement entries as if they were bank responses; add the matching entries' ids to `confirmed`."""
     ours = [line for line in lines if line.end_to_end_id in keys]
     of_ours = [keys[line.end_to_end_id] for line in ours]

@@ -51,7 +51,7 @@ class TransferChange:
 
 
 @dataclass(frozen=True, slots=True)
-class Mark:
+class InstructionUpdate:
     """
     An update to a locked instruction row; minor units. An unchanged state records only a status query.
 

@@ -17,7 +17,7 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import ended_instructions
 from ledger.ids import SellerId, ShopId
 from ledger.states import EndVerdict, TransferState
-from workers.payout.transfers.decisions import Mark
+from workers.payout.transfers.decisions import InstructionUpdate
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +75,7 @@ class InstructionTable:
     A table of bank instructions.
 
     `own_changes` assigns the state, the account and the columns that only this table has. It reads the
-    `Mark` as `given`, and the current time as `:now`.
+    `InstructionUpdate` as `given`, and the current time as `:now`.
     """
 
     name: str
@@ -103,7 +103,7 @@ class InstructionTable:
         )
         return {row.end_to_end_id: row.key for row in rows}
 
-    def mark(self, connection: Connection, marks: Sequence[Mark], now: datetime) -> None:
+    def mark(self, connection: Connection, marks: Sequence[InstructionUpdate], now: datetime) -> None:
         """Set the state of locked instructions, with its time and the details of the bank's response."""
         connection.execute(
             text(f"""
@@ -134,7 +134,7 @@ class InstructionTable:
         )
 
 
-def _mark_arrays(marks: Sequence[Mark]) -> dict[str, list[object]]:
+def _mark_arrays(marks: Sequence[InstructionUpdate]) -> dict[str, list[object]]:
     """Convert row updates to one array per column, as the parameters of `_GIVEN_MARKS`."""
     return {
         "keys": [mark.key for mark in marks],

@@ -30,7 +30,7 @@ from workers.payout.instructions import BankStatus, TransferAnswer, TransferInst
 from workers.payout.pauses.store import find_stopped
 from workers.payout.transfers.decisions import (
     AfterRefusal,
-    Mark,
+    InstructionUpdate,
     NotResolvable,
     TransferChange,
     check_delay_ms,
@@ -133,7 +133,7 @@ begin_at_zero(BANK_DISCREPANCIES, Discrepancy)
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome(Generic[RowT]):
+class BookingResult(Generic[RowT]):
     """The result of booking the bank's responses; call `report` after the commit."""
 
     life: LifeCycle[RowT]
@@ -196,7 +196,9 @@ def begin_sending(work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[UUID])
     # These states were read before marking: only these rows have certainly never been sent.
     unsent = [row for row in rows if row.state is TransferState.READY]
     if unsent:
-        marks = [Mark(row.key, TransferState.SENDING, cash_account=row.cash_account) for row in unsent]
+        marks = [
+            InstructionUpdate(row.key, TransferState.SENDING, cash_account=row.cash_account) for row in unsent
+        ]
         life.table.mark(work.connection, marks, work.now)
     return ToAsk(rows, frozenset(row.key for row in unsent), stopped, work.now)
 
@@ -211,7 +213,7 @@ def begin_asking(work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[UUID]) 
     locked = life.lock(work.connection, keys)
     rows = [row for row in locked if row.state in SENT_STATES]
     if rows:
-        life.table.mark(work.connection, [Mark(row.key, row.state) for row in rows], work.now)
+        life.table.mark(work.connection, [InstructionUpdate(row.key, row.state) for row in rows], work.now)
     # Manually resolved instructions are still queried, but their rows are not marked.
     rows += [row for row in locked if row.verdict is not None and row.state not in OPEN_STATES]
     return ToAsk(rows, frozenset(), find_stopped(work.connection, rows), work.now)
@@ -259,7 +261,7 @@ def book(
     *,
     asked_at: datetime,
     arrival_seconds: float = 0.0,
-) -> Outcome[RowT]:
+) -> BookingResult[RowT]:
     """
     Book the bank's responses for these rows, matched by end-to-end id.
 
@@ -277,7 +279,7 @@ def book(
         life.table.mark(work.connection, marks, work.now)
     if booked:
         life.follow(work, booked)
-    return Outcome(
+    return BookingResult(
         life,
         [
             one.row.key
@@ -297,7 +299,7 @@ def book_answers(
     tools: TransferTools,
     *,
     tries: int,
-) -> Outcome[RowT]:
+) -> BookingResult[RowT]:
     """Book the bank's responses, and schedule a status check with back-off for instructions still open."""
     keys = (row.key for row in asked.rows)
     outcome = book(work, life, keys, answers, asked_at=asked.asked_at, arrival_seconds=tools.arrival_seconds)
@@ -312,7 +314,7 @@ class _Evaluation(Generic[RowT]):
     row: RowT
     answer: TransferAnswer
     change: TransferChange | None = None
-    mark: Mark | None = None
+    mark: InstructionUpdate | None = None
     discrepancy: Discrepancy | None = None
 
 
@@ -337,7 +339,7 @@ def _evaluate(row: RowT, answer: TransferAnswer, asked_at: datetime, arrival: ti
         case AfterRefusal.NOTHING_WAS_DONE:
             answer = TransferAnswer(BankStatus.REJECTED, row.reason)
     change = decide_transfer(row.state, answer)
-    if change is None and mark == Mark(row.key, row.state):
+    if change is None and mark == InstructionUpdate(row.key, row.state):
         return _Evaluation(row, answer, discrepancy=discrepancy)
     if change is not None:
         returned = answer.returned_minor if change.state is TransferState.RETURNED else None
@@ -350,14 +352,14 @@ def _evaluate_late(row: RowT, answer: TransferAnswer, late: TransferChange) -> _
     if row.funds_reused:
         return _Evaluation(row, answer, discrepancy=Discrepancy.LATE)
     returned = answer.returned_minor if late.state is TransferState.RETURNED else None
-    mark = Mark(row.key, late.state, answer.reason, answer.said, returned_minor=returned)
+    mark = InstructionUpdate(row.key, late.state, answer.reason, answer.said, returned_minor=returned)
     return _Evaluation(row, answer, late, mark, Discrepancy.LATE)
 
 
-def _note(row: BankInstruction, answer: TransferAnswer) -> Mark:
+def _note(row: BankInstruction, answer: TransferAnswer) -> InstructionUpdate:
     """Record the text of the bank's response, and whether the bank refused the submission."""
     refused = answer.word is BankStatus.REFUSED
-    return Mark(
+    return InstructionUpdate(
         row.key,
         row.state,
         reason=answer.reason if refused else None,
@@ -379,7 +381,9 @@ def _evaluate_never_seen(
 def _evaluate_mismatch(row: RowT, answer: TransferAnswer) -> _Evaluation[RowT]:
     """Record an amount or currency mismatch for operators; an open instruction becomes unknown."""
     change = None if row.state is TransferState.SETTLED else decide_doubt(row.state)
-    mark = Mark(row.key, change.state if change else row.state, said=describe_money(answer), doubted=True)
+    mark = InstructionUpdate(
+        row.key, change.state if change else row.state, said=describe_money(answer), doubted=True
+    )
     return _Evaluation(row, answer, change, mark, Discrepancy.AMOUNT_MISMATCH)
 
 
@@ -416,7 +420,7 @@ def resolve(
     change = decide_transfer(row.state, answer)
     if change is None:
         raise CannotResolve(f"the transfer is {row.state}")
-    life.table.mark(work.connection, [Mark(row.key, change.state, answer.reason)], work.now)
+    life.table.mark(work.connection, [InstructionUpdate(row.key, change.state, answer.reason)], work.now)
     life.follow(work, [Booked(row, answer, change)])
     insert_resolution(
         work.connection,

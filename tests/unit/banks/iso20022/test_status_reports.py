@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from banks.iso20022.answers import (
-    Outcome,
+    PaymentOutcome,
     SentPayment,
     Status,
     by_file,
@@ -16,7 +16,7 @@ from banks.iso20022.answers import (
 )
 from tests.workflow_support.iso_files import status_report
 
-ACCEPTED, REJECTED, HELD = Outcome.ACCEPTED, Outcome.REJECTED, Outcome.HELD
+ACCEPTED, REJECTED, HELD = PaymentOutcome.ACCEPTED, PaymentOutcome.REJECTED, PaymentOutcome.HELD
 NOON = datetime(2026, 12, 22, 12, tzinfo=UTC)
 
 

@@ -12,12 +12,12 @@ from holdfast.sandbox.demo.scenario import (
     Balance,
     Funding,
     Order,
-    Outcome,
     Seller,
     Shop,
     Signing,
     Split,
     Withdrawal,
+    WithdrawalOutcome,
     build_scenario,
     expected_accounts,
     expected_balances,
@@ -40,7 +40,7 @@ def a_shop(
     return Shop("acme", "EUR", Signing.HMAC, funding, 3, orders, (ADA,), withdrawals)
 
 
-def a_withdrawal(amount: int, outcome: Outcome) -> Withdrawal:
+def a_withdrawal(amount: int, outcome: WithdrawalOutcome) -> Withdrawal:
     return Withdrawal(ADA, "w-1", amount, "EUR", "a pass phrase", outcome, "")
 
 
@@ -58,13 +58,13 @@ def test_under_the_announced_policy_an_uncredited_order_is_released() -> None:
 @pytest.mark.parametrize(
     ("outcome", "balance"),
     [
-        (Outcome.SETTLED, Balance(available=60, paid_out=40)),
-        (Outcome.WRONG_PASSWORD, Balance(available=100)),
-        (Outcome.INSUFFICIENT_FUNDS, Balance(available=100)),
-        (Outcome.REJECTED_BY_BANK, Balance(available=100)),
+        (WithdrawalOutcome.SETTLED, Balance(available=60, paid_out=40)),
+        (WithdrawalOutcome.WRONG_PASSWORD, Balance(available=100)),
+        (WithdrawalOutcome.INSUFFICIENT_FUNDS, Balance(available=100)),
+        (WithdrawalOutcome.REJECTED_BY_BANK, Balance(available=100)),
     ],
 )
-def test_only_a_settled_withdrawal_takes_money_away(outcome: Outcome, balance: Balance) -> None:
+def test_only_a_settled_withdrawal_takes_money_away(outcome: WithdrawalOutcome, balance: Balance) -> None:
     shop = a_shop(an_order("o-1", ("s-1", 100)), withdrawals=(a_withdrawal(40, outcome),))
     assert expected_balances(shop) == {"s-1": balance}
 
@@ -73,7 +73,7 @@ def test_cash_is_what_was_credited_less_what_was_paid_out() -> None:
     shop = a_shop(
         an_order("o-1", ("s-1", 100)),
         an_order("o-2", ("s-1", 7), credited=False),
-        withdrawals=(a_withdrawal(40, Outcome.SETTLED),),
+        withdrawals=(a_withdrawal(40, WithdrawalOutcome.SETTLED),),
     )
     assert expected_accounts(shop) == {
         AccountKind.INCOMING: 7,
@@ -177,4 +177,4 @@ def test_a_duplicate_without_a_second_delivery_of_its_answer_is_found() -> None:
 def test_a_withdrawal_that_ends_twice_shows_both_ends() -> None:
     data = {"withdrawal_id": "w-1", "reason": "wrong_password"}
     inbox = an_inbox(Event("e-1", "withdrawal.rejected", data), Event("e-2", "payout.settled", data))
-    assert outcomes_of(a_withdrawal(1, Outcome.SETTLED), inbox) == ["wrong_password", "settled"]
+    assert outcomes_of(a_withdrawal(1, WithdrawalOutcome.SETTLED), inbox) == ["wrong_password", "settled"]

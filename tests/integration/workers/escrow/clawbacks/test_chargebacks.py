@@ -28,7 +28,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import Harness
 from workers.escrow.clawbacks import handlers as clawback_handlers
-from workers.messages import SettleClaims
+from workers.messages import SettleClawbacks
 from workers.payment.statement_entries import handlers as payment
 from workers.relay.reconciler import sweep
 
@@ -86,14 +86,14 @@ def test_a_frozen_hold_that_was_charged_back_waits_for_both(harness: Harness) ->
     assert types(credited_again(harness, order)) == ["hold.released", "order.funded"]
 
 
-def test_released_money_is_claimed_from_its_seller_with_the_fee_returned(harness: Harness) -> None:
+def test_released_money_is_clawed_back_from_its_seller_with_the_fee_returned(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=250)
     order, _ = hold_that_is(harness, shop, "released")
     charged_back(harness, order)
-    [claimed] = harness.execute("SELECT * FROM claims WHERE shop_id = :shop", shop=shop)
-    assert (claimed.amount_minor, claimed.taken_minor, claimed.fee_minor) == (9_750, 9_750, 250)
-    assert claimed.cause == "chargeback"
-    assert claimed.reason == f"the bank took back {order['bank_reference']}: MD06"
+    [clawed_back] = harness.execute("SELECT * FROM claims WHERE shop_id = :shop", shop=shop)
+    assert (clawed_back.amount_minor, clawed_back.taken_minor, clawed_back.fee_minor) == (9_750, 9_750, 250)
+    assert clawed_back.cause == "chargeback"
+    assert clawed_back.reason == f"the bank took back {order['bank_reference']}: MD06"
     whole = balance(harness.engine, shop)
     seller = balance(harness.engine, shop, SELLER)
     assert whole["recovered"] + seller["recovered"] == 10_000
@@ -114,7 +114,7 @@ def test_released_and_withdrawn_money_is_owed_and_paid_off_by_later_releases(har
     assert (owed_by(harness, shop, seller), balance(harness.engine, shop, seller)["available"]) == (0, 1_000)
 
 
-def test_only_what_was_released_is_claimed_of_a_partly_refunded_hold(harness: Harness) -> None:
+def test_only_what_was_released_is_clawed_back_of_a_partly_refunded_hold(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     harness.send_buyer_requests(refund_requested(shop, order, {SELLER: 4_000}))
@@ -123,14 +123,14 @@ def test_only_what_was_released_is_claimed_of_a_partly_refunded_hold(harness: Ha
     assert harness.value("SELECT amount_minor FROM claims WHERE shop_id = :shop", shop=shop) == 6_000
 
 
-def test_only_released_sellers_of_an_order_are_claimed_from(harness: Harness) -> None:
+def test_only_released_sellers_of_an_order_are_clawed_back_from(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop, splits={"a": 6_000, "b": 4_000})
     disputed(harness, shop, order, seller_ids=["b"])
     released_now(harness, shop, order)
     charged_back(harness, order)
-    [claimed] = harness.execute("SELECT * FROM claims WHERE shop_id = :shop", shop=shop)
-    assert (claimed.seller_id, claimed.amount_minor) == ("a", 6_000)
+    [clawed_back] = harness.execute("SELECT * FROM claims WHERE shop_id = :shop", shop=shop)
+    assert (clawed_back.seller_id, clawed_back.amount_minor) == ("a", 6_000)
     assert state_of(harness, order, "b") == "frozen"
 
 
@@ -143,10 +143,10 @@ def test_a_fee_that_took_all_is_returned_alone_each_time(harness: Harness, amoun
     assert (emitted.data["amount"], emitted.data["fee"]) == (0, amount)
     for times in (1, 2):
         charged_back(harness, order)
-        claimed = harness.execute(
+        clawed_back = harness.execute(
             "SELECT * FROM claims WHERE shop_id = :shop AND returned_at IS NULL", shop=shop
         )
-        assert [(row.amount_minor, row.taken_minor, row.fee_minor) for row in claimed] == [(0, 0, amount)]
+        assert [(row.amount_minor, row.taken_minor, row.fee_minor) for row in clawed_back] == [(0, 0, amount)]
         assert _of_shop_and_seller(harness, shop, "recovered", "fees") == (amount, 0)
         assert owed_by(harness, shop) == 0
         credited_again(harness, order)
@@ -198,12 +198,12 @@ def test_a_credit_that_comes_and_goes_is_claimed_once_each_time(harness: Harness
 def test_settling_clawbacks_again_changes_nothing(harness: Harness) -> None:
     shop = harness.a_shop()
     order, _ = hold_that_is(harness, shop, "released")
-    command = SettleClaims.model_validate({"payment_ids": (payment_id(harness, order),)})
+    command = SettleClawbacks.model_validate({"payment_ids": (payment_id(harness, order),)})
     charged_back(harness, order)
-    clawback_handlers.settle_claims(harness.transactions, [command, command])
+    clawback_handlers.settle_clawbacks(harness.transactions, [command, command])
     assert harness.value("SELECT count(*) FROM claims WHERE shop_id = :shop", shop=shop) == 1
     credited_again(harness, order)
-    clawback_handlers.settle_claims(harness.transactions, [command])
+    clawback_handlers.settle_clawbacks(harness.transactions, [command])
     assert balance(harness.engine, shop, SELLER)["available"] == 10_000
 
 

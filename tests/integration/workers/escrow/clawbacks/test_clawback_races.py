@@ -25,7 +25,7 @@ Act = Callable[[], Any]
 AMOUNT = 10_000
 
 
-def claim(harness: Harness, shop: str, seller: str) -> Act:
+def claw_back(harness: Harness, shop: str, seller: str) -> Act:
     """An operator's claim of all that the seller ever had."""
     made = Clawback(
         claim_id=uuid4(),
@@ -93,7 +93,7 @@ def test_money_racing_a_first_clawback_pays_it(
         case _:
             bank.sends_back(bank.submitted[0].end_to_end_id)
             arrive = harness.collect_returns
-    take = claim(harness, shop, seller)
+    take = claw_back(harness, shop, seller)
     if taking == "a charge-back":
         payment.receive_bank_events(harness.transactions, [bank_debited(debit_data(spent))])
         command, harness.commands = harness.commands, []

@@ -24,7 +24,7 @@ from workers.payout.withdrawals.decisions import Proposal, Verdict
 from workers.payout.withdrawals.store import lock_pending, mark_decided_by, write_proposal
 
 
-def a_claim(
+def a_clawback(
     shop: str, amount: int, *, seller: str = SELLER, claim_id: UUID | None = None, currency: str = "CNY"
 ) -> Clawback:
     return Clawback(
@@ -39,9 +39,9 @@ def a_claim(
     )
 
 
-def claim(harness: Harness, *claims: Clawback) -> int:
+def claw_back(harness: Harness, *clawbacks: Clawback) -> int:
     with harness.transactions.begin("make_claims") as work:
-        return make_clawbacks(work, claims)
+        return make_clawbacks(work, clawbacks)
 
 
 def a_shop_where(harness: Harness, released: int) -> str:
@@ -56,27 +56,27 @@ def available(harness: Harness, shop: str, seller: str = SELLER) -> int:
 
 def test_clawback_takes_from_the_available_balance(harness: Harness) -> None:
     shop = a_shop_where(harness, released=10_000)
-    assert claim(harness, a_claim(shop, 4_000)) == 1
+    assert claw_back(harness, a_clawback(shop, 4_000)) == 1
     assert (available(harness, shop), owed_by(harness, shop)) == (6_000, 0)
     assert balance(harness.engine, shop, SELLER)["recovered"] == 4_000
 
 
 def test_uncovered_part_of_a_clawback_is_owed(harness: Harness) -> None:
     shop = a_shop_where(harness, released=10_000)
-    claim(harness, a_claim(shop, 15_000))
+    claw_back(harness, a_clawback(shop, 15_000))
     assert (available(harness, shop), owed_by(harness, shop)) == (0, 5_000)
     assert balance(harness.engine, shop, SELLER)["recovered"] == 15_000
 
 
 def test_clawback_against_an_empty_balance_is_owed_in_full(harness: Harness) -> None:
     shop = harness.a_shop()
-    claim(harness, a_claim(shop, 7_000, seller="newcomer"))
+    claw_back(harness, a_clawback(shop, 7_000, seller="newcomer"))
     assert owed_by(harness, shop, "newcomer") == 7_000
 
 
 def test_later_releases_pay_off_what_is_owed_first(harness: Harness) -> None:
     shop = a_shop_where(harness, released=1_000)
-    claim(harness, a_claim(shop, 6_000))
+    claw_back(harness, a_clawback(shop, 6_000))
     for released, left, withdrawable in ((2_000, 3_000, 0), (2_000, 1_000, 0), (2_000, 0, 1_000)):
         emitted = the(
             released_now(harness, shop, held_order(harness, shop, splits={SELLER: released})), "hold.released"
@@ -90,7 +90,7 @@ def test_later_releases_pay_off_what_is_owed_first(harness: Harness) -> None:
 
 def test_releases_of_one_batch_pay_one_debt_once(harness: Harness) -> None:
     shop = harness.a_shop()
-    claim(harness, a_claim(shop, 5_000))
+    claw_back(harness, a_clawback(shop, 5_000))
     for order in [held_order(harness, shop, splits={SELLER: 3_000}) for _ in range(3)]:
         harness.pass_protection(shop, order["order_id"])
     harness.fire_timers("release_hold")
@@ -99,21 +99,21 @@ def test_releases_of_one_batch_pay_one_debt_once(harness: Harness) -> None:
 
 def test_the_fee_goes_before_the_debt(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=1_000)
-    claim(harness, a_claim(shop, 20_000))
+    claw_back(harness, a_clawback(shop, 20_000))
     released_now(harness, shop, held_order(harness, shop))
     assert (owed_by(harness, shop), balance(harness.engine, shop, SELLER)["fees"]) == (11_000, 1_000)
 
 
 def test_a_release_that_the_fee_takes_whole_pays_nothing_off(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=10_000)
-    claim(harness, a_claim(shop, 5_000))
+    claw_back(harness, a_clawback(shop, 5_000))
     released_now(harness, shop, held_order(harness, shop))
     assert owed_by(harness, shop) == 5_000
 
 
 def test_clawbacks_on_one_seller_in_one_transaction_share_the_balance(harness: Harness) -> None:
     shop = a_shop_where(harness, released=10_000)
-    assert claim(harness, *[a_claim(shop, 4_000) for _ in range(3)]) == 3
+    assert claw_back(harness, *[a_clawback(shop, 4_000) for _ in range(3)]) == 3
     assert (available(harness, shop), owed_by(harness, shop)) == (0, 2_000)
     taken = [
         row.taken_minor
@@ -122,34 +122,34 @@ def test_clawbacks_on_one_seller_in_one_transaction_share_the_balance(harness: H
     assert sorted(taken) == [2_000, 4_000, 4_000]
 
 
-def test_claims_one_after_the_other_add_up(harness: Harness) -> None:
+def test_clawbacks_one_after_the_other_add_up(harness: Harness) -> None:
     shop = a_shop_where(harness, released=5_000)
     for _ in range(3):
-        claim(harness, a_claim(shop, 3_000))
+        claw_back(harness, a_clawback(shop, 3_000))
     assert (available(harness, shop), owed_by(harness, shop)) == (0, 4_000)
 
 
 def test_clawback_with_a_known_id_is_booked_once(harness: Harness) -> None:
     shop = a_shop_where(harness, released=10_000)
-    once = a_claim(shop, 4_000)
-    assert [claim(harness, once), claim(harness, once)] == [1, 0]
+    once = a_clawback(shop, 4_000)
+    assert [claw_back(harness, once), claw_back(harness, once)] == [1, 0]
     assert available(harness, shop) == 6_000
 
 
 def test_clawback_touches_no_other_seller_shop_or_currency(harness: Harness) -> None:
     shop = a_shop_where(harness, released=10_000)
-    claim(harness, a_claim(shop, 4_000, seller="other"), a_claim(harness.a_shop(), 4_000))
-    claim(harness, a_claim(shop, 4_000, currency="EUR"))
+    claw_back(harness, a_clawback(shop, 4_000, seller="other"), a_clawback(harness.a_shop(), 4_000))
+    claw_back(harness, a_clawback(shop, 4_000, currency="EUR"))
     assert available(harness, shop) == 10_000
     released_now(harness, shop, held_order(harness, shop, splits={SELLER: 500}))
     assert available(harness, shop) == 10_500
 
 
-def test_a_claimed_seller_can_withdraw_only_what_is_left(harness: Harness) -> None:
+def test_a_seller_can_withdraw_only_what_a_clawback_leaves(harness: Harness) -> None:
     shop = harness.a_shop()
     platform = harness.platform(shop)
     seller = harness.a_seller(platform, available=10_000)
-    claim(harness, a_claim(shop, 4_000, seller=seller))
+    claw_back(harness, a_clawback(shop, 4_000, seller=seller))
     [refused] = harness.seller_withdraws(platform.withdraws(seller, 6_001))
     assert refused.data["reason"] == "insufficient_funds"
     emitted = harness.seller_withdraws(platform.withdraws(seller, 6_000))
@@ -161,29 +161,29 @@ def test_money_on_its_way_to_the_seller_is_not_called_back(harness: Harness) -> 
     platform = harness.platform(shop)
     seller = harness.a_seller(platform, available=10_000)
     harness.seller_withdraws(platform.withdraws(seller, 9_000))
-    claim(harness, a_claim(shop, 4_000, seller=seller))
+    claw_back(harness, a_clawback(shop, 4_000, seller=seller))
     assert (available(harness, shop, seller), owed_by(harness, shop, seller)) == (0, 3_000)
 
 
 def test_clawback_does_not_touch_an_open_hold(harness: Harness) -> None:
     shop = harness.a_shop()
     held_order(harness, shop)
-    claim(harness, a_claim(shop, 4_000))
+    claw_back(harness, a_clawback(shop, 4_000))
     assert balance(harness.engine, shop, SELLER)["held"] == 10_000
 
 
 @pytest.mark.parametrize("change", ["owed_minor = -1"])
 def test_the_database_itself_refuses_a_negative_debt(harness: Harness, change: str) -> None:
     shop = harness.a_shop()
-    claim(harness, a_claim(shop, 1, seller=fresh("s")))
+    claw_back(harness, a_clawback(shop, 1, seller=fresh("s")))
     with pytest.raises(IntegrityError, match="receivables_not_negative_check"):
         harness.execute(f"UPDATE receivables SET {change} WHERE shop_id = :shop", shop=shop)
 
 
 @pytest.mark.parametrize("how", ["refused", "returned", "rejected in review"])
-@pytest.mark.parametrize(("claimed", "left"), [(4_000, (6_000, 0)), (15_000, (0, 5_000))])
+@pytest.mark.parametrize(("clawed_back", "left"), [(4_000, (6_000, 0)), (15_000, (0, 5_000))])
 def test_money_of_a_payout_that_comes_back_pays_debts_first(
-    make_harness: Callable[[ScriptedBank], Harness], how: str, claimed: int, left: tuple[int, int]
+    make_harness: Callable[[ScriptedBank], Harness], how: str, clawed_back: int, left: tuple[int, int]
 ) -> None:
     """Else whoever fears a claim could have everything sent where it can't arrive, and withdraw it again."""
     bank = ScriptedBank(submit=[PENDING if how == "refused" else SETTLED], find=[REJECTED])
@@ -198,8 +198,8 @@ def test_money_of_a_payout_that_comes_back_pays_debts_first(
             seller=seller,
         )
     harness.seller_withdraws(platform.withdraws(seller, 10_000))
-    claim(harness, a_claim(shop, claimed, seller=seller))
-    assert (available(harness, shop, seller), owed_by(harness, shop, seller)) == (0, claimed)
+    claw_back(harness, a_clawback(shop, clawed_back, seller=seller))
+    assert (available(harness, shop, seller), owed_by(harness, shop, seller)) == (0, clawed_back)
     match how:
         case "refused":
             harness.fire_timers("check_transfer")

@@ -25,7 +25,7 @@ def said(emitted: list[EmittedEvent], type_: str, *fields: str) -> tuple[Any, ..
     return tuple(data.get(field) for field in fields)
 
 
-def claimed(harness: Harness, shop: str, amount: int, **more: Any) -> list[EmittedEvent]:
+def clawed_back(harness: Harness, shop: str, amount: int, **more: Any) -> list[EmittedEvent]:
     before = len(harness.emitted)
     options = {"seller": SELLER, "currency": "CNY", "why": "w", "name": fresh("claim"), **more}
     execute(harness, AddClawback(shop=shop, amount=amount, **options))
@@ -69,7 +69,7 @@ def test_a_fee_that_took_all_debits_nobody(harness: Harness) -> None:
 def test_debt_events_are_emitted_on_creation_and_repayment(harness: Harness) -> None:
     shop = harness.a_shop()
     released_now(harness, shop, held_order(harness, shop, splits={SELLER: 1_000}))
-    emitted = claimed(harness, shop, 6_000)
+    emitted = clawed_back(harness, shop, 6_000)
     assert said(emitted, "seller.debited", "amount", "taken", "owed", "cause") == (
         6_000,
         1_000,
@@ -98,7 +98,7 @@ def test_returned_payout_reports_what_it_paid(make_harness: Callable[[ScriptedBa
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)
     harness.seller_withdraws(platform.withdraws(seller, 10_000))
-    claimed(harness, platform.shop, 4_000, seller=seller)
+    clawed_back(harness, platform.shop, 4_000, seller=seller)
     bank.sends_back(bank.submitted[0].end_to_end_id)
     before = len(harness.emitted)
     harness.collect_returns()
@@ -110,17 +110,17 @@ def test_returned_payout_reports_what_it_paid(make_harness: Callable[[ScriptedBa
 def test_undone_clawback_is_reported_as_reversed(harness: Harness) -> None:
     shop = harness.a_shop()
     released_now(harness, shop, held_order(harness, shop, splits={SELLER: 1_000}))
-    claimed(harness, shop, 4_000, name="c-1")
-    claimed(harness, shop, 500, name="c-2")
+    clawed_back(harness, shop, 4_000, name="c-1")
+    clawed_back(harness, shop, 500, name="c-2")
     before = len(harness.emitted)
     execute(harness, UndoClawback(shop=shop, why="w", claim="c-1"))
     assert said(harness.emitted[before:], "seller.debit_reversed", "amount", "owed") == (4_000, 0)
 
 
-def test_a_chargeback_takes_what_operators_have_not_claimed_of_the_order(harness: Harness) -> None:
+def test_a_chargeback_takes_what_operators_have_not_clawed_back(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=250)
     order, _ = hold_that_is(harness, shop, "released")
-    claimed(harness, shop, 4_000, order=order["order_id"])
+    clawed_back(harness, shop, 4_000, order=order["order_id"])
     emitted = charged_back(harness, order)
     assert said(emitted, "seller.debited", "amount", "taken", "owed") == (5_750, 5_750, 0)
     assert said(credited_again(harness, order), "seller.debit_reversed", "amount", "owed") == (5_750, 0)

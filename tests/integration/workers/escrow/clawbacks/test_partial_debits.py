@@ -106,7 +106,7 @@ def test_a_part_that_comes_again_after_the_release_is_withdrawable(harness: Harn
     assert balance(harness.engine, shop, SELLER)["available"] == 9_750
 
 
-def test_a_part_of_released_money_is_claimed_with_the_fee_of_it_and_given_back(harness: Harness) -> None:
+def test_a_part_of_released_money_is_clawed_back_with_its_fee_and_returned(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=250)
     order, line = paid_order(harness, shop)
     released_now(harness, shop, order)
@@ -202,9 +202,9 @@ def test_clawbacks_remain_while_a_refund_is_pending_and_a_part_is_missing(make_h
     assert balance(harness.engine, shop, "b")["available"] == 2_000
 
 
-@pytest.mark.parametrize(("refunded", "claimed"), [(6_000, 0), (2_000, 1_000)])
+@pytest.mark.parametrize(("refunded", "clawed_back"), [(6_000, 0), (2_000, 1_000)])
 def test_no_seller_pays_for_what_a_retried_refund_would_have_sent_twice(
-    make_harness: Any, refunded: int, claimed: int
+    make_harness: Any, refunded: int, clawed_back: int
 ) -> None:
     """
     The bank took 30.00 while it had the refund, so a released seller gave them back; then the refund failed.
@@ -224,8 +224,8 @@ def test_no_seller_pays_for_what_a_retried_refund_would_have_sent_twice(
     with harness.transactions.begin("retry") as work:
         retry_refund(work, shop_id=shop, origin="refund", refund_id=refund_id)
     harness.run()
-    assert [one.amount_minor for one in bank.submitted][1:] == ([refunded - 3_000] if not claimed else [])
-    assert balance(harness.engine, shop, "b")["available"] == available - claimed
+    assert [one.amount_minor for one in bank.submitted][1:] == ([refunded - 3_000] if not clawed_back else [])
+    assert balance(harness.engine, shop, "b")["available"] == available - clawed_back
 
 
 def test_a_debit_that_could_be_of_an_order_holds_it_back_until_somebody_knows(harness: Harness) -> None:

@@ -267,7 +267,7 @@ def test_clawback_of_a_chargeback_sees_a_release_in_progress(harness: Harness) -
     with ThreadPoolExecutor(1) as pool:
         claiming: list[Future[None]] = []
 
-        def take_back_and_claim() -> None:
+        def reverse_and_claw_back() -> None:
             payment.receive_bank_events(harness.transactions, [debit])
             claiming.append(pool.submit(harness.run))
 
@@ -276,7 +276,7 @@ def test_clawback_of_a_chargeback_sees_a_release_in_progress(harness: Harness) -
             harness.engine,
             "SELECT 1 FROM available_balances WHERE shop_id = :shop FOR UPDATE",
             release,
-            meanwhile=take_back_and_claim,
+            meanwhile=reverse_and_claw_back,
             shop=shop,
         )
         claiming[0].result(20)
@@ -331,16 +331,16 @@ def test_clawback_racing_a_release_adds_up(harness: Harness, turn: int) -> None:
     shop = harness.a_shop()
     released_now(harness, shop, held_order(harness, shop, splits={SELLER: 1_000}))
     _, release = a_due_order(harness, shop)
-    acts = [release, lambda: a_claim_is_made(harness, shop, 4_000)]
+    acts = [release, lambda: a_clawback_is_made(harness, shop, 4_000)]
     side_by_side(*[tried_again(act) for act in (acts if turn % 2 else reversed(acts))])
     withdrawable = balance(harness.engine, shop, SELLER).get("available", 0)
     assert withdrawable - owed_by(harness, shop) == 7_000
 
 
-def test_claims_beside_each_other_take_each_cent_once(harness: Harness) -> None:
+def test_clawbacks_beside_each_other_take_each_cent_once(harness: Harness) -> None:
     shop = harness.a_shop()
     released_now(harness, shop, held_order(harness, shop))
-    side_by_side(*[tried_again(lambda: a_claim_is_made(harness, shop, 4_000)) for _ in range(4)])
+    side_by_side(*[tried_again(lambda: a_clawback_is_made(harness, shop, 4_000)) for _ in range(4)])
     assert (balance(harness.engine, shop, SELLER).get("available", 0), owed_by(harness, shop)) == (0, 6_000)
 
 
@@ -350,14 +350,15 @@ def test_clawback_racing_a_withdrawal_never_overdraws(harness: Harness) -> None:
     seller = harness.a_seller(platform, available=10_000)
     asked = platform.withdraws(seller, 8_000)
     side_by_side(
-        lambda: harness.seller_withdraws(asked), lambda: a_claim_is_made(harness, shop, 8_000, seller=seller)
+        lambda: harness.seller_withdraws(asked),
+        lambda: a_clawback_is_made(harness, shop, 8_000, seller=seller),
     )
     harness.run()
     left = balance(harness.engine, shop, seller).get("available", 0)
     assert (left, owed_by(harness, shop, seller)) in ((2_000, 0), (0, 6_000))
 
 
-def a_claim_is_made(harness: Harness, shop: str, amount: int, *, seller: str = SELLER) -> None:
+def a_clawback_is_made(harness: Harness, shop: str, amount: int, *, seller: str = SELLER) -> None:
     with harness.transactions.begin("make_claims") as work:
         make_clawbacks(
             work,
