@@ -15,7 +15,8 @@ from infra.rabbitmq.queue_depth import Missing, NotAllowed, Seen, look_at_queues
 from infra.rabbitmq.topology import shop_queue
 from ledger.ids import ShopId
 from workers.query import health
-from workers.query.shops import find_closing_shops, find_remaining
+from workers.query.shops import find_closing_shops
+from workers.shops.remaining_store import find_remaining
 
 _NAME: Final = "shops"
 # The alert's threshold; a shop that consumes rarely has even a thousand waiting.

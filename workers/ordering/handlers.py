@@ -16,8 +16,8 @@ from infra.rabbitmq.topology import QUEUE_OF_EVENT
 from workers.ordering import store
 from workers.ordering.decisions import AWAITED_QUEUES as AWAITED_QUEUES  # noqa: PLC0414 - exported
 from workers.ordering.decisions import Prerequisite, Readiness, decide_readiness, retry_pause
+from workers.ordering.replay_store import find_release_limit, is_replay_open
 from workers.ordering.subjects import find_subjects
-from workers.recovery.replay.store import find_release_limit, is_replay_open
 
 
 @dataclass(frozen=True, slots=True)

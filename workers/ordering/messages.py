@@ -15,7 +15,7 @@ from schemas.envelope import SIGNATURE_HEADER
 from workers.ordering import store
 from workers.ordering.decisions import AWAITED_QUEUES
 from workers.ordering.handlers import record_failure
-from workers.recovery.replay.store import find_release_limit
+from workers.ordering.replay_store import find_release_limit
 
 
 def keep_pending(engine: Engine, ingress: Ingress, deliveries: Sequence[Delivery]) -> None:

@@ -9,7 +9,7 @@ from sqlalchemy import Connection, Row, text
 
 from infra.postgres.arrays import uuid_array
 from ledger.states import Purpose
-from workers.recovery.replay.store import waits_for_replay
+from workers.ordering.replay_store import waits_for_replay
 
 
 def find_waiting_attempts(connection: Connection, attempt_ids: Collection[UUID]) -> Sequence[Row[Any]]:

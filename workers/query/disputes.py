@@ -72,8 +72,3 @@ def find_disputes(
         query = query.where(is_overdue)
     rows = connection.execute(query).mappings()
     return [ListedDispute(**dict(row, frozen=row["frozen"] or {})) for row in rows]
-
-
-def find_order_currency(connection: Connection, shop_id: ShopId, order_id: OrderId) -> str | None:
-    """Return the currency of an order; None if there is no such order."""
-    return connection.scalar(select(payments.c.currency).filter_by(shop_id=shop_id, order_id=order_id))

@@ -7,6 +7,7 @@ from typing import Final
 
 from sqlalchemy import Connection, and_, literal_column, or_, select, text
 
+from accounting.reconciliation.reversal_store import AWAITS_DEBIT
 from accounting.reconciliation.settlement_store import AWAITS_COVER, has_line_in_review
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables import payments
@@ -14,7 +15,7 @@ from ledger.ids import OrderId, SellerId, ShopId
 from ledger.references import comparable
 from ledger.states import HoldState, PaymentState
 from ledger.waiting import OrderState, Why
-from workers.escrow.holds.release_conditions_store import AWAITS_DEBIT, FUNDING, IS_BACKED
+from workers.escrow.holds.release_conditions_store import FUNDING, IS_BACKED
 from workers.query.filters import equal_to
 from workers.query.status import find_order_statuses
 

@@ -10,28 +10,6 @@ from infra.postgres.tables import disputes, seller_payouts, shop_payouts, shop_t
 from ledger.ids import ShopId
 from workers.payout.transfers.store import shop_payout_state_sql
 
-# Remaining balances. Counts money that is at the bank, not orders that the shop has only announced.
-_REMAINING = """
-    SELECT h.seller_id, 'held' AS what, h.currency, sum(h.amount_minor - h.refunded_minor) AS amount
-    FROM holds AS h
-    -- By key: a join reads all payments that there ever were.
-    JOIN LATERAL (SELECT funded_at FROM payments WHERE payment_id = h.payment_id LIMIT 1) AS p
-        ON p.funded_at IS NOT NULL
-    WHERE h.shop_id = :shop AND (h.state = 'held' OR h.state = 'frozen') GROUP BY h.seller_id, h.currency
-    UNION ALL
-    SELECT part.seller_id, 'refundable', r.currency, sum(coalesce(part.open_minor, part.amount_minor))
-    FROM refunds AS r JOIN refund_parts AS part ON part.refund_key = r.refund_key
-    JOIN payments AS p ON p.payment_id = r.payment_id AND p.funded_at IS NOT NULL
-    WHERE r.shop_id = :shop AND r.state NOT IN ('rejected', 'settled') GROUP BY part.seller_id, r.currency
-    UNION ALL
-    SELECT CASE WHEN account IN ('available', 'in_payout') THEN seller_id ELSE '' END, account, currency,
-           sum(net_minor)
-    FROM balance_lines
-    WHERE shop_id = :shop
-      AND account IN ('available', 'in_payout', 'fees', 'recovered', 'shop_in_payout', 'clearing')
-    GROUP BY 1, 2, 3 HAVING sum(net_minor) > 0
-"""
-
 
 def read_shop_balances(connection: Connection, shop_id: ShopId) -> dict[str, Counter[str]]:
     """Return credits minus debits by currency and account, over all of a shop's sellers; minor units."""
@@ -62,19 +40,6 @@ def find_latest_payouts(connection: Connection, shop_id: ShopId, *, limit: int) 
         .where(c.shop_id == shop_id)
     )
     return [row._asdict() for row in connection.execute(query.order_by(c.proposed_at.desc()).limit(limit))]
-
-
-def find_remaining(connection: Connection, shop_id: ShopId) -> list[dict[str, Any]]:
-    """Return the money of a shop, its sellers and its buyers that is still here; minor units."""
-    return [
-        {
-            "seller": row.seller_id or None,
-            "what": row.what,
-            "currency": row.currency,
-            "amount": int(row.amount),
-        }
-        for row in connection.execute(text(f"{_REMAINING} ORDER BY 2, 1, 3"), {"shop": shop_id})
-    ]
 
 
 def find_open_disputes(connection: Connection, shop_id: ShopId) -> list[str]:

@@ -12,6 +12,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
+from accounting.reconciliation.reversal_store import AWAITS_DEBIT
 from accounting.reconciliation.settlement_store import AWAITS_COVER, has_line_in_review
 from infra.postgres.references import comparable_sql
 from ledger.ids import SellerId
@@ -29,7 +30,7 @@ from ledger.waiting import (
     why_unbacked,
     why_withdrawal_waits,
 )
-from workers.escrow.holds.release_conditions_store import AWAITS_DEBIT, IS_BACKED
+from workers.escrow.holds.release_conditions_store import IS_BACKED
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING, is_frozen_sql
 from workers.payout.withdrawals.store import REPORTED_REASON
 from workers.query.settlements import find_waiting_for_deductions

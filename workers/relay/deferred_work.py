@@ -13,8 +13,8 @@ from infra.rabbitmq.leases import DEFAULT_REQUEUE_SECONDS
 from infra.rabbitmq.topology import RETAINED_QUEUES
 from workers.messages import COMMANDS
 from workers.ordering import store
+from workers.ordering.replay_store import is_replay_open
 from workers.recovery.replay.coverage import may_need_replay
-from workers.recovery.replay.store import is_replay_open
 from workers.recovery.stream_gaps import Gap
 from workers.relay.probing import Prober
 from workers.runtime.process import WorkerProcess

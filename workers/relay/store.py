@@ -13,12 +13,13 @@ from uuid import UUID
 from sqlalchemy import Connection, text
 
 from accounting.journal.debts import CHARGEBACKS, MAKES_A_CLAWBACK, OVER_NETTED
+from accounting.reconciliation.reversal_store import AWAITS_DEBIT
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.deployment import CARD_TOTALS
 from infra.postgres.sweep_marks import ALL_TIME, Window, next_window, set_mark
-from workers.escrow.holds.release_conditions_store import AWAITS_DEBIT, IS_BACKED
+from workers.escrow.holds.release_conditions_store import IS_BACKED
+from workers.ordering.replay_store import find_release_limit, waits_for_replay
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING, is_frozen_sql
-from workers.recovery.replay.store import find_release_limit, waits_for_replay
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,8 +11,8 @@ from accounting.actions.result import Result, Table
 from accounting.amounts import money
 from ledger.ids import ShopId, new_id
 from schemas.outgoing import ShopClosing
-from workers.query.shops import find_remaining
 from workers.shops import store
+from workers.shops.remaining_store import find_remaining
 
 
 class SuspendShop(Command):

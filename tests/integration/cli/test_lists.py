@@ -15,8 +15,8 @@ from tests.integration.cli.rich_history import history
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
 from tests.workflow_support.harness import ENCRYPTION_KEY, Harness, database_engine
 from workers.query.orders import find_order_ids
-from workers.query.shops import find_remaining
 from workers.query.status import find_order_statuses
+from workers.shops.remaining_store import find_remaining
 
 __all__ = ["history"]
 

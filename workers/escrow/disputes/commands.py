@@ -29,8 +29,8 @@ from workers.escrow.disputes import store
 from workers.escrow.disputes.handlers import receive_round
 from workers.escrow.disputes.refunds import refund_key_of
 from workers.escrow.disputes.working_set import NotHeldYet
+from workers.payment.orders.store import find_order_currency
 from workers.payout.refunds.store import mark_imported
-from workers.query.disputes import find_order_currency
 from workers.shops.store import find_state
 
 

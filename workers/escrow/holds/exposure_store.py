@@ -16,11 +16,11 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.reconciliation.reversal_store import AWAITS_DEBIT
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
 from ledger.ids import ShopId
 from ledger.release_conditions import Waiting, find_fitting
-from workers.escrow.holds.release_conditions_store import AWAITS_DEBIT
 
 
 class ShopCurrency(NamedTuple):

@@ -53,7 +53,7 @@ from workers.escrow.holds.resume import set_timer
 from workers.messages import HoldFunds, ReleaseHold
 from workers.ordering.decisions import Prerequisite, order_subject
 from workers.ordering.handlers import CommandDeferrer
-from workers.recovery.replay.store import find_release_limit
+from workers.ordering.replay_store import find_release_limit
 from workers.runtime.actors import batch_actor
 
 log = structlog.get_logger(__name__)

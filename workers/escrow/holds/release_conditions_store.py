@@ -2,52 +2,10 @@
 
 from typing import Final
 
-from accounting.reconciliation.settlement_store import AWAITS_REVERSAL
-from infra.postgres.lookups import filter_sql
-from infra.postgres.references import comparable_sql
-
-# For a debit `d`: a reversal that is not yet matched to a credit.
-IS_OPEN_REVERSAL: Final = (
-    "(d.credit_id IS NULL AND coalesce(d.kind, 'reversal') = 'reversal' AND NOT d.takes_nothing"
-    " AND d.booked_as IS NULL)"
-)
-# For a debit `d` and a credit `c`: `d` could reverse `c`, regardless of the amounts. An empty reference
-# matches no buyer's payment.
-COULD_TAKE: Final = f"""(
-    d.bank_id = c.bank_id
-    AND coalesce({comparable_sql("d.account")} = {comparable_sql("c.account")}, true)
-    AND (d.takes_back = coalesce(c.part_of, c.statement_line)
-         OR (d.bank_reference <> ''
-             AND {comparable_sql("d.bank_reference")} = {comparable_sql("c.bank_reference")}))
-)"""
-_IS_OPEN: Final = filter_sql(IS_OPEN_REVERSAL)
-_OF_DEBIT: Final = comparable_sql("d.bank_reference")
-# For a payment `p`: a partial chargeback is not yet deducted from its holds, or an unmatched reversal could
-# apply to its credit. Unmatched reversals are rare, so their existence is tested first, once. `OFFSET 0`
-# keeps each lookup an index probe, however many of them there are.
-AWAITS_DEBIT: Final = f"""(
-    p.missing_minor <> p.shared_minor OR {AWAITS_REVERSAL}
-    OR CASE WHEN (SELECT EXISTS (SELECT FROM bank_debits AS d WHERE {IS_OPEN_REVERSAL})) THEN coalesce(
-        (SELECT bool_or(
-            EXISTS (SELECT FROM bank_debits AS d WHERE d.takes_back = coalesce(c.part_of, c.statement_line)
-                    AND {_IS_OPEN} AND {filter_sql(COULD_TAKE)} OFFSET 0)
-            OR EXISTS (SELECT FROM bank_debits AS d WHERE {_OF_DEBIT} = {comparable_sql("c.bank_reference")}
-                       AND {_IS_OPEN} AND {filter_sql(COULD_TAKE)} OFFSET 0))
-         FROM (SELECT * FROM bank_credits WHERE payment_id = p.payment_id
-               UNION ALL SELECT * FROM bank_credits WHERE credit_id = p.settled_by) AS c),
-        -- The payment has no credit.
-        EXISTS (SELECT FROM bank_debits AS d
-                WHERE {_OF_DEBIT} = coalesce(p.reference_key, {comparable_sql("p.bank_reference")})
-                  AND d.bank_reference <> '' AND {_IS_OPEN} OFFSET 0)
-    ) ELSE false END
-)"""
+from accounting.reconciliation.reversal_store import AWAITS_DEBIT
 
 # For a hold `h`, its payment `p` and its shop `s`.
 FUNDING: Final = "coalesce(h.funding, s.funding)"
 IS_BACKED: Final = f"""(
     ({FUNDING} = 'announced' OR p.funded_at IS NOT NULL) AND p.charged_back_at IS NULL AND NOT {AWAITS_DEBIT}
 )"""
-
-# True once no worker runs an old release that handles only full chargebacks and no line kinds but payments
-# and reversals. A database without the row is new.
-IS_CONTRACTED: Final = "(NOT EXISTS (SELECT FROM deployment WHERE coalesce(oldest_code, '') < '0034'))"

@@ -9,6 +9,7 @@ from uuid import UUID
 from msgspec.json import Decoder
 from sqlalchemy import Connection, Row, text
 
+from accounting.reconciliation.reversal_store import AWAITS_DEBIT
 from infra.postgres.arrays import array_of, uuid_array
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
 from infra.postgres.lookups import filter_sql, lookup_sql
@@ -18,7 +19,7 @@ from ledger.money import hold_rate_bps
 from ledger.states import HoldState
 from workers.escrow.holds.decisions import Funding, NewHold, Part, Payment
 from workers.escrow.holds.release_conditions import Hold, Release
-from workers.escrow.holds.release_conditions_store import AWAITS_DEBIT, FUNDING
+from workers.escrow.holds.release_conditions_store import FUNDING
 
 # An enum lookup by value costs more than constructing the whole row.
 _STATES = {state.value: state for state in HoldState}

@@ -6,7 +6,7 @@ from datetime import datetime
 from uuid import UUID
 
 from msgspec import Struct
-from sqlalchemy import Connection, text, update
+from sqlalchemy import Connection, select, text, update
 
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
@@ -172,6 +172,11 @@ def find_order(
         "provider": row.provider,
         "provider_reference": row.provider_reference,
     }
+
+
+def find_order_currency(connection: Connection, shop_id: ShopId, order_id: OrderId) -> str | None:
+    """Return the currency of an order; None if there is no such order."""
+    return connection.scalar(select(payments.c.currency).filter_by(shop_id=shop_id, order_id=order_id))
 
 
 def find_contents(connection: Connection, orders: Iterable[tuple[str, str]]) -> dict[tuple[str, str], bytes]:

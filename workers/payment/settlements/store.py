@@ -9,6 +9,7 @@ from uuid import UUID
 from sqlalchemy import Connection, Row, insert, select, text, update
 
 from accounting.journal.card_refunds import open_sql, reimbursed_sql
+from accounting.reconciliation.reversal_store import COULD_TAKE, IS_OPEN_REVERSAL
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE, IS_REPLACED, IS_WAITING, PAID_BY_PROVIDER
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import array_of, text_array, uuid_array
@@ -21,7 +22,6 @@ from ledger.card_totals import Position, Totals, decide_position
 from ledger.ids import ShopId
 from ledger.states import LineState
 from schemas.provider_settled import LineKind
-from workers.escrow.holds.release_conditions_store import COULD_TAKE, IS_OPEN_REVERSAL
 from workers.payment.settlements.decisions import BankEntry, Line, Settlement
 from workers.payment.settlements.order_decisions import CardOrder, add_lines
 

@@ -5,10 +5,11 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.reconciliation.reversal_store import COULD_TAKE, IS_OPEN_REVERSAL
 from accounting.reconciliation.settlement_store import IS_FROM_PROVIDER
+from infra.postgres.deployment import HAS_ENTRY_KINDS
 from infra.postgres.references import comparable_sql, payments_by_reference_sql
 from infra.postgres.sweep_marks import ALL_TIME, Window, next_window
-from workers.escrow.holds.release_conditions_store import COULD_TAKE, IS_CONTRACTED, IS_OPEN_REVERSAL
 
 _IN_SUSPENSE: Final = "payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL"
 _REFERENCE: Final = comparable_sql("bank_reference")
@@ -99,7 +100,7 @@ def find_credits_of_open_debits(connection: Connection, *, grace_seconds: float,
                       AND c.currency = d.currency
                       AND (d.amount_minor = c.amount_minor - c.taken_minor
                            OR (d.takes_back IS NOT NULL AND d.amount_minor < c.amount_minor - c.taken_minor
-                               AND {IS_CONTRACTED}))
+                               AND {HAS_ENTRY_KINDS}))
                       AND d.received_at < statement_timestamp() - make_interval(secs => :grace)
                 ) AS pairs
                 WHERE booked_as IS NULL AND (payment_id IS NULL OR fitting = 1)

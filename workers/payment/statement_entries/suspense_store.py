@@ -7,9 +7,9 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, case, func, select, text, update
 
+from accounting.reconciliation.reversal_store import COULD_TAKE, IS_OPEN_REVERSAL
 from infra.postgres.tables import bank_credits, bank_debits, holds, payments
 from ledger.ids import OrderId, SellerId, ShopId
-from workers.escrow.holds.release_conditions_store import COULD_TAKE, IS_OPEN_REVERSAL
 
 _CREDIT: Final = bank_credits.c
 _LOCKED_CREDITS: Final = select(bank_credits).order_by(_CREDIT.credit_id).with_for_update()

@@ -11,8 +11,8 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import password_attempts, sellers
 from ledger.ids import SellerId, ShopId
 from ledger.states import AttemptState, Purpose
+from workers.ordering.replay_store import waits_for_replay
 from workers.payout.passwords.decisions import Count
-from workers.recovery.replay.store import waits_for_replay
 
 SellerKey = tuple[ShopId, SellerId]  # shop id, seller id
 

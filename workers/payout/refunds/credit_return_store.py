@@ -8,12 +8,12 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, select, text
 
+from accounting.reconciliation.reversal_store import COULD_TAKE, IS_OPEN_REVERSAL
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import bank_credits, credit_returns
 from ledger.accounts import HOUSE, NO_SELLER
 from ledger.ids import derive_id
 from ledger.states import TransferState
-from workers.escrow.holds.release_conditions_store import COULD_TAKE, IS_OPEN_REVERSAL
 from workers.payout.refunds.store import RETURN_OF_CREDIT, Repayment
 from workers.payout.transfers.instruction_store import InstructionTable
 

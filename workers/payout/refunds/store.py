@@ -15,6 +15,7 @@ from uuid import UUID
 from sqlalchemy import Connection, case, func, select, text, update
 
 from accounting.journal.debts import OVER_NETTED, TAKEN_OFF
+from accounting.reconciliation.reversal_store import AWAITS_DEBIT
 from infra.postgres.arrays import uuid_array
 from infra.postgres.bulk import insert_rows
 from infra.postgres.lookups import lookup_sql
@@ -23,7 +24,6 @@ from ledger.accounts import NO_SELLER
 from ledger.ids import OrderId, SellerId, ShopId, derive_id, refund_attempt_id, refund_part_id
 from ledger.postings import PostingKind
 from ledger.states import RefundState, TransferState
-from workers.escrow.holds.release_conditions_store import AWAITS_DEBIT
 from workers.payout.pauses.store import may_be_paid_sql
 from workers.payout.refunds.decisions import Returnable
 from workers.payout.transfers.instruction_store import BankInstruction, InstructionTable

@@ -3,6 +3,7 @@
 from sqlalchemy import Connection
 
 from infra.postgres.states import LossState
+from workers.ordering.replay_store import is_replay_open
 from workers.recovery.data_loss_store import Loss, find_losses, find_open_loss, mark_replayed
 from workers.recovery.high_water_store import is_unchecked
 from workers.recovery.replay import store
@@ -30,7 +31,7 @@ def may_need_replay(connection: Connection) -> bool:
         loss.state is LossState.OPEN and loss.since is not None and _lacks_replay(connection, loss)
         for loss in find_losses(connection)
     )
-    return is_due and not store.is_replay_open(connection)
+    return is_due and not is_replay_open(connection)
 
 
 def find_gap(connection: Connection) -> Gap | None:

@@ -30,6 +30,7 @@ from infra.rabbitmq.topology import ESCROW_RELEASE, QUEUE_OF_EVENT, WORK_QUEUES
 from ledger.states import ReplayState
 from schemas.handling import ReplayKind
 from workers.messages import ReleaseHold
+from workers.ordering.replay_store import is_replay_open
 from workers.recovery.replay import store
 from workers.recovery.replay.coverage import end_loss, find_gap, request_automatically
 from workers.recovery.replay.extent import Extent, leave_out_known
@@ -67,7 +68,7 @@ def replay_next(process: WorkerProcess, stopping: threading.Event) -> bool:
         if process.settings.replay_by_itself:
             request_automatically(connection)
         # Every relay sets the gauge, because the relay running the replay may be failing.
-        REPLAYING.set(store.is_replay_open(connection))
+        REPLAYING.set(is_replay_open(connection))
         leased = store.lease_replay(connection, lease_seconds=LEASE_SECONDS)
     if leased is None:
         return False
