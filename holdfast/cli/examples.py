@@ -11,7 +11,7 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "run": "--env-dir /etc/holdfast --scale payment=2",
     "worker": "payment --env-dir /etc/holdfast",
     "init": "--out /etc/holdfast --ca-file ca.pem --operator ada --operator ben=ben.verifier --dry-run",
-    "deploy write": "deploy --image registry.example.com/holdfast:0.3.1",
+    "deploy write": "deploy --image registry.example.com/holdfast:0.3.2",
     "balances": "--shop acme --seller s-1",
     "statement": f"--shop acme --seller s-1 --from 2026-11-01T00:00:00Z --to {_T}",
     "trace": "--shop acme --order o-1",
