@@ -1,7 +1,7 @@
 """Events take effect by their arrival at the broker, whichever worker is down, behind or stuck."""
 
 import json
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from datetime import UTC, datetime, timedelta
 
 import pika
@@ -210,13 +210,15 @@ def test_a_withdrawal_waits_for_earlier_enrolments_and_password_changes(system):
 def test_a_withdrawal_waits_for_an_earlier_bank_debit_and_its_clawback(system):
     shop, order = a_shop_with_released_money(system)
     shop.wait_for_event("seller.accepted", event_id=shop.enrols("s"))
-    with stopped(system, "escrow"):
+    with ExitStack() as until_the_check:
         with stopped(system, "bank-events"):
             bank_debits(system, order)
             withdrawal = shop.withdraws("s", 10_000)
             booked = "SELECT FROM withdrawals WHERE withdrawal_id = %s"
             wait_until(lambda: sql(system, booked, withdrawal), what="the withdrawal is booked")
-            wait_until_trace_names(system, shop, "payment.bank", "--withdrawal", withdrawal)
+            only_the_debit = "earlier messages in payment.bank are not"
+            wait_until_trace_names(system, shop, only_the_debit, "--withdrawal", withdrawal)
+            until_the_check.enter_context(stopped(system, "escrow"))
         shop.wait_for_event("order.unfunded", order_id=order["order_id"])
         wait_until(lambda: not sql(system, "SELECT FROM deferred_commands"), what="the check is sent on")
     shop.wait_for_event("withdrawal.rejected", withdrawal_id=withdrawal, reason="insufficient_funds")

@@ -41,12 +41,20 @@ def test_commands_of_an_older_release_are_still_executed(messages: dict[str, Any
 
 
 # Values that only shops which use a later feature receive.
-_OPT_IN_VALUES = {"order.status_reported.state": {"cancelled"}, "seller.debited.cause": {"refund"}}
+_OPT_IN_VALUES = {
+    "order.status_reported.state": {"cancelled"},
+    # Card orders only. Release 0.3 gave no answer at all while an order waited for one of these.
+    "order.status_reported.why": {"provider_fee", "provider_deduction"},
+    "seller.debited.cause": {"refund"},
+}
 
 
 def _without_new_values(field, schema, released):
     if field not in _OPT_IN_VALUES:
         return schema
+    if "anyOf" in schema:
+        [values, null], [released_values, _] = schema["anyOf"], released["anyOf"]
+        return schema | {"anyOf": [_without_new_values(field, values, released_values), null]}
     new = _OPT_IN_VALUES[field] - set(released["enum"])
     return schema | {"enum": [value for value in schema["enum"] if value not in new]}
 
