@@ -1251,6 +1251,8 @@ claims = Table(
     # The seller's total debt after each step, as published; null if an older release booked it.
     Column("owed_minor", Numeric(38, 0), nullable=True),
     Column("returned_owed_minor", Numeric(38, 0), nullable=True),
+    # For a refund: the earliest time at which its request can have reached the broker.
+    _moment("arrived_after", nullable=True),
     # For a small amount, only the fee may be left.
     CheckConstraint("amount_minor BETWEEN 0 AND 1000000000000000", name="amount"),
     CheckConstraint("fee_minor >= 0 AND amount_minor + fee_minor >= 1", name="fee"),

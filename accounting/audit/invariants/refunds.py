@@ -130,7 +130,8 @@ _CLAWBACKS_ADD_UP = f"""
     SELECT 'refund clawback ' || c.claim_id,
            NOT (h.refund_days IS NOT NULL
                 AND (undone.is_rest
-                     OR c.made_at < h.released_at + make_interval(secs => h.refund_days * h.day_seconds)
+                     OR least(c.made_at, c.arrived_after)
+                        < h.released_at + make_interval(secs => h.refund_days * h.day_seconds)
                      -- After a data loss it is replayed or imported later than it was requested.
                      OR EXISTS (SELECT FROM replays
                                 WHERE c.made_at BETWEEN asked_at - {OVERLAP}

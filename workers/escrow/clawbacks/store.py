@@ -46,6 +46,7 @@ class Clawback:
     name: str | None = None
     operator: str | None = None
     second_operator: str | None = None
+    arrived_after: datetime | None = None
 
     @property
     def key(self) -> SellerCurrency:
@@ -197,6 +198,7 @@ def clawback_row(work: UnitOfWork, clawback: Clawback, *, taken: int, owed: int)
         "operator": clawback.operator,
         "second_operator": clawback.second_operator,
         "made_at": work.now,
+        "arrived_after": clawback.arrived_after,
     }
 
 

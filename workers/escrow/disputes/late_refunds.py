@@ -118,6 +118,7 @@ def claw_back(
     *,
     refund_key: UUID,
     refund_id: str,
+    asked_at: datetime | None,
 ) -> None:
     """Claw back a refund of released money from the seller's balance and the shop's fees into `recovered`."""
     hold = part.hold
@@ -134,6 +135,7 @@ def claw_back(
         hold_id=hold.hold_id,
         order_id=order.order_id,
         fee_minor=part.fee_minor,
+        arrived_after=asked_at,
     )
     make_clawbacks(work, [clawback])
 

@@ -1,5 +1,5 @@
 """
-The earliest arrival of a pending event, and the moment at which a hold's release was last allowed.
+The earliest arrival of a pending event or a late refund, and when a hold's release was last allowed.
 
 The index is built first and outside the transaction: after a failure the whole migration can run again.
 """
@@ -22,3 +22,4 @@ def upgrade() -> None:
     op.add_column("holds", sa.Column("allowed_at", sa.DateTime(timezone=True), nullable=True))
     op.add_column("holds", sa.Column("was_blocked", sa.Boolean(), nullable=True))
     op.add_column("pending_events", sa.Column("arrived_after", sa.DateTime(timezone=True), nullable=True))
+    op.add_column("claims", sa.Column("arrived_after", sa.DateTime(timezone=True), nullable=True))

@@ -397,6 +397,20 @@ def test_the_refund_period_is_fixed_at_the_hold_and_counts_from_the_release(harn
     assert refusal(refund(harness, shop, order, 1)) == ("refund.rejected", "not_refundable")
 
 
+def test_the_audit_judges_a_late_refund_by_its_arrival_too(harness, clock, monkeypatch):
+    shop = a_shop(harness, refund_days=1)
+    order = released(harness, clock, shop)
+    event = refund_requested(shop, order, {SELLER: 100})
+    with monkeypatch.context() as stalled:
+        stalled.setattr(harness, "processed_until", now(harness))
+        clock.step(2 * DAY)
+        assert harness.send_buyer_requests(event) == []
+    assert "refund.accepted" in types(harness.send_buyer_requests(event))
+    assert noticed_by(harness, "SELECT") == set()
+    too_late = f"UPDATE claims SET arrived_after = made_at WHERE shop_id = '{shop}'"
+    assert noticed_by(harness, too_late) == {"claims_add_up"}
+
+
 def test_a_late_refund_that_a_restore_lost_is_booked_after_its_period(harness, clock):
     shop = a_shop(harness, refund_days=1)
     order = released(harness, clock, shop)
