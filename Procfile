@@ -8,3 +8,4 @@ exporter: holdfast worker exporter
 bank: holdfast worker bank --optional
 approvals: holdfast worker approvals
 console: holdfast worker console --optional
+api: holdfast worker api --optional

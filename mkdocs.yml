@@ -42,6 +42,7 @@ nav:
       - Concepts: concepts.md
   - Integrate:
       - Integrate a shop: guides/shops.md
+      - HTTP API: http.md
       - Card payments: guides/cards.md
       - Message contract: contract.md
       - Connect a bank: guides/banks.md

@@ -16,6 +16,7 @@ from installed import KEPT_LOGS, Holdfast, running_holdfast
 from lifecycle import Credits, System, measure_lifecycles
 from measuring import MeasurementFailed
 from operation import measure_idle, measure_latency, measure_withdrawals
+from over_http import measure_http
 from report import Results, render, write_docs
 from sqlalchemy import text
 from statement import measure_statement
@@ -24,7 +25,7 @@ from storage import measure_storage
 from holdfast.sandbox.errors import LocalServiceError
 from infra.rabbitmq.pika_internals import server_properties
 
-_OF_ONE_INSTALLATION = ("idle", "latency", "withdrawals", "lifecycle")
+_OF_ONE_INSTALLATION = ("idle", "latency", "withdrawals", "lifecycle", "http")
 _USUAL = (*_OF_ONE_INSTALLATION, "orm", "statement")
 _FULL = (*_USUAL, "suspense", "scaling", "frameworks", "console", "storage")
 _FEWEST_ORDERS = 1_000
@@ -92,6 +93,20 @@ def _measure_installation(options: argparse.Namespace, results: Results) -> None
         if "lifecycle" in options.parts:
             for batch_size in (1, 100):
                 _measure_speed(holdfast.system, batch_size, options.seconds, results)
+        if "http" in options.parts:
+            _measure_http(holdfast, options.seconds, results)
+
+
+def _measure_http(holdfast: Holdfast, seconds: float, results: Results) -> None:
+    system, credits_ = holdfast.system, Credits.INTERLEAVED
+    if results.find(system.name, 1, credits_) is None:
+        _progress("single events over AMQP, for comparison")
+        results.lifecycles.append(
+            measure_lifecycles(system, batch_size=1, credits_=credits_, seconds=seconds)
+        )
+    _progress("the HTTP API")
+    lifecycles, results.round_trips = measure_http(holdfast, seconds=seconds)
+    results.lifecycles.append(lifecycles)
 
 
 def _measure(options: argparse.Namespace, results: Results) -> None:

@@ -13,6 +13,7 @@ from baselines import ORM_BASELINE
 from console_pages import TARGET_MS, PageTime
 from lifecycle import Credits, Lifecycles
 from operation import LATENCY_ORDERS_PER_SECOND, Idle, Latency, Withdrawals
+from over_http import OVER_HTTP, RoundTrips
 from statement import Statement
 from storage import TABLES, Storage
 
@@ -21,6 +22,7 @@ from holdfast.sandbox.installation import CHECKOUT
 # Orders a second, as a multiple of the ORM baseline's, by batch size.
 _SPEED_TARGETS = {1: 15, 100: 40}
 _SCALING_TARGET, _SUSPENSE_TARGET = 1.2, 1.3
+_HTTP_RATE_TARGET, _HTTP_ROUND_TRIP_TARGET = 0.5, 2
 _STORAGE_TARGET_BYTES = 3_200
 
 
@@ -36,6 +38,7 @@ class Results:
     console_orders: int = 0
     pages: list[PageTime] = field(default_factory=list)
     latency: Latency | None = None
+    round_trips: RoundTrips | None = None
     withdrawals: Withdrawals | None = None
     idle: Idle | None = None
     storage: Storage | None = None
@@ -128,6 +131,13 @@ def _ratios(results: Results) -> Iterator[Sequence[str]]:
                 name = f"orders/s, {events}, credits {credits_} ÷ {ORM_BASELINE}"
                 ratio = ours.per_second / baseline.per_second
                 yield row(name, ratio, f"at least {target}", is_met=ratio >= target)
+    http, amqp = (results.find(system, 1, Credits.INTERLEAVED) for system in (OVER_HTTP, "Holdfast"))
+    if http and amqp:
+        name, ratio = "orders/s over HTTP ÷ single events over AMQP", http.per_second / amqp.per_second
+        yield row(name, ratio, f"at least {_HTTP_RATE_TARGET}", is_met=ratio >= _HTTP_RATE_TARGET)
+    if trips := results.round_trips:
+        name, ratio = "a lone order's round trip over HTTP ÷ over AMQP", trips.http_ms / trips.amqp_ms
+        yield row(name, ratio, f"at most {_HTTP_ROUND_TRIP_TARGET}", is_met=ratio <= _HTTP_ROUND_TRIP_TARGET)
     for small, large in results.scaling:
         name = f"CPU an order at {large.orders:,} ÷ at {small.orders:,} orders, credits {small.credits}"
         ratio = large.cpu_us() / small.cpu_us()
@@ -175,6 +185,8 @@ def _other_rows(results: Results) -> Iterator[Sequence[str]]:
             f"from `order.paid` to `order.held` at {LATENCY_ORDERS_PER_SECOND} orders a second",
             f"p50 {latency.p50_ms:.0f} ms, p99 {latency.p99_ms:.0f} ms",
         )
+    if trips := results.round_trips:
+        yield "a lone order's round trip, median", f"HTTP {trips.http_ms:.0f} ms, AMQP {trips.amqp_ms:.0f} ms"
     if paid := results.withdrawals:
         yield f"{paid.count} withdrawals, from request to `payout.settled`", f"{paid.per_second:.0f} a second"
         yield (

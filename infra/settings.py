@@ -196,7 +196,10 @@ class Settings(BaseSettings):
     query_max_age_seconds: PositiveFloat = 30.0
     """Replica lag above which queries wait instead of getting a stale answer."""
     questions_per_minute: PositiveInt = 600
-    """Query rate limit per shop. Every 256 republished events count as one more query."""
+    """
+    Query rate limit per shop. Every 256 republished events count as one more query. Each `api` process counts
+    its GET queries separately.
+    """
 
     worker_threads: PositiveInt = 2
     """Threads per process that handle batches; `escrow` adds one."""
@@ -376,6 +379,24 @@ class Settings(BaseSettings):
     console_proxies: str | None = None
     """Comma-separated addresses or networks of the console's TLS proxy; only they may connect."""
 
+    api_address: str = "127.0.0.1"
+    """
+    Listen address of the [HTTP API](deploying.md#serve-the-http-api). Any but loopback needs a TLS
+    certificate or a TLS proxy.
+    """
+    api_port: Annotated[NonNegativeInt, Field(le=65_535)] = 8470
+    """The API's port, which its copies on one machine share; 0 picks a free one and logs it."""
+    api_tls_certificate: FilePath | None = None
+    """Path of the API's certificate chain, in PEM."""
+    api_tls_key: FilePath | None = None
+    """Path of the API's private key."""
+    api_proxies: str | None = None
+    """Comma-separated addresses or networks of the API's TLS proxy; only they may connect."""
+    api_requests_per_minute: PositiveInt = 60_000
+    """Request rate limit per shop in each `api` process."""
+    api_wait_seconds: Annotated[PositiveFloat, Field(le=20)] = 10.0
+    """How long a confirmed request waits for its answer before it gets the status 202; at most 20."""
+
     @field_validator("broker_url", "broker_management_url", "bank_url", mode="before")
     @classmethod
     def _has_its_password_encoded(cls, url: object) -> object:
@@ -510,6 +531,9 @@ _HINTS = {
     "console_url": "example: https://console.example.com",
     "console_tls_certificate": "example: /etc/holdfast/console.crt",
     "console_tls_key": "example: /etc/holdfast/console.key",
+    "api_proxies": "example: 10.0.0.7,10.1.0.0/24",
+    "api_tls_certificate": "example: /etc/holdfast/api.crt",
+    "api_tls_key": "example: /etc/holdfast/api.key",
     "cooling_off_seconds": "example: 86400",
     "closing_notice_seconds": "example: 1209600",
     "encryption_key": f"use the installation's key, or for a new installation generate one with {_NEW_KEY}",

@@ -115,6 +115,11 @@ def order_closed_id(shop_id: ShopId, order_id: OrderId) -> UUID:
     return key_id("order_closed", shop_id, order_id)
 
 
+def hold_scheduled_id(hold_id: UUID) -> UUID:
+    """Compute the id of the single `hold.scheduled` of a delivered hold."""
+    return derive_id("hold_scheduled", hold_id)
+
+
 def each_once(ids: Iterable[UUID]) -> list[UUID]:
     """Return the distinct ids in lock order."""
     # Use the integer: hashing or comparing a UUID costs a Python-level call each time.

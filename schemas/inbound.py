@@ -117,10 +117,15 @@ def validate_data(type_: str, data: object) -> EventData | InvalidData:
     try:
         return model.model_validate(data)
     except ValidationError as error:
-        first = error.errors(include_input=False, include_url=False, include_context=False)[0]
-        return InvalidData(_detail(first["loc"], first["msg"]), _subject(model, data))
+        return InvalidData(describe_invalid(error), _subject(model, data))
     except RecursionError:
         return InvalidData("data: nested too deeply", _subject(model, data))
+
+
+def describe_invalid(error: ValidationError) -> str:
+    """Name the first invalid field and the reason, without its value."""
+    first = error.errors(include_input=False, include_url=False, include_context=False)[0]
+    return _detail(first["loc"], first["msg"])
 
 
 def hash_of_raw(type_: str, data: object) -> bytes:

@@ -135,13 +135,13 @@ def event_schema(type_: str) -> JsonSchema:
     return schema | ({"$defs": definitions} if definitions else {})
 
 
-def sealed_schema(type_: str) -> JsonSchema:
+def sealed_schema(type_: str, *, refer_to: str = "#/$defs/") -> JsonSchema:
     """Return the schema of an event's sealed content.
 
     Raises:
         KeyError: the type has no sealed content.
     """
-    body, definitions = _schema_of(SEALED[type_], refuse_unknown=True)
+    body, definitions = _schema_of(SEALED[type_], refuse_unknown=True, refer_to=refer_to)
     return {
         "$schema": DIALECT,
         "$id": f"urn:holdfast:sealed:{type_}",

@@ -31,6 +31,7 @@ _SET_BY = {
         metrics.SWEPT,
         metrics.WITHDRAWALS_IN_REVIEW,
     ),
+    "HTTP API": (metrics.API_REQUEST_SECONDS, metrics.API_REQUESTS, metrics.API_REQUESTS_IN_PROGRESS),
     "Bank connector": (
         metrics.BANK_FILES_REFUSED,
         metrics.BANK_FILES_UNANSWERED,
@@ -40,7 +41,7 @@ _SET_BY = {
         metrics.BANK_STATEMENT_BREAKS,
     ),
 }
-_SECTIONS = ("Workers", "Relay", "Exporter", "Bank connector")
+_SECTIONS = ("Workers", "Relay", "Exporter", "Bank connector", "HTTP API")
 
 
 @dataclass(frozen=True, slots=True)

@@ -327,6 +327,8 @@ done
 if { [ "$purpose" = dev ] || [ "$purpose" = checks ]; } && ! has_alert_tests; then packages+=(prometheus); fi
 # External connection poolers are tested with the most common one.
 if [ "$purpose" = dev ] && ! has_pooler; then packages+=(pgbouncer); fi
+# The HTTP API is tested with curl.
+if [ "$purpose" = dev ] && ! command -v curl >/dev/null; then packages+=(curl); fi
 if [[ $purpose =~ ^(dev|console)$ ]] && ! has_node; then
     if can_install; then packages+=(nodejs npm); else node_missing=1; fi
 fi

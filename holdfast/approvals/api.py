@@ -29,6 +29,7 @@ from holdfast.approvals.describe import describe_effect, describe_request
 from holdfast.approvals.store import Login, Proposal
 from holdfast.failures import command_failures, database_failures
 from infra.keys.vault import open_vault
+from infra.postgres.deployment import is_production
 from infra.postgres.states import ProposalState
 from infra.settings import Settings
 from ledger.names import is_same_person
@@ -83,6 +84,12 @@ class Operator:
         """This session's database login, and the operator that it is registered to."""
         with self._connect() as connection:
             return store.find_login(connection) or Login("", is_enforced=False, name=None, roles=frozenset())
+
+    @property
+    def is_production(self) -> bool:
+        """Whether the database is in production mode."""
+        with self._connect() as connection:
+            return is_production(connection)
 
     def is_identified(self, command: BaseCommand) -> bool:
         """Whether the database login identifies the operator for this command, rather than a typed name."""

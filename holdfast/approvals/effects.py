@@ -48,6 +48,7 @@ EFFECTS: Final[Mapping[str, str]] = {
     "seller unfreeze": "unfreeze the seller",
     "seller unlock": "unlock the seller",
     "shop add": "set the shop's terms",
+    "shop api-key add": "add the shop's API key",
     "shop close": "close the shop",
     "shop collection add": "add the collection account or prefix",
     "shop collection end": "end the collection account or prefix",

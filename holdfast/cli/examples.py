@@ -20,6 +20,7 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "shop resume": f"acme {_WHY}",
     "shop broker-user": "acme --scope orders --scope sellers --password-file acme.password",
     "shop limits": "acme --per-day '50000.00 EUR'",
+    "shop api-key add": "acme --scope orders --scope sellers",
     "shop key add": "acme --scope orders --ed25519 6kpsY+KcUgq+9VB7Ey7F+ZVHdq6+vnuSQh7qaRRG0iw=",
     "shop key expire": f"acme {_KEY} --at 2035-01-01T00:00:00Z",
     "shop key revoke": f"acme {_KEY}",

@@ -47,8 +47,14 @@ OperatorOption = Annotated[
 ]
 
 
-def add_command(app: typer.Typer, word: str, kind: type[BaseCommand]) -> None:
-    """Register an operator command as CLI subcommand `word`, with an option or argument for each field."""
+def add_command(
+    app: typer.Typer, word: str, kind: type[BaseCommand], *, runner: Callable[..., int] | None = None
+) -> None:
+    """
+    Register an operator command as CLI subcommand `word`, with an option or argument for each field.
+
+    `runner` is called instead of `run`, with the same arguments.
+    """
 
     def invoke(*, operator: str | None, json: bool, second_operator: str | None = None, **given: Any) -> int:  # noqa: ANN401
         values = {name: value for name, value in given.items() if value is not None}
@@ -56,7 +62,7 @@ def add_command(app: typer.Typer, word: str, kind: type[BaseCommand]) -> None:
             if _unwrap(kind.model_fields[name].annotation)[0] is InputFile:
                 values[name] = InputFile(value, read_text_file(value))
         command = kind(**values)
-        return run(command, operator=operator, second_operator=second_operator, json=json)
+        return (runner or run)(command, operator=operator, second_operator=second_operator, json=json)
 
     fields = sorted(kind.model_fields.items(), key=lambda item: item[0] == "why")
     parameters = [_parameter(name, field) for name, field in fields]

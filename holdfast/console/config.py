@@ -4,10 +4,10 @@ import base64
 import os
 import secrets
 from dataclasses import dataclass
-from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
 from urllib.parse import quote, urlencode
 
+from holdfast.web_server import Listener, Network, read_proxies
 from infra.database_hosts import BadDatabaseUrl, conninfo_of
 from infra.production import is_loopback
 from infra.settings import ENCRYPTION_KEY_BYTES, Settings, SettingsError, load_settings, read_secret
@@ -23,7 +23,7 @@ class Exposure:
     host: str | None
     is_https: bool
     # If there are any, only they may connect, and they name the client in `X-Forwarded-For`.
-    proxies: tuple[IPv4Network | IPv6Network, ...]
+    proxies: tuple[Network, ...]
     # The `Origin` that forms must have, as browsers write it; None accepts that of the request's `Host`.
     origin: str | None = None
 
@@ -61,6 +61,11 @@ def load_console_settings() -> Settings:
     return load_settings(**given)
 
 
+def listener_of(settings: Settings) -> Listener:
+    tls = settings.console_tls_certificate, settings.console_tls_key
+    return Listener("console", settings.console_address, settings.console_port, *tls)
+
+
 def read_exposure(settings: Settings) -> Exposure:
     """
     Check that passwords cannot cross a network unencrypted.
@@ -68,24 +73,9 @@ def read_exposure(settings: Settings) -> Exposure:
     Raises:
         SettingsError: passwords could travel unencrypted, or the settings contradict each other.
     """
-    try:
-        listed = settings.console_proxies.split(",") if settings.console_proxies else []
-        proxies = tuple(ip_network(one.strip()) for one in listed)
-    except ValueError as error:
-        raise SettingsError(f"HOLDFAST_CONSOLE_PROXIES: {error} (example: 10.0.0.7,10.1.0.0/24)") from None
-    if any(network.prefixlen == 0 for network in proxies):
-        raise SettingsError("HOLDFAST_CONSOLE_PROXIES: must name the proxy's addresses, not every address")
+    proxies = read_proxies(listener_of(settings), settings.console_proxies)
     has_tls, url = settings.console_tls_certificate is not None, settings.console_url
-    if has_tls != (settings.console_tls_key is not None):
-        raise SettingsError(
-            "HOLDFAST_CONSOLE_TLS_CERTIFICATE and HOLDFAST_CONSOLE_TLS_KEY: set both or neither"
-        )
     is_local = is_loopback(settings.console_address)
-    if not (is_local or has_tls or proxies):
-        raise SettingsError(
-            "HOLDFAST_CONSOLE_ADDRESS: is not loopback, so set HOLDFAST_CONSOLE_TLS_CERTIFICATE and"
-            " HOLDFAST_CONSOLE_TLS_KEY, or name a TLS proxy in HOLDFAST_CONSOLE_PROXIES"
-        )
     if url is None and (proxies or not is_local):
         raise SettingsError("HOLDFAST_CONSOLE_URL: is not set (example: https://console.example.com)")
     if url is None:

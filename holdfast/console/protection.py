@@ -1,9 +1,7 @@
 """Checks of every request before it is routed, and the security headers of every response."""
 
-import re
 from collections.abc import Mapping
 from http import HTTPStatus
-from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -12,6 +10,7 @@ from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from holdfast.console.config import Exposure
+from holdfast.web_server import is_proxy, read_address
 from infra.production import is_loopback
 
 # The console has no script at all. Pico draws its icons from `data:` images.
@@ -27,17 +26,6 @@ HEADERS: Final[Mapping[str, str]] = {
     "Cross-Origin-Opener-Policy": "same-origin",
     "Cross-Origin-Resource-Policy": "same-origin",
 }
-_WITH_PORT: Final = re.compile(r"\[(.*)\](?::[0-9]+)?|([^:]*):[0-9]+")
-
-
-def _read_address(text: str) -> IPv4Address | IPv6Address | None:
-    """Parse an address without its port, which some proxies add and which changes with each connection."""
-    found = _WITH_PORT.fullmatch(text)
-    try:
-        address = ip_address((found[1] or found[2] or "") if found else text)
-    except ValueError:
-        return None
-    return (address.ipv4_mapped or address) if isinstance(address, IPv6Address) else address
 
 
 class Protection:
@@ -71,20 +59,16 @@ class Protection:
         """
         client = peer
         for entry in reversed(",".join(headers.getlist("x-forwarded-for")).split(",")):
-            if (address := _read_address(entry.strip())) is None:
+            if (address := read_address(entry.strip())) is None:
                 break
             client = str(address)
-            if not self._is_proxy(client):
+            if not is_proxy(client, self._exposure.proxies):
                 break
         return client
 
-    def _is_proxy(self, text: str) -> bool:
-        address = _read_address(text)
-        return address is not None and any(address in network for network in self._exposure.proxies)
-
     def _refuse(self, scope: Scope, headers: Headers) -> PlainTextResponse | None:
         exposure, host = self._exposure, headers.get("host", "")
-        if exposure.proxies and not self._is_proxy(scope["client"][0]):
+        if exposure.proxies and not is_proxy(scope["client"][0], exposure.proxies):
             return PlainTextResponse("Open the console through its proxy.\n", HTTPStatus.FORBIDDEN)
         if not self._is_own(host):
             message = "Unknown host. Open the address in HOLDFAST_CONSOLE_URL.\n"

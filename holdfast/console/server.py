@@ -1,18 +1,17 @@
 """The console's process: listens, reports its health, and ends expired sessions."""
 
 import signal
-import socket
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Final
 
 import structlog
-import uvicorn
 
 from holdfast.console.app import create_app
-from holdfast.console.config import load_console_settings, read_exposure
+from holdfast.console.config import listener_of, load_console_settings, read_exposure
 from holdfast.console.web import Console
+from holdfast.web_server import listening
 from infra.observability.health import serve_health
 from infra.observability.log_lines import write_exit_message
 from infra.observability.logs import configure_logs
@@ -24,9 +23,6 @@ log = structlog.get_logger(__name__)
 _NAME: Final = "console"
 _SWEEP_SECONDS: Final = 5.0
 _MAX_CONNECTIONS: Final = 500
-# Longer than load balancers keep idle connections, which is up to 600 s. A balancer that reuses a connection
-# just as the console closes it answers 502.
-_KEEP_ALIVE_SECONDS: Final = 650
 
 
 @contextmanager
@@ -38,39 +34,16 @@ def serving(console: Console) -> Iterator[tuple[str, threading.Thread]]:
         OSError: the port is taken, or the certificate or its key cannot be loaded.
     """
     settings = console.settings
-    config = uvicorn.Config(
-        create_app(console),
-        ssl_certfile=settings.console_tls_certificate,
-        ssl_keyfile=settings.console_tls_key,
-        # Only configured proxies are trusted: see `holdfast.console.protection`.
-        proxy_headers=False,
-        server_header=False,
-        # A request's path holds what an operator searched for.
-        access_log=False,
-        log_config=None,
-        lifespan="off",
-        ws="none",
-        limit_concurrency=_MAX_CONNECTIONS,
-        timeout_keep_alive=_KEEP_ALIVE_SECONDS,
-        timeout_graceful_shutdown=int(settings.drain_seconds),
-    )
-    config.load()
-    address = settings.console_address.strip("[]")
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    with socket.create_server((address, settings.console_port), family=family) as listener:
-        # Accepted connections inherit this. Without it a response's body waits 40 ms for its headers' ACK.
-        listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        host = f"[{address}]" if ":" in address else address
-        url = f"{'https' if config.is_ssl else 'http'}://{host}:{listener.getsockname()[1]}"
-        server = uvicorn.Server(config)
-        thread = threading.Thread(target=server.run, args=([listener],), name=_NAME, daemon=True)
-        thread.start()
-        try:
-            yield url, thread
-        finally:
-            server.should_exit = True
-            thread.join()
-            console.sessions.end_all()
+    try:
+        with listening(
+            create_app(console),
+            listener_of(settings),
+            drain_seconds=settings.drain_seconds,
+            limit_concurrency=_MAX_CONNECTIONS,
+        ) as served:
+            yield served
+    finally:
+        console.sessions.end_all()
 
 
 def main() -> int:

@@ -35,7 +35,7 @@ def optional_secrets_of(process: Process) -> tuple[str, ...]:
     """Return the secret settings that an administrator may optionally give a process."""
     if process.role is None:
         return ("broker_management_url",)
-    return ("old_encryption_keys", *(["query_database_url"] if process.name == "query" else []))
+    return ("old_encryption_keys", *(["query_database_url"] if process.name in {"query", "api"} else []))
 
 
 def secret_key(setting: str) -> str:

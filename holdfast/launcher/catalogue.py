@@ -133,6 +133,15 @@ _DECLARED: Final = (
         has_shared_key=False,
         optional=True,
     ),
+    Process(
+        "api",
+        "holdfast.gateway",
+        "serves the HTTP API for shops",
+        role="api",
+        host_port=9474,
+        has_shared_key=False,
+        optional=True,
+    ),
 )
 PROCESSES: Final[Mapping[str, Process]] = {process.name: process for process in _DECLARED}
 # For development; it runs only if it is asked for by name, and is never deployed.

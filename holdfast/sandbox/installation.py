@@ -33,11 +33,18 @@ from holdfast.sandbox.logins import OPERATOR, SECOND_OPERATOR, BrokerLogins, Dat
 from holdfast.sandbox.operators import are_authenticated, has_key, register_operators
 from holdfast.sandbox.ports import LOOPBACK, choose_ports, remembered_ports
 from holdfast.sandbox.private_bank import BANK_ID, PrivateBank, random_key
-from holdfast.sandbox.process_states import ACCOUNTS_PROCESS, BANK_PROCESS, CONSOLE_PROCESS, process_states
+from holdfast.sandbox.process_states import (
+    ACCOUNTS_PROCESS,
+    API_PROCESS,
+    BANK_PROCESS,
+    CONSOLE_PROCESS,
+    process_states,
+)
 from holdfast.sandbox.programs import unpack_missing
 from holdfast.sandbox.readiness import wait_until_ready
 from holdfast.sandbox.services import is_private_url, services_in, start_services
 from holdfast.sandbox.variables import (
+    API_PORT_VARIABLE,
     BANK_VARIABLE,
     BROKER_VARIABLE,
     CONFINED,
@@ -48,6 +55,7 @@ from holdfast.sandbox.variables import (
     MANAGEMENT_VARIABLE,
     PEPPERS_VARIABLE,
     SECOND_VARIABLE,
+    SHOPS_API_VARIABLE,
     SHOPS_VARIABLE,
 )
 from infra.database_hosts import conninfo_of
@@ -123,6 +131,7 @@ class Installation:
         )
         self.bank_folder = self.folder / "bank"
         self._console_ports = self.folder / "console" / "ports.json"
+        self._api_ports = self.folder / "api" / "ports.json"
         self._secrets = self.folder / "secrets"
         self._bank = PrivateBank(self.bank_folder, self._secrets, self._caller)
         self._bank_is_known = True
@@ -181,6 +190,18 @@ class Installation:
         return self._given(BANK_VARIABLE) or f"http://{LOOPBACK}:{port}"
 
     @property
+    def api_url(self) -> str | None:
+        """The HTTP API's address, if it runs."""
+        variables = read_json_object(self.folders.plan).get("variables")
+        if f"{API_PROCESS}.1" not in process_states(self.folders) or not isinstance(variables, dict):
+            return None
+        return f"http://{LOOPBACK}:{variables[API_PROCESS][API_PORT_VARIABLE]}"
+
+    @property
+    def _api_port(self) -> str:
+        return self._caller.get(API_PORT_VARIABLE) or str(remembered_ports(self._api_ports).get("http", 0))
+
+    @property
     def console_url(self) -> str | None:
         """The web console's address, if it runs."""
         variables = read_json_object(self.folders.plan).get("variables")
@@ -228,6 +249,7 @@ class Installation:
             DATABASE_VARIABLE: self.database_url,
             BANK_VARIABLE: self.bank_url,
             SHOPS_VARIABLE: self.shops_broker_url,
+            SHOPS_API_VARIABLE: f"http://{LOOPBACK}:{self._api_port}",
             **self._bank.environment(),
             "PATH": f"{programs()}{os.pathsep}{self._caller.get('PATH', os.defpath)}",
         }
@@ -267,6 +289,8 @@ class Installation:
             if name == CONSOLE_PROCESS:
                 own[name] |= self._console_variables()
                 continue
+            if name == API_PROCESS:
+                own[name] |= {ENCRYPTION_KEY_VARIABLE: "", API_PORT_VARIABLE: self._api_port}
             is_bank = name == BANK_PROCESS
             has_database = not is_bank or self._bank.is_connector
             broker = self._broker_logins
@@ -359,6 +383,8 @@ class Installation:
             announce(f"starting private {' and '.join(private)}")
         if self._supervisor() is None:
             choose_ports(self.bank_folder / "ports.json", ["bank"])
+        if self._supervisor() is None or not remembered_ports(self._api_ports):
+            choose_ports(self._api_ports, ["http"])
         with ThreadPoolExecutor(max_workers=1) as beside:
             schema: list[Future[None]] = []
             start_services(

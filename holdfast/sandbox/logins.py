@@ -18,6 +18,7 @@ from infra.postgres.roles import role_name
 from infra.rabbitmq.access import (
     NOTHING,
     BrokerUser,
+    api_user,
     approvals_user,
     bank_user,
     installation_users,
@@ -31,6 +32,7 @@ from ledger.ids import ShopId
 OPERATOR: Final = "operator"
 SECOND_OPERATOR: Final = "second"
 _EXPORTER: Final = "exporter"
+_API: Final = "api"
 _APPROVALS: Final = "approvals"
 _ROLES: Final[Mapping[str, str]] = {
     **{name: process.role for name, process in PROCESSES.items() if process.role is not None},
@@ -76,6 +78,8 @@ class BrokerLogins:
         if name == _EXPORTER:
             # It never connects, and has no user.
             return self._broker.url_of("no-user", "no-password")
+        if name == _API:
+            return self.url_of(api_user())
         if name == _APPROVALS:
             return self.url_of(approvals_user())
         return self.url_of(worker_user(name))

@@ -3,6 +3,7 @@
 from holdfast.launcher.supervisor import Folders, ProcessState
 from infra.files import read_json_object
 
+API_PROCESS = "api"
 BANK_PROCESS = "bank"
 CONSOLE_PROCESS = "console"
 # Registers accounts beside the connector to real banks.

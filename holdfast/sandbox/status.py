@@ -41,6 +41,7 @@ class Status:
     processes: list[ProcessStatus]
     problems: list[str]
     console_url: str | None
+    api_url: str | None
 
 
 def read_status(installation: Installation) -> Status:
@@ -62,7 +63,7 @@ def read_status(installation: Installation) -> Status:
         f"data loss detected: {loss}; payouts are stopped: see `holdfast doctor`"
         for loss in (_losses(installation.database_url, installation.schema) if processes else ())
     ]
-    return Status(installation.folder, processes, problems, installation.console_url)
+    return Status(installation.folder, processes, problems, installation.console_url, installation.api_url)
 
 
 def _losses(database_url: str, schema: str) -> list[Loss]:

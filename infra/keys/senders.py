@@ -231,28 +231,23 @@ def add_sender_key(
     scopes: Sequence[str],
     not_before: datetime | None = None,
     not_after: datetime | None = None,
+    is_bearer: bool = False,
 ) -> UUID:
     """
     Register a key; an HMAC secret is stored encrypted. Idempotent for the same key and scopes.
 
-    Args:
-        connection: the caller's transaction.
-        vault: encrypts a secret.
-        kind: shop or bank.
-        sender_id: whose key it is.
-        scheme: how it signs.
-        material: the raw public key or secret.
-        scopes: what the key may sign.
-        not_before: start of validity; defaults to now.
-        not_after: end of validity, exclusive; by default the key never expires.
+    `material` is the raw public key or secret. The key is valid from `not_before`, by default now, until just
+    before `not_after`, by default for ever. With `is_bearer`, the HTTP API accepts its private half.
 
     Raises:
-        ValueError: a scope that this kind of sender can't have, or an empty validity period.
+        ValueError: a scope that this sender can't have, an empty validity period, or a key with another use.
         TooManyKeys: every forged message is tried with every active key, so their number is bounded.
     """
     if not set(scopes) <= (_SHOP_SCOPES if kind == "shop" else frozenset()):
         raise ValueError("a shop's key may have the scopes orders and sellers, a bank's key has none")
     _lock_sender(connection, kind, sender_id)
+    if kind == "shop":
+        _refuse_other_use(connection, sender_id, material, is_bearer=is_bearer)
     known = _find_same_key(
         connection, vault, kind=kind, sender_id=sender_id, scheme=scheme, material=material, scopes=scopes
     )
@@ -273,6 +268,7 @@ def add_sender_key(
         "scopes": "{" + ",".join(sorted(scopes)) + "}",
         "not_before": not_before or now,
         "not_after": not_after,
+        "is_bearer": is_bearer,
     }
     insert_rows(connection, sender_keys, [row])
     return key_id
@@ -289,6 +285,20 @@ def _lock_sender(connection: Connection, kind: SenderKind, sender_id: str) -> No
         text("SELECT pg_advisory_xact_lock(hashtextextended(:sender, :seed))"),
         {"sender": f"{kind}/{sender_id}", "seed": lock_seed(schema_of(connection))},
     )
+
+
+def _refuse_other_use(connection: Connection, shop_id: str, material: bytes, *, is_bearer: bool) -> None:
+    """Keep API keys and signing keys apart: the API sees an API key, so its signatures prove no origin."""
+    others = connection.scalars(
+        text("""
+            SELECT public_key FROM sender_keys
+            WHERE sender_kind = 'shop' AND sender_id = :id AND scheme = 'v1a' AND is_bearer <> :is_bearer
+        """),
+        {"id": shop_id, "is_bearer": is_bearer},
+    )
+    if material in map(bytes, others):
+        use = "a signing key" if is_bearer else "an API key"
+        raise ValueError(f"shop {shop_id} has registered this key as {use}: generate another one")
 
 
 def _material_columns(vault: Vault, key_id: UUID, scheme: Scheme, material: bytes) -> dict[str, bytes | None]:
@@ -347,7 +357,7 @@ def list_sender_keys(connection: Connection, kind: SenderKind, sender_id: str) -
         dict(row._mapping)  # noqa: SLF001 - SQLAlchemy's documented name
         for row in connection.execute(
             text("""
-                SELECT key_id, scheme, scopes, created_at, not_before, not_after, revoked_at,
+                SELECT key_id, scheme, scopes, created_at, not_before, not_after, revoked_at, is_bearer,
                        revoked_at IS NULL AND not_before <= clock_timestamp()
                            AND (not_after IS NULL OR clock_timestamp() < not_after) AS active
                 FROM sender_keys WHERE sender_kind = :kind AND sender_id = :id ORDER BY created_at

@@ -6,7 +6,7 @@ its orders. The scope is part of the source, as in `/shops/acme#sellers`. Seller
 releases have no scope suffix.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 from typing import Final
 from uuid import UUID
@@ -119,11 +119,22 @@ def find_seen(connection: Connection, keys: Collection[tuple[str, str]]) -> dict
     }
 
 
+def find_arrived(connection: Connection, types: Mapping[tuple[str, str], str]) -> dict[tuple[str, str], Seen]:
+    """Return the records that `register_arrivals` would find for these keys, each with its event's type."""
+    of_sellers = [key for key, type_ in types.items() if type_ in _OF_SELLERS]
+    return find_seen(connection, types.keys()) | _find_unscoped(connection, of_sellers)
+
+
 def _find_known_before(connection: Connection, arrivals: Sequence[Arrival]) -> dict[tuple[str, str], Seen]:
+    keys = [(one.source, one.event_id) for one in arrivals if one.type in _OF_SELLERS]
+    return _find_unscoped(connection, keys)
+
+
+def _find_unscoped(connection: Connection, keys: Sequence[tuple[str, str]]) -> dict[tuple[str, str], Seen]:
     """Find seller events that earlier releases stored without a scope, and return them under current keys."""
-    keys = [(one.source.removesuffix(_SELLERS), one.event_id) for one in arrivals if one.type in _OF_SELLERS]
+    unscoped = [(source.removesuffix(_SELLERS), event_id) for source, event_id in keys]
     return {
         (source + _SELLERS, event_id): found
-        for (source, event_id), found in find_seen(connection, keys).items()
+        for (source, event_id), found in find_seen(connection, unscoped).items()
         if found.type in _OF_SELLERS
     }

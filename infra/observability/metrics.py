@@ -257,3 +257,18 @@ BANK_ROUND_FAILS = Gauge(
     "1 while a task of the connector is failing. Label what: payments, statements, watch. Normal: 0.",
     ["what"],
 )
+API_REQUESTS = Counter(
+    "holdfast_api_requests_total",
+    "HTTP requests to known paths. Label status: 200, 202, 400, 401, 403, 413, 415, 422, 429, 500, 503."
+    " Normal: none from 500 on, and few with 202.",
+    ["route", "status"],
+)
+API_REQUEST_SECONDS = Histogram(
+    "holdfast_api_request_seconds",
+    "Time from an HTTP request to its response, including the wait for the answer. Normal: below 0.5.",
+    buckets=(0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 20),
+)
+API_REQUESTS_IN_PROGRESS = Gauge(
+    "holdfast_api_requests_in_progress",
+    "Authenticated HTTP requests without a response yet; the limit is 2,000. Normal: below 100.",
+)

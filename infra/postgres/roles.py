@@ -61,6 +61,31 @@ _BANK_LINES: Final = {
     "holds": "r",
     "refunds": "ru",
 }
+# What answers to shops' queries are read from.
+_BOOKS: Final = {
+    "archives": "r",
+    **_SETTLEMENTS,
+    "card_movements": "r",
+    "card_adjustments": "r",
+    "postings": "r",
+    "subtotals": "r",
+    "balance_lines": "r",
+    "entries": "r",
+    "chain_links": "r",
+    "payments": "r",
+    "holds": "r",
+    "bank_credits": "r",
+    "bank_debits": "r",
+    "credit_owners": "r",
+    "refunds": "r",
+    "refund_parts": "r",
+    "taken_parts": "r",
+    "claims": "r",
+    "withdrawals": "r",
+    "transfers": "r",
+    "stopped_payouts": "r",
+    "seller_freezes": "r",
+}
 
 _VIEWS: Final = ("entries", "balance_lines", "cash_lines", "credit_owners", "payouts", "stopped_payouts")
 _EVERYTHING_READ: Final = dict.fromkeys(("alembic_version", *metadata.tables, *_VIEWS), "r")
@@ -231,28 +256,12 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         **_ALL_WORKERS,
         **_EVENTS_IN,
         "question_allowances": "riu",
-        "archives": "r",
-        **_SETTLEMENTS,
-        "card_movements": "r",
-        "card_adjustments": "r",
-        "postings": "r",
-        "subtotals": "r",
-        "balance_lines": "r",
-        "entries": "r",
-        "chain_links": "r",
-        "payments": "r",
-        "holds": "r",
-        "bank_credits": "r",
-        "bank_debits": "r",
-        "credit_owners": "r",
-        "refunds": "r",
-        "refund_parts": "r",
-        "taken_parts": "r",
-        "claims": "r",
-        "withdrawals": "r",
-        "transfers": "r",
-        "stopped_payouts": "r",
-        "seller_freezes": "r",
+        **_BOOKS,
+    },
+    # Serves shops' HTTP requests. It writes nothing, and reads only the public halves of keys.
+    "api": {
+        **dict.fromkeys(("alembic_version", "deployment", "seal", "shops", "inbox", "events"), "r"),
+        **_BOOKS,
     },
     "relay": {
         **_ALL_WORKERS,
@@ -339,6 +348,14 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
 # Readable columns of otherwise closed tables: enough to count waiting messages, without their content.
 COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "query": {"sellers": ("shop_id", "seller_id")},
+    "api": {
+        "sellers": ("shop_id", "seller_id"),
+        "holdfast_keys": ("use", "public_jwk", "created_at", "not_after"),
+        "sender_keys": (
+            *("key_id", "sender_kind", "sender_id", "scheme", "public_key", "scopes"),
+            *("not_before", "not_after", "revoked_at", "created_at", "is_bearer"),
+        ),
+    },
     "bank": {"providers": ("payer_account",)},
     "viewer": {"recorded_messages": ("kind", "state")},
 }

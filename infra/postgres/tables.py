@@ -153,6 +153,8 @@ def _bank_response_columns() -> Sequence[Column[object]]:
 
 # `schemas.answers.ANSWERS` in SQL.
 IS_ANSWER = f"type IN ({', '.join(repr(type_) for type_ in sorted(ANSWERS))})"
+# An event's transaction id; events older than that column come first.
+FEED_POSITION = "COALESCE(xact, '0'::xid8)"
 _DUAL_CONTROL = are_different_people("decided_by", "proposed_by")
 
 # --- participants ---------------------------------------------------------------------------------
@@ -300,6 +302,8 @@ sender_keys = Table(
     _moment("not_after", nullable=True),
     _moment("revoked_at", nullable=True),
     _moment("created_at", default_now=True),
+    # Whether the HTTP API accepts the private half as an API key.
+    Column("is_bearer", Boolean, nullable=False, server_default=text("false")),
     CheckConstraint("sender_kind IN ('shop', 'bank')", name="sender_kind"),
     CheckConstraint(
         "(scheme = 'v1a' AND public_key IS NOT NULL AND secret_encrypted IS NULL)"
@@ -462,6 +466,7 @@ events = Table(
     _written_by(),
     Index(None, "xact"),  # finds rows that are not yet chained
     Index(None, "shop_id", "occurred_at"),  # `holdfast events replay --shop --since`
+    Index("events_feed_idx", "shop_id", text(FEED_POSITION), "event_id"),  # the HTTP API's feed
     # Answers to queries, which are deleted after a week.
     Index("events_answers_idx", "occurred_at", postgresql_where=text(IS_ANSWER)),
     # Events that reported a withdrawal as pending; every audit checks them.

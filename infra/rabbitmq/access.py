@@ -58,6 +58,7 @@ NOTHING = "^$"
 EVERYTHING = ".*"
 OPERATOR = "holdfast-operator"
 APPROVALS = "holdfast-approvals"
+API = "holdfast-api"
 KEEPER = "relay"
 _SHOP_QUEUES = r"events\.[a-z0-9-]+"
 
@@ -155,6 +156,16 @@ def approvals_user() -> BrokerUser:
     )
 
 
+def api_user() -> BrokerUser:
+    """Return the user of the `api` process: writes the event types of shops, reads nothing."""
+    return BrokerUser(
+        API,
+        write=f"^{_one_of([INBOUND_EXCHANGE])}$",
+        read=NOTHING,
+        routing_keys={INBOUND_EXCHANGE: _types_of(ANY_SCOPE.split(" or "))},
+    )
+
+
 def shop_user(shop_id: ShopId, scopes: Collection[str]) -> BrokerUser:
     """
     Return a shop's user: writes the events of its scopes, reads its own queue.
@@ -183,7 +194,7 @@ def bank_user(bank_id: str) -> BrokerUser:
 
 def installation_users(schema: str = PUBLIC_SCHEMA) -> tuple[BrokerUser, ...]:
     """Return the users that every installation has."""
-    users = (operator_user(), approvals_user(), *map(worker_user, WORKER_QUEUES))
+    users = (operator_user(), approvals_user(), api_user(), *map(worker_user, WORKER_QUEUES))
     return tuple(user.of_installation(schema) for user in users)
 
 

@@ -96,6 +96,16 @@ class Publisher:
         session = self._session
         return session.blocked_because if session is not None else None
 
+    def connect(self) -> None:
+        """Connect in the background now, instead of at the first publish."""
+        with self._lock:
+            self._start()
+
+    def _start(self) -> None:
+        if self._thread is None:
+            self._thread = threading.Thread(target=self._run, name=f"holdfast-{self._name}", daemon=True)
+            self._thread.start()
+
     def publish(
         self, messages: Sequence[Outgoing], *, timeout_s: float = 10.0, counted: bool = True
     ) -> list[PublishOutcome]:
@@ -116,9 +126,7 @@ class Publisher:
             if self._closing.is_set():
                 raise PublisherClosed(f"publisher {self._name!r} is closed")
             self._waiting.extend(Entry(message, job, index) for index, message in enumerate(messages))
-            if self._thread is None:
-                self._thread = threading.Thread(target=self._run, name=f"holdfast-{self._name}", daemon=True)
-                self._thread.start()
+            self._start()
         session = self._session
         if session is not None:
             session.wake()

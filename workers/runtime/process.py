@@ -282,7 +282,12 @@ def _serve_health(process: WorkerProcess, watch: DatabaseWatch) -> None:
 
 
 def await_deployment(
-    engine: Engine, settings: Settings, stopping: threading.Event, *, process: str | None = None
+    engine: Engine,
+    settings: Settings,
+    stopping: threading.Event,
+    *,
+    process: str | None = None,
+    has_key: bool = True,
 ) -> None:
     """
     Wait for the database and check the deployment; retry if the database becomes unreachable meanwhile.
@@ -293,7 +298,7 @@ def await_deployment(
     unavailable = False
     while not stopping.is_set():
         try:
-            check_deployment(engine, settings, process=process)
+            check_deployment(engine, settings, process=process, has_key=has_key)
         except SQLAlchemyError as error:
             if not unavailable:
                 log.warning("database_awaited", because=str(getattr(error, "orig", error)).partition("\n")[0])
@@ -306,11 +311,14 @@ def await_deployment(
             return
 
 
-def check_deployment(engine: Engine, settings: Settings, *, process: str | None = None) -> None:
+def check_deployment(
+    engine: Engine, settings: Settings, *, process: str | None = None, has_key: bool = True
+) -> None:
     """
     Refuse a database with a different schema, day length or encryption key, or a copied ledger.
 
     In production, also refuse a login with more privileges than `process`, a Procfile worker, needs.
+    `has_key` is False for a process without the encryption key.
 
     Raises:
         WrongDeployment: the message gives the remedy.
@@ -338,7 +346,7 @@ def check_deployment(engine: Engine, settings: Settings, *, process: str | None 
             warn_of_risks(connection, settings)
             if process is not None and settings.environment is Environment.PRODUCTION:
                 must_have_own_login(connection, process)
-            if (problem := encryption_key_problem(connection, open_vault(settings))) is not None:
+            if has_key and (problem := encryption_key_problem(connection, open_vault(settings))) is not None:
                 raise WrongDeployment(problem)
     except SQLAlchemyError as error:
         problem = configuration_error(error, settings.database_url)

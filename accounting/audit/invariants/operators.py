@@ -57,6 +57,7 @@ IN_PRODUCTION: Final = {
     "payouts resume": "payouts_resumed",
     "provider add": "provider_added",
     "seller unlock": "seller_unlocked",
+    "shop api-key add": "shop_api_key_added",
     "shop collection add": "shop_collection_added",
     "shop collection end": "shop_collection_ended",
     "shop destination add": "shop_destination_added",

@@ -42,6 +42,8 @@ def up() -> None:
     with _reporting_failures():
         installation = Installation()
         installation.up(_print_progress)
+    if installation.api_url:
+        print_line(f"the API is at {installation.api_url}")
     for line in installation.describe_console():
         print_line(line)
     env_file = shown_path(installation.env_file)
@@ -86,6 +88,8 @@ def _print_status(found: Status) -> None:
         state = f"{process.state}, {process.crashes} crashes in a row" if process.crashes else process.state
         shown = f"not ready: {process.problem}" if process.problem else state
         print_line(f"{process.name:12} {shown}  {process.metrics_url or ''}".rstrip())
+    if found.api_url:
+        print_line(f"the API is at {found.api_url}")
     if found.console_url:
         print_line(f"the console is at {found.console_url}")
     for problem in found.problems:

@@ -12,6 +12,7 @@ from accounting.actions.policy import Resource
 from accounting.actions.result import Result
 from accounting.amounts import money
 from holdfast.cli.broker_passwords import DEFAULT_VHOST, PasswordFileOption, VhostOption, read_password
+from holdfast.cli.commands import api_keys
 from holdfast.cli.commands.lists import list_shops
 from holdfast.cli.commands.shop_payouts import destination_app, payout_app
 from holdfast.cli.options import (
@@ -43,6 +44,7 @@ collection_app = typer.Typer(
     no_args_is_help=True,
 )
 app.add_typer(key_app, name="key")
+app.add_typer(api_keys.app, name="api-key")
 app.add_typer(destination_app, name="destination")
 app.add_typer(payout_app, name="payout")
 app.add_typer(collection_app, name="collection")

@@ -185,6 +185,11 @@ FORMS: Final[Mapping[str, Form]] = {
     "shop-resume": Form("shop resume", "Resume a shop"),
     "shop-close": Form("shop close", "Close a shop"),
     "shop-key-add": Form("shop key add", "Add a shop's signing key"),
+    "shop-api-key-add": Form(
+        "shop api-key add",
+        "Add a shop's API key",
+        "The shop generates the key, and gives you its public half.",
+    ),
     "shop-key-expire": Form("shop key expire", "Expire a shop's signing key", labels={"at": "Valid until"}),
     "shop-key-revoke": Form("shop key revoke", "Revoke a shop's signing key"),
     # Operations

@@ -411,7 +411,7 @@ def a_shops_account(world):
     return Case(("shop", "destination", "add", world.shop, "main", "--file", "-"), json.dumps(DESTINATION))
 
 
-@case("shop key add")
+@case("shop key add", "shop api-key add")
 def a_shops_key(world):
     return world.shop, "--scope", "orders", "--ed25519", a_public_key()
 

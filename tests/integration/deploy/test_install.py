@@ -112,8 +112,9 @@ class Machine:
         for process in PROCESSES.values():
             path = self.folder / "etc" / f"{process.name}.env"
             path.write_text(path.read_text().replace(f"'{process.host_port}'", str(ports[process.name])))
-        with (self.folder / "etc" / "console.env").open("a") as file:
-            file.write("HOLDFAST_CONSOLE_PORT=0\n")
+        for name in ("console", "api"):
+            with (self.folder / "etc" / f"{name}.env").open("a") as file:
+                file.write(f"HOLDFAST_{name.upper()}_PORT=0\n")
         log = self.folder / "run.log"
         with log.open("w") as output:
             workers = self.start(f"exec {command}", stdout=output, stderr=output)
@@ -399,7 +400,7 @@ class TestInterruptedInstallation:
         assert [name for name in files if "HOLDFAST_PASSWORD_PEPPERS" in files[name]] == ["payout"]
         shared = files["set-up"]["HOLDFAST_ENCRYPTION_KEY"]
         without = {name for name in files if files[name].get("HOLDFAST_ENCRYPTION_KEY") != shared}
-        assert without == {"exporter", "bank", "console"}
+        assert without == {"exporter", "bank", "console", "api"}
         assert [login_of(url).name for url in files["console"].values()] == [""]
         for variable in ("HOLDFAST_DATABASE_URL", "HOLDFAST_BROKER_URL", "HOLDFAST_BANK_URL"):
             assert files["payout"][variable].endswith("=/etc/holdfast/tls/ca.pem")

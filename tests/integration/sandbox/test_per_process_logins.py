@@ -20,6 +20,7 @@ from holdfast.sandbox.services import services_in
 from infra.database_hosts import conninfo_of
 from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
 from infra.rabbitmq.topology import PAYMENT_INTAKE
+from tests.workflow_support.http_api import HttpShop
 
 WORKERS = ("payment", "bank-events", "escrow", "payout", "relay", "query")
 _PATIENCE_SECONDS = 90.0
@@ -69,7 +70,7 @@ def test_each_process_has_a_database_login_of_its_own(installation: Installation
 
 def test_each_process_has_a_broker_user_of_its_own(installation: Installation) -> None:
     # The owner has only looked whether the server is up.
-    expected = {*(f"holdfast-{name}" for name in (*WORKERS, "operator")), "holdfast"}
+    expected = {*(f"holdfast-{name}" for name in (*WORKERS, "operator", "api")), "holdfast"}
     # RabbitMQ writes its log a moment later.
     deadline = time.monotonic() + _PATIENCE_SECONDS
     while not (seen := _users_who_came(installation)) >= expected:
@@ -102,11 +103,24 @@ def test_console_has_no_database_login_broker_user_or_key(installation: Installa
     assert not variables.keys() & {"HOLDFAST_BROKER_URL", "HOLDFAST_PASSWORD_PEPPERS"}
 
 
+def test_the_api_takes_an_order_with_its_own_logins_and_without_the_encryption_key(installation):
+    variables = _variables(installation, "api")
+    assert not variables["HOLDFAST_ENCRYPTION_KEY"]
+    assert not variables.keys() & {"HOLDFAST_BANK_URL", "HOLDFAST_PASSWORD_PEPPERS"}
+    users = [urlsplit(variables[f"HOLDFAST_{name}_URL"]).username for name in ("DATABASE", "BROKER")]
+    assert users == ["hf_api", "holdfast-api"]
+    installation.run_command("shop", "add", "by-http", "--reference-prefix", "HTTP")
+    key = installation.run_command("shop", "api-key", "add", "by-http", "--scope", "orders").strip()
+    assert installation.environment()["SHOP_API_URL"] == installation.api_url
+    shop = HttpShop(installation.api_url, key, prefix="HTTP")
+    assert shop.ask("order.paid", shop.order()).json()["type"] == "order.held"
+
+
 def test_passwords_are_for_the_owners_eyes_only(installation: Installation) -> None:
     folder = installation.folder
     files = [folder / "env", folder / "owner-env", folder / "run" / "plan.json", *folder.glob("secrets/*")]
     assert {path.stat().st_mode & 0o777 for path in files} == {0o600}
-    assert len({path.read_text() for path in folder.glob("secrets/*.password")}) == 22
+    assert len({path.read_text() for path in folder.glob("secrets/*.password")}) == 24
 
 
 def test_the_operator_runs_commands_and_only_the_owner_migrates(installation: Installation) -> None:

@@ -174,7 +174,7 @@ def alert_expressions() -> list[str]:
 
 def test_an_alert_fires_when_a_process_has_no_target() -> None:
     absent = set(re.findall(r'absent\(up\{job="holdfast-([a-z-]+)"\}\)', " ".join(alert_expressions())))
-    assert absent == set(NAMES) - {"console"}
+    assert absent == set(NAMES) - {"console", "api"}
 
 
 def test_every_metric_that_an_alert_reads_comes_from_a_scraped_job() -> None:
@@ -191,6 +191,7 @@ def test_every_metric_that_an_alert_reads_comes_from_a_scraped_job() -> None:
         ],
         "Relay": ["holdfast-relay"],
         "Exporter": ["holdfast-exporter"],
+        "HTTP API": ["holdfast-api"],
         "Bank connector": ["holdfast-bank"],
         "RabbitMQ": ["rabbitmq", "rabbitmq-queues"],
     }

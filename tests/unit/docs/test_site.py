@@ -61,7 +61,7 @@ def test_the_copy_button_copies_commands_and_not_what_they_print(site: Path) -> 
     page = (site / "quick-start.html").read_text(encoding="utf-8")
     copied = [unescape(one) for one in re.findall(r'data-copy="([^"]*)"', page)]
     assert "HOLDFAST_PROTECTION_DAY_SECONDS=20 make up" in copied
-    curl = next(one for one in copied if "curl" in one)
+    curl = next(one for one in copied if one.startswith("curl --noproxy"))
     assert "credits" in curl, "a command goes on behind a backslash"
     assert "statement_lines" not in curl
 

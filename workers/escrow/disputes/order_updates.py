@@ -9,7 +9,7 @@ from infra.messaging.asked_again import copy_id
 from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import ORDER_LIFECYCLE, is_contracted
-from ledger.ids import OrderId, derive_id, order_closed_id, refund_part_id
+from ledger.ids import OrderId, hold_scheduled_id, order_closed_id, refund_part_id
 from ledger.postings import Posting, PostingKind
 from ledger.states import HoldState
 from schemas.order_updates import OrderCancelled, OrderDelivered
@@ -39,7 +39,7 @@ def deliver(work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data
     after = mark_delivered(work.connection, hold_ids)
     moved: dict[datetime, list[UUID]] = {}
     for hold in holds:
-        scheduled_id, release_at = _scheduled_id(hold.hold_id), after.get(hold.hold_id)
+        scheduled_id, release_at = hold_scheduled_id(hold.hold_id), after.get(hold.hold_id)
         if release_at is None:
             work.answer_again([scheduled_id], shop_id=order.shop_id, event_id=event.envelope.id)
             continue
@@ -55,13 +55,13 @@ def deliver(work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data
             moved.setdefault(release_at, []).append(hold.hold_id)
     for release_at, ids in moved.items():
         set_timer(work, ids, at=release_at)
-    change_answers(work.connection, {event.key: _scheduled_id(hold_ids[0])})
+    change_answers(work.connection, {event.key: hold_scheduled_id(hold_ids[0])})
 
 
 def repeat_schedules(work: UnitOfWork, duplicate: InboundEvent, data: OrderDelivered) -> None:
     """Re-publish every `hold.scheduled` event for a duplicate delivery; the inbox records only one."""
     hold_ids = store.find_hold_ids(work.connection, (duplicate.sender_id, data.order_id), data.seller_ids)
-    answer_ids = [_scheduled_id(hold_id) for hold_id in hold_ids]
+    answer_ids = [hold_scheduled_id(hold_id) for hold_id in hold_ids]
     work.emit_again([*answer_ids, *(copy_id(id_, duplicate.envelope.id) for id_ in answer_ids)])
 
 
@@ -123,7 +123,3 @@ def _find_order(
     if order is None:
         reject(work, event, Refused(Reason.UNKNOWN_ORDER, "order_id: no such order"))
     return order
-
-
-def _scheduled_id(hold_id: UUID) -> UUID:
-    return derive_id("hold_scheduled", hold_id)

@@ -58,22 +58,27 @@ class _OfBank(_KeyCommand):
         return "bank", self.bank
 
 
+_PublicKeyOption = Annotated[
+    str | None,
+    Option(metavar="BASE64", help="The raw public key in base64, or - for stdin.", reads_stdin=True),
+]
+_NotBeforeOption = Annotated[fields.Instant | None, _time_option("Valid from this time")]
+_NotAfterOption = Annotated[fields.Instant | None, _time_option("Valid until this time")]
+
+
 class _AddKey(_KeyCommand):
-    ed25519: Annotated[
-        str | None,
-        Option(metavar="BASE64", help="The raw public key in base64, or - for stdin.", reads_stdin=True),
-    ] = None
+    ed25519: _PublicKeyOption = None
     hmac_file: Annotated[
         fields.File | None,
         Option(metavar="FILE", help="A file with the HMAC secret (whsec_...), or - for stdin."),
     ] = None
-    not_before: Annotated[fields.Instant | None, _time_option("Valid from this time")] = None
-    not_after: Annotated[fields.Instant | None, _time_option("Valid until this time")] = None
+    not_before: _NotBeforeOption = None
+    not_after: _NotAfterOption = None
 
     def check(self) -> None:
-        self._read_key()
+        self.read_key()
 
-    def _read_key(self) -> tuple[Scheme, bytes]:
+    def read_key(self) -> tuple[Scheme, bytes]:
         """Parse whichever key is given. No error message contains key material."""
         try:
             if self.ed25519 is not None and self.hmac_file is None:
@@ -84,28 +89,32 @@ class _AddKey(_KeyCommand):
             raise BadUsage(str(error)) from None
         raise BadUsage("give one key: --ed25519 BASE64 or --hmac-file FILE")
 
-    def _add(self, context: Context, scopes: list[str]) -> Result:
-        """Register the signing key and log the action; a key that is already registered keeps its id."""
-        kind, sender_id = self.require_sender(context)
-        scheme, material = self._read_key()
-        try:
-            key_id = add_sender_key(
-                context.connection,
-                context.session.vault,
-                kind=kind,
-                sender_id=sender_id,
-                scheme=scheme,
-                material=material,
-                scopes=scopes,
-                not_before=self.not_before,
-                not_after=self.not_after,
-            )
-        except (TooManyKeys, ValueError) as error:
-            raise CommandFailed(str(error)) from error
-        key = {"key_id": key_id, "scheme": scheme.value, "scopes": scopes}
-        validity = {"not_before": self.not_before, "not_after": self.not_after}
-        context.record(f"{kind}_key_added", sender_id, {**key, **validity})
-        return Result({kind: sender_id, **key}, f"{kind} {sender_id} has the key {key_id}")
+
+def _register(context: Context, command: "_AddKey | AddShopApiKey", scopes: list[str]) -> Result:
+    """Register the command's key and log the action; a key that is already registered keeps its id."""
+    kind, sender_id = command.require_sender(context)
+    scheme, material = command.read_key()
+    is_bearer = isinstance(command, AddShopApiKey)
+    try:
+        key_id = add_sender_key(
+            context.connection,
+            context.session.vault,
+            kind=kind,
+            sender_id=sender_id,
+            scheme=scheme,
+            material=material,
+            scopes=scopes,
+            not_before=command.not_before,
+            not_after=command.not_after,
+            is_bearer=is_bearer,
+        )
+    except (TooManyKeys, ValueError) as error:
+        raise CommandFailed(str(error)) from error
+    key = {"key_id": key_id, "scheme": scheme.value, "scopes": scopes}
+    validity = {"not_before": command.not_before, "not_after": command.not_after}
+    context.record("shop_api_key_added" if is_bearer else f"{kind}_key_added", sender_id, {**key, **validity})
+    what = "API key" if is_bearer else "key"
+    return Result({kind: sender_id, **key}, f"{kind} {sender_id} has the {what} {key_id}")
 
 
 class _ExpireKey(_KeyCommand):
@@ -154,7 +163,46 @@ class AddShopKey(_AddKey, _OfShop):
     ]
 
     def execute(self, context: Context) -> Result:
-        return self._add(context, sorted({one.value for one in self.scope}))
+        return _register(context, self, sorted({one.value for one in self.scope}))
+
+
+class AddShopApiKey(_OfShop):
+    """
+    Register a key for the HTTP API. Outside production, generate it and print it once.
+
+    Only the public half is stored. In production the shop generates the key, and gives you that half for
+    --ed25519. `shop key list`, `expire` and `revoke` manage API keys too.
+    """
+
+    policy = Policy("shop api-key add", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS, uses=_WITH_VAULT)
+
+    scope: Annotated[
+        tuple[Scope, ...],
+        Field(min_length=1),
+        Option(help="Let the key send and read about orders, or about sellers; repeatable."),
+    ]
+    ed25519: _PublicKeyOption = None
+    not_before: _NotBeforeOption = None
+    not_after: _NotAfterOption = None
+
+    def check(self) -> None:
+        if self.ed25519 is not None:
+            self.read_key()
+
+    def read_key(self) -> tuple[Scheme, bytes]:
+        """Parse the public key. No error message contains key material."""
+        if self.ed25519 is None:
+            raise BadUsage(
+                "give the public half of the shop's API key with --ed25519; the shop generates it with"
+                f" `python -m holdfast_client keygen --bearer {self.shop}`"
+            )
+        try:
+            return Scheme.ED25519, parse_ed25519_public(self.ed25519)
+        except InvalidKey as error:
+            raise BadUsage(str(error)) from None
+
+    def execute(self, context: Context) -> Result:
+        return _register(context, self, sorted({one.value for one in self.scope}))
 
 
 class AddBankKey(_AddKey, _OfBank):
@@ -165,7 +213,7 @@ class AddBankKey(_AddKey, _OfBank):
     def execute(self, context: Context) -> Result:
         if ensure_bank(context.connection, self.bank):
             context.record("bank_added", self.bank)
-        return self._add(context, [])
+        return _register(context, self, [])
 
 
 class ExpireShopKey(_ExpireKey, _OfShop):
@@ -204,9 +252,12 @@ def describe_keys(connection: Connection, kind: SenderKind, sender_id: str) -> R
             key["not_before"],
             key["not_after"],
             key["revoked_at"],
+            key["is_bearer"],
         )
         for key in keys
     ]
-    return Result(
-        keys, Table(("key id", "scheme", "scopes", "active", "not before", "not after", "revoked"), rows)
-    )
+    columns = ("key id", "scheme", "scopes", "active", "not before", "not after", "revoked")
+    # Only for senders that have one, so that the table of all others keeps its columns.
+    if any(key["is_bearer"] for key in keys):
+        return Result(keys, Table((*columns, "API key"), rows))
+    return Result(keys, Table(columns, [row[:-1] for row in rows]))

@@ -4,6 +4,7 @@ import base64
 import hmac
 import json
 import os
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -22,6 +23,7 @@ StrPath = str | os.PathLike[str]
 _HMAC_PREFIX = "whsec_"
 _HMAC_BYTES = range(24, 65)
 _SEED_BYTES = 32
+_SHOP_ID = re.compile(r"[a-z0-9-]{1,64}")
 
 
 class SigningKey:
@@ -76,14 +78,32 @@ class SigningKey:
 
 def generate_key(path: StrPath) -> str:
     """Create an Ed25519 key file that only its owner may read, unless it exists; return the public key."""
+    _create(path, base64.b64encode(Ed25519PrivateKey.generate().private_bytes_raw()))
+    return SigningKey.from_file(path).public_key
+
+
+def generate_api_key(shop: str, path: StrPath) -> str:
+    """Like `generate_key`, but the file holds a key for the HTTP API, `hf_<shop>_<seed>`."""
+    if not _SHOP_ID.fullmatch(shop):
+        raise BadKey("a shop's id has 1 to 64 of the characters a-z, 0-9 and -")
+    prefix = f"hf_{shop}_"
+    seed = base64.urlsafe_b64encode(Ed25519PrivateKey.generate().private_bytes_raw()).rstrip(b"=")
+    _create(path, prefix.encode() + seed)
+    stored = _read(path, "choose another file").decode("utf-8-sig", errors="replace").strip()
+    if not re.fullmatch(prefix + r"[\w+/-]{43}=?", stored, re.ASCII):
+        raise BadKey(f"{path} exists, and holds no API key of the shop {shop}")
+    raw = base64.urlsafe_b64decode(stored.removeprefix(prefix).rstrip("=") + "=")
+    return SigningKey(base64.b64encode(raw).decode()).public_key
+
+
+def _create(path: StrPath, line: bytes) -> None:
     try:
         with suppress(FileExistsError):
             descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
             with os.fdopen(descriptor, "wb") as file:
-                file.write(base64.b64encode(Ed25519PrivateKey.generate().private_bytes_raw()) + b"\n")
+                file.write(line + b"\n")
     except OSError as error:
         raise BadKey(f"cannot create {path}: {error.strerror}") from None
-    return SigningKey.from_file(path).public_key
 
 
 class HoldfastKeys:

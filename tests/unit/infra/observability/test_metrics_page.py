@@ -34,6 +34,7 @@ def test_workers_register_their_metrics_in_one_place() -> None:
 _SHOW_COUNTERS = """
 import json
 from prometheus_client import REGISTRY
+import holdfast.gateway.app
 from infra.postgres.engine import create_database_engine
 from infra.rabbitmq.publisher import Publisher
 from infra.settings import load_settings

@@ -184,6 +184,17 @@ groups:
           summary: 'The broker denies the relay access to the length of {{ $labels.queue }}'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-overdue-scan-lacks-broker-rights'
 
+      # Shops repeat these requests, so nothing is lost, but their checkouts wait.
+      - alert: HoldfastApiFails
+        expr: |-
+          sum(rate(holdfast_api_requests_total{status=~"5.."}[5m]))
+          / sum(rate(holdfast_api_requests_total[5m])) > 0.05
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The HTTP API fails {{ $value | humanizePercentage }} of its requests'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-http-api-fails'
+
       # A batch of hundreds takes milliseconds; SQL statements time out after 30 seconds.
       - alert: HoldfastBatchesSlow
         expr: histogram_quantile(0.95, sum by (actor, le) (rate(holdfast_batch_seconds_bucket[15m]))) > 15

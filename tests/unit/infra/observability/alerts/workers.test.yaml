@@ -286,6 +286,36 @@ tests:
         alertname: HoldfastConsumerDisconnected
         exp_alerts: []
 
+  - name: HoldfastApiFails fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_api_requests_total{route="/v1/order.paid",status="200"}'
+        values: '0+90x20'
+      - series: 'holdfast_api_requests_total{route="/v1/order.paid",status="503"}'
+        values: '0+10x20'
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: HoldfastApiFails
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: 'The HTTP API fails 10% of its requests'
+              runbook_url: 'https://docs.example.com/runbook.html#the-http-api-fails'
+
+  - name: HoldfastApiFails stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_api_requests_total{route="/v1/order.paid",status="422"}'
+        values: '0+99x20'
+      - series: 'holdfast_api_requests_total{route="/v1/order.paid",status="503"}'
+        values: '0+1x20'
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: HoldfastApiFails
+        exp_alerts: []
+
   - name: HoldfastExporterBlind fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}

@@ -1,0 +1,163 @@
+"""Measures the HTTP API: the order lifecycle with events from the feed, and a lone request's round trip."""
+
+import asyncio
+import json
+import statistics
+import threading
+import time
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from dataclasses import dataclass
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+from installed import Holdfast
+from lifecycle import Credits, Lifecycles, System, await_releases
+from measuring import MeasurementFailed, Stopwatch
+
+from clients import SHOP, Answers, Order, credit_of, make_order
+
+CALLERS: Final = 64
+OVER_HTTP: Final = f"Holdfast, {CALLERS} HTTP callers"
+_LONE_REQUESTS: Final = 50
+_LONE_PAUSE_SECONDS: Final = 0.05
+_CREDITS_SECONDS: Final = 0.2
+_FEED_PAUSE_SECONDS: Final = 0.1
+
+
+@dataclass(frozen=True, slots=True)
+class RoundTrips:
+    """The median time from sending an order to reading its `order.held`, with nothing else in flight."""
+
+    http_ms: float
+    amqp_ms: float
+
+
+@dataclass(frozen=True, slots=True)
+class _Connection:
+    """A persistent connection. It is written out, because a client library would cost more than the API."""
+
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+    key: str
+
+    async def request(self, line: str, headers: str = "", body: bytes = b"") -> dict[str, Any]:
+        head = f"{line} HTTP/1.1\r\nHost: bench\r\nAuthorization: Bearer {self.key}\r\n{headers}"
+        self.writer.write(f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body)
+        response = (await self.reader.readuntil(b"\r\n\r\n")).lower()
+        content = await self.reader.readexactly(int(response.partition(b"content-length:")[2].split()[0]))
+        if not response.startswith(b"http/1.1 200"):
+            raise MeasurementFailed(f"{line}: {content.decode()}")
+        return json.loads(content)
+
+    async def pay(self, order: Order) -> None:
+        headers = f"Idempotency-Key: {order['order_id']}\r\nContent-Type: application/json\r\n"
+        await self.request("POST /v1/order.paid", headers, json.dumps(order).encode())
+
+
+@dataclass(frozen=True, slots=True)
+class _Api:
+    url: str
+    key: str
+
+    @asynccontextmanager
+    async def connect(self) -> AsyncIterator[_Connection]:
+        place = urlsplit(self.url)
+        reader, writer = await asyncio.open_connection(place.hostname, place.port)
+        try:
+            yield _Connection(reader, writer, self.key)
+        finally:
+            writer.close()
+
+
+def measure_http(holdfast: Holdfast, *, seconds: float) -> tuple[Lifecycles, RoundTrips]:
+    """Measure the round trips, and then send orders for `seconds` and wait for every release."""
+    installation, system = holdfast.installation, holdfast.system
+    key = installation.run_command("shop", "api-key", "add", SHOP, "--scope", "orders").strip()
+    api = _Api(installation.api_url or "", key)
+    round_trips = asyncio.run(_measure_round_trips(api, system))
+    system.answers.clear()
+    # The feed may be a moment behind the queue; this waits until every earlier transaction has ended.
+    system.catch_up()
+    with _polling(api) as feed:
+        stopwatch = Stopwatch(system.pids)
+        orders = asyncio.run(_send_orders(api, system, seconds))
+        await_releases(feed, orders)
+        system.catch_up()
+        measured = stopwatch.seconds(), stopwatch.cpu_seconds(), feed.repeated.total()
+    await_releases(system.answers, orders)
+    return Lifecycles(OVER_HTTP, 1, Credits.INTERLEAVED, len(orders), *measured), round_trips
+
+
+def _credit(system: System, orders: list[Order]) -> None:
+    system.bank.publish("bank.credited", [credit_of(order) for order in orders], batch_size=1)
+
+
+async def _measure_round_trips(api: _Api, system: System) -> RoundTrips:
+    """Alternate between the transports, so that both meet the same background work."""
+    answers = system.answers
+    answers.clear()
+    orders = [make_order() for _ in range(2 * _LONE_REQUESTS)]
+    http, amqp = [], []
+    async with api.connect() as connection:
+        for number, order in enumerate(orders):
+            await asyncio.sleep(_LONE_PAUSE_SECONDS)
+            began = time.monotonic()
+            if number % 2:
+                system.shop.publish("order.paid", [order], batch_size=1)
+                answers.wait_for("order.held", number + 1)
+                amqp.append(answers.arrived["order.held"][order["order_id"]] - began)
+            else:
+                await connection.pay(order)
+                http.append(time.monotonic() - began)
+    _credit(system, orders)
+    await_releases(answers, orders)
+    return RoundTrips(statistics.median(http) * 1000, statistics.median(amqp) * 1000)
+
+
+async def _send_orders(api: _Api, system: System, seconds: float) -> list[Order]:
+    """Let each caller send its next order when the last is answered; the credits follow the answers."""
+    until, held, credited = time.monotonic() + seconds, [], 0
+
+    async def call() -> None:
+        async with api.connect() as connection:
+            while time.monotonic() < until:
+                await connection.pay(order := make_order())
+                held.append(order)
+
+    callers = asyncio.gather(*(call() for _ in range(CALLERS)))
+    while not callers.done() or credited < len(held):
+        await asyncio.wait([callers], timeout=_CREDITS_SECONDS)
+        new, credited = held[credited:], len(held)
+        await asyncio.to_thread(_credit, system, new)
+    await callers
+    return held
+
+
+@contextmanager
+def _polling(api: _Api) -> Iterator[Answers]:
+    """Read the feed in a thread; yield the events from its present end on."""
+    answers, at_end, stopping = Answers(), threading.Event(), threading.Event()
+
+    async def poll() -> None:
+        cursor = ""
+        async with api.connect() as connection:
+            while not stopping.is_set():
+                page = await connection.request(f"GET /v1/events?limit=1000&cursor={cursor}")
+                cursor = page["next"]
+                for event in page["events"] if at_end.is_set() else ():
+                    answers.note(event)
+                if not page["has_more"]:
+                    at_end.set()
+                    await asyncio.sleep(_FEED_PAUSE_SECONDS)
+
+    thread = threading.Thread(target=asyncio.run, args=(poll(),), daemon=True)
+    thread.start()
+    try:
+        while not at_end.wait(_FEED_PAUSE_SECONDS):
+            if not thread.is_alive():
+                raise MeasurementFailed("the feed cannot be read")
+        yield answers
+    finally:
+        stopping.set()
+        thread.join()

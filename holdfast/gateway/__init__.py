@@ -1,0 +1,6 @@
+"""
+The HTTP API: the `api` process.
+
+It turns requests into signed events on `holdfast.inbound`, and reads answers from the database. It has no
+business rule, writes nothing to the database and stores no key.
+"""

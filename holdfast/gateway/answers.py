@@ -1,0 +1,177 @@
+"""
+Finds the stored answers to inbound events, and waits for them.
+
+Answers are read from the database. A reply queue on `holdfast.events` would make every event routable, and so
+hide a missing shop queue.
+"""
+
+import asyncio
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+from uuid import UUID
+
+from sqlalchemy import Connection, Engine
+from sqlalchemy.exc import SQLAlchemyError
+
+from holdfast.gateway.batching import Batcher
+from holdfast.gateway.store import plan_by_index
+from infra.messaging.inbox import Seen, find_arrived
+from infra.messaging.ingress import InboundEvent
+from infra.messaging.outbox import StoredEvent, find_events
+from ledger.ids import ShopId, hold_scheduled_id
+from schemas.order_updates import OrderDelivered
+from schemas.outgoing import HoldScheduled
+from schemas.withdrawal_requested import WithdrawalRequested
+from workers.escrow.disputes.store import find_hold_ids
+from workers.payout.withdrawals.ids import other_event_ids
+from workers.runtime.intake import conflict_id
+
+# The pause between polls grows with the number of waiting requests, so that each poll serves many of them,
+# and for each request with its age.
+_FIRST_PAUSE_SECONDS: Final = 0.003
+_PAUSE_PER_REQUEST_SECONDS: Final = 0.0005
+_LONGEST_PAUSE_SECONDS: Final = 0.05
+_PAUSE_PER_AGE: Final = 0.1
+
+
+@dataclass(frozen=True, slots=True)
+class Sent:
+    """What identifies an inbound event's answer. It is small, because a request keeps it while it waits."""
+
+    shop_id: ShopId
+    key: tuple[str, str]
+    type: str
+    content_hash: bytes
+    conflict_id: UUID
+    delivery: OrderDelivered | None
+
+
+def sent_of(event: InboundEvent) -> Sent:
+    delivery = event.data if isinstance(event.data, OrderDelivered) else None
+    return Sent(
+        event.shop_id, event.key, event.envelope.type, event.content_hash, conflict_id(event), delivery
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """
+    How far an event has come.
+
+    `is_received` means that a worker has recorded the event with this content, so that publishing it again
+    would add nothing. `answers` has one event, or one for each hold of an accepted delivery.
+    """
+
+    is_received: bool = False
+    answers: Sequence[StoredEvent] = ()
+
+
+def find_progress(connection: Connection, sent: Sequence[Sent]) -> list[Progress]:
+    """Return each event's progress. A withdrawal with several answers always gets its first."""
+    plan_by_index(connection)
+    seen = find_arrived(connection, {one.key: one.type for one in sent})
+    candidates = [_possible_answers(one, seen.get(one.key)) for one in sent]
+    stored = _by_id(find_events(connection, {id_ for ids in candidates for id_ in ids}))
+    found = []
+    for one, ids in zip(sent, candidates, strict=True):
+        answers = sorted((stored[id_] for id_ in ids if id_ in stored), key=lambda event: event.occurred_at)
+        answers = answers[:1]
+        if one.delivery is not None and answers and answers[0].type == HoldScheduled.TYPE:
+            order = (one.shop_id, one.delivery.order_id)
+            holds = find_hold_ids(connection, order, one.delivery.seller_ids)
+            answers = find_events(connection, map(hold_scheduled_id, holds))
+        # Whatever the inbox says, a shop gets only its own events.
+        answers = [answer for answer in answers if answer.shop_id == one.shop_id]
+        found.append(Progress(bool(answers) or _is_same(one, seen.get(one.key)), answers))
+    return found
+
+
+def _by_id(events: Sequence[StoredEvent]) -> Mapping[UUID, StoredEvent]:
+    return {event.event_id: event for event in events}
+
+
+def _is_same(sent: Sent, seen: Seen | None) -> bool:
+    return seen is not None and (seen.type, seen.content_hash) == (sent.type, sent.content_hash)
+
+
+def _possible_answers(sent: Sent, seen: Seen | None) -> list[UUID]:
+    if seen is None:
+        return []
+    if not _is_same(sent, seen):
+        return [sent.conflict_id]
+    if seen.answer_id is None:
+        return []
+    earlier = other_event_ids(seen.answer_id) if sent.type == WithdrawalRequested.TYPE else []
+    return [*earlier, seen.answer_id]
+
+
+@dataclass(eq=False, slots=True)
+class _Waiter:
+    sent: Sequence[Sent]
+    progress: list[Progress]
+    answered: asyncio.Event = field(default_factory=asyncio.Event)
+    since: float = field(default_factory=time.monotonic)
+    due_at: float = 0.0
+
+    @property
+    def open(self) -> list[int]:
+        return [position for position, one in enumerate(self.progress) if not one.answers]
+
+
+class Answers:
+    """Reads answers for all requests of the process through one database session."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self._reader = Batcher("answers", self._read)
+        self._waiters: set[_Waiter] = set()
+        self._polling: asyncio.Task[None] | None = None
+
+    async def find(self, sent: Sequence[Sent]) -> list[Progress]:
+        """Return the events' progress; raises `SQLAlchemyError` if the database is unavailable."""
+        return await self._reader.submit(sent)
+
+    async def wait(self, sent: Sequence[Sent], known: Sequence[Progress], seconds: float) -> list[Progress]:
+        """Return the events' progress once all are answered, or after `seconds`, also during an outage."""
+        waiter = _Waiter(sent, list(known))
+        if not waiter.open:
+            return waiter.progress
+        self._waiters.add(waiter)
+        if self._polling is None or self._polling.done():
+            self._polling = asyncio.create_task(self._poll())
+        try:
+            async with asyncio.timeout(seconds):
+                await waiter.answered.wait()
+        except TimeoutError:
+            pass
+        finally:
+            self._waiters.discard(waiter)
+        return waiter.progress
+
+    async def _poll(self) -> None:
+        while self._waiters:
+            pause = _FIRST_PAUSE_SECONDS + _PAUSE_PER_REQUEST_SECONDS * len(self._waiters)
+            await asyncio.sleep(min(pause, _LONGEST_PAUSE_SECONDS))
+            now = time.monotonic()
+            due = [waiter for waiter in self._waiters if waiter.due_at <= now]
+            for waiter in due:
+                waiter.due_at = now + _PAUSE_PER_AGE * (now - waiter.since)
+            wanted = [(waiter, position) for waiter in due for position in waiter.open]
+            if not wanted:
+                continue
+            try:
+                found = await self.find([waiter.sent[position] for waiter, position in wanted])
+            except SQLAlchemyError:
+                continue
+            for (waiter, position), progress in zip(wanted, found, strict=True):
+                waiter.progress[position] = progress
+            for waiter in due:
+                if not waiter.open:
+                    waiter.answered.set()
+
+    def _read(self, requests: Sequence[Sequence[Sent]]) -> list[list[Progress]]:
+        with self._engine.begin() as connection:
+            found = iter(find_progress(connection, [one for request in requests for one in request]))
+        return [[next(found) for _ in request] for request in requests]

@@ -1,0 +1,229 @@
+"""What each route does. Each authenticates first, and raises `Problem` for any status from 400 on."""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from functools import partial
+from typing import Final, TypeVar
+
+from pydantic import ValidationError
+from sqlalchemy import Engine
+from sqlalchemy.exc import DataError
+from starlette.requests import Request
+from starlette.responses import Response
+
+from holdfast.gateway import feed, messages
+from holdfast.gateway.access import Access, read_bearer_key
+from holdfast.gateway.answers import Answers, Progress, Sent
+from holdfast.gateway.batching import Batcher
+from holdfast.gateway.limits import InProgress, RateLimit, SignedBodies
+from holdfast.gateway.messages import Submission
+from holdfast.gateway.problems import invalid, unauthorized, unavailable
+from holdfast.gateway.responses import cloud_event, json_response, refuse_expired, rejection, respond
+from holdfast.gateway.routes import JSON_TYPE, POSTED
+from infra.failpoints import failpoint
+from infra.keys.own import find_own_public_keys
+from infra.messaging.outbox import StoredEvent
+from infra.postgres.polling import poll
+from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
+from infra.rabbitmq.messages import Outgoing, PublishOutcome
+from infra.rabbitmq.publisher import Publisher
+from infra.settings import Settings
+from ledger.ids import ShopId, new_id
+from schemas.answers import QuestionRejected
+from schemas.envelope import (
+    BATCH_CONTENT_TYPE,
+    ID_HEADER,
+    MAX_BODY_BYTES,
+    MAX_EVENT_BYTES,
+    SIGNATURE_HEADER,
+    SINGLE_CONTENT_TYPE,
+    TIMESTAMP_HEADER,
+)
+from schemas.event_data import ANY_SCOPE, EventData
+from schemas.inbound import InvalidData, describe_invalid, validate_data
+from schemas.questions import Question
+from schemas.reasons import Reason
+from workers.query.answers import Asked, answer
+from workers.query.decisions import BAD_CURSOR
+from workers.query.snapshots import Snapshots
+
+_SIGNATURE_HEADERS: Final = (ID_HEADER, TIMESTAMP_HEADER, SIGNATURE_HEADER)
+_SCOPES: Final = {model.TYPE: model.SCOPE for model in POSTED.values()}
+# How long a request waits for the database before it is refused.
+_DATABASE_SECONDS: Final = 10.0
+# Queries and the feed each have their own threads, so that slow statements delay neither orders nor the feed.
+_QUERY_THREADS: Final = 2
+
+Read = TypeVar("Read")
+
+
+class Gateway:
+    """The state of one `api` process; all of it can be lost at any moment."""
+
+    def __init__(
+        self, settings: Settings, engine: Engine, publisher: Publisher, snapshots: Snapshots
+    ) -> None:
+        self._settings = settings
+        self._engine = engine
+        self._snapshots = snapshots
+        self._access = Access(engine, settings)
+        self._answers = Answers(engine)
+        self._request_rate = RateLimit(settings.api_requests_per_minute, "requests")
+        self._query_rate = RateLimit(settings.questions_per_minute, "queries")
+        self._in_progress = InProgress()
+        self._signed_bodies = SignedBodies()
+        self._query_threads = ThreadPoolExecutor(_QUERY_THREADS, "queries")
+        self._feed_thread = ThreadPoolExecutor(1, "feed")
+        self._own_keys: Batcher[None, object] = Batcher("own-keys", self._read_own_keys)
+        publish = partial(publisher.publish, timeout_s=settings.publish_timeout_seconds)
+        # One for each type, so that a queue that does not confirm delays only its own events.
+        self._publishers = {type_: Batcher(f"publish-{type_}", publish) for type_ in _SCOPES}
+
+    async def post_event(self, model: type[EventData], request: Request) -> Response:
+        """Sign the body as an event of this type, publish it, and return its answer."""
+        bearer, scope = read_bearer_key(request.headers.getlist("authorization")), model.SCOPE or ""
+        async with asyncio.timeout(_DATABASE_SECONDS):
+            await self._access.admit_bearer(bearer, scope)
+
+        async def submit() -> tuple[Sequence[Sent], Sequence[Progress]]:
+            messages.read_media_type(request, JSON_TYPE)
+            event_id = messages.read_event_id(request)
+            data = await messages.read_body(request, MAX_EVENT_BYTES)
+            # The key may have been revoked while a slow client sent the body.
+            async with asyncio.timeout(_DATABASE_SECONDS):
+                now = await self._access.admit_bearer(bearer, scope)
+            return await self._submit(messages.sign_event(bearer, model.TYPE, event_id, data, now))
+
+        self._request_rate.count(bearer.shop_id)
+        with self._in_progress.one(bearer.shop_id):
+            return await self._await_answers(*await submit(), is_batch=False)
+
+    async def post_signed(self, request: Request) -> Response:
+        """Pass on a message that the shop has signed itself, and return its answers."""
+        if not all(name in request.headers for name in _SIGNATURE_HEADERS):
+            raise unauthorized(f"sign the message, and send the headers {', '.join(_SIGNATURE_HEADERS)}")
+        media_type = messages.read_media_type(request, SINGLE_CONTENT_TYPE, BATCH_CONTENT_TYPE)
+        with ExitStack() as in_progress:
+
+            async def submit() -> tuple[Sequence[Sent], Sequence[Progress]]:
+                with self._signed_bodies.one() as count:
+                    body = await messages.read_body(request, MAX_BODY_BYTES, count)
+                    submission = await self._verify(request, body, media_type)
+                    in_progress.enter_context(self._in_progress.one(submission.events[0].shop_id))
+                    return await self._submit(submission)
+
+            return await self._await_answers(*await submit(), is_batch=media_type == BATCH_CONTENT_TYPE)
+
+    async def get_answer(self, model: type[Question], request: Request) -> Response:
+        """Answer a query from the read model, without storing the query or its answer."""
+        shop_id = await self._admit_reader(request, model.SCOPE or "")
+        self._query_rate.count(shop_id)
+        event_id = str(new_id())
+        question = validate_data(model.TYPE, {"request_id": event_id} | _parameters(request))
+        if not isinstance(question, Question):
+            raise invalid(question.detail if isinstance(question, InvalidData) else model.TYPE)
+        read = partial(self._answer, Asked(shop_id, event_id, question))
+        return json_response(cloud_event(await self._read(shop_id, self._query_threads, read)))
+
+    async def get_feed(self, request: Request) -> Response:
+        """Return the shop's next events."""
+        shop_id = await self._admit_reader(request, ANY_SCOPE)
+        try:
+            query = feed.FeedQuery.model_validate(_parameters(request))
+        except ValidationError as error:
+            raise invalid(describe_invalid(error)) from None
+
+        def read() -> feed.Page:
+            with self._engine.begin() as connection:
+                return feed.read_page(connection, shop_id, query)
+
+        page = await self._read(shop_id, self._feed_thread, read)
+        archived = {} if page.complete_from is None else {"complete_from": page.complete_from}
+        events = [cloud_event(event) for event in page.events]
+        return json_response({"events": events, "next": page.next, "has_more": page.has_more, **archived})
+
+    async def get_keys(self, _request: Request) -> Response:
+        """Return Holdfast's public keys, which need no authentication."""
+        async with asyncio.timeout(_DATABASE_SECONDS):
+            return json_response(await self._own_keys.submit(None))
+
+    async def _verify(self, request: Request, body: bytes, media_type: str) -> Submission:
+        envelopes = messages.read_envelopes(body, media_type)
+        first = envelopes[0]
+        (kind, shop_id), scope = first.sender, _SCOPES.get(first.type)
+        if scope is None:
+            raise invalid("type: is not an event that shops send")
+        if kind != "shop":
+            raise invalid("source: must be /shops/<shop_id>")
+        headers = {name: request.headers[name] for name in _SIGNATURE_HEADERS}
+        async with asyncio.timeout(_DATABASE_SECONDS):
+            signature = await self._access.admit_signed(shop_id, scope, headers, body)
+        self._request_rate.count(shop_id)
+        if media_type == SINGLE_CONTENT_TYPE and signature.webhook_id != first.id:
+            raise invalid(f"{ID_HEADER}: must be the event's id")
+        message = Outgoing(INBOUND_EXCHANGE, first.type, body, media_type, headers=headers)
+        return Submission(message, messages.validate_events(envelopes, media_type))
+
+    async def _submit(self, submission: Submission) -> tuple[Sequence[Sent], Sequence[Progress]]:
+        """Publish the message, unless the workers have received all its events already."""
+        sent = submission.events
+        async with asyncio.timeout(_DATABASE_SECONDS):
+            progress = await self._answers.find(sent)
+        refuse_expired(sent, progress)
+        if all(one.is_received for one in progress):
+            return sent, progress
+        failpoint("api: before publish")
+        try:
+            async with asyncio.timeout(self._settings.publish_timeout_seconds):
+                outcome = await self._publishers[sent[0].type].submit(submission.message)
+        except TimeoutError:
+            outcome = PublishOutcome.UNKNOWN
+        if outcome is not PublishOutcome.CONFIRMED:
+            raise unavailable("the broker did not confirm the event, which may or may not take effect")
+        failpoint("api: confirmed")
+        return sent, progress
+
+    async def _await_answers(
+        self, sent: Sequence[Sent], known: Sequence[Progress], *, is_batch: bool
+    ) -> Response:
+        progress = await self._answers.wait(sent, known, self._settings.api_wait_seconds)
+        failpoint("api: before response")
+        return respond(sent, progress, is_batch=is_batch)
+
+    async def _admit_reader(self, request: Request, scope: str) -> ShopId:
+        bearer = read_bearer_key(request.headers.getlist("authorization"))
+        async with asyncio.timeout(_DATABASE_SECONDS):
+            await self._access.admit_bearer(bearer, scope)
+        self._request_rate.count(bearer.shop_id)
+        return bearer.shop_id
+
+    async def _read(self, shop_id: ShopId, threads: ThreadPoolExecutor, read: Callable[[], Read]) -> Read:
+        with self._in_progress.one(shop_id):
+            async with asyncio.timeout(_DATABASE_SECONDS):
+                return await asyncio.get_running_loop().run_in_executor(threads, read)
+
+    def _answer(self, asked: Asked) -> StoredEvent:
+        try:
+            with self._snapshots.open() as snapshot:
+                [answered] = answer(snapshot, [asked])
+        except (DataError, UnicodeEncodeError):
+            # Every other field is validated; an edited cursor can hold text that PostgreSQL refuses.
+            raise invalid(BAD_CURSOR.detail) from None
+        data = answered.data
+        text = data.model_dump_json(exclude_none=True)
+        event = StoredEvent(new_id(), asked.shop_id, data.TYPE, snapshot.now, text)
+        if isinstance(data, QuestionRejected):
+            raise invalid(data.detail) if data.reason == Reason.INVALID_DATA else rejection(event)
+        return event
+
+    def _read_own_keys(self, requests: Sequence[None]) -> list[object]:
+        return [poll(self._engine, find_own_public_keys)] * len(requests)
+
+
+def _parameters(request: Request) -> dict[str, str]:
+    parameters = dict(request.query_params)
+    if len(parameters) != len(request.query_params.multi_items()):
+        raise invalid("a query parameter is given twice")
+    return parameters

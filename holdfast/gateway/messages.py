@@ -1,0 +1,121 @@
+"""Turns request bodies into inbound messages. They pass the workers' own parsers, so none is quarantined."""
+
+import codecs
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from http import HTTPStatus
+from typing import Final
+
+from msgspec import DecodeError, Raw
+from msgspec.json import decode
+from starlette.requests import Request
+
+from holdfast.gateway.answers import Sent, sent_of
+from holdfast.gateway.problems import Problem, invalid
+from holdfast.gateway.routes import IDEMPOTENCY_HEADER
+from infra.crypto.bearer_keys import BearerKey
+from infra.crypto.signatures import sign_v1a
+from infra.messaging.ingress import InboundEvent
+from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
+from infra.rabbitmq.messages import Outgoing
+from schemas.envelope import (
+    BATCH_CONTENT_TYPE,
+    SINGLE_CONTENT_TYPE,
+    Envelope,
+    MalformedMessage,
+    OwnEvent,
+    encode_event,
+    parse_message,
+)
+from schemas.fields import EXTERNAL_ID_PATTERN, unanchored
+from schemas.inbound import InvalidData, validate_data
+from schemas.reasons import QuarantineReason
+
+_EVENT_ID: Final = re.compile(unanchored(EXTERNAL_ID_PATTERN))
+_TOO_LARGE: Final = frozenset(
+    {QuarantineReason.BODY_TOO_LARGE, QuarantineReason.EVENT_TOO_LARGE, QuarantineReason.BATCH_TOO_LARGE}
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Submission:
+    """An authentic, valid message, and its events."""
+
+    message: Outgoing
+    events: Sequence[Sent]
+
+
+def read_media_type(request: Request, *accepted: str) -> str:
+    """Return the body's media type without parameters; raises `Problem` unless it is accepted."""
+    media_type = request.headers.get("content-type", "").partition(";")[0].strip().lower()
+    if media_type not in accepted:
+        raise Problem(HTTPStatus.UNSUPPORTED_MEDIA_TYPE, f"Content-Type: must be {' or '.join(accepted)}")
+    if request.headers.get("content-encoding", "identity").lower() != "identity":
+        raise Problem(HTTPStatus.UNSUPPORTED_MEDIA_TYPE, "Content-Encoding: send the body uncompressed")
+    return media_type
+
+
+def read_event_id(request: Request) -> str:
+    """Return the idempotency key; raises `Problem` unless there is exactly one that is a valid event id."""
+    given = request.headers.getlist(IDEMPOTENCY_HEADER)
+    if len(given) != 1 or not _EVENT_ID.fullmatch(given[0]):
+        raise invalid(
+            f"{IDEMPOTENCY_HEADER}: send this header once, with 1 to 64 printable ASCII characters that are"
+            " unique to the request"
+        )
+    return given[0]
+
+
+async def read_body(request: Request, max_bytes: int, count: Callable[[int], None] = lambda _: None) -> bytes:
+    """Read the body, passing each part's size to `count`; raises `Problem` as soon as it is too large."""
+    too_large = Problem(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"the body has more than {max_bytes} bytes")
+    if int(request.headers.get("content-length", 0)) > max_bytes:
+        raise too_large
+    body = bytearray()
+    async for part in request.stream():
+        if len(body) + len(part) > max_bytes:
+            raise too_large
+        count(len(part))
+        body += part
+    return bytes(body)
+
+
+def sign_event(bearer: BearerKey, type_: str, event_id: str, data: bytes, now: datetime) -> Submission:
+    """Wrap `data` in an envelope, and sign it with the shop's key; raises `Problem` if it is invalid."""
+    try:
+        # Exactly one JSON value, so that the body cannot add attributes to the envelope.
+        raw = decode(data.removeprefix(codecs.BOM_UTF8), type=Raw)
+    except DecodeError as error:
+        raise invalid(f"the body is not JSON: {error}") from None
+    except RecursionError:
+        raise invalid("the body is nested too deeply") from None
+    event = OwnEvent(id=event_id, source=f"/shops/{bearer.shop_id}", type=type_, time=now, data=raw)
+    body = encode_event(event)
+    events = validate_events(read_envelopes(body, SINGLE_CONTENT_TYPE), SINGLE_CONTENT_TYPE)
+    headers = sign_v1a(bearer.private, event_id, int(now.timestamp()), body)
+    return Submission(Outgoing(INBOUND_EXCHANGE, type_, body, SINGLE_CONTENT_TYPE, headers=headers), events)
+
+
+def read_envelopes(body: bytes, media_type: str) -> list[Envelope]:
+    """Parse an event or a batch; raises `Problem` if it is malformed."""
+    try:
+        return parse_message(body, media_type)
+    except MalformedMessage as error:
+        if error.reason in _TOO_LARGE:
+            raise Problem(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, error.detail) from None
+        raise invalid(error.detail) from None
+
+
+def validate_events(envelopes: Sequence[Envelope], media_type: str) -> list[Sent]:
+    """Validate each event's `data`; raises `Problem`, which names the field, for the first invalid one."""
+    events = []
+    for position, envelope in enumerate(envelopes):
+        data = validate_data(envelope.type, envelope.data)
+        if isinstance(data, InvalidData):
+            raise invalid(
+                f"event {position}: {data.detail}" if media_type == BATCH_CONTENT_TYPE else data.detail
+            )
+        events.append(sent_of(InboundEvent(envelope.sender[1], True, envelope, data, data.content_hash())))
+    return events

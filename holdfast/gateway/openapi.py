@@ -1,0 +1,323 @@
+"""The API as an OpenAPI 3.1 document, generated from the same models as the AsyncAPI document."""
+
+import re
+from collections.abc import Iterable
+from importlib.metadata import version
+from typing import Any, Final
+
+from holdfast.gateway.access import SIGNATURE_SECONDS
+from holdfast.gateway.feed import FeedQuery
+from holdfast.gateway.problems import PROBLEM_TYPE
+from holdfast.gateway.routes import (
+    EVENTS_PATH,
+    IDEMPOTENCY_HEADER,
+    JSON_TYPE,
+    KEYS_PATH,
+    OPENAPI_PATH,
+    POSTED,
+    QUERIED,
+)
+from schemas.answers import ANSWERS
+from schemas.envelope import (
+    BATCH_CONTENT_TYPE,
+    ID_HEADER,
+    MAX_BATCH_EVENTS,
+    SIGNATURE_HEADER,
+    SINGLE_CONTENT_TYPE,
+    TIMESTAMP_HEADER,
+)
+from schemas.event_data import EventData
+from schemas.examples import EXAMPLES, example_event
+from schemas.fields import EXTERNAL_ID_PATTERN, INSTANT_SCHEMA
+from schemas.json_schemas import (
+    RULES_IN_WORDS,
+    SEALED,
+    JsonSchema,
+    data_schema,
+    describe_event,
+    event_schema,
+    sealed_schema,
+)
+from schemas.order_updates import OrderDelivered
+from schemas.outgoing import OUTGOING
+from schemas.reasons import Reason
+
+_SCHEMAS: Final = "#/components/schemas/"
+_SENT: Final = [model.TYPE for model in POSTED.values()]
+_DESCRIPTION: Final = f"""\
+Holdfast holds buyers' money for a protection period and then lets sellers withdraw it.
+
+Send your API key as `Authorization: Bearer hf_<shop>_<seed>`. Amounts are integers in minor units. Omit
+optional fields instead of sending null.
+
+Give each POST its own `{IDEMPOTENCY_HEADER}`. After 202, 429, a status from 500 on or a lost connection, send
+the same request again: it takes effect once, and returns the first answer.
+
+Later changes, such as `hold.released`, arrive as webhooks or through `GET {EVENTS_PATH}`, at least once and
+in no guaranteed order. Deduplicate them by `id`, and ignore unknown fields and types.
+"""
+_SEALING: Final = (
+    '`sealed` is a compact JWE (`ECDH-ES`, `A256GCM`, with `kid`) to the first key with `"use": "enc"` in'
+    f" `GET {KEYS_PATH}`. Its plaintext has the schema `{{}}`, whose `event_id` is the"
+    f" `{IDEMPOTENCY_HEADER}`."
+)
+# By status: the name of the response, and its meaning.
+_PROBLEMS: Final = {
+    "400": ("Invalid", "The request is invalid, and `detail` names the field. Nothing was published."),
+    "401": ("Unauthorized", "The key or signature is missing, unknown, expired or revoked."),
+    "403": ("Forbidden", "The key lacks the scope."),
+    "413": ("TooLarge", "An event has more than 64 KiB, or a batch more than 1 MiB or 256 events."),
+    "415": ("WrongMediaType", "The body has another `Content-Type`."),
+    "422": ("Rejected", "Holdfast rejected the request with `reason`; `event` is the rejection."),
+    "429": ("TooMany", "The shop's rate limit is exceeded. Nothing was published."),
+    "503": ("Unavailable", "The broker or the database is unavailable. Send the same request again."),
+}
+_OF_READS: Final = ("400", "401", "403", "429", "503")
+_RETRY_AFTER: Final = {"Retry-After": {"description": "Seconds to wait.", "schema": {"type": "integer"}}}
+_TEXT: Final = {"type": "string"}
+
+
+def openapi_document() -> dict[str, Any]:
+    paths = {path: {"post": _posted(model)} for path, model in POSTED.items()}
+    paths |= {path: {"get": _queried(path, model)} for path, model in QUERIED.items()}
+    paths[EVENTS_PATH] = {"get": _feed(), "post": _signed()}
+    paths[KEYS_PATH] = {"get": _public("get_keys", "Holdfast's public keys, as a JWK Set", _ref("KeySet"))}
+    paths[OPENAPI_PATH] = {"get": _public("get_openapi", "This document", {"type": "object"})}
+    return {
+        "openapi": "3.1.0",
+        "info": {"title": "Holdfast", "version": version("holdfast"), "description": _DESCRIPTION},
+        "servers": [{"url": "/"}],
+        "security": [{"apiKey": []}],
+        "paths": paths,
+        "webhooks": {type_: {"post": _webhook(type_)} for type_ in OUTGOING},
+        "components": {
+            "securitySchemes": {
+                "apiKey": {"type": "http", "scheme": "bearer", "bearerFormat": "hf_<shop>_<seed>"}
+            },
+            "responses": {name: _problem(status, text) for status, (name, text) in _PROBLEMS.items()},
+            "schemas": _event_schemas() | _other_schemas(),
+        },
+    }
+
+
+def _name(type_: str) -> str:
+    """Return a name that generators can give a class: `OrderPaid` for `order.paid`."""
+    return "".join(word.capitalize() for word in re.split(r"[._]", type_))
+
+
+def _ref(name: str) -> JsonSchema:
+    return {"$ref": _SCHEMAS + name}
+
+
+def _one_of(types: Iterable[str]) -> JsonSchema:
+    events = [_ref(f"{_name(type_)}Event") for type_ in types]
+    return events[0] if len(events) == 1 else {"oneOf": events}
+
+
+def _content(media_type: str, schema: JsonSchema, example: object = None) -> JsonSchema:
+    return {"content": {media_type: {"schema": schema} | ({} if example is None else {"example": example})}}
+
+
+def _header(name: str, description: str, pattern: str, example: str) -> JsonSchema:
+    schema = {"type": "string", "pattern": pattern}
+    return {
+        "name": name,
+        "in": "header",
+        "required": True,
+        "description": description,
+        "schema": schema,
+        "example": example,
+    }
+
+
+def _problems(statuses: Iterable[str]) -> JsonSchema:
+    return {status: {"$ref": f"#/components/responses/{_PROBLEMS[status][0]}"} for status in sorted(statuses)}
+
+
+def _problem(status: str, description: str) -> JsonSchema:
+    headers = {"headers": _RETRY_AFTER} if status in {"429", "503"} else {}
+    return {"description": description, **headers, **_content(PROBLEM_TYPE, _ref("Problem"))}
+
+
+def _responses_to_a_post(description: str, schema: JsonSchema, example: object) -> JsonSchema:
+    return {
+        "200": {"description": description, **_content(JSON_TYPE, schema, example)},
+        "202": {
+            "description": "The event is stored but not answered yet. Send the same request again.",
+            "headers": _RETRY_AFTER,
+            **_content(JSON_TYPE, _ref("NotAnswered")),
+        },
+        **_problems(_PROBLEMS),
+    }
+
+
+def _describe(model: type[EventData]) -> JsonSchema:
+    type_ = model.TYPE
+    sealing = [_SEALING.format(f"{_name(type_)}Sealed")] if type_ in SEALED else []
+    parts = [" ".join((model.__doc__ or "").split()), *RULES_IN_WORDS[type_], *sealing]
+    return {"summary": type_, "description": " ".join([*parts, f"The key needs the scope {model.SCOPE}."])}
+
+
+def _posted(model: type[EventData]) -> JsonSchema:
+    type_, answers = model.TYPE, model.HANDLING.answers
+    schema, example = _one_of(answers), example_event(answers[0])
+    responses = (
+        _responses_to_a_post("An answer for each hold.", {"type": "array", "items": schema}, [example])
+        if model is OrderDelivered
+        else _responses_to_a_post("The answer.", schema, example)
+    )
+    key = _header(
+        IDEMPOTENCY_HEADER, "The event's id, unique to this request.", EXTERNAL_ID_PATTERN, f"{type_}-1"
+    )
+    return {
+        "operationId": type_.replace(".", "_"),
+        "tags": ["requests"],
+        **_describe(model),
+        "parameters": [key],
+        "requestBody": {"required": True, **_content(JSON_TYPE, _ref(_name(type_)), EXAMPLES[type_])},
+        "responses": responses,
+    }
+
+
+def _query_parameters(schema: JsonSchema, examples: dict[str, Any]) -> list[JsonSchema]:
+    required = set(schema.get("required", ())) - {"request_id"}
+    return [
+        {"name": name, "in": "query", "required": name in required, "schema": field}
+        | ({"example": examples[name]} if name in examples else {})
+        for name, field in schema["properties"].items()
+    ]
+
+
+def _queried(path: str, model: type[EventData]) -> JsonSchema:
+    [answer] = model.HANDLING.answers
+    found = {"description": "The answer.", **_content(JSON_TYPE, _one_of([answer]), example_event(answer))}
+    return {
+        "operationId": f"get_{path.rpartition('/')[2]}",
+        "tags": ["queries"],
+        **_describe(model),
+        "parameters": _query_parameters(data_schema(model.TYPE)[0], EXAMPLES[model.TYPE]),
+        "responses": {"200": found, **_problems([*_OF_READS, "422"])},
+    }
+
+
+def _feed() -> JsonSchema:
+    return {
+        "operationId": "get_events",
+        "tags": ["events"],
+        "summary": "The shop's events",
+        "description": "Once you have handled a page, store its `next` and send it as `cursor`.",
+        "parameters": _query_parameters(FeedQuery.model_json_schema(), {"limit": 100}),
+        "responses": {
+            "200": {"description": "A page, which may be empty.", **_content(JSON_TYPE, _ref("EventPage"))},
+            **_problems(_OF_READS),
+        },
+    }
+
+
+def _signature_headers(signature: str) -> list[JsonSchema]:
+    return [
+        _header(ID_HEADER, "The event's id; for a batch, any unique id.", "^[ -~]+$", "e-1"),
+        _header(TIMESTAMP_HEADER, "Unix seconds.", "^[0-9]+$", "1764111600"),
+        _header(
+            SIGNATURE_HEADER,
+            f"Standard Webhooks signatures of `id.timestamp.body`, separated by spaces: {signature}.",
+            "^[ -~]+$",
+            signature.partition(" ")[0].strip("`"),
+        ),
+    ]
+
+
+def _signed() -> JsonSchema:
+    event, example = _one_of(_SENT), example_event(_SENT[0])
+    batch = {"type": "array", "minItems": 1, "maxItems": MAX_BATCH_EVENTS, "items": event}
+    content = _content(SINGLE_CONTENT_TYPE, event, example)["content"]
+    content |= _content(BATCH_CONTENT_TYPE, batch, [example])["content"]
+    return {
+        "operationId": "send_signed_events",
+        "tags": ["signed"],
+        "summary": "Send events that the shop has signed itself",
+        "description": (
+            "One event, or a batch of one type, signed with a registered Ed25519 key within"
+            f" {SIGNATURE_SECONDS} seconds. It needs no API key."
+        ),
+        "security": [],
+        "parameters": _signature_headers("`v1a,<base64>` (Ed25519)"),
+        "requestBody": {"required": True, "content": content},
+        "responses": _responses_to_a_post(
+            "For one event, the same as its own path returns. For a batch, all answers and rejections.",
+            {"oneOf": [_ref("Event"), {"type": "array", "items": _ref("Event")}]},
+            None,
+        ),
+    }
+
+
+def _public(operation_id: str, summary: str, schema: JsonSchema) -> JsonSchema:
+    return {
+        "operationId": operation_id,
+        "tags": ["reference"],
+        "summary": summary,
+        "security": [],
+        "responses": {"200": {"description": f"{summary}.", **_content(JSON_TYPE, schema)}}
+        | _problems(["503"]),
+    }
+
+
+def _webhook(type_: str) -> JsonSchema:
+    only_if_asked = " Sent only for queries that were posted." if type_ in ANSWERS else ""
+    return {
+        "operationId": f"on_{type_.replace('.', '_')}",
+        "summary": type_,
+        "description": (describe_event(type_) + only_if_asked).strip() or type_,
+        "security": [],
+        "parameters": _signature_headers("`v1,<base64>` (HMAC-SHA256)"),
+        "requestBody": {"required": True, **_content(JSON_TYPE, _one_of([type_]), example_event(type_))},
+        "responses": {"2XX": {"description": "Received. After any other result the event is sent again."}},
+    }
+
+
+def _event_schemas() -> dict[str, JsonSchema]:
+    """Return the schemas of each type's `data` (`OrderPaid`), whole event and sealed content."""
+    schemas: dict[str, JsonSchema] = {}
+    for type_ in (*_SENT, *OUTGOING):
+        name = _name(type_)
+        schemas[name], definitions = data_schema(type_, refer_to=_SCHEMAS)
+        whole = _embeddable(event_schema(type_))
+        whole["properties"] = {**whole["properties"], "data": _ref(name)}
+        schemas |= {**definitions, f"{name}Event": whole}
+    for type_ in SEALED:
+        sealed = sealed_schema(type_, refer_to=_SCHEMAS)
+        schemas |= {**sealed.get("$defs", {}), f"{_name(type_)}Sealed": _embeddable(sealed)}
+    return schemas
+
+
+def _embeddable(schema: JsonSchema) -> JsonSchema:
+    return {name: value for name, value in schema.items() if name not in {"$schema", "$id", "$defs", "title"}}
+
+
+def _object(required: dict[str, JsonSchema], optional: dict[str, JsonSchema] | None = None) -> JsonSchema:
+    return {"type": "object", "properties": required | (optional or {}), "required": list(required)}
+
+
+def _other_schemas() -> dict[str, JsonSchema]:
+    attributes = dict.fromkeys(("specversion", "id", "source", "type", "datacontenttype"), _TEXT)
+    data = {"type": "object", "description": "Its schema is named after `type`, such as `OrderHeld`."}
+    archived = "Earlier `order.funded` and `hold.released` events are archived, and may be missing."
+    reasons = ", ".join(f"`{reason}`" for reason in Reason)
+    return {
+        "Event": _object({**attributes, "time": INSTANT_SCHEMA, "data": data}),
+        "EventPage": _object(
+            {
+                "events": {"type": "array", "items": _ref("Event")},
+                "next": _TEXT,
+                "has_more": {"type": "boolean", "description": "Whether to ask again at once."},
+            },
+            {"complete_from": {**INSTANT_SCHEMA, "description": archived}},
+        ),
+        "Key": _object(dict.fromkeys(("kty", "crv", "x", "use", "kid"), _TEXT)),
+        "KeySet": _object({"keys": {"type": "array", "items": _ref("Key")}}),
+        "NotAnswered": _object({"detail": _TEXT}),
+        "Problem": _object(
+            {"type": _TEXT, "title": _TEXT, "status": {"type": "integer"}, "detail": _TEXT},
+            {"reason": {"type": "string", "description": f"One of {reasons}."}, "event": _ref("Event")},
+        ),
+    }

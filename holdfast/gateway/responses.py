@@ -1,0 +1,59 @@
+"""Answers and rejections as HTTP responses."""
+
+import json
+from collections.abc import Sequence
+from http import HTTPStatus
+from typing import Final
+
+from msgspec import Raw
+from msgspec.json import encode
+from starlette.responses import Response
+
+from holdfast.gateway.answers import Progress, Sent
+from holdfast.gateway.problems import NO_STORE, Problem
+from holdfast.gateway.routes import JSON_TYPE
+from infra.messaging.outbox import StoredEvent
+from schemas.answers import KEPT_DAYS
+from schemas.envelope import OwnEvent
+from schemas.inbound import INBOUND
+from schemas.questions import Question
+from schemas.reasons import Reason
+
+_NOT_ANSWERED: Final = {"detail": "accepted but not answered yet; send the same request again for the answer"}
+
+
+def json_response(document: object) -> Response:
+    return Response(encode(document), headers=NO_STORE, media_type=JSON_TYPE)
+
+
+def cloud_event(event: StoredEvent) -> OwnEvent:
+    """Return a stored event as shops receive it."""
+    return OwnEvent(id=event.event_id, type=event.type, time=event.occurred_at, data=Raw(event.data.encode()))
+
+
+def rejection(event: StoredEvent) -> Problem:
+    data = json.loads(event.data)
+    reason = data.get("reason")
+    detail = data.get("detail") or f"{event.type}: {reason}"
+    return Problem(HTTPStatus.UNPROCESSABLE_ENTITY, detail, reason=reason, event=cloud_event(event))
+
+
+def refuse_expired(sent: Sequence[Sent], progress: Sequence[Progress]) -> None:
+    """Raise `Problem` for a repeated query whose answer, committed with it, has since been deleted."""
+    for one, known in zip(sent, progress, strict=True):
+        if known.is_received and not known.answers and issubclass(INBOUND[one.type], Question):
+            detail = f"id {one.key[1]} was answered more than {KEPT_DAYS} days ago; ask again with a new id"
+            raise Problem(HTTPStatus.UNPROCESSABLE_ENTITY, detail, reason=Reason.CONFLICTING_DUPLICATE)
+
+
+def respond(sent: Sequence[Sent], progress: Sequence[Progress], *, is_batch: bool) -> Response:
+    """Respond with the events' answers. In a batch, rejections are listed with the other answers."""
+    if not all(one.answers for one in progress):
+        return Response(
+            encode(_NOT_ANSWERED), HTTPStatus.ACCEPTED, NO_STORE | {"Retry-After": "1"}, JSON_TYPE
+        )
+    answers = [answer for one in progress for answer in one.answers]
+    if not is_batch and answers[0].type == INBOUND[sent[0].type].REJECTED:
+        raise rejection(answers[0])
+    events = [cloud_event(answer) for answer in answers]
+    return json_response(events if is_batch or sent[0].delivery is not None else events[0])

@@ -1,0 +1,31 @@
+"""The API's paths, derived from the table of inbound events. The server and the OpenAPI document use them."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from schemas.event_data import EventData
+from schemas.inbound import INBOUND
+from schemas.questions import (
+    BalanceRequested,
+    OrderStatusRequested,
+    Question,
+    StatementRequested,
+    WithdrawalStatusRequested,
+)
+
+EVENTS_PATH: Final = "/v1/events"
+KEYS_PATH: Final = "/v1/keys"
+OPENAPI_PATH: Final = "/v1/openapi.json"
+IDEMPOTENCY_HEADER: Final = "Idempotency-Key"
+JSON_TYPE: Final = "application/json"
+
+# Every event that a shop may send.
+POSTED: Final[Mapping[str, type[EventData]]] = {
+    f"/v1/{type_}": model for type_, model in INBOUND.items() if model.SCOPE is not None
+}
+QUERIED: Final[Mapping[str, type[Question]]] = {
+    "/v1/balance": BalanceRequested,
+    "/v1/statement": StatementRequested,
+    "/v1/order": OrderStatusRequested,
+    "/v1/withdrawal": WithdrawalStatusRequested,
+}

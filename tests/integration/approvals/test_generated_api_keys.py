@@ -1,0 +1,42 @@
+"""An API key is generated only outside production, and its private half reaches no proposal."""
+
+import pytest
+
+from infra.crypto.bearer_keys import parse_bearer_key
+from tests.workflow_support.canaries import plant
+
+
+@pytest.fixture
+def add(staff):
+    shop = staff.harness.a_shop()
+
+    def run(who, *, production):
+        staff.harness.execute("UPDATE deployment SET production = :value", value=production)
+        return staff.run(who, "shop", "api-key", "add", shop, "--scope", "orders", "--json")
+
+    return run
+
+
+def is_registered(staff, printed):
+    key = parse_bearer_key(printed)
+    plant(printed.removeprefix(f"hf_{key.shop_id}_"))
+    found = "SELECT EXISTS (SELECT FROM sender_keys WHERE is_bearer AND public_key = :key)"
+    return staff.harness.value(found, key=key.public)
+
+
+def test_an_administrator_gets_a_key_that_works_at_once(staff, add):
+    assert is_registered(staff, add(staff.ada, production=False).json["api_key"])
+
+
+def test_the_key_of_an_operator_without_the_role_works_once_it_is_approved(staff, add):
+    proposed = add(staff.sam, production=False).json
+    assert not is_registered(staff, proposed["api_key"])
+    assert staff.run(staff.ada, "proposal", "approve", proposed["proposal"]).exit_code == 0
+    assert is_registered(staff, proposed["api_key"])
+
+
+def test_in_production_no_key_is_generated(staff, add):
+    before = staff.harness.value("SELECT count(*) FROM proposals")
+    ran = add(staff.ada, production=True)
+    assert (ran.exit_code, ran.out, "keygen --bearer" in ran.err) == (2, "", True)
+    assert staff.harness.value("SELECT count(*) FROM proposals") == before

@@ -1,0 +1,144 @@
+"""The served OpenAPI document, seen from outside: a validator, a fuzzer, a generated client and curl."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import httpx
+import pytest
+from jsonschema import Draft202012Validator
+from openapi_spec_validator import OpenAPIV31SpecValidator
+
+from schemas.inbound import INBOUND
+from schemas.outgoing import OUTGOING
+from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.http_api import an_http_shop, running_api
+
+PROGRAMS = Path(sys.executable).parent
+DIRECT = {"PATH": f"{PROGRAMS}{os.pathsep}{os.environ['PATH']}", "NO_PROXY": "*"}
+
+
+@pytest.fixture(scope="module")
+def api(system, tmp_path_factory):
+    with running_api(system, tmp_path_factory.mktemp("api"), api_wait_seconds=2) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def document(api):
+    return httpx.get(f"{api.url}/v1/openapi.json", trust_env=False).raise_for_status().json()
+
+
+def run(*command, folder, **variables):
+    done = subprocess.run(
+        command, cwd=folder, env=DIRECT | variables, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stdout[-12_000:] + done.stderr[-3_000:]
+    return done.stdout
+
+
+def examples_in(part):
+    if isinstance(part, dict):
+        if "example" in part and "schema" in part:
+            yield part["schema"], part["example"]
+        part = list(part.values())
+    for child in part if isinstance(part, list) else ():
+        yield from examples_in(child)
+
+
+def test_it_is_valid_and_has_every_event_with_an_example(document):
+    OpenAPIV31SpecValidator(document).validate()
+    of_shops = {f"/v1/{type_}" for type_, model in INBOUND.items() if model.SCOPE is not None}
+    assert {path for path in document["paths"] if path.removeprefix("/v1/") in INBOUND} == of_shops
+    assert document["webhooks"].keys() >= OUTGOING.keys()
+    examples = list(examples_in(document))
+    assert len(examples) > len(OUTGOING) + 2 * len(of_shops)
+    for schema, example in examples:
+        Draft202012Validator(schema | {"components": document["components"]}).validate(example)
+
+
+def test_generated_requests_get_documented_responses(system, api, tmp_path):
+    shop, _ = an_http_shop(system, api)
+    # Rules such as "the splits add up" are beyond a schema, so a request that fits it may be refused.
+    checks = ("--checks", "all", "--exclude-checks", "positive_data_acceptance")
+    printed = run(
+        *("schemathesis", "run", f"{api.url}/v1/openapi.json", "--url", api.url, *checks),
+        *(
+            "--header",
+            f"Authorization: Bearer {shop.key}",
+            "--phases",
+            "examples,fuzzing",
+            "--max-examples",
+            "4",
+        ),
+        *("--generation-deterministic", "--suppress-health-check", "all", "--no-shrink"),
+        folder=tmp_path,
+    )
+    assert re.search(r"Tested: 2\d", printed), printed
+
+
+CLIENT = """
+import os
+from generated.api_config import APIConfig
+from generated.models import OrderPaid
+from generated.services import events_service, queries_service, requests_service
+
+# This generator would send null for unset fields, which the contract refuses.
+OrderPaid.dict = lambda order: order.model_dump(exclude_none=True)
+config = APIConfig(base_path=os.environ["URL"], access_token=os.environ["KEY"])
+order = OrderPaid.model_validate_json(os.environ["ORDER"])
+held = requests_service.order_paid(Idempotency_Key="e-1", data=order, api_config_override=config)
+status = queries_service.get_order(order_id=order.order_id, api_config_override=config)
+page = events_service.get_events(api_config_override=config)
+print(type(held).__name__, held.data.holds[0].amount, status.data.state, type(page).__name__)
+"""
+
+
+def test_a_generated_client_pays_and_reads(system, api, document, tmp_path):
+    shop, _ = an_http_shop(system, api)
+    (tmp_path / "openapi.json").write_text(json.dumps(document))
+    run("openapi-python-generator", "--formatter", "none", "openapi.json", "generated", folder=tmp_path)
+    printed = run(
+        "python", "-c", CLIENT, folder=tmp_path, URL=api.url, KEY=shop.key, ORDER=json.dumps(shop.order())
+    )
+    assert printed.split() == ["OrderHeldEvent", "10000", "held", "EventPage"]
+
+
+def test_with_only_curl_and_the_document_a_new_shop_pays_disputes_refunds_and_reads_a_balance(
+    system, api, tmp_path
+):
+    def curl(path, *options):
+        return json.loads(
+            run("curl", "--silent", "--fail-with-body", *options, api.url + path, folder=tmp_path)
+        )
+
+    system.holdfast("shop", "add", "acme", "--protection-days", "7", "--reference-prefix", "ACME")
+    printed = system.holdfast("shop", "api-key", "add", "acme", "--scope", "orders", "--scope", "sellers")
+    authorized = ("--header", f"Authorization: Bearer {re.search(r'hf_acme_[A-Za-z0-9_-]+', printed)[0]}")
+    paths = curl("/v1/openapi.json")["paths"]
+
+    def send_example(path):
+        """Send the document's own example, and repeat it until it is answered."""
+        operation = paths[path]["post"]
+        [(media_type, body)], [key] = operation["requestBody"]["content"].items(), operation["parameters"]
+        headers = ("--header", f"{key['name']}: {key['example']}", "--header", f"Content-Type: {media_type}")
+        request = (path, *authorized, *headers, "--data", json.dumps(body["example"]))
+        wait_until(lambda: "type" in curl(*request), what=f"{path} is answered")
+        return curl(*request)["type"]
+
+    sent = ("order.paid", "dispute.opened", "refund.requested", "dispute.resolved")
+    answers = ["order.held", "dispute.accepted", "refund.accepted", "dispute.accepted"]
+    assert [send_example(f"/v1/{type_}") for type_ in sent] == answers
+    # Of 1,000 and 250, the dispute refunds 400 and the refund 250.
+    balances = curl("/v1/balance", *authorized)["data"]["balances"]
+    assert {one["seller_id"]: one["held"] for one in balances} == {"s-1": 600, "s-2": 0}
+
+    def refunded():
+        events = curl("/v1/events", *authorized)["events"]
+        return sorted(one["data"]["amount"] for one in events if one["type"] == "hold.refunded")
+
+    wait_until(lambda: refunded() == [250, 400], what="the feed has both refunds")
+    system.holdfast("audit", "--full")
