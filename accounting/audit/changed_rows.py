@@ -16,6 +16,7 @@ from typing import Final
 from sqlalchemy import Connection, text
 
 from accounting.audit.invariants.check import attempt_suffix, derived_id, has_prefix, prefix_of
+from accounting.audit.invariants.conditions import IS_OPEN_TRANSFER, IS_UNMATCHED_CREDIT, IS_UNMATCHED_DEBIT
 from accounting.audit.invariants.effects import BUSINESS_KEYS
 from accounting.audit.invariants.evidence import EVENT_TYPES
 from infra.postgres.tables import metadata
@@ -62,12 +63,10 @@ _NEW_POSTING: Final = f"(xact >= {_XACT.format(bound='postings_below')} OR booke
 _NEW_RECORD: Final = f"xact >= {_XACT.format(bound='records_below')}"
 _TOUCHED: Final = "IN (SELECT id FROM touched)"
 _OF_ORDERS: Final = "payment_id IN (SELECT payment_id FROM touched_orders)"
-_WAITS_FOR_THE_BANK: Final = "state IN ('ready', 'sending', 'unknown', 'submitted')"
 _OUTBOX: Final = """
     SELECT * FROM public.outbox
     WHERE created_at >= {since} AND (published_at IS NULL OR published_at >= {since})
 """
-_LIES: Final = "payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL"
 
 # The causes of new postings, and their orders; also open orders, where something may be due.
 _FIRST: Final = (
@@ -103,7 +102,7 @@ _FIRST: Final = (
               WHERE part_id {_TOUCHED} OR greatest(taken_at, returned_at) >= :moment
         UNION SELECT payment_id FROM public.refunds
               WHERE payment_id IS NOT NULL
-                AND (touched_at >= :moment OR state = 'waiting' OR {_WAITS_FOR_THE_BANK})
+                AND (touched_at >= :moment OR state = 'waiting' OR {IS_OPEN_TRANSFER})
         """,
     ),
 )
@@ -129,7 +128,7 @@ _OF_MONEY: Final = (
             SELECT id FROM touched
             UNION SELECT credit_id FROM public.bank_credits WHERE {_OF_ORDERS}
             UNION SELECT credit_id FROM public.bank_credits WHERE {_NEW_RECORD}
-            UNION SELECT credit_id FROM public.bank_credits WHERE {_LIES}
+            UNION SELECT credit_id FROM public.bank_credits WHERE {IS_UNMATCHED_CREDIT}
             UNION SELECT credit_id FROM public.bank_credits WHERE surplus_minor > 0
             UNION SELECT credit_id FROM public.bank_debits WHERE {_OF_ORDERS})""",
     ),
@@ -137,7 +136,7 @@ _OF_MONEY: Final = (
         "bank_debits",
         "payment_id; credit_id; debit_id",
         f"""{_OF_ORDERS} OR debit_id {_TOUCHED} OR greatest(received_at, decided_at) >= :moment
-            OR (credit_id IS NULL AND booked_as IS NULL)
+            OR {IS_UNMATCHED_DEBIT}
             OR credit_id IN (SELECT credit_id FROM pg_temp.bank_credits)""",
     ),
     (
@@ -153,12 +152,12 @@ _OF_MONEY: Final = (
             OR state IN ('pending', 'checking')
             OR payout_id IN (SELECT payout_id FROM public.seller_payouts)
             OR payout_id IN (SELECT payout_id FROM public.transfers
-                             WHERE touched_at >= :moment OR {_WAITS_FOR_THE_BANK})""",
+                             WHERE touched_at >= :moment OR {IS_OPEN_TRANSFER})""",
     ),
     (
         "transfers",
         "payout_id",
-        f"""touched_at >= :moment OR {_WAITS_FOR_THE_BANK} OR payout_id {_TOUCHED}
+        f"""touched_at >= :moment OR {IS_OPEN_TRANSFER} OR payout_id {_TOUCHED}
             OR payout_id IN (SELECT payout_id FROM pg_temp.withdrawals)
             OR payout_id IN (SELECT payout_id FROM public.shop_payouts)""",
     ),

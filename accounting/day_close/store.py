@@ -16,6 +16,7 @@ from sqlalchemy import Connection, select, text
 
 from accounting.day_close.checks import Reconciled, Safeguarded, Verdict
 from accounting.reconciliation.store import carry_forward
+from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import day_records
@@ -171,7 +172,7 @@ _DUE: Final = f"""
                        ELSE s.closed_at > clock_timestamp() - make_interval(secs => :settled) END)
       AND NOT EXISTS (SELECT FROM bank_debits WHERE credit_id IS NULL AND {_UNCOMPARED})
       AND NOT EXISTS (
-            SELECT FROM bank_credits WHERE payment_id IS NULL AND taken_back_at IS NULL AND {_UNCOMPARED})
+            SELECT FROM bank_credits WHERE {is_unmatched_or_booked_sql("bank_credits")} AND {_UNCOMPARED})
     UNION
     SELECT currency, day FROM ({NEWEST_RECORDS}) AS newest WHERE :again AND verdict <> '{Verdict.OK}'
     ORDER BY day, currency

@@ -26,20 +26,6 @@ AWAITS_COVER: Final = """(p.provider IS NOT NULL AND EXISTS (
       AND coalesce(l.state = 'waiting' AND l.gross_minor > 0 AND l.kind <> 'reserve' AND NOT l.is_for_shop
                    AND counted.counted_at IS NOT NULL, false)
     OFFSET 0))"""
-# For a payment `p`: a complete report has a reversal for it, or refunds beyond its open ones, not yet booked.
-AWAITS_REVERSAL: Final = f"""(p.provider IS NOT NULL AND EXISTS (
-    SELECT FROM settlement_lines AS l JOIN settlements AS s USING (settlement_key)
-    WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
-      AND coalesce(l.state <> 'applied' AND NOT l.is_for_shop AND {IS_COMPLETE}, false)
-      AND l.kind IN ('chargeback', 'refund', 'capture_reversal')
-      AND NOT EXISTS (SELECT FROM settlements AS other
-                      WHERE (other.provider, other.settlement_id) = (s.provider, s.settlement_id)
-                        AND other.booked_at IS NOT NULL AND other.settlement_key <> s.settlement_key)
-    HAVING bool_or(l.kind <> 'refund') OR -sum(l.gross_minor) > (
-        SELECT coalesce(sum(coalesce(asked.open_minor, asked.amount_minor))
-                        FILTER (WHERE asked.state IN ('waiting', 'ready')), 0)
-        FROM refunds AS asked WHERE (asked.shop_id, asked.order_id) = (p.shop_id, p.order_id))
-    OFFSET 0))"""
 # For a credit `c` and a provider `v`: it comes from its account, or has a waiting settlement's id and sum.
 PAID_BY_PROVIDER: Final = f"""(v.payer_account = {comparable_sql("c.counter_account")} OR EXISTS (
     SELECT FROM settlements AS s
@@ -56,4 +42,21 @@ def has_line_in_review(condition: str = "true") -> str:
         SELECT FROM settlement_lines AS l
         WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
           AND coalesce(l.state = 'review' AND l.gross_minor > 0 AND NOT l.is_for_shop AND {condition}, false)
+        OFFSET 0))"""
+
+
+def awaits_reversal_sql(p: str) -> str:
+    """A complete report has an unbooked reversal for the payment `p`, or refunds beyond its open ones."""
+    return f"""({p}.provider IS NOT NULL AND EXISTS (
+        SELECT FROM settlement_lines AS l JOIN settlements AS s USING (settlement_key)
+        WHERE (l.provider, l.order_reference) = ({p}.provider, {p}.provider_reference)
+          AND coalesce(l.state <> 'applied' AND NOT l.is_for_shop AND {IS_COMPLETE}, false)
+          AND l.kind IN ('chargeback', 'refund', 'capture_reversal')
+          AND NOT EXISTS (SELECT FROM settlements AS other
+                          WHERE (other.provider, other.settlement_id) = (s.provider, s.settlement_id)
+                            AND other.booked_at IS NOT NULL AND other.settlement_key <> s.settlement_key)
+        HAVING bool_or(l.kind <> 'refund') OR -sum(l.gross_minor) > (
+            SELECT coalesce(sum(coalesce(asked.open_minor, asked.amount_minor))
+                            FILTER (WHERE asked.state IN ('waiting', 'ready')), 0)
+            FROM refunds AS asked WHERE (asked.shop_id, asked.order_id) = ({p}.shop_id, {p}.order_id))
         OFFSET 0))"""

@@ -13,8 +13,14 @@ from typing import Final
 from sqlalchemy import Connection, text
 
 from accounting.audit.invariants.check import attempt_suffix, derived_id, has_prefix, prefix_of
+from accounting.reconciliation.open_transfers import is_sent_transfer_sql
 from accounting.reconciliation.statement_store import HAS_ALL_LINES
-from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
+from accounting.reconciliation.suspense import (
+    IS_OPEN_CREDIT,
+    IS_OPEN_DEBIT,
+    is_unmatched_credit_sql,
+    is_unmatched_debit_sql,
+)
 from infra.postgres.references import comparable_sql
 
 # Longer than any transaction may take, so everything booked earlier is committed.
@@ -211,7 +217,7 @@ def lines_sql(which: str, *, among: str | None = None) -> str:
                    statement_line, statement_id, end_to_end_id,
                    CASE WHEN part_of IS NULL THEN amount_minor ELSE 0 END AS minor, booked_as,
                    cash_account, CAST(booked_at AT TIME ZONE 'UTC' AS date) AS booked_on,
-                   CASE WHEN payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL
+                   CASE WHEN {is_unmatched_credit_sql("bank_credits")}
                         THEN amount_minor - taken_minor ELSE nullif(surplus_minor, 0) END AS lying_minor
             FROM bank_credits WHERE {of_credits}
             UNION ALL
@@ -219,7 +225,7 @@ def lines_sql(which: str, *, among: str | None = None) -> str:
                    statement_line, statement_id, end_to_end_id,
                    CASE WHEN part_of IS NULL THEN -amount_minor ELSE 0 END, booked_as, cash_account,
                    CAST(booked_at AT TIME ZONE 'UTC' AS date),
-                   CASE WHEN credit_id IS NULL AND booked_as IS NULL THEN -amount_minor END
+                   CASE WHEN {is_unmatched_debit_sql("bank_debits")} THEN -amount_minor END
             FROM bank_debits WHERE {of_debits}
         ) AS line
         LEFT JOIN bank_statements AS s
@@ -362,15 +368,15 @@ _CASH: Final = f"""
         UNION ALL
         SELECT 'open', 'payout', t.end_to_end_id, -p.amount_minor, {_day_of("t.created_at")}
         FROM transfers AS t JOIN payouts AS p ON p.payout_id = t.payout_id
-        WHERE t.cash_account = :cash_account AND t.state IN ('sending', 'unknown', 'submitted')
+        WHERE t.cash_account = :cash_account AND {is_sent_transfer_sql("t")}
         UNION ALL
         SELECT 'open', 'refund', end_to_end_id, -coalesce(open_minor, amount_minor),
                {_day_of("requested_at")}
         FROM refunds
-        WHERE cash_account = :cash_account AND state IN ('sending', 'unknown', 'submitted')
+        WHERE cash_account = :cash_account AND {is_sent_transfer_sql("refunds")}
         UNION ALL
         SELECT 'open', 'return', end_to_end_id, -amount_minor, {_day_of("created_at")} FROM credit_returns
-        WHERE cash_account = :cash_account AND state IN ('sending', 'unknown', 'submitted')
+        WHERE cash_account = :cash_account AND {is_sent_transfer_sql("credit_returns")}
     ) AS found
     ORDER BY part, what, id
 """

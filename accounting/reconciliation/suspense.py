@@ -1,9 +1,23 @@
-"""SQL for whether a row of `bank_credits` or `bank_debits` is in suspense."""
+"""SQL for whether a row of `bank_credits` or `bank_debits` is in suspense. Arguments are table aliases."""
 
 from typing import Final
 
+
+def is_unmatched_or_booked_sql(credit: str) -> str:
+    """The credit funds no order and is not reversed. It may have been booked as something else."""
+    return f"({credit}.payment_id IS NULL AND {credit}.taken_back_at IS NULL)"
+
+
+def is_unmatched_credit_sql(credit: str) -> str:
+    """The credit funds no order, is not reversed, and is not booked as anything else."""
+    return f"({is_unmatched_or_booked_sql(credit)} AND {credit}.booked_as IS NULL)"
+
+
+def is_unmatched_debit_sql(debit: str) -> str:
+    """The debit reverses no credit, and is not booked as anything else."""
+    return f"({debit}.credit_id IS NULL AND {debit}.booked_as IS NULL)"
+
+
 # The credit matches no payment, or exceeds the order that it funded.
-IS_OPEN_CREDIT: Final = (
-    "(payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL OR surplus_minor > 0)"
-)
-IS_OPEN_DEBIT: Final = "(credit_id IS NULL AND booked_as IS NULL)"
+IS_OPEN_CREDIT: Final = f"({is_unmatched_credit_sql('bank_credits')} OR surplus_minor > 0)"
+IS_OPEN_DEBIT: Final = is_unmatched_debit_sql("bank_debits")

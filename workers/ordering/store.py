@@ -10,6 +10,7 @@ from sqlalchemy import Connection, text
 
 from accounting.journal.debts import CHARGEBACKS, MAKES_A_CLAWBACK
 from accounting.reconciliation.settlement_store import IS_COMPLETE, IS_OPEN_LINE
+from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.messaging.queue_progress import NEVER
 from infra.postgres.arrays import uuid_array
 from infra.postgres.references import comparable_sql
@@ -244,11 +245,11 @@ _ABOUT_TO_BE_REVERSED: Final = f"""
         ELSE {IS_COMPLETE} AND EXISTS (
             SELECT FROM bank_credits AS e
             WHERE (e.bank_id, e.currency, e.amount_minor) = (s.bank_id, s.currency, s.net_minor)
-              AND e.payment_id IS NULL AND e.taken_back_at IS NULL AND e.booked_as IS NULL
+              AND {is_unmatched_credit_sql("e")}
             UNION ALL
             SELECT FROM bank_debits AS e
             WHERE (e.bank_id, e.currency, -e.amount_minor) = (s.bank_id, s.currency, s.net_minor)
-              AND e.credit_id IS NULL AND e.booked_as IS NULL) END
+              AND {is_unmatched_debit_sql("e")}) END
 """
 
 

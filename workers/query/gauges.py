@@ -10,10 +10,11 @@ from prometheus_client.core import GaugeMetricFamily
 from sqlalchemy import Connection, text
 
 from accounting.day_close.store import NEWEST_RECORDS
+from accounting.reconciliation.open_transfers import is_open_transfer_sql
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE, IS_REPLACED
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from infra.postgres.references import comparable_sql
-from workers.escrow.holds.release_conditions_store import IS_BACKED
+from workers.escrow.holds.release_conditions_store import is_backed_sql, is_releasable_sql
 from workers.ordering.handlers import AWAITED_QUEUES
 
 # Counts are capped here to keep the queries cheap; a larger count shows as this value.
@@ -83,9 +84,7 @@ GAUGES = (
         SELECT coalesce(extract(epoch FROM clock_timestamp() - (
             SELECT h.release_at FROM holds AS h
             JOIN payments AS p ON p.payment_id = h.payment_id JOIN shops AS s ON s.shop_id = h.shop_id
-            WHERE h.state = 'held' AND h.release_at < statement_timestamp() AND {IS_BACKED}
-              -- It waits for its shop's exposure to fall below the limit, as it should.
-              AND NOT (h.awaits_room IS TRUE AND p.funded_at IS NULL)
+            WHERE {is_releasable_sql("h", "p", "s")} AND h.release_at < statement_timestamp()
             ORDER BY h.release_at LIMIT 1)), 0)
         """,
     ),
@@ -97,7 +96,8 @@ GAUGES = (
         SELECT count(*) FROM (
             SELECT FROM holds AS h
             JOIN payments AS p ON p.payment_id = h.payment_id JOIN shops AS s ON s.shop_id = h.shop_id
-            WHERE h.state = 'held' AND h.release_at < statement_timestamp() AND NOT {IS_BACKED}
+            WHERE h.state = 'held' AND h.release_at < statement_timestamp()
+              AND NOT {is_backed_sql("h", "p", "s")}
             LIMIT :most) AS counted
         """,
     ),
@@ -179,9 +179,9 @@ GAUGES = (
         "holdfast_oldest_transfer_seconds",
         "Age of the oldest transfer without a final bank status, or 0. Normal: up to two bank days.",
         (),
-        """
+        f"""
         SELECT greatest(0, extract(epoch FROM clock_timestamp() - min(created_at))) FROM transfers
-        WHERE state IN ('ready', 'sending', 'unknown', 'submitted')
+        WHERE {is_open_transfer_sql("transfers")}
         """,
     ),
     Gauge(

@@ -7,6 +7,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection
 
+from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
 from infra.postgres.references import comparable_sql
 from ledger.ids import (
     OrderId,
@@ -69,7 +70,7 @@ _CREDITS: Final = f"""
         UNION ALL
         SELECT c.credit_id FROM bank_credits AS c
         JOIN credit_owners AS owner ON owner.credit_id = c.credit_id
-        WHERE c.payment_id IS NULL AND c.taken_back_at IS NULL
+        WHERE {is_unmatched_or_booked_sql("c")}
           AND {comparable_sql("c.bank_reference")} = ANY(CAST(:references AS text[]))
           AND coalesce(owner.shop_id, :shop) = :shop
     )

@@ -7,7 +7,7 @@ from typing import Final
 
 from sqlalchemy import Connection, and_, literal_column, or_, select, text
 
-from accounting.reconciliation.reversal_store import AWAITS_DEBIT
+from accounting.reconciliation.reversal_store import awaits_debit_sql
 from accounting.reconciliation.settlement_store import AWAITS_COVER, has_line_in_review
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables import payments
@@ -15,7 +15,7 @@ from ledger.ids import OrderId, SellerId, ShopId
 from ledger.references import comparable
 from ledger.states import HoldState, PaymentState
 from ledger.waiting import OrderState, Why
-from workers.escrow.holds.release_conditions_store import FUNDING, IS_BACKED
+from workers.escrow.holds.release_conditions_store import funding_sql, is_backed_sql
 from workers.query.filters import equal_to
 from workers.query.status import find_order_statuses
 
@@ -58,9 +58,8 @@ _UNHELD: Final = _of_shop(
 # Of a hold `h`. By key (OFFSET 0), so that no plan reads the history to join it with what is open.
 _BESIDE_RELEASED: Final = """EXISTS (
     SELECT FROM holds AS other WHERE other.payment_id = h.payment_id AND other.state = 'released' OFFSET 0)"""
-_UNFUNDED: Final = (
-    f"CASE WHEN {FUNDING} = 'announced' THEN false ELSE {_has_payment('p.funded_at IS NULL')} END"
-)
+_IS_ANNOUNCED: Final = f"{funding_sql('h', 's')} = 'announced'"
+_UNFUNDED: Final = f"CASE WHEN {_IS_ANNOUNCED} THEN false ELSE {_has_payment('p.funded_at IS NULL')} END"
 # Candidate orders per filter, found by indexes that exclude the shop's history. Narrowest first.
 _AMONG: Final[Mapping[OrderState | Why, str]] = {
     Why.DISPUTED: _of_shop("holds", "state = 'frozen'"),
@@ -76,12 +75,12 @@ _AMONG: Final[Mapping[OrderState | Why, str]] = {
         [Why.PROVIDER_FEE, Why.PROVIDER_DEDUCTION], _under_way(_has_payment("p.provider IS NOT NULL"))
     ),
     Why.CHARGED_BACK: _under_way(_has_payment("p.charged_back_at IS NOT NULL")),
-    Why.BANK_DEBIT: _under_way(_has_payment(AWAITS_DEBIT)),
+    Why.BANK_DEBIT: _under_way(_has_payment(awaits_debit_sql("p"))),
     Why.PEOPLE: _under_way(f"(h.release_at < statement_timestamp() OR {_UNFUNDED})"),
     OrderState.HELD: _open(),
 }
 _IS_RELEASED: Final = _has_hold("h.state = 'released'")
-_LACKS_CREDIT: Final = "p.funded_at IS NULL AND NOT " + _has_hold(f"{FUNDING} = 'announced'")
+_LACKS_CREDIT: Final = "p.funded_at IS NULL AND NOT " + _has_hold(_IS_ANNOUNCED)
 _CREDIT_UNMATCHED: Final = f"""({has_line_in_review()} OR EXISTS (
     SELECT FROM bank_credits AS c WHERE c.payment_id IS NULL
         AND {comparable_sql("c.bank_reference")} = {comparable_sql("p.bank_reference")}))"""
@@ -94,14 +93,14 @@ _NEEDS: Final[Mapping[OrderState | Why, str]] = {
     Why.PROVIDER_FEE: AWAITS_COVER,
     Why.PROVIDER_DEDUCTION: AWAITS_COVER,
     Why.CHARGED_BACK: "p.charged_back_at IS NOT NULL",
-    Why.BANK_DEBIT: AWAITS_DEBIT,
+    Why.BANK_DEBIT: awaits_debit_sql("p"),
     Why.SELLER_FROZEN: _has_hold(
         "h.seller_id IN (SELECT seller_id FROM seller_freezes WHERE ended_at IS NULL)"
     ),
     Why.PEOPLE: f"""(
         NOT {_has_hold("true")} OR {_CREDIT_UNMATCHED}
         OR {_has_hold("h.refunded_minor > 0 OR h.release_at < statement_timestamp()")})""",
-    Why.PERIOD: _has_hold(f"h.release_at > statement_timestamp() AND {IS_BACKED}"),
+    Why.PERIOD: _has_hold(f"h.release_at > statement_timestamp() AND {is_backed_sql('h', 'p', 's')}"),
 }
 
 

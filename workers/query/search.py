@@ -15,6 +15,11 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.reconciliation.suspense import (
+    is_unmatched_credit_sql,
+    is_unmatched_debit_sql,
+    is_unmatched_or_booked_sql,
+)
 from infra.postgres.references import comparable_sql, payments_by_reference_sql
 from ledger.references import comparable
 from workers.query.bank_trail import trace_transfer
@@ -143,8 +148,9 @@ _HAS_AMOUNT: Final = """amount_minor = ANY(CAST(:minors AS bigint[]))
     AND amount_minor = CAST(CAST(:amounts AS jsonb) ->> currency AS bigint)"""
 _BY_AMOUNT: Final = (
     f"""{_entries("amount")} FROM bank_credits
-        WHERE payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL AND {_HAS_AMOUNT}""",
-    f"{_entries('amount')} FROM bank_debits WHERE credit_id IS NULL AND booked_as IS NULL AND {_HAS_AMOUNT}",
+        WHERE {is_unmatched_credit_sql("bank_credits")} AND {_HAS_AMOUNT}""",
+    f"""{_entries("amount")} FROM bank_debits
+        WHERE {is_unmatched_debit_sql("bank_debits")} AND {_HAS_AMOUNT}""",
     f"""{_orders("amount")} FROM payments WHERE received_at >= :since AND {_HAS_AMOUNT}
         ORDER BY received_at DESC""",
     f"""{_withdrawals("amount")} FROM withdrawals WHERE reserved_at >= :since AND {_HAS_AMOUNT}
@@ -177,7 +183,7 @@ _BY_START: Final = (
         WHERE {_starts("dispute_id")} ORDER BY opened_at DESC""",
     f"""{_settlements(_START)} FROM settlements WHERE {_starts("settlement_id", "provider")}
         ORDER BY received_at DESC""",
-    f"""{_entries(_START)} FROM bank_credits WHERE payment_id IS NULL AND taken_back_at IS NULL
+    f"""{_entries(_START)} FROM bank_credits WHERE {is_unmatched_or_booked_sql("bank_credits")}
         AND {_starts("statement_line", "bank_id")} ORDER BY received_at DESC""",
 )
 

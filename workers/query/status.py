@@ -12,8 +12,9 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
-from accounting.reconciliation.reversal_store import AWAITS_DEBIT
+from accounting.reconciliation.reversal_store import awaits_debit_sql
 from accounting.reconciliation.settlement_store import AWAITS_COVER, has_line_in_review
+from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
 from infra.postgres.references import comparable_sql
 from ledger.ids import SellerId
 from ledger.states import HoldState, TransferState, WithdrawalState
@@ -30,7 +31,7 @@ from ledger.waiting import (
     why_unbacked,
     why_withdrawal_waits,
 )
-from workers.escrow.holds.release_conditions_store import IS_BACKED
+from workers.escrow.holds.release_conditions_store import is_backed_sql
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING, is_frozen_sql
 from workers.payout.withdrawals.store import REPORTED_REASON
 from workers.query.settlements import find_waiting_for_deductions
@@ -95,8 +96,9 @@ def find_order_statuses(
         text(f"""
             SELECT p.payment_id, p.shop_id, p.order_id, p.amount_minor, p.currency,
                    p.state = 'rejected' AS is_rejected, p.funded_at IS NOT NULL AS is_funded,
-                   p.charged_back_at IS NOT NULL AS is_charged_back, {IS_BACKED} AS is_backed,
-                   {AWAITS_DEBIT} AS awaits_debit, {AWAITS_COVER} AS awaits_cover,
+                   p.charged_back_at IS NOT NULL AS is_charged_back,
+                   {is_backed_sql("h", "p", "s")} AS is_backed,
+                   {awaits_debit_sql("p")} AS awaits_debit, {AWAITS_COVER} AS awaits_cover,
                    coalesce(lying.has_other_amount, {_HAS_OTHER_PAYMENT}) AS has_other_amount,
                    coalesce(lying.has_unmatched, {has_line_in_review()}) AS has_unmatched,
                    p.received_at < clock_timestamp() - make_interval(secs => :overdue) AS is_overdue
@@ -112,7 +114,7 @@ def find_order_statuses(
                                AND c.received_at < clock_timestamp() - make_interval(secs => :unmatched))
                            AS has_unmatched
                 FROM bank_credits AS c JOIN credit_owners AS owner ON owner.credit_id = c.credit_id
-                WHERE c.payment_id IS NULL AND c.taken_back_at IS NULL AND c.bank_reference <> ''
+                WHERE {is_unmatched_or_booked_sql("c")} AND c.bank_reference <> ''
                   AND coalesce(c.booked_as, '') NOT IN ('split', 'repayment')
                   AND {comparable_sql("c.bank_reference")} = {comparable_sql("p.bank_reference")}
                   AND coalesce(owner.shop_id, p.shop_id) = p.shop_id

@@ -10,6 +10,7 @@ from sqlalchemy import Connection, DateTime, Text, column, select, text
 from sqlalchemy.types import NullType
 
 from accounting.day_close.store import NEWEST_RECORDS
+from accounting.reconciliation.open_transfers import is_sent_transfer_sql
 from accounting.reconciliation.settlement_store import IS_REPLACED
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from workers.query.deposits import MissingDeposit, find_missing_deposits
@@ -83,7 +84,7 @@ def _without_outcome(table: str, since: str, **given: str) -> str:
     # As the commands that resolve it count: a transfer may wait for days before it is sent.
     since = f"coalesce(t.sent_at, {since})"
     return _cases(
-        f"""{table} WHERE t.state IN ('sending', 'unknown', 'submitted') AND (
+        f"""{table} WHERE {is_sent_transfer_sql("t")} AND (
             t.doubted_at IS NOT NULL OR t.state <> 'submitted'
             AND {since} < statement_timestamp() - make_interval(secs => :unknown_seconds))""",
         since,

@@ -8,6 +8,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, select, text
 
+from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import lookup_sql
 from infra.postgres.tables import refunds, withdrawals
@@ -106,9 +107,9 @@ def find_open_credits(connection: Connection) -> list[OpenCredit]:
     return [
         OpenCredit(row.bank_reference, row.amount_minor, row.currency)
         for row in connection.execute(
-            text("""
+            text(f"""
                 SELECT bank_reference, amount_minor, currency FROM bank_credits
-                WHERE payment_id IS NULL AND taken_back_at IS NULL
+                WHERE {is_unmatched_or_booked_sql("bank_credits")}
                   AND coalesce(booked_as, '') NOT IN ('split', 'repayment')
                 ORDER BY received_at, credit_id
             """)

@@ -13,11 +13,12 @@ from uuid import UUID
 from sqlalchemy import Connection, text
 
 from accounting.journal.debts import CHARGEBACKS, MAKES_A_CLAWBACK, OVER_NETTED
-from accounting.reconciliation.reversal_store import AWAITS_DEBIT
+from accounting.reconciliation.open_transfers import is_open_refund_sql, is_open_transfer_sql
+from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.deployment import CARD_TOTALS
 from infra.postgres.sweep_marks import ALL_TIME, Window, next_window, set_mark
-from workers.escrow.holds.release_conditions_store import IS_BACKED
+from workers.escrow.holds.release_conditions_store import is_releasable_sql
 from workers.ordering.replay_store import find_release_limit, waits_for_replay
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING, is_frozen_sql
 
@@ -66,14 +67,13 @@ def find_overdue_holds(
                 FROM holds AS h
                 CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = h.payment_id LIMIT 1) AS p
                 JOIN shops AS s ON s.shop_id = h.shop_id
-                WHERE h.state = 'held' AND h.release_at > :after AND h.release_at <= :until
+                WHERE {is_releasable_sql("h", "p", "s")} AND h.release_at > :after AND h.release_at <= :until
                   AND h.release_at < statement_timestamp() - make_interval(secs => :grace)
                   AND h.release_at <= coalesce(CAST(:reached AS timestamptz), 'infinity')
                   AND (h.rearmed_at IS NULL
                        OR h.rearmed_at < statement_timestamp() - make_interval(secs => :grace)
                        -- Recorded while the clock was ahead; it has since been set back.
                        OR h.rearmed_at > statement_timestamp() + interval '2 minutes')
-                  AND {IS_BACKED} AND NOT (h.awaits_room IS TRUE AND p.funded_at IS NULL)
                 ORDER BY h.release_at LIMIT :limit
             """),
             {
@@ -140,7 +140,7 @@ def find_stuck_transfers(
         for row in connection.execute(
             text(f"""
                 SELECT t.payout_id, t.state FROM transfers AS t
-                WHERE t.state IN ('ready', 'sending', 'unknown', 'submitted')
+                WHERE {is_open_transfer_sql("t")}
                   AND t.touched_at < statement_timestamp() - make_interval(
                         secs => CASE t.state WHEN 'submitted' THEN :submitted WHEN 'unknown' THEN :submitted
                                 ELSE :grace END)
@@ -166,10 +166,11 @@ def find_stuck_refunds(
             text(f"""
                 SELECT r.refund_key, r.state
                 FROM refunds AS r JOIN payments AS p ON p.payment_id = r.payment_id
-                WHERE r.state IN ('waiting', 'ready', 'sending', 'unknown', 'submitted')
+                WHERE {is_open_refund_sql("r")}
                   AND NOT r.by_credits AND p.provider IS NULL
                   AND (r.state <> 'waiting'
-                       OR (p.funded_at IS NOT NULL AND NOT {AWAITS_DEBIT} AND coalesce(r.open_minor, 1) > 0))
+                       OR (p.funded_at IS NOT NULL AND NOT {awaits_debit_sql("p")}
+                           AND coalesce(r.open_minor, 1) > 0))
                   AND r.touched_at < statement_timestamp() - make_interval(
                         secs => CASE WHEN r.state IN ('unknown', 'submitted') THEN :submitted ELSE :grace END)
                   AND NOT (r.state IN ('waiting', 'ready') AND EXISTS (
@@ -187,9 +188,9 @@ def find_stuck_returns(
     """Return credit returns that have not been sent or polled for a while."""
     return list(
         connection.execute(
-            text("""
+            text(f"""
                 SELECT return_id FROM credit_returns
-                WHERE state IN ('ready', 'sending', 'unknown', 'submitted')
+                WHERE {is_open_transfer_sql("credit_returns")}
                   AND touched_at < statement_timestamp() - make_interval(
                         secs => CASE WHEN state IN ('unknown', 'submitted') THEN :submitted ELSE :grace END)
                   AND NOT (state = 'ready' AND EXISTS (SELECT FROM stopped_payouts WHERE shop_id = '*'))

@@ -3,7 +3,13 @@
 from typing import Final
 
 from accounting.audit.invariants.check import BANK_BOUND, BOUND, Check
-from accounting.audit.invariants.conditions import AWAITS_DEBIT, AWAITS_UNFREEZING, IS_BACKED, is_frozen_sql
+from accounting.audit.invariants.conditions import (
+    AWAITS_DEBIT,
+    AWAITS_UNFREEZING,
+    IS_OPEN_TRANSFER,
+    IS_RELEASABLE,
+    is_frozen_sql,
+)
 from accounting.journal.debts import CHARGEBACKS, MAKES_A_CLAWBACK
 from infra.postgres.references import comparable_sql
 
@@ -36,9 +42,7 @@ _DUE_HOLDS_ARE_RELEASED = f"""
         SELECT max(decided_at) AS decided_at FROM decided
         WHERE decided.payment_id = p.payment_id OR reference = {comparable_sql("p.bank_reference")}
     ) AS known ON true
-    WHERE h.state = 'held' AND {IS_BACKED}
-      -- The shop has reached its exposure limit.
-      AND NOT (h.awaits_room IS TRUE AND p.funded_at IS NULL)
+    WHERE {IS_RELEASABLE}
 """
 
 _PASSWORDS_ARE_DECIDED = f"""
@@ -83,12 +87,12 @@ _TRANSFERS_ARE_ASKED_FOR = f"""
            AND NOT (t.state = 'ready' AND ({_IS_STOPPED.format(shop="o.shop_id")}
                                            OR {is_frozen_sql("o")})) AS broken
     FROM transfers AS t LEFT JOIN payouts AS o ON o.payout_id = t.payout_id
-    WHERE t.state IN ('ready', 'sending', 'unknown', 'submitted')
+    WHERE t.{IS_OPEN_TRANSFER}
     UNION ALL
     SELECT end_to_end_id, touched_at < transaction_timestamp()
                - CASE WHEN state IN ('submitted', 'unknown') THEN {BANK_BOUND} ELSE {BOUND} END
            AND NOT (state = 'ready' AND EXISTS (SELECT FROM stopped_payouts WHERE shop_id = '*'))
-    FROM credit_returns WHERE state IN ('ready', 'sending', 'unknown', 'submitted')
+    FROM credit_returns WHERE {IS_OPEN_TRANSFER}
     UNION ALL
     SELECT r.end_to_end_id, greatest(r.touched_at, CASE r.state WHEN 'waiting' THEN p.funded_at END)
                < transaction_timestamp()
@@ -96,7 +100,7 @@ _TRANSFERS_ARE_ASKED_FOR = f"""
            AND NOT (r.state IN ('waiting', 'ready') AND {_IS_STOPPED.format(shop="r.shop_id")})
     FROM refunds AS r JOIN payments AS p ON p.payment_id = r.payment_id
     WHERE p.provider IS NULL AND (
-        NOT r.by_credits AND r.state IN ('ready', 'sending', 'unknown', 'submitted')
+        NOT r.by_credits AND r.{IS_OPEN_TRANSFER}
         OR (r.state = 'waiting' AND p.funded_at IS NOT NULL AND coalesce(r.open_minor, 1) > 0
             AND NOT {AWAITS_DEBIT}))
 """

@@ -7,7 +7,7 @@ being repeated here. `tests/integration/accounting/test_release_rule_parity.py` 
 
 from typing import Final
 
-from accounting.reconciliation.settlement_store import AWAITS_REVERSAL
+from accounting.reconciliation.settlement_store import awaits_reversal_sql
 from infra.postgres.lookups import filter_sql
 from infra.postgres.references import comparable_sql
 
@@ -37,7 +37,7 @@ _OF_PAYMENT: Final = f"coalesce(p.reference_key, {comparable_sql('p.bank_referen
 # For a payment `p`: a partial chargeback is not yet allocated, or an unmatched reversal could apply to one of
 # its credits or, if it has none, to its reference.
 AWAITS_DEBIT: Final = f"""(
-    p.missing_minor <> p.shared_minor OR {AWAITS_REVERSAL} OR CASE
+    p.missing_minor <> p.shared_minor OR {awaits_reversal_sql("p")} OR CASE
         WHEN NOT (SELECT EXISTS (SELECT FROM bank_debits AS d WHERE {_IS_OPEN_REVERSAL})) THEN false
         ELSE coalesce(
             (SELECT bool_or(
@@ -49,10 +49,18 @@ AWAITS_DEBIT: Final = f"""(
 )"""
 
 # For a hold `h`, its payment `p` and its shop `s`: the hold may be released once it is due.
-IS_BACKED: Final = f"""(
-    (coalesce(h.funding, s.funding) = 'announced' OR p.funded_at IS NOT NULL)
+IS_RELEASABLE: Final = f"""(
+    h.state = 'held' AND (coalesce(h.funding, s.funding) = 'announced' OR p.funded_at IS NOT NULL)
     AND p.charged_back_at IS NULL AND NOT {AWAITS_DEBIT}
+    -- The shop has reached its exposure limit.
+    AND NOT (h.awaits_room IS TRUE AND p.funded_at IS NULL)
 )"""
+
+# For a row of `bank_credits`, and one of `bank_debits`.
+IS_UNMATCHED_CREDIT: Final = "(payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL)"
+IS_UNMATCHED_DEBIT: Final = "(credit_id IS NULL AND booked_as IS NULL)"
+# For a row of `transfers`, `refunds` or `credit_returns`.
+IS_OPEN_TRANSFER: Final = "state IN ('ready', 'sending', 'unknown', 'submitted')"
 
 # For a withdrawal `w`: it waits only for its seller to be unfrozen.
 AWAITS_UNFREEZING: Final = (

@@ -3,6 +3,7 @@
 from typing import Final
 
 from accounting.audit.invariants.check import OVERLAP, Check, derived_id
+from accounting.audit.invariants.conditions import IS_OPEN_TRANSFER, IS_UNMATCHED_CREDIT, IS_UNMATCHED_DEBIT
 from accounting.reconciliation.statement_store import STATEMENT_TOTALS
 from infra.postgres.references import comparable_sql, prefixes_sql
 from ledger.accounts import AccountKind
@@ -217,11 +218,11 @@ _SUSPENSE_IS_EXPLAINED = f"""
         SELECT currency, sum(amount_minor) AS amount_minor
         FROM (
             SELECT currency, amount_minor - taken_minor AS amount_minor FROM bank_credits
-            WHERE payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL
+            WHERE {IS_UNMATCHED_CREDIT}
             UNION ALL
             SELECT currency, surplus_minor FROM bank_credits WHERE surplus_minor > 0
             UNION ALL
-            SELECT currency, -amount_minor FROM bank_debits WHERE credit_id IS NULL AND booked_as IS NULL
+            SELECT currency, -amount_minor FROM bank_debits WHERE {IS_UNMATCHED_DEBIT}
             UNION ALL
             SELECT s.currency, l.gross_minor - CASE WHEN l.is_fee_open THEN l.fee_minor ELSE 0 END
             FROM settlement_lines AS l JOIN settlements AS s USING (settlement_key)
@@ -229,7 +230,7 @@ _SUSPENSE_IS_EXPLAINED = f"""
             UNION ALL
             -- Credits that are being returned to their payers.
             SELECT currency, amount_minor FROM credit_returns
-            WHERE refund_key IS NULL AND state IN ('ready', 'sending', 'unknown', 'submitted')
+            WHERE refund_key IS NULL AND {IS_OPEN_TRANSFER}
         ) AS lines
         GROUP BY currency
     ) AS open_ USING (currency)

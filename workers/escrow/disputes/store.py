@@ -10,6 +10,7 @@ from sqlalchemy import Connection, Row, select, text
 
 from accounting.journal.debts import FEE_TO_RETURN, LEFT_TO_CLAW_BACK
 from accounting.reconciliation.settlement_store import AWAITS_COVER
+from accounting.reconciliation.suspense import is_unmatched_credit_sql
 from infra.postgres.bulk import insert_rows
 from infra.postgres.lookups import filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql
@@ -252,7 +253,7 @@ def has_had_credit(connection: Connection, payment_id: UUID) -> bool:
                     CROSS JOIN LATERAL (
                         SELECT shop_id FROM credit_owners WHERE credit_id = c.credit_id LIMIT 1
                     ) AS owner
-                    WHERE c.payment_id IS NULL AND c.taken_back_at IS NULL AND c.booked_as IS NULL
+                    WHERE {is_unmatched_credit_sql("c")}
                       AND coalesce(owner.shop_id, p.shop_id) = p.shop_id)
                 FROM payments AS p WHERE p.payment_id = :id
             """),

@@ -16,7 +16,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from accounting.reconciliation.reversal_store import AWAITS_DEBIT
+from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
 from ledger.ids import ShopId
@@ -66,7 +66,7 @@ _QUEUE: Final = f"""
     ) AS due
     JOIN holds AS h ON h.hold_id = due.hold_id AND h.state = 'held'
     JOIN payments AS p ON p.payment_id = h.payment_id AND p.funded_at IS NULL AND p.charged_back_at IS NULL
-        AND NOT {AWAITS_DEBIT}
+        AND NOT {awaits_debit_sql("p")}
     ORDER BY h.shop_id, h.currency, h.release_at, h.hold_id
 """
 

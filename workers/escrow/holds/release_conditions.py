@@ -11,7 +11,7 @@ A hold is released when all of these are true:
 5. The order is not charged back, and no unresolved bank debit may concern it.
 6. Without a credit, the shop stays within its exposure limit (`exposure_store`).
 
-`release_conditions_store` states 4 and 5 in SQL for queries; a test holds the two equal.
+`release_conditions_store` states 1 and 4 to 6 in SQL for queries; a test holds the two equal.
 """
 
 from dataclasses import dataclass

@@ -9,7 +9,7 @@ from uuid import UUID
 from msgspec.json import Decoder
 from sqlalchemy import Connection, Row, text
 
-from accounting.reconciliation.reversal_store import AWAITS_DEBIT
+from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.arrays import array_of, uuid_array
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
 from infra.postgres.lookups import filter_sql, lookup_sql
@@ -19,7 +19,7 @@ from ledger.money import hold_rate_bps
 from ledger.states import HoldState
 from workers.escrow.holds.decisions import Funding, NewHold, Part, Payment
 from workers.escrow.holds.release_conditions import Hold, Release
-from workers.escrow.holds.release_conditions_store import FUNDING
+from workers.escrow.holds.release_conditions_store import funding_sql
 
 # An enum lookup by value costs more than constructing the whole row.
 _STATES = {state.value: state for state in HoldState}
@@ -197,8 +197,8 @@ def lock_holds(connection: Connection, hold_ids: Sequence[UUID]) -> list[Hold]:
         ) in connection.execute(
             text(f"""
                 SELECT h.hold_id, h.shop_id, h.order_id, h.seller_id, h.currency, h.state,
-                       h.amount_minor - h.refunded_minor, h.fee_bps, h.release_at, {FUNDING},
-                       p.funded_at IS NOT NULL, p.charged_back_at IS NOT NULL, {AWAITS_DEBIT},
+                       h.amount_minor - h.refunded_minor, h.fee_bps, h.release_at, {funding_sql("h", "s")},
+                       p.funded_at IS NOT NULL, p.charged_back_at IS NOT NULL, {awaits_debit_sql("p")},
                        h.taken_back_minor, h.split_fee_minor, h.amount_minor,
                        greatest(h.allowed_at, p.funded_at), h.was_blocked IS TRUE
                 FROM unnest(CAST(:ids AS uuid[])) AS given(id)

@@ -11,6 +11,7 @@ from sqlalchemy import Connection, Row, insert, select, text, update
 from accounting.journal.card_refunds import open_sql, reimbursed_sql
 from accounting.reconciliation.reversal_store import COULD_TAKE, IS_OPEN_REVERSAL
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE, IS_REPLACED, IS_WAITING, PAID_BY_PROVIDER
+from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import insert_rows
@@ -221,13 +222,13 @@ _UNUSED_CREDITS: Final = f"""
     SELECT credit_id, coalesce(match_id, credit_id), bank_id, amount_minor, {_OF_ENTRY},
            (SELECT shop_id FROM credit_owners AS owner WHERE owner.credit_id = e.credit_id LIMIT 1)
     FROM bank_credits AS e
-    WHERE payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL AND taken_minor = 0
+    WHERE {is_unmatched_credit_sql("e")} AND taken_minor = 0
       AND coalesce(kind, 'payment') IN ('payment', 'other') AND part_of IS NULL
 """
 _UNUSED_DEBITS: Final = f"""
     SELECT debit_id, debit_id, bank_id, -amount_minor, {_OF_ENTRY}, NULL
     FROM bank_debits
-    WHERE credit_id IS NULL AND booked_as IS NULL
+    WHERE {is_unmatched_debit_sql("bank_debits")}
       AND coalesce(kind, 'other') NOT IN ('transfer', 'own_transfer')
 """
 

@@ -7,11 +7,12 @@ from sqlalchemy import Connection, text
 
 from accounting.reconciliation.reversal_store import COULD_TAKE, IS_OPEN_REVERSAL
 from accounting.reconciliation.settlement_store import IS_FROM_PROVIDER
+from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.postgres.deployment import HAS_ENTRY_KINDS
 from infra.postgres.references import comparable_sql, payments_by_reference_sql
 from infra.postgres.sweep_marks import ALL_TIME, Window, next_window
 
-_IN_SUSPENSE: Final = "payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL"
+_IN_SUSPENSE: Final = is_unmatched_credit_sql("bank_credits")
 _REFERENCE: Final = comparable_sql("bank_reference")
 _PAYMENTS: Final = payments_by_reference_sql(
     "ARRAY(SELECT reference FROM scanned)",
@@ -58,7 +59,8 @@ def find_matchable_credits(
                     CROSS JOIN LATERAL (
                         SELECT * FROM credit_owners WHERE credit_id = c.credit_id LIMIT 1
                     ) AS owner
-                    WHERE (c.amount_minor, c.currency) = (w.expected_minor, w.currency) AND {_IN_SUSPENSE}
+                    WHERE (c.amount_minor, c.currency) = (w.expected_minor, w.currency)
+                      AND {is_unmatched_credit_sql("c")}
                       AND c.taken_minor = 0 AND c.freed_from = '{{}}' AND NOT owner.at_wrong_bank
                       AND coalesce(c.kind, 'payment') = 'payment' AND c.part_of IS NULL
                       AND NOT {IS_FROM_PROVIDER}
@@ -116,13 +118,13 @@ def find_unreconciled_lines(connection: Connection, *, grace_seconds: float, lim
     return [
         row.line_id
         for row in connection.execute(
-            text("""
+            text(f"""
                 SELECT line_id FROM (
                     SELECT debit_id AS line_id, received_at, kind FROM bank_debits
-                    WHERE credit_id IS NULL AND booked_as IS NULL AND judged_at IS NULL
+                    WHERE {is_unmatched_debit_sql("bank_debits")} AND judged_at IS NULL
                     UNION ALL
                     SELECT credit_id, received_at, kind FROM bank_credits
-                    WHERE payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL
+                    WHERE {_IN_SUSPENSE}
                       AND judged_at IS NULL
                 ) AS lying
                 WHERE kind IN ('transfer', 'transfer_return')

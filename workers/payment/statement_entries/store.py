@@ -9,9 +9,11 @@ from uuid import UUID
 from sqlalchemy import Connection, Row, select, text, update
 
 from accounting.journal.postings import SellerCurrency
+from accounting.reconciliation.open_transfers import is_open_refund_sql
 from accounting.reconciliation.settlement_store import IS_FROM_PROVIDER
 from accounting.reconciliation.statement_store import HAS_ALL_LINES
 from accounting.reconciliation.store import lines_sql
+from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import insert_rows
 from infra.postgres.deployment import HAS_ENTRY_KINDS
@@ -36,10 +38,10 @@ EntryTable = Literal["bank_credits", "bank_debits"]
 
 _TABLES: Final = {"bank_credits": bank_credits, "bank_debits": bank_debits}
 _ID_OF: Final = {"bank_credits": "credit_id", "bank_debits": "debit_id"}
-# Per table, the condition for an entry in suspense.
+# Per table, the condition for an entry in suspense, given its alias.
 _IN_SUSPENSE: Final = {
-    "bank_credits": "payment_id IS NULL AND taken_back_at IS NULL AND booked_as IS NULL",
-    "bank_debits": "credit_id IS NULL AND booked_as IS NULL",
+    "bank_credits": is_unmatched_credit_sql,
+    "bank_debits": is_unmatched_debit_sql,
 }
 
 _REFERENCE: Final = comparable_sql("bank_reference")
@@ -71,11 +73,11 @@ _REVERSIBLE: Final = f"""
     FROM bank_credits WHERE {{which}} AND {_IS_REVERSIBLE} ORDER BY credit_id FOR UPDATE
 """
 _IS_OPEN_DEBIT: Final = filter_sql(
-    "credit_id IS NULL AND booked_as IS NULL AND coalesce(kind, 'reversal') = 'reversal'"
+    f"{is_unmatched_debit_sql('bank_debits')} AND coalesce(kind, 'reversal') = 'reversal'"
 )
-_IS_OPEN_CREDIT: Final = filter_sql("""
-    payment_id IS NULL AND taken_back_at IS NULL AND coalesce(kind, 'payment') = 'payment'
-    AND taken_minor = 0 AND booked_as IS NULL AND part_of IS NULL
+_IS_OPEN_CREDIT: Final = filter_sql(f"""
+    {is_unmatched_credit_sql("bank_credits")} AND coalesce(kind, 'payment') = 'payment'
+    AND taken_minor = 0 AND part_of IS NULL
 """)
 _AWAITS_CREDIT: Final = filter_sql(
     "(p.funded_at IS NULL OR p.missing_minor > 0) AND p.cancelled_at IS NULL AND p.provider IS NULL"
@@ -262,10 +264,10 @@ def lock_credited(connection: Connection, payment_ids: Sequence[UUID]) -> dict[U
 def lock_open_refunds(connection: Connection, payment_ids: Sequence[UUID]) -> None:
     """Lock refunds of these payments that may still be sent to the bank, in id order."""
     connection.execute(
-        text("""
+        text(f"""
             SELECT 1 FROM refunds
             WHERE payment_id = ANY(CAST(:ids AS uuid[]))
-              AND state IN ('waiting', 'ready', 'sending', 'unknown', 'submitted')
+              AND {is_open_refund_sql("refunds")}
             ORDER BY refund_key FOR UPDATE
         """),
         {"ids": uuid_array(payment_ids)},
@@ -760,7 +762,7 @@ def mark_own_transfers(
         for row in connection.execute(
             text(f"""
                 UPDATE {table} AS line SET booked_as = 'own_transfer'
-                WHERE {_ID_OF[table]} = ANY(CAST(:ids AS uuid[])) AND {_IN_SUSPENSE[table]}
+                WHERE {_ID_OF[table]} = ANY(CAST(:ids AS uuid[])) AND {_IN_SUSPENSE[table]("line")}
                   AND kind = 'own_transfer' AND cash_account IS NOT NULL AND {HAS_ENTRY_KINDS}
                   AND EXISTS (SELECT FROM bank_accounts AS a
                               WHERE a.account_key = {comparable_sql("line.counter_account")}
@@ -782,7 +784,7 @@ def mark_for_comparison(connection: Connection, table: EntryTable, line_ids: Seq
         connection.execute(
             text(f"""
                 UPDATE {table} SET judged_at = NULL
-                WHERE {_ID_OF[table]} = ANY(CAST(:ids AS uuid[])) AND {_IN_SUSPENSE[table]}
+                WHERE {_ID_OF[table]} = ANY(CAST(:ids AS uuid[])) AND {_IN_SUSPENSE[table](table)}
                   AND kind IN ('transfer', 'transfer_return') AND {HAS_ENTRY_KINDS}
                 RETURNING {_ID_OF[table]}
             """),
@@ -797,7 +799,7 @@ def lock_own_transfers(connection: Connection, table: EntryTable, account_key: s
         connection.scalars(
             text(f"""
                 SELECT {_ID_OF[table]} FROM {table}
-                WHERE {_IN_SUSPENSE[table]} AND kind = 'own_transfer'
+                WHERE {_IN_SUSPENSE[table](table)} AND kind = 'own_transfer'
                   AND :key IN ({comparable_sql("account")}, {comparable_sql("counter_account")})
                 ORDER BY {_ID_OF[table]} FOR UPDATE
             """),

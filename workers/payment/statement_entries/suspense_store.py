@@ -8,14 +8,15 @@ from uuid import UUID
 from sqlalchemy import Connection, Row, case, func, select, text, update
 
 from accounting.reconciliation.reversal_store import COULD_TAKE, IS_OPEN_REVERSAL
+from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
 from infra.postgres.tables import bank_credits, bank_debits, holds, payments
 from ledger.ids import OrderId, SellerId, ShopId
 
 _CREDIT: Final = bank_credits.c
 _LOCKED_CREDITS: Final = select(bank_credits).order_by(_CREDIT.credit_id).with_for_update()
 # Money sent back to a payer may bounce, and would then be in suspense next to the booked amount.
-_CREDIT_IN_SUSPENSE: Final = """
-    payment_id IS NULL AND taken_back_at IS NULL AND NOT EXISTS (
+_CREDIT_IN_SUSPENSE: Final = f"""
+    {is_unmatched_or_booked_sql("bank_credits")} AND NOT EXISTS (
         SELECT FROM credit_returns AS r WHERE r.credit_id = bank_credits.credit_id
             AND r.refund_key IS NULL AND r.state NOT IN ('failed', 'returned'))
 """

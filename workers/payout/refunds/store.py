@@ -15,7 +15,7 @@ from uuid import UUID
 from sqlalchemy import Connection, case, func, select, text, update
 
 from accounting.journal.debts import OVER_NETTED, TAKEN_OFF
-from accounting.reconciliation.reversal_store import AWAITS_DEBIT
+from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.bulk import insert_rows
 from infra.postgres.lookups import lookup_sql
@@ -67,7 +67,7 @@ _REFUNDS_BY_KEY: Final = f"""
            coalesce(r.open_minor, r.amount_minor) AS amount_minor, r.currency, r.attempt,
            r.reason, r.refused_at, r.never_seen_at, r.doubted_at IS NOT NULL AS is_doubted, p.bank_reference,
            -- Once the credit is charged back, there is nothing to return.
-           p.funded_at IS NOT NULL AND NOT {AWAITS_DEBIT} AS may_be_sent,
+           p.funded_at IS NOT NULL AND NOT {awaits_debit_sql("p")} AS may_be_sent,
            CASE WHEN r.destination IS NOT NULL THEN r.destination
                 WHEN c.credit_id IS NOT NULL AND r.state IN ('waiting', 'ready') THEN {RETURN_OF_CREDIT}
                 -- An older release submitted it with this destination.
@@ -96,7 +96,7 @@ _REFUNDS_BY_KEY: Final = f"""
       AND p.provider IS NULL
       AND (r.state NOT IN ('waiting', 'ready')
            -- Nothing is sent for a refund that a chargeback has repaid.
-           OR (p.funded_at IS NOT NULL AND NOT {AWAITS_DEBIT} AND coalesce(r.open_minor, 1) > 0))
+           OR (p.funded_at IS NOT NULL AND NOT {awaits_debit_sql("p")} AND coalesce(r.open_minor, 1) > 0))
     ORDER BY r.refund_key
 """
 
@@ -708,7 +708,7 @@ def lock_with_payment(
         text(f"""
             SELECT r.refund_key, r.order_id, r.event_id, r.state, r.currency, r.attempt,
                    coalesce(r.open_minor, r.amount_minor) AS amount_minor, p.funded_at,
-                   {AWAITS_DEBIT} AS awaits_debit, r.payment_id, p.provider IS NOT NULL AS is_card,
+                   {awaits_debit_sql("p")} AS awaits_debit, r.payment_id, p.provider IS NOT NULL AS is_card,
                    CASE WHEN p.missing_minor > 0 AND p.missing_minor = p.shared_minor
                              AND coalesce(r.open_minor, r.amount_minor) > 0
                         THEN CAST(p.missing_minor - {TAKEN_OFF} AS bigint) ELSE 0 END AS lost_minor

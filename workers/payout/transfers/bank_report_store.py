@@ -8,6 +8,7 @@ from uuid import UUID
 import structlog
 from sqlalchemy import Connection, text
 
+from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.crypto.encryption import Vault
 from infra.crypto.witnesses import is_cursor_witnessed, witness_cursor
 from infra.keys.opening import CHECKS_CURSORS
@@ -28,8 +29,8 @@ class Line:
 
 # Debits before credits: a transfer and its return may arrive together.
 _TABLES: Final = (
-    ("bank_debits", "debit_id", "transfer", "credit_id IS NULL"),
-    ("bank_credits", "credit_id", "transfer_return", "payment_id IS NULL AND taken_back_at IS NULL"),
+    ("bank_debits", "debit_id", "transfer", is_unmatched_debit_sql("bank_debits")),
+    ("bank_credits", "credit_id", "transfer_return", is_unmatched_credit_sql("bank_credits")),
 )
 
 
@@ -48,7 +49,6 @@ def lock_lines(connection: Connection, line_ids: Collection[UUID]) -> list[Line]
             text(f"""
                 SELECT {id_} AS line_id, end_to_end_id, amount_minor, currency, cash_account FROM {table}
                 WHERE {id_} = ANY(CAST(:ids AS uuid[])) AND kind = '{kind}' AND {in_suspense}
-                  AND booked_as IS NULL
                 ORDER BY {id_} FOR UPDATE
             """),
             {"ids": list(line_ids)},

@@ -10,7 +10,7 @@ from uuid import UUID
 from sqlalchemy import Connection, Row, text
 
 from ledger.states import ReplayState
-from workers.escrow.holds.release_conditions_store import IS_BACKED
+from workers.escrow.holds.release_conditions_store import is_releasable_sql
 from workers.ordering.replay_store import waits_for_replay
 from workers.payment.statement_entries.overdue_store import find_matchable_credits
 from workers.recovery.replay.windows import RequestedWithdrawal
@@ -282,7 +282,7 @@ def _replay(row: Row[tuple[object, ...]]) -> Replay:
 _RELEASABLE = f"""
     JOIN payments AS p ON p.payment_id = h.payment_id
     JOIN shops AS s ON s.shop_id = h.shop_id
-    WHERE h.state = 'held' AND {IS_BACKED} AND NOT (h.awaits_room IS TRUE AND p.funded_at IS NULL)
+    WHERE {is_releasable_sql("h", "p", "s")}
 """
 
 _GIVEN = """

@@ -1,0 +1,93 @@
+"""Each shared SQL predicate has one home, equals the audit's copy, and is served by its partial index."""
+
+import re
+
+import pytest
+from sqlalchemy import text
+
+from accounting.audit.invariants import conditions as audit
+from accounting.reconciliation.open_transfers import (
+    is_open_refund_sql,
+    is_open_transfer_sql,
+    is_sent_transfer_sql,
+)
+from accounting.reconciliation.suspense import (
+    is_unmatched_credit_sql,
+    is_unmatched_debit_sql,
+    is_unmatched_or_booked_sql,
+)
+from ledger.states import RefundState, TransferState
+from tests.unit.test_architecture import sources, texts
+
+_STATES = ", ".join(f"('{state}')" for state in sorted({*TransferState, *RefundState}))
+
+
+def every_combination(*columns):
+    return "SELECT * FROM " + ", ".join(f"(VALUES (1), (NULL)) AS {one}({one})" for one in columns)
+
+
+@pytest.mark.parametrize(
+    ("predicate", "copy", "rows", "matching"),
+    [
+        (
+            is_unmatched_credit_sql,
+            audit.IS_UNMATCHED_CREDIT,
+            every_combination("payment_id", "taken_back_at", "booked_as"),
+            1,
+        ),
+        (is_unmatched_debit_sql, audit.IS_UNMATCHED_DEBIT, every_combination("credit_id", "booked_as"), 1),
+        (
+            is_open_transfer_sql,
+            audit.IS_OPEN_TRANSFER,
+            f"SELECT * FROM (VALUES {_STATES}) AS given(state)",
+            4,
+        ),
+    ],
+    ids=["credit", "debit", "transfer"],
+)
+def test_the_audit_selects_the_same_rows(engine, predicate, copy, rows, matching):
+    with engine.connect() as connection:
+        found = connection.execute(text(f"SELECT {predicate('one')}, {copy} FROM ({rows}) AS one")).all()
+    assert [ours for ours, _ in found] == [audited for _, audited in found]
+    assert sum(ours for ours, _ in found) == matching
+
+
+@pytest.mark.parametrize(
+    ("table", "predicate", "index"),
+    [
+        ("bank_credits", is_unmatched_credit_sql, "bank_credits_lying_idx"),
+        ("bank_credits", is_unmatched_or_booked_sql, "bank_credits_suspense_idx"),
+        ("bank_debits", is_unmatched_debit_sql, "bank_debits_lying_idx"),
+        ("transfers", is_open_transfer_sql, "transfers_open_idx"),
+        ("transfers", is_sent_transfer_sql, "transfers_open_idx"),
+        ("credit_returns", is_open_transfer_sql, "credit_returns_open_idx"),
+        ("refunds", is_open_refund_sql, "refunds_open_idx"),
+    ],
+)
+def test_a_partial_index_serves_the_predicate(engine, table, predicate, index):
+    with engine.begin() as connection:
+        connection.execute(text("SET LOCAL enable_seqscan = off"))
+        plan = connection.scalars(
+            text(f"EXPLAIN SELECT * FROM {table} AS one WHERE {predicate('one')}")
+        ).all()
+    assert index in "\n".join(plan)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "homes"),
+    [
+        (
+            r"payment_id IS NULL\s+AND \S*taken_back_at IS NULL",
+            {"accounting/reconciliation/suspense.py", "infra/postgres/tables.py"},
+        ),
+        (
+            r"'sending', 'unknown', 'submitted'\)",
+            {"infra/postgres/tables.py", "accounting/audit/invariants/at_rest.py"},
+        ),
+        (r"NOT \(\S*awaits_room", {"workers/escrow/holds/release_conditions_store.py"}),
+    ],
+    ids=["unmatched credit", "open transfer", "releasable hold"],
+)
+def test_the_predicate_is_pasted_nowhere(pattern, homes):
+    found = {path for path, tree in sources().items() if any(re.search(pattern, one) for one in texts(tree))}
+    assert found == {*homes, "accounting/audit/invariants/conditions.py"}
