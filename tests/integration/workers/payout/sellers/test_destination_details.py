@@ -26,7 +26,10 @@ def enrol(harness, platform, seller, destination, **more):
 @pytest.fixture
 def upgrading(harness):
     """The database allows release 0.3.1."""
-    harness.execute("INSERT INTO deployment (protection_day_seconds, oldest_code) VALUES (86400, '0077')")
+    harness.execute(
+        "INSERT INTO deployment (deployment_id, protection_day_seconds, oldest_code)"
+        " VALUES (1, 86400, '0077')"
+    )
     yield
     harness.execute("DELETE FROM deployment")
 
