@@ -302,7 +302,9 @@ class _Explanation:
         line = self._described(detail, is_whole=is_whole)
         # A charge carries the ids and the family code of the payment that it is for.
         ours = self.known.transfers.get(detail.end_to_end_id) if is_first and not self._cost(detail) else None
-        if ours is not None and (self._is_of_others(detail) or not self._is_about(ours)):
+        if ours is not None and (
+            self._is_of_others(detail) or self._reverses_cost(detail) or not self._is_about(ours)
+        ):
             ours = None
         charges: list[Line] = []
         if self.entry.is_credit:
@@ -379,8 +381,10 @@ class _Explanation:
 
     def _payer(self, detail: Detail) -> Party:
         """Return the debtor; if it has no IBAN, with the only one that the entry shows and is not ours."""
-        ours = {comparable(self.account), *self.rules.accounts}
-        others = [iban for iban in self.entry.other_ibans if iban not in ours]
+        ours = (self.account, *self.rules.accounts)
+        others = [
+            iban for iban in self.entry.other_ibans if not any(_is_one_account(iban, one) for one in ours)
+        ]
         if len(others) != 1 or is_iban(detail.debtor.account):
             return detail.debtor
         return replace(detail.debtor, account=others[0], bank_code="")
@@ -422,8 +426,14 @@ class _Explanation:
 
         A return counts as a reversal.
         """
-        if detail.is_return or self.entry.is_reversal:
-            return None
+        return None if detail.is_return or self.entry.is_reversal else self._coded_cost(detail)
+
+    def _reverses_cost(self, detail: Detail) -> bool:
+        """Whether the bank takes back a charge or interest. It may quote a payout, but does not return it."""
+        is_reversal = self.entry.is_reversal and not (detail.is_return or self.rules.as_release_0_3)
+        return is_reversal and self._coded_cost(detail) is not None
+
+    def _coded_cost(self, detail: Detail) -> DebitKind | None:
         sub_families = {code.rpartition("/")[2] for code in (self.entry.code, detail.code)}
         if sub_families & _CHARGES or self.entry.own_code in self.rules.charge_codes:
             return DebitKind.CHARGE

@@ -80,6 +80,9 @@ def test_a_debit_of_the_total_settles_the_file_that_its_text_names(bank, file_id
         ("C25,00NTRFNONREF", f"166?20SVWZ+RETURN {ONE} ACME-100001", "other", "pending"),
         ("C25,00NRTINONREF", f"RETURN {ONE} {TWO}", "other", "pending"),
         ("C26,00NRTINONREF", f"RETURN {ONE}", "other", "pending"),
+        ("RD25,00NTRFNONREF", f"reversal of {ONE}", "transfer_return", "returned"),
+        ("RD0,50NCHGNONREF", f"fee for {ONE} waived", "other", "pending"),
+        ("RD0,50NCHGNONREF", f"/EREF/{ONE}/REMI/fee waived", "other", "pending"),
     ],
 )
 def test_an_id_in_the_text_counts_only_with_the_right_amount_or_the_banks_mark(

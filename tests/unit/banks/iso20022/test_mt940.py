@@ -165,6 +165,13 @@ def test_the_payer_has_the_only_iban_that_the_bank_shows_and_is_not_ours(lines, 
     assert (line.bank_reference, line.payer.account) == (A, payer)
 
 
+@pytest.mark.parametrize(("shown", "payer"), [(OURS, ""), (f"{OURS} {BUYERS}", BUYERS)])
+def test_our_iban_is_no_payer_if_the_profile_has_the_domestic_number(read, shown, payer):
+    [(_, entry), _] = read(mt940("0", "0", CREDIT, shown, f":86:{A}"))
+    [line] = explain(entry, OURS[-10:], Known(), Rules(ReferenceFinder([]), {OURS[-10:]}))
+    assert line.payer.account == payer
+
+
 @pytest.mark.parametrize("separator", "~<>")
 def test_subfields_may_have_other_separators(lines, separator):
     narrative = f":86:020\r\n:86:020~00IN~20Is it? ACME-10\r\n~210001~32Ida Quill~38{BUYERS}"
