@@ -14,8 +14,8 @@ STRICT_BIC = re.compile(r"[A-Z]{6}[A-Z2-9][A-NP-Z0-9](?:[A-Z0-9]{3})?", re.IGNOR
 _US_WEIGHTS = (3, 7, 1) * 3
 
 
-def is_bic(bank_code: str, country: str = "") -> bool:
-    """Whether a bank code is the BIC of a bank, in this country if one is given."""
+def is_bic(bank_code: str, country: str) -> bool:
+    """Whether a bank code is the BIC of a bank, in this country; in any, if that is empty."""
     pattern = rf"[A-Z]{{4}}{country or '[A-Z]{2}'}[A-Z0-9]{{2}}(?:[A-Z0-9]{{3}})?"
     return bool(re.fullmatch(pattern, bank_code.upper()))
 

@@ -19,7 +19,7 @@ from banks.iso20022.ibans import EEA, iban_country, is_iban
 from banks.iso20022.messages import Unreadable
 from banks.iso20022.profile import Account, Payments
 from banks.iso20022.xml_files import Fields, read_elements
-from schemas.bank_numbers import CLEARING_SYSTEMS, is_bic
+from schemas.bank_numbers import CLEARING_SYSTEMS, STRICT_BIC, is_bic
 from schemas.postal_address import PostalAddress
 
 SEPA = "SEPA"
@@ -172,8 +172,8 @@ class _Writer:
 
     def _payees_bank(self, payee: Payee) -> str:
         has_iban = is_iban(payee.account)
-        # A territory has the IBANs of its country, and BICs of its own.
-        if is_bic(payee.bank_code, "" if has_iban else payee.country):
+        # Beside an IBAN a BIC is optional, and may be of another country: Jersey has British IBANs.
+        if STRICT_BIC.fullmatch(payee.bank_code) if has_iban else is_bic(payee.bank_code, payee.country):
             bank = self._bic(payee.bank_code.upper())
         elif has_iban:
             return ""

@@ -58,7 +58,7 @@ def choose_route(payee: Payee, amount_minor: int, account: Account, terms: Payme
         # SEPA requires the payer's address only.
         if address is None and not fits_sepa:
             return Refusal(NO_CREDITOR_ADDRESS)
-    if fits_sepa:
+    if fits_sepa and terms.service_level in (SEPA, None):
         # SEPA needs the IBAN only, and national schemas refuse more.
         payee = replace(payee, bank_code="", account_type="")
     return Route(

@@ -194,6 +194,13 @@ def test_bic_and_account_type_are_written_outside_sepa_only(written):
     abroad = written(routed([replace(TURKISH, **details)]), WITH_ADDRESS)
     assert re.search("<CdtrAgt><FinInstnId><BIC(FI)?>TESTTRIS<.*<Tp><Cd>SVGS</Cd></Tp></CdtrAcct>", abroad)
     assert not re.search("CdtrAgt|SVGS", written(routed([replace(GERMAN, **details)]), WITH_ADDRESS))
+    urgent = WITH_ADDRESS.model_copy(update={"service_level": "URGP"})
+    assert "TESTTRIS" in written(routed([replace(GERMAN, **details)], terms=urgent), urgent)
+
+
+def test_an_odd_bank_code_beside_an_iban_does_not_void_the_file(written):
+    payee = replace(TURKISH, bank_code="TESTTR11", address=ABROAD)
+    assert "CdtrAgt" not in written(routed([payee]), WITH_ADDRESS)
 
 
 @pytest.mark.parametrize(("scheme", "element"), [("BANK", "Cd"), ("SEPA", "Prtry")])
