@@ -11,6 +11,7 @@ from itertools import zip_longest
 
 import pytest
 
+from accounting.audit.invariants import orders, protection, refunds, settlements, withdrawals
 from ledger.accounts import SELLER_KINDS
 from schemas.inbound import INBOUND
 from tests.integration.model.model_comparison import forget_everything
@@ -31,6 +32,9 @@ LEAPS = 5
 
 _NOISE = {"sealed", "booked_at", "paid_at", "currency", "buyer_id", "statement_line", "digest", "format"}
 _OF_SELLERS = tuple(sorted(map(str, SELLER_KINDS)))
+_AUDITED = [
+    check for part in (orders, refunds, settlements, protection, withdrawals) for check in part.CHECKS
+]
 _STATE = {
     "balance": f"""
         SELECT shop_id, (owner, account), sum(credit_minor - debit_minor)
@@ -143,6 +147,10 @@ def outcomes(queues, labels):
     for name, query in _STATE.items():
         found |= {(shop, name, str(key)): value for shop, key, value in harness.execute(query)}
     assert find_violations(harness.engine) == {}
+    # The audit must accept what the workers decided, however late.
+    for check in _AUDITED:
+        broken = harness.execute(f"SELECT example FROM ({check.statement}) AS one WHERE broken IS NOT FALSE")
+        assert not broken, f"{check.name}: {broken[:3]}"
     harness.close()
     return dict(found)
 
