@@ -1,5 +1,5 @@
 """
-The audit checkpoint (`Checkpoint`), which lets the next audit skip rows that are already verified.
+The audit checkpoint, which lets the next audit skip rows that are already verified.
 
 A checkpoint records how far the audit got, which checks ran, and digests of the balance subtotals. It is
 signed like the hash chain's heads, so database access alone is not enough to make an audit skip rows.

@@ -38,6 +38,7 @@ _TOUCHED: Final = frozenset(
         *("debts_are_repaid_by_what_came_back", "shop_payouts_had_two_names"),
         *("one_instruction_per_withdrawal", "payouts_follow_the_bank"),
         *("postings_have_their_rows", "refunds_return_their_orders", "card_payments_add_up"),
+        "card_losses_count_once",
     }
 )
 # Balances, read from the subtotals if those still match the checkpoint.

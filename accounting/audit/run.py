@@ -2,7 +2,7 @@
 The audit: check every invariant against the rows, in one snapshot.
 
 The invariants and their SQL are in `accounting.audit.invariants`. They can run at any time, also under load;
-only time-dependent checks have a grace period. A checkpoint (`Checkpoint`) records earlier results: see
+only time-dependent checks have a grace period. A checkpoint records earlier results: see
 `accounting.audit.incremental`.
 """
 
