@@ -17,7 +17,9 @@ def assert_equal_on_each_day(connection: Connection, days: range = range(-2, 2))
         for day in (today + timedelta(days=number) for number in days):
             in_full = connection.execute(text(_REQUIREMENT), {"currency": currency, "day": day})
             found = read_requirement(connection, currency, day)
-            assert found.by | {"unnamed": found.unnamed_minor} == dict(in_full.mappings().one()), day
+            parts = {"clearing": 0, **found.by, "unnamed": found.unnamed_minor}
+            expected = dict(in_full.mappings().one())
+            assert parts == expected, (day, parts, expected)
 
 
 # Orders that may lack a credit at the end of the day: all others are covered in full. A line may be told, and
@@ -57,6 +59,8 @@ _ORDER_CAUSES: Final = f"""
             SELECT payment_id AS cause_id, payment_id, CAST(NULL AS boolean) AS confirms FROM open_orders
             UNION ALL SELECT hold_id, payment_id, NULL FROM holds
             UNION ALL SELECT part_id, payment_id, NULL FROM taken_parts
+            UNION ALL SELECT movement_id, payment_id, NULL FROM card_movements
+            UNION ALL SELECT adjustment_id, payment_id, NULL FROM card_adjustments
             UNION ALL SELECT debit_id, payment_id, false FROM bank_debits
             UNION ALL SELECT cause_id, payment_id, true FROM matches
             UNION ALL SELECT cause_id, undone_id, false FROM matches
@@ -160,6 +164,7 @@ _REQUIREMENT: Final = f"""
            coalesce(sum(minor) FILTER (WHERE account = 'refundable'), 0)
                - (SELECT coalesce(sum(refundable), 0) FROM uncovered) AS refundable,
            (SELECT coalesce(sum(minor), 0) FROM own) AS shops,
+           coalesce(sum(minor) FILTER (WHERE account = 'clearing'), 0) AS clearing,
            (SELECT coalesce(sum(minor), 0) FROM booked WHERE account IS NULL AND day <= :day) AS unnamed
     FROM balances
 """

@@ -137,7 +137,7 @@ def test_a_withdrawal_over_its_limit_is_approved_by_two_with_their_passwords(off
     assert "needs review" in ada.read("/withdrawal?shop=lantern&id=w-90")
     assert ben.run(path, office.ben.password, why="agreed").url.path == "/withdrawal"
     text = ada.read("/withdrawal?shop=lantern&id=w-90")
-    assert ("about to go to the bank" in text, "confirmed: approve" in text) == (True, True)
+    assert ("about to go to the bank" in text, "agreed to approve the withdrawal" in text) == (True, True)
 
 
 def test_credits_in_suspense_are_matched_and_returned(office, ada, ben):

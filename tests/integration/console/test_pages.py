@@ -176,9 +176,18 @@ def test_a_payout_of_the_platform_balance_has_a_page(office, ada):
     office.harness.execute("""
         INSERT INTO shop_payouts VALUES (gen_random_uuid(), 'lantern', 'fees-1', 'fees', 275, 'EUR', 'main',
                                          'proposed', 'ada', '', now())""")
-    assert "The payout of 2.75 EUR to the shop awaits a second operator." in ada.read(
-        "/payout?shop=lantern&id=fees-1"
+    path = "/payout?shop=lantern&id=fees-1"
+    assert "The payout of 2.75 EUR to the shop was not made" in ada.read(path)
+    proposal = office.harness.value(
+        """INSERT INTO proposals (command, content, why, as_json, state, proposed_by, proposed_login,
+                                  expires_at, takes_role)
+           VALUES ('shop payout propose', '{"shop": "lantern", "reference": "fees-1"}', '', false, 'proposed',
+                   'ada', :login, now() + interval '1 hour', '{finance}') RETURNING proposal_id""",
+        login=office.ada.login,
     )
+    assert "The payout of 2.75 EUR to the shop awaits a second operator." in ada.read(path)
+    office.harness.execute("UPDATE proposals SET expires_at = now() WHERE proposal_id = :id", id=proposal)
+    assert "its proposal was rejected or has expired" in ada.read(path)
 
 
 def test_a_statement_pages_without_gaps_and_equals_its_csv(office, ada, monkeypatch):

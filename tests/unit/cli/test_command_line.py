@@ -118,10 +118,12 @@ _TWO_NAMES = {
     "quarantine discard": ("--reason=not_json",),
     "recover import payout": ("--shop=acme", "--withdrawal=w-1", "--seller=s-1", "--destination=d-1"),
     "recover import refund": ("--shop=acme", "--refund=r-1", "--order=o-1", "--part=s-1=1"),
+    "provider correct": ("acme", "o-1"),
     "provider match": ("psp", "po-1", "line-1"),
     "provider resolve": ("psp", "po-1", "txn-1", "--to-shop"),
     "shop deposit": ("bank", "line-1", "--shop=acme"),
     "recover resume": (),
+    "refund cancel": ("--shop=acme", "--refund=r-1"),
     "refund resolve": ("acme", "r-1", "--paid", "--evidence=letter"),
     "refund request": ("acme", "r-1", "--order=o-1", "--part=s-1=1"),
     "refund retry": ("--shop=acme", "--refund=r-1"),
@@ -283,7 +285,7 @@ def test_a_mistake_of_ours_is_one_line_too(run: Run, monkeypatch: pytest.MonkeyP
     def broken(*_: object, **__: object) -> None:
         raise RuntimeError("first line\nsecond line")
 
-    monkeypatch.setattr(topology, "apply", broken)
+    monkeypatch.setattr(topology, "check_version", broken)
     exit_code, _, err = run("topology", "apply")
     assert exit_code == 1
     assert err == "holdfast: unexpected error: RuntimeError: first line\n"

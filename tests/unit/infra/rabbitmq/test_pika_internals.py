@@ -79,7 +79,7 @@ def private_uses(path: Path) -> Iterator[str]:
                 base for base in map(ast.unparse, node.bases) if base.endswith(("Connection", "Channel"))
             )
         elif isinstance(node, ast.Attribute):
-            is_private = node.attr.startswith("_") and not node.attr.startswith(("__", "_replace"))
+            is_private = node.attr.startswith("_") and not node.attr.startswith(("__", "_replace", "_exit"))
             used = ast.unparse(node)
             if (is_private and used != f"self.{node.attr}") or used == "pika.spec.props":
                 yield used
