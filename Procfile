@@ -7,5 +7,6 @@ relay: holdfast worker relay
 exporter: holdfast worker exporter
 bank: holdfast worker bank --optional
 approvals: holdfast worker approvals
+webhooks: holdfast worker webhooks --optional
 console: holdfast worker console --optional
 api: holdfast worker api --optional

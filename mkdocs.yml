@@ -43,6 +43,7 @@ nav:
   - Integrate:
       - Integrate a shop: guides/shops.md
       - HTTP API: http.md
+      - Webhooks: webhooks.md
       - Card payments: guides/cards.md
       - Message contract: contract.md
       - Connect a bank: guides/banks.md

@@ -21,13 +21,14 @@ from report import Results, render, write_docs
 from sqlalchemy import text
 from statement import measure_statement
 from storage import measure_storage
+from webhook_backlog import measure_webhook_backlog
 
 from holdfast.sandbox.errors import LocalServiceError
 from infra.rabbitmq.pika_internals import server_properties
 
 _OF_ONE_INSTALLATION = ("idle", "latency", "withdrawals", "lifecycle", "http")
 _USUAL = (*_OF_ONE_INSTALLATION, "orm", "statement")
-_FULL = (*_USUAL, "suspense", "scaling", "frameworks", "console", "storage")
+_FULL = (*_USUAL, "suspense", "scaling", "frameworks", "console", "storage", "webhooks")
 _FEWEST_ORDERS = 1_000
 _BEGAN = time.monotonic()
 
@@ -37,10 +38,10 @@ def _parse() -> argparse.Namespace:
     add = parser.add_argument
     add("--only", nargs="+", choices=_FULL, metavar="PART", help=f"measure only these of: {', '.join(_FULL)}")
     add("--also", nargs="+", choices=_FULL, metavar="PART", default=[], help="add parts of the full run")
-    add("--full", action="store_true", help="add suspense, scaling, storage, the console, Celery and DBOS")
+    add("--full", action="store_true", help="add every other part, with Celery and DBOS")
     add("--seconds", type=float, default=30, help="length of a lifecycle measurement (%(default)s)")
     add("--entries", type=int, default=20_000, help="entries of the statement (%(default)s)")
-    add("--large", type=int, default=100_000, help="orders for scaling, credits for suspense (%(default)s)")
+    add("--large", type=int, default=100_000, help="size of scaling, suspense and webhooks (%(default)s)")
     add("--orders", type=int, default=1_000_000, help="orders behind the console's pages (%(default)s)")
     add("--write-docs", action="store_true", help="write the results to docs/performance.md and README.md")
     options = parser.parse_args()
@@ -141,6 +142,9 @@ def main() -> int:
     results = Results(shlex.join(["python", "bench", *sys.argv[1:]]))
     try:
         _measure(options, results)
+        if "webhooks" in options.parts:
+            _progress(f"a dead webhook endpoint behind {options.large:,} events")
+            results.webhooks = measure_webhook_backlog(events=options.large)
         if "console" in options.parts:
             _progress(f"the console's pages on {options.orders:,} orders")
             results.console_orders, results.pages = options.orders, measure_pages(orders=options.orders)

@@ -16,6 +16,7 @@ from operation import LATENCY_ORDERS_PER_SECOND, Idle, Latency, Withdrawals
 from over_http import OVER_HTTP, RoundTrips
 from statement import Statement
 from storage import TABLES, Storage
+from webhook_backlog import WebhookBacklog
 
 from holdfast.sandbox.installation import CHECKOUT
 
@@ -42,6 +43,7 @@ class Results:
     withdrawals: Withdrawals | None = None
     idle: Idle | None = None
     storage: Storage | None = None
+    webhooks: WebhookBacklog | None = None
     warnings: Counter[str] = field(default_factory=Counter)
 
     def find(self, system: str, batch_size: int, credits_: Credits) -> Lifecycles | None:
@@ -187,6 +189,12 @@ def _other_rows(results: Results) -> Iterator[Sequence[str]]:
         )
     if trips := results.round_trips:
         yield "a lone order's round trip, median", f"HTTP {trips.http_ms:.0f} ms, AMQP {trips.amqp_ms:.0f} ms"
+    if backlog := results.webhooks:
+        yield (
+            f"peak memory of `webhooks` with a dead endpoint behind 1,000 and {backlog.events:,} events",
+            f"{backlog.first_mib:.0f} and {backlog.peak_mib:.0f} MiB, {backlog.requests_while_dead} requests",
+        )
+        yield "webhooks to that endpoint once it has recovered", f"{backlog.per_second:,.0f} a second"
     if paid := results.withdrawals:
         yield f"{paid.count} withdrawals, from request to `payout.settled`", f"{paid.per_second:.0f} a second"
         yield (

@@ -14,6 +14,7 @@ PAGE = Path(__file__).parents[1] / "docs" / "metrics.md"
 
 # Every process registers all of `metrics`. These are set by only one process; the rest by the workers.
 _SET_BY = {
+    "Webhooks": (metrics.WEBHOOK_REQUESTS,),
     "Relay": (
         metrics.CHAIN_REWRITTEN,
         metrics.DATA_LOSSES,
@@ -41,7 +42,7 @@ _SET_BY = {
         metrics.BANK_STATEMENT_BREAKS,
     ),
 }
-_SECTIONS = ("Workers", "Relay", "Exporter", "Bank connector", "HTTP API")
+_SECTIONS = ("Workers", "Relay", "Exporter", "Bank connector", "HTTP API", "Webhooks")
 
 
 @dataclass(frozen=True, slots=True)

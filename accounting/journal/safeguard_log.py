@@ -74,6 +74,7 @@ SAFEGUARDS: Final[Mapping[str, Safeguard]] = {
     "reference_prefixes": Safeguard(),
     "collection_accounts": Safeguard(),
     "providers": Safeguard(),
+    "webhook_endpoints": Safeguard(),
     "banks": Safeguard(),
     "bank_accounts": Safeguard(),
     # A statement has no posting and no event that would show its deletion.

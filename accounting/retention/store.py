@@ -52,7 +52,7 @@ _SOURCES: Final[Mapping[Kind, _Source]] = {
     Kind.EVENTS: _Source(
         _columns("events", data="CAST(r.data AS text)"),
         "l.sealed_at",
-        # Events that have not reached their shop's queue stay.
+        # Events that have not reached their shop's queue or webhook endpoint stay.
         f"""chain_links AS l
             CROSS JOIN LATERAL unnest(l.posting_ids) WITH ORDINALITY AS member(row_id, place)
             JOIN events AS r ON r.event_id = member.row_id
@@ -62,7 +62,10 @@ _SOURCES: Final[Mapping[Kind, _Source]] = {
                       AS waiting
                   WHERE waiting.event_id = r.event_id)
               AND NOT EXISTS (SELECT FROM set_aside_events AS s
-                              WHERE s.shop_id = r.shop_id AND r.occurred_at BETWEEN s.since AND s.until)""",
+                              WHERE s.shop_id = r.shop_id AND r.occurred_at BETWEEN s.since AND s.until)
+              AND NOT EXISTS (SELECT FROM webhook_deliveries AS d
+                              WHERE (d.shop_id, d.event_id) = (r.shop_id, r.event_id)
+                                AND d.ended_at IS NULL)""",
         ("event_id",),
         """DELETE FROM events AS r USING unnest(CAST(:event_id AS text[])) AS given(id)
            WHERE r.event_id = CAST(given.id AS uuid)""",
@@ -264,13 +267,20 @@ def find_chained(connection: Connection, archives: Sequence[Archive], *, head_li
 
 
 def find_named_events(connection: Connection, *, before: datetime) -> set[str]:
-    """Return the ids of old events that the outbox or a data-loss checkpoint still names."""
+    """Return the ids of old events that the outbox, a webhook endpoint or a data-loss checkpoint needs."""
     return set(
         connection.execute(
             text(f"""
                 SELECT CAST(event_id AS text) FROM events WHERE occurred_at < :before AND event_id IN (
                     SELECT unnest(event_ids) FROM outbox WHERE type IN {ARCHIVED_EVENT_TYPES}
-                    UNION ALL SELECT event_id FROM high_water_marks)
+                    UNION ALL SELECT event_id FROM high_water_marks
+                    UNION ALL SELECT event_id FROM webhook_deliveries WHERE ended_at IS NULL)
+                UNION ALL
+                -- These may still be in their shop's queue, from which `webhooks` takes only ids.
+                SELECT CAST(event_id AS text)
+                FROM webhook_endpoints JOIN webhook_states USING (shop_id) JOIN events USING (shop_id)
+                WHERE url IS NOT NULL AND type IN {ARCHIVED_EVENT_TYPES} AND occurred_at < :before
+                  AND occurred_at > CASE WHEN drained_at IS NULL THEN '-infinity' ELSE checked_until END
             """),
             {"before": before},
         ).scalars()

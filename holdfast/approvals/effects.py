@@ -60,6 +60,7 @@ EFFECTS: Final[Mapping[str, str]] = {
     "shop payout end": "record the payout's outcome",
     "shop payout propose": "pay the shop",
     "shop payout reject": "reject the shop's payout",
+    "shop webhook set": "set the shop's webhook endpoint",
     "suspense accept": "accept the different amount",
     "suspense assign": "match the credit to the order",
     "suspense combine": "combine the credits",

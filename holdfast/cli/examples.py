@@ -24,6 +24,8 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "shop key add": "acme --scope orders --ed25519 6kpsY+KcUgq+9VB7Ey7F+ZVHdq6+vnuSQh7qaRRG0iw=",
     "shop key expire": f"acme {_KEY} --at 2035-01-01T00:00:00Z",
     "shop key revoke": f"acme {_KEY}",
+    "shop webhook set": "acme --url https://acme.example.com/webhooks",
+    **{f"shop webhook {word}": "acme" for word in ("show", "test", "retry", "remove")},
     "shop collection add": "acme --reference-prefix ACME",
     "shop destination add": f"acme main --file account.json {_WHY}",
     "shop deposit": f"mybank 2026-11-23/7 --shop acme {_WHY}",

@@ -1,6 +1,7 @@
-"""Check for shops that do not consume their events, and for closing shops with money left."""
+"""Check for shops that do not receive their events, and for closing shops with money left."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
@@ -16,7 +17,9 @@ from infra.rabbitmq.topology import shop_queue
 from ledger.ids import ShopId
 from workers.query import health
 from workers.query.shops import find_closing_shops
+from workers.query.webhooks import find_failing_shops
 from workers.shops.remaining_store import find_remaining
+from workers.webhooks.store import count_processes, find_endpoints
 
 _NAME: Final = "shops"
 # The alert's threshold; a shop that consumes rarely has even a thousand waiting.
@@ -58,7 +61,7 @@ def check_closing_shops() -> Iterator[Diagnosis]:
         # The database check reports this.
         return
     if left:
-        named = ", ".join(left[:_NAMED_AT_MOST]) + (" and others" if len(left) > _NAMED_AT_MOST else "")
+        named = _name_some(left)
         yield Diagnosis("closing shops", True, f"money remains for {named}", "see `holdfast shop remaining`")
 
 
@@ -94,6 +97,44 @@ def check_shops() -> Iterator[Diagnosis]:
     named = "; ".join(map(str, behind[:_NAMED_AT_MOST]))
     more = f"; and {len(behind) - _NAMED_AT_MOST} more shops" if len(behind) > _NAMED_AT_MOST else ""
     yield Diagnosis(_NAME, False, f"event backlog: {named}{more}", _REMEDY)
+
+
+def check_webhooks() -> Iterator[Diagnosis]:
+    """Report on shops' webhook endpoints, if there are any."""
+    database, broker = settings_of(Resource.DATABASE), settings_of(Resource.BROKER)
+    if database is None:
+        return
+    try:
+        with engine_of(database) as engine, engine.connect() as connection:
+            shops, processes = find_endpoints(connection), count_processes(connection)
+            failing = find_failing_shops(connection)
+    except SQLAlchemyError:
+        # The database check reports this.
+        return
+    shared: list[str] = []
+    if shops and broker is not None:
+        # The check of shops reports a broker that fails.
+        with suppress(*CONNECTION_ERRORS), broker_connection(broker) as amqp:
+            waiting, _, _ = _ask(amqp, [(shop_id, 0) for shop_id in shops])
+            shared = [f"events.{one.shop_id}" for one in waiting if one.consumers > processes]
+    if shops and not processes:
+        yield Diagnosis(
+            "webhooks", False, "no `webhooks` process is running", "run `holdfast worker webhooks`"
+        )
+    if shared:
+        detail = f"another consumer takes events from {_name_some(shared)}"
+        yield Diagnosis(
+            "webhooks", True, detail, "have the shop stop it, or run `holdfast shop webhook remove`"
+        )
+    if failing:
+        detail = f"deliveries fail for {_name_some(failing)}"
+        yield Diagnosis("webhooks", True, detail, "see `holdfast shop webhook show`")
+    if shops and processes and not (shared or failing):
+        yield Diagnosis("webhooks", True, f"{len(shops)} configured, none fails")
+
+
+def _name_some(names: Sequence[str]) -> str:
+    return ", ".join(names[:_NAMED_AT_MOST]) + (" and others" if len(names) > _NAMED_AT_MOST else "")
 
 
 def _ask(

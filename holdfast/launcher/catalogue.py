@@ -125,6 +125,15 @@ _DECLARED: Final = (
         has_bank_url=True,
     ),
     Process(
+        "webhooks",
+        "workers.webhooks.worker",
+        "delivers shops' events to their HTTP endpoints",
+        role="webhooks",
+        host_port=9475,
+        has_shared_key=True,
+        optional=True,
+    ),
+    Process(
         "console",
         "holdfast.console",
         "serves the web console",

@@ -25,6 +25,7 @@ from infra.rabbitmq.access import (
     operator_user,
     shop_user,
     user_definitions,
+    webhooks_user,
     worker_user,
 )
 from ledger.ids import ShopId
@@ -82,6 +83,8 @@ class BrokerLogins:
             return self.url_of(api_user())
         if name == _APPROVALS:
             return self.url_of(approvals_user())
+        if name == "webhooks":
+            return self.url_of(webhooks_user())
         return self.url_of(worker_user(name))
 
     def url_of(self, user: BrokerUser) -> str:

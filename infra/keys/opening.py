@@ -33,13 +33,14 @@ class Opened:
 def prove_encrypted(connection: Connection, vault: Vault, *, since: datetime | None = None) -> Opened:
     """Check that stored ciphertexts still decrypt and MACs match, optionally only those written `since`.
 
-    Holdfast's own keys are skipped. Memory use is bounded.
+    Holdfast's own keys and webhook secrets are skipped. Memory use is bounded.
     """
     tried = 0
     broken: list[str] = []
     for column in ENCRYPTED:
-        # Own keys are decrypted on signing, and operators may not read them all. Passwords are checked below.
-        if column is OWN_KEYS or column.table == "sellers":
+        # Own keys and webhook secrets are decrypted on signing, and operators may not read them all.
+        # Passwords are checked below.
+        if column is OWN_KEYS or column.table in {"webhook_secrets", "sellers"}:
             continue
         last: Sequence[Any] | None = None
         while rows := _read(connection, column, since, after=last):

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
+from uuid import UUID
 
 from sqlalchemy import Connection, Engine, text
 
@@ -32,6 +33,11 @@ class EncryptedColumn:
         return ", ".join(name for name, _ in self.key)
 
 
+def webhook_context(shop_id: str, secret_id: UUID) -> str:
+    """Return the encryption context that binds a webhook secret to its shop and row."""
+    return f"webhook secret {shop_id} {secret_id}"
+
+
 OWN_KEYS: Final = EncryptedColumn(
     "Holdfast's private keys",
     "holdfast_keys",
@@ -47,6 +53,9 @@ ENCRYPTED: Final = (
     EncryptedColumn("password witnesses", "sellers", "password_witness",
                     (("shop_id", "text"), ("seller_id", "text")), password_context),
     EncryptedColumn("HMAC secrets", "sender_keys", "secret_encrypted", (("key_id", "uuid"),), secret_context),
+    EncryptedColumn("webhook secrets", "webhook_secrets", "secret_encrypted",
+                    (("shop_id", "text"), ("secret_id", "uuid")), webhook_context,
+                    beginnings="SELECT encrypted_under FROM webhook_secrets"),
     OWN_KEYS,
 )  # fmt: skip
 

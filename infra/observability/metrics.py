@@ -209,6 +209,11 @@ ANSWERS_AGE_SECONDS = Gauge(
     "holdfast_answers_age_seconds",
     "Lag of the query replica at the last answer; 0 without a replica. Normal: below 2.",
 )
+WEBHOOK_REQUESTS = Counter(
+    "holdfast_webhook_requests_total",
+    "Requests to shops' webhook endpoints. Label result: delivered, failed. Normal: nearly all delivered.",
+    ["result"],
+)
 REPLAYED = Counter(
     "holdfast_replayed_messages_total",
     "Inbound messages replayed after data loss. Normal: 0.",

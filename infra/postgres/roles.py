@@ -139,6 +139,7 @@ _WRITTEN_FOR_OPERATORS: Final = {
     "operator_actions": "ri",
     "safeguard_changes": "ri",
     "forgotten": "ru",
+    **dict.fromkeys(("webhook_endpoints", "webhook_secrets", "webhook_states", "webhook_deliveries"), "riud"),
 }
 # Tables about operators themselves, which an operator's login could never write.
 WRITTEN_ABOUT_OPERATORS: Final = {
@@ -325,20 +326,28 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "operator_actions": "r",
         "safeguard_changes": "r",
     },
+    # Reads events and their endpoints, but no money, and no key except the webhook secrets.
+    "webhooks": {
+        **dict.fromkeys(("alembic_version", "deployment", "seal", "events"), "r"),
+        **dict.fromkeys(("webhook_endpoints", "webhook_secrets"), "r"),
+        "webhook_states": "ru",
+        "webhook_deliveries": "riud",
+        "webhook_processes": "riud",
+    },
     # The bank connector works in its own schema and cannot read shops' or sellers' money.
     "bank": {"alembic_version": "r", "deployment": "r"},
     # Executes operators' proposals.
     "approvals": {**_EVERYTHING_READ, **_KEYS, **_WRITTEN_FOR_OPERATORS, **WRITTEN_ABOUT_OPERATORS},
     # The `holdfast` command, except `migrate`, `recover` and `retention`, which need the owner. It writes
     # only through functions.
-    "operator": {**_EVERYTHING_READ, **_KEYS},
+    "operator": {name: "r" for name in (*_EVERYTHING_READ, *_KEYS) if name != "webhook_secrets"},
     # Read-only users, such as a metrics exporter or an accountant: no secrets, not even encrypted ones.
     "viewer": {
         **{
             table: "r"
             for table in ("alembic_version", *metadata.tables)
             if table not in {"sellers", "destinations", "password_attempts", "sender_keys", "holdfast_keys"}
-            and table not in {"recorded_messages", "signed_messages", "safeguard_changes"}
+            and table not in {"recorded_messages", "signed_messages", "safeguard_changes", "webhook_secrets"}
         },
         **dict.fromkeys(_VIEWS, "r"),
     },
@@ -357,6 +366,8 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         ),
     },
     "bank": {"providers": ("payer_account",)},
+    "webhooks": {"holdfast_keys": ("kid", "not_after"), "signing_keys": ("kid", "encrypted_under")},
+    "operator": {"webhook_secrets": ("shop_id", "secret_id", "encrypted_under", "not_after")},
     "viewer": {"recorded_messages": ("kind", "state")},
 }
 

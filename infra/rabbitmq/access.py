@@ -166,6 +166,11 @@ def api_user() -> BrokerUser:
     )
 
 
+def webhooks_user() -> BrokerUser:
+    """Return the user of the `webhooks` process, which consumes shops' queues and publishes nothing."""
+    return BrokerUser("holdfast-webhooks", write=NOTHING, read=f"^{_SHOP_QUEUES}$")
+
+
 def shop_user(shop_id: ShopId, scopes: Collection[str]) -> BrokerUser:
     """
     Return a shop's user: writes the events of its scopes, reads its own queue.
@@ -194,7 +199,7 @@ def bank_user(bank_id: str) -> BrokerUser:
 
 def installation_users(schema: str = PUBLIC_SCHEMA) -> tuple[BrokerUser, ...]:
     """Return the users that every installation has."""
-    users = (operator_user(), approvals_user(), api_user(), *map(worker_user, WORKER_QUEUES))
+    users = (operator_user(), approvals_user(), api_user(), webhooks_user(), *map(worker_user, WORKER_QUEUES))
     return tuple(user.of_installation(schema) for user in users)
 
 

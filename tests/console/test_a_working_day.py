@@ -23,6 +23,7 @@ FOR_ADMINISTRATORS = {
     TaskKind.UNPROCESSED,
     TaskKind.MISSING_STATEMENTS,
     TaskKind.FULL_QUEUES,
+    TaskKind.WEBHOOKS,
 }
 # One screen of each layout, and a form with each kind of field.
 SCREENS = (

@@ -10,5 +10,6 @@ pytest.register_assert_rewrite(
     "tests.crash.message_scenarios",
     "tests.crash.order_scenarios",
     "tests.crash.outcomes",
+    "tests.crash.webhook_scenarios",
     "tests.crash.withdrawal_scenarios",
 )

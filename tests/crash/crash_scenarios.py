@@ -27,6 +27,7 @@ from tests.crash.order_scenarios import (
     the_bank_takes_a_credit_back,
     what_was_committed_is_left_over,
 )
+from tests.crash.webhook_scenarios import a_shop_gets_webhooks
 from tests.crash.withdrawal_scenarios import (
     a_payout_comes_back,
     a_seller_withdraws,
@@ -114,6 +115,11 @@ SCENARIOS = (
     Scenario(a_providers_settlement_funds_an_order, ("apply_settlements",)),
     Scenario(the_bank_takes_a_credit_back, ("settle_claims",)),
     Scenario(a_platform_sends_queries, ("answer_questions",)),
+    Scenario(
+        a_shop_gets_webhooks,
+        (),
+        ("webhook: before record", "webhook: recorded", "webhook: before request", "webhook: answered"),
+    ),
     Scenario(
         unauthenticated_and_malformed_messages,
         ("record_messages",),

@@ -4,7 +4,7 @@ import base64
 import json
 import os
 import signal
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -42,7 +42,9 @@ RICHES = 100_000
 NET = 9_750  # of 10,000, after the shop's fee
 RICH = RICHES * NET // 10_000
 
-# Starts the process that is going to die.
+EVERYTHING = ("everything",)
+
+# Starts the process that is going to die: all workers, or the module that it is given.
 Begin = Callable[..., None]
 
 # What a dead process leaves behind is taken over within a second or two.
@@ -82,7 +84,7 @@ class Site:
         self._clock = clock
         self.engine = engine
         self.bank = bank
-        self._folder = folder
+        self.folder = folder
         self.environment = SHORT_TIMES | {
             "HOLDFAST_BROKER_URL": broker_url,
             "HOLDFAST_DATABASE_URL": database_url,
@@ -145,6 +147,7 @@ class Site:
         crash_at: str | None = None,
         sabotage: str | None = None,
         die_at: Collection[str] = (),
+        run: Sequence[str] = EVERYTHING,
         **settings: str,
     ) -> Child:
         """Start the process, or a spoiled one (sabotages.py); settings as `sweep_seconds="3600"`."""
@@ -152,18 +155,18 @@ class Site:
         environment = self.environment | {f"HOLDFAST_{k.upper()}": value for k, value in settings.items()}
         if crash_at is not None:
             environment[CRASH_AT_VARIABLE] = crash_at
-        self._child = start_process(["everything"], environment, self._log, sabotage=sabotage, die_at=die_at)
+        self._child = start_process(run, environment, self._log, sabotage=sabotage, die_at=die_at)
         return self._child
 
-    def start_to_die(self, left: set[str]) -> Future[None]:
+    def start_to_die(self, left: set[str], run: Sequence[str] = EVERYTHING) -> Future[None]:
         """
         Let the process die at each of these places, in whatever order it comes to them; then it lives.
 
         Each place is taken out of `left` when it has died there. One that is killed is not started again.
         """
-        return self._starting_again.submit(self._die_at_each, self.start(die_at=left), left)
+        return self._starting_again.submit(self._die_at_each, self.start(die_at=left, run=run), left, run)
 
-    def _die_at_each(self, child: Child, left: set[str]) -> None:
+    def _die_at_each(self, child: Child, left: set[str], run: Sequence[str]) -> None:
         while left:
             try:
                 code = child.ended.result(PATIENCE_SECONDS)
@@ -173,7 +176,7 @@ class Site:
                 return
             assert code == CRASH_EXIT_CODE, "it died at its place, and only there"
             left.remove(child.died_at())
-            child = self.start(die_at=left)
+            child = self.start(die_at=left, run=run)
 
     def kill(self) -> None:
         if self._child is not None:
@@ -184,11 +187,11 @@ class Site:
 
     @property
     def _ready(self) -> Path:
-        return self._folder / "ready"
+        return self.folder / "ready"
 
     @property
     def _log(self) -> Path:
-        return self._folder / "process.log"
+        return self.folder / "process.log"
 
     def read_log(self) -> str:
         return "\n".join(self._log.read_text(errors="replace").splitlines()[-30:])

@@ -78,7 +78,7 @@ def _tell_once(site: Site, scenario: Scenario, left: set[str]) -> None:
     dying: list[Future[None]] = []
     unchecked: set[str] = set()
     try:
-        scenario.tell(site, lambda: dying.append(site.start_to_die(left)))
+        scenario.tell(site, lambda *run: dying.append(site.start_to_die(left, *run)))
         [died] = dying
         if not died.done():
             # To some places it comes by itself, however little there is to do.

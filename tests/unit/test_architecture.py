@@ -48,6 +48,9 @@ OWNERS = {
     "workers/query/": "question_allowances",
     "workers/recovery/": "forgotten high_water_marks replays",
     "workers/runtime/": "trace_contexts",
+    "workers/webhooks/": """
+        webhook_deliveries webhook_endpoints webhook_processes webhook_secrets webhook_states
+    """,
     "workers/shops/": """
         bank_accounts banks collection_accounts exposure_bounds reference_prefixes shop_tolerances shops
     """,

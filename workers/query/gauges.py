@@ -152,6 +152,26 @@ GAUGES = (
         "SELECT coalesce(sum(events), 0) FROM set_aside_events",
     ),
     Gauge(
+        "holdfast_webhooks_undelivered",
+        f"Events that wait for a shop's webhook endpoint, capped at {COUNT_AT_MOST:,}. Normal: few.",
+        (),
+        "SELECT count(*) FROM (SELECT FROM webhook_deliveries WHERE ended_at IS NULL LIMIT :most) AS counted",
+    ),
+    Gauge(
+        "holdfast_webhook_wait_seconds",
+        "Longest wait for webhooks, or 0. Label waits_for: endpoint (age of the oldest undelivered event),"
+        " process (time since a shop's queue was last seen empty). Normal: below 120.",
+        ("waits_for",),
+        """
+        SELECT 'endpoint', greatest(0, extract(epoch FROM clock_timestamp() - min(queued_at)))
+        FROM (SELECT queued_at FROM webhook_deliveries WHERE ended_at IS NULL LIMIT :most) AS waiting
+        UNION ALL
+        SELECT 'process',
+               greatest(0, extract(epoch FROM clock_timestamp() - min(coalesce(drained_at, checked_until))))
+        FROM webhook_states
+        """,
+    ),
+    Gauge(
         "holdfast_recorded_messages_open",
         "Quarantined, dead-lettered and orphaned messages not yet replayed or discarded. Normal: 0.",
         ("kind",),

@@ -45,6 +45,7 @@ class TaskKind(StrEnum):
     QUARANTINE = "quarantine"
     LOCKED_SELLERS = "locked_sellers"
     FULL_QUEUES = "full_queues"
+    WEBHOOKS = "webhooks"
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +127,8 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         """(SELECT unnest(CAST(:processes AS text[])) AS name
             UNION SELECT 'bank' WHERE EXISTS (
                 SELECT FROM connector.received_files
-                WHERE received_at > statement_timestamp() - interval '30 days')) AS expected
+                WHERE received_at > statement_timestamp() - interval '30 days')
+            UNION SELECT 'webhooks' WHERE EXISTS (SELECT FROM webhook_endpoints)) AS expected
            WHERE NOT EXISTS (
                SELECT FROM pg_catalog.pg_stat_activity
                WHERE datname = current_database() AND application_name = 'holdfast-' || name)""",
@@ -309,6 +311,20 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         target=_object(shop="shop_id", seller="seller_id"),
     ),
     TaskKind.FULL_QUEUES: _cases("full_queues", "since", "shop_id", shop="shop_id"),
+    TaskKind.WEBHOOKS: _cases(
+        """(SELECT shop_id, count(*) AS events, min(queued_at) AS queued_at,
+                   max(last_status) AS failure
+            FROM webhook_deliveries WHERE ended_at IS NULL GROUP BY shop_id
+            HAVING min(queued_at) < statement_timestamp() - interval '10 minutes' AND max(attempts) > 0) AS d
+           JOIN webhook_states AS s USING (shop_id)""",
+        "queued_at",
+        "shop_id",
+        shop="shop_id",
+        # While other events get through, the endpoint's last status is a success.
+        detail="""events || ' undelivered, last status: '
+                  || CASE WHEN s.last_status ~ '^HTTP 2' THEN failure ELSE s.last_status END""",
+        target=_object(shop="shop_id"),
+    ),
 }
 
 
@@ -318,7 +334,7 @@ class Overdue:
 
     unknown_seconds: int
     dispute_seconds: int
-    # The processes that must be running, besides the bank connector where it is in use.
+    # The processes that must be running, besides the bank connector and `webhooks` where they are in use.
     processes: list[str] = field(default_factory=list)
 
     def values(self, sql: str) -> dict[str, object]:

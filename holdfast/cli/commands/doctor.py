@@ -18,7 +18,7 @@ from holdfast.doctor.deferred import check_deferred_work
 from holdfast.doctor.diagnosis import Diagnosis, Level, merge_by_name
 from holdfast.doctor.environment import check_settings
 from holdfast.doctor.running import Check, run_checks
-from holdfast.doctor.shops import check_closing_shops, check_shops
+from holdfast.doctor.shops import check_closing_shops, check_shops, check_webhooks
 from holdfast.doctor.writes import check_writes
 from infra.documents import printable
 
@@ -49,6 +49,7 @@ _CHECKS = (
     Check("deferred work", check_deferred_work),
     Check("shops", check_shops),
     Check("closing shops", check_closing_shops),
+    Check("webhooks", check_webhooks),
     Check("bank", check_bank, "check the bank connector and HOLDFAST_BANK_URL"),
 )
 

@@ -15,6 +15,7 @@ from holdfast.cli.broker_passwords import DEFAULT_VHOST, PasswordFileOption, Vho
 from holdfast.cli.commands import api_keys
 from holdfast.cli.commands.lists import list_shops
 from holdfast.cli.commands.shop_payouts import destination_app, payout_app
+from holdfast.cli.commands.webhooks import app as webhook_app
 from holdfast.cli.options import (
     JsonOption,
     LimitOption,
@@ -48,6 +49,7 @@ app.add_typer(api_keys.app, name="api-key")
 app.add_typer(destination_app, name="destination")
 app.add_typer(payout_app, name="payout")
 app.add_typer(collection_app, name="collection")
+app.add_typer(webhook_app, name="webhook")
 add_command(app, "add", AddShop)
 app.command("list")(list_shops)
 add_command(app, "suspend", SuspendShop)

@@ -192,6 +192,16 @@ FORMS: Final[Mapping[str, Form]] = {
     ),
     "shop-key-expire": Form("shop key expire", "Expire a shop's signing key", labels={"at": "Valid until"}),
     "shop-key-revoke": Form("shop key revoke", "Revoke a shop's signing key"),
+    "shop-webhook-set": Form(
+        "shop webhook set",
+        "Change a shop's webhook endpoint",
+        "The endpoint keeps its secret and its undelivered events. Without types, it gets all events.",
+        labels={"url": "URL", "types": "Event types"},
+        omit=("rotate_secret",),
+    ),
+    "shop-webhook-test": Form("shop webhook test", "Send a test webhook"),
+    "shop-webhook-retry": Form("shop webhook retry", "Retry a shop's webhooks"),
+    "shop-webhook-remove": Form("shop webhook remove", "Remove a shop's webhook endpoint"),
     # Operations
     "limit-set": Form("limit set", "Change an approval limit"),
     "pause": Form(

@@ -117,6 +117,11 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     TaskKind.FULL_QUEUES: _Wording(
         "Contact shops that do not read events", "Their queues are full or missing."
     ),
+    TaskKind.WEBHOOKS: _Wording(
+        "Contact shops whose webhooks fail",
+        "Their events are kept and retried. Retry at once when the shop has fixed its endpoint.",
+        forms={None: {"shop-webhook-retry": "Retry", "shop-webhook-test": "Test"}},
+    ),
 }
 
 

@@ -14,6 +14,7 @@ from workers.payout.withdrawals.limit_store import LimitKey, find_limits
 from workers.query.activity import find_actions
 from workers.query.settlements import find_providers
 from workers.query.shops import find_exposure, find_latest_payouts, find_tolerances, read_shop_balances
+from workers.query.webhooks import find_webhook
 from workers.shops.collection.store import find_ownership
 from workers.shops.store import find_shops
 
@@ -44,6 +45,7 @@ def show_shop(visit: Visit) -> Response:
             tolerances=find_tolerances(connection, shop),
             limits={scope: find_limits(connection, LimitKey(shop, scope)) for scope in ("shop", "sellers")},
             keys=list_sender_keys(connection, "shop", shop),
+            webhook=find_webhook(connection, shop),
             owned=find_ownership(connection, shop),
             providers=find_providers(connection, shop),
             payouts=find_latest_payouts(connection, shop, limit=_SHOWN),

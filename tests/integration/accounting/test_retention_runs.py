@@ -7,6 +7,7 @@ from sqlalchemy import event, text
 from sqlalchemy.exc import DBAPIError
 
 from accounting.actions.errors import CommandFailed
+from accounting.actions.store import Action, record_actions
 from accounting.audit.archives import ArchiveFolder, check_files
 from accounting.audit.inbox_signatures import prove_inbox
 from accounting.retention import store
@@ -24,6 +25,8 @@ from tests.workflow_support.events import (
     order_data,
     order_paid,
 )
+from workers.webhooks import store as webhooks
+from workers.webhooks.intake import check_for_missed, record_events
 
 
 @pytest.fixture(scope="module")
@@ -152,6 +155,28 @@ def test_events_stay_while_a_shop_or_the_outbox_needs_them(harness, run):
     harness.execute("DELETE FROM outbox WHERE shop_id IS NOT NULL")
     run([Kind.EVENTS])
     assert (_released(harness, behind), _released(harness, recent)) == (1, 0)
+
+
+def test_events_stay_while_a_webhook_endpoint_needs_them(harness, run):
+    failing, unread = harness.a_shop(), harness.a_shop()
+    for shop in (failing, unread):
+        harness.released_order(shop)
+        with harness.engine.begin() as connection:
+            webhooks.write_endpoint(connection, shop, webhooks.Endpoint("https://shop.example.com/"))
+            webhooks.reset_state(connection, shop)
+            record_actions(connection, [Action("ada", "shop_webhook_set", shop, "", {})])
+    run.age()
+    events = harness.execute("SELECT event_id FROM events WHERE shop_id = :shop", shop=failing)
+    record_events(harness.engine, failing, [row.event_id for row in events])
+    check_for_missed(harness.engine, failing)
+    run([Kind.EVENTS])
+    sign_chain(harness)
+    run([Kind.EVENTS])
+    assert (_released(harness, failing), _released(harness, unread)) == (1, 1)
+    # Its queue is found empty, so its events were delivered.
+    check_for_missed(harness.engine, unread)
+    run([Kind.EVENTS])
+    assert (_released(harness, failing), _released(harness, unread)) == (1, 0)
 
 
 def test_a_kept_batch_may_repeat_a_deleted_id_but_its_own_rows_must_match(harness, run):

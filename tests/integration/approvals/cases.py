@@ -416,6 +416,13 @@ def a_shops_key(world):
     return world.shop, "--scope", "orders", "--ed25519", a_public_key()
 
 
+@case("shop webhook set")
+def a_shops_endpoint(world):
+    assert world.staff.run(world.staff.ada, "topology", "apply").exit_code == 0
+    given = (world.shop, "--url", "https://shop.example.com/webhooks", "--secret-file", "-")
+    return Case(("shop", "webhook", "set", *given), stdin=f"whsec_{a_public_key()}")
+
+
 @case("shop payout propose", "shop payout approve")
 def a_shops_fees(world):
     world.shop_account()

@@ -61,6 +61,7 @@ from workers.payout.withdrawals.seller_payout_commands import (
 )
 from workers.payout.withdrawals.store import lock_pending, mark_decided_by, write_proposal
 from workers.relay.days import Days
+from workers.webhooks.store import Endpoint, write_endpoint
 
 
 def _paid(harness: Harness, shop: str, splits: dict[str, int]) -> dict[str, object]:
@@ -119,6 +120,8 @@ def _money_that_differs(harness: Harness, shop: str) -> None:
     with harness.engine.begin() as connection:
         details = {"currency": "CNY", "before": 0, "after": 50}
         record_actions(connection, [Action("ada", "shop_tolerance_changed", shop, "", details)])
+        write_endpoint(connection, shop, Endpoint("https://shop.example.com/webhooks"))
+        record_actions(connection, [Action("ada", "shop_webhook_set", shop, "", {})])
     order = order_data()
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(bank_credited(credit_data(order, amount=9_950)))

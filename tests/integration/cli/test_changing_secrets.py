@@ -118,6 +118,8 @@ def test_everything_moves_to_a_new_encryption_key_while_the_old_one_still_reads(
     shop = platform.shop
     added = set_up("shop", "key", "add", shop, "--scope", "orders", "--hmac-file", "-", stdin=hmac)
     assert added.exit_code == 0, added.err
+    webhook = ("shop", "webhook", "set", shop, "--url", "https://shop.invalid/")
+    assert set_up("topology", "apply").exit_code == set_up(*webhook).exit_code == 0
     assert (
         set_up("shop", "key", "add", shop, "--scope", "sellers", "--ed25519", a_public_key()).exit_code == 0
     )

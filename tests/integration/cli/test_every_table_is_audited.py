@@ -27,6 +27,7 @@ _SAFEGUARD_ROWS = {
     "reference_prefixes": ("true", "shop_id = 'mine'", "prefix = 'MINE'"),
     "collection_accounts": ("true", "shop_id = 'mine'", "account_key = 'MINE'"),
     "providers": ("true", "payer_account = 'MINE'", "provider = 'mine'"),
+    "webhook_endpoints": ("true", "url = 'https://mine.example.com'", "shop_id = 'mine'"),
     "banks": ("true", "bank_id = 'mine'", "bank_id = 'mine'"),
     "bank_accounts": ("true", "purpose = 'own'", "account_key = 'MINE', pays_out = false"),
     "bank_statements": ("true", "closing_minor = closing_minor + 1", "statement_id = 'mine'"),

@@ -63,14 +63,14 @@ def test_each_process_has_a_database_login_of_its_own(installation: Installation
             " WHERE application_name LIKE 'holdfast%'"
         ).fetchall()
     assert {(user, name) for user, name in sessions} >= {
-        (f"hf_{name}", f"holdfast-{name}") for name in (*WORKERS, "exporter", "approvals")
+        (f"hf_{name}", f"holdfast-{name}") for name in (*WORKERS, "exporter", "approvals", "webhooks")
     }
     assert "holdfast" not in {user for user, _ in sessions}
 
 
 def test_each_process_has_a_broker_user_of_its_own(installation: Installation) -> None:
     # The owner has only looked whether the server is up.
-    expected = {*(f"holdfast-{name}" for name in (*WORKERS, "operator", "api")), "holdfast"}
+    expected = {*(f"holdfast-{name}" for name in (*WORKERS, "operator", "api", "webhooks")), "holdfast"}
     # RabbitMQ writes its log a moment later.
     deadline = time.monotonic() + _PATIENCE_SECONDS
     while not (seen := _users_who_came(installation)) >= expected:
@@ -120,7 +120,7 @@ def test_passwords_are_for_the_owners_eyes_only(installation: Installation) -> N
     folder = installation.folder
     files = [folder / "env", folder / "owner-env", folder / "run" / "plan.json", *folder.glob("secrets/*")]
     assert {path.stat().st_mode & 0o777 for path in files} == {0o600}
-    assert len({path.read_text() for path in folder.glob("secrets/*.password")}) == 24
+    assert len({path.read_text() for path in folder.glob("secrets/*.password")}) == 26
 
 
 def test_the_operator_runs_commands_and_only_the_owner_migrates(installation: Installation) -> None:

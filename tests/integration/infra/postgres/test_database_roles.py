@@ -82,7 +82,7 @@ def test_every_table_has_a_line_and_every_line_a_table() -> None:
     used = {
         table
         for process, tables in GRANTS.items()
-        if process in {"payment", "bank_events", "escrow", "payout", "query", "relay"}
+        if process in {"payment", "bank_events", "escrow", "payout", "query", "relay", "webhooks"}
         for table in tables
     }
     views = {"entries", "balance_lines", "payouts", "stopped_payouts", "credit_owners", "cash_lines"}
@@ -144,6 +144,8 @@ _READERS_OF_SECRETS = {
     # Every worker signs its events and verifies HMAC signatures; the audit and re-encryption read the rest.
     ("signing_keys", "private_encrypted"): _WORKERS | _STAFF,
     ("sender_keys", "secret_encrypted"): _WORKERS | _STAFF,
+    ("webhook_secrets", "secret_encrypted"): {"webhooks", "approvals"},
+    ("webhook_secrets", "secret_id"): {"webhooks"} | _STAFF,
     ("sellers", "password_hash"): {"payout"} | _STAFF,
     ("destinations", "details_encrypted"): {"payout"} | _STAFF,
     # An operator's own input, encrypted for the `approvals` process.

@@ -271,6 +271,14 @@ def test_approvals_adds_shops_and_replays_and_can_do_nothing_else(gate: Gate) ->
     assert not tries(url, lambda channel: channel.queue_bind("payment.intake", "holdfast.events", "#"))
 
 
+def test_webhooks_reads_shops_queues_and_can_do_nothing_else(gate: Gate) -> None:
+    url = gate.url(access.webhooks_user())
+    assert tries(url, reads(f"events.{SHOP}"))
+    assert not tries(url, reads("payment.intake"))
+    for exchange, key in [("holdfast.events", f"{SHOP}.order.held"), ("holdfast.inbound", "order.paid")]:
+        assert not tries(url, writes(exchange, key)), exchange
+
+
 def listens_to_what_is_kept(channel: Any) -> None:
     channel.basic_qos(prefetch_count=1)
     channel.basic_consume(KEPT_FOR_A_DAY.queue.name, lambda *_: None, arguments={"x-stream-offset": "next"})

@@ -44,6 +44,7 @@ from workers.escrow import worker as escrow
 from workers.payout import worker as payout
 from workers.query import worker as query
 from workers.relay import worker as relay
+import workers.webhooks.worker
 
 settings = load_settings()
 publisher = Publisher(str(settings.broker_url))

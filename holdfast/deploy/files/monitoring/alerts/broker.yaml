@@ -62,6 +62,15 @@ groups:
           summary: 'The event queues of {{ $value }} shops have accepted no messages for 10 minutes'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-shops-queue-is-full'
 
+      # An event's second retry comes after five minutes, and its third after half an hour more.
+      - alert: HoldfastWebhooksWait
+        expr: 'max by (waits_for) (holdfast_webhook_wait_seconds) > 600'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Webhooks have waited {{ $value | humanizeDuration }} for the {{ $labels.waits_for }}'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#webhooks-are-not-delivered'
+
       # Publishers retry every few seconds. The affected messages wait in the outbox and in their queues.
       - alert: HoldfastExchangeRefuses
         expr: |-

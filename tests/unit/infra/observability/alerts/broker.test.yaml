@@ -196,6 +196,32 @@ tests:
         alertname: HoldfastShopQueueFull
         exp_alerts: []
 
+  - name: HoldfastWebhooksWait fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_webhook_wait_seconds{job="holdfast-exporter",instance="a",waits_for="endpoint"}'
+        values: '0+60x20'
+    alert_rule_test:
+      - eval_time: 17m
+        alertname: HoldfastWebhooksWait
+        exp_alerts:
+          - exp_labels: {severity: warning, waits_for: endpoint}
+            exp_annotations:
+              summary: 'Webhooks have waited 17m 0s for the endpoint'
+              runbook_url: 'https://docs.example.com/runbook.html#webhooks-are-not-delivered'
+
+  - name: HoldfastWebhooksWait stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_webhook_wait_seconds{job="holdfast-exporter",instance="a",waits_for="endpoint"}'
+        values: '0+60x5 0+60x5 0+60x8'
+    alert_rule_test:
+      - eval_time: 17m
+        alertname: HoldfastWebhooksWait
+        exp_alerts: []
+
   - name: HoldfastExchangeRefuses fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}

@@ -1,0 +1,246 @@
+"""The `webhooks` process against endpoints that work, fail, hang and refuse one event for ever."""
+
+from collections import Counter
+from datetime import timedelta
+from uuid import uuid4
+
+import pytest
+from standardwebhooks import Webhook, WebhookVerificationError
+
+from holdfast.doctor.shops import check_webhooks
+from infra.messaging.outbox import delete_old_answers
+from infra.rabbitmq import declaring
+from tests.workflow_support.child_processes import wait_until
+from workers.query.gauges import read_gauges
+from workers.webhooks.intake import check_for_missed
+from workers.webhooks.sender import REQUESTS_PER_SHOP
+
+pytestmark = pytest.mark.usefixtures("process")
+
+
+def test_a_backlog_and_new_events_arrive_once_and_a_replay_sends_them_again(a_shop, staff):
+    shop = a_shop()
+    ids = shop.emit(40)
+    shop.connect()
+    ids += shop.emit()
+    shop.wait_for(ids)
+    assert sorted(one.headers["webhook-id"] for one in shop.receiver.requests) == sorted(ids)
+    assert shop.queue_state() == (0, 1)
+    shop.publish({"id": ids[0]})
+    wait_until(lambda: len(shop.receiver.accepted) == 42, what="the event is sent again")
+    assert len({one.body for one in shop.receiver.requests}) == 41
+
+
+def test_the_broker_cannot_get_a_forged_or_foreign_event_signed(a_shop):
+    shop, other = a_shop().connect(), a_shop()
+    [own], [foreign] = shop.store(), other.store()
+    shop.publish("no event")
+    forged = {"type": "hold.released", "data": {"amount": 1}}
+    shop.publish([{"id": id_, **forged} for id_ in (str(uuid4()), foreign, own)])
+    shop.wait_for([own])
+    assert [(one["id"], one["type"], one["data"]) for one in shop.receiver.accepted] == [
+        (own, "order.rejected", {"n": 0})
+    ]
+
+
+def test_only_the_chosen_types_are_sent(a_shop):
+    shop = a_shop().connect("--type", "refund.rejected")
+    shop.emit()
+    shop.wait_for(wanted := shop.emit(type_="refund.rejected"))
+    assert shop.receiver.accepted_ids == set(wanted)
+
+
+def test_an_event_that_is_refused_for_ever_blocks_no_other_and_is_never_dropped(a_shop, staff):
+    shop = a_shop().connect()
+    [refused] = shop.store()
+    shop.receiver.answer = lambda event: 410 if event["id"] == refused else 204
+    shop.publish({"id": refused})
+    wait_until(lambda: shop.count("attempts = 2"), what="the first retry has failed by itself")
+    first, second = (int(one.headers["webhook-timestamp"]) for one in shop.receiver.requests)
+    assert second - first >= 5
+    staff.harness.execute(
+        "UPDATE webhook_deliveries SET attempts = 500, next_attempt_at = now(),"
+        " queued_at = now() - interval '1 hour' WHERE shop_id = :shop",
+        shop=shop.id,
+    )
+    wait_until(
+        lambda: shop.count("attempts = 501 AND next_attempt_at - now() BETWEEN '23 hours' AND '24 hours'"),
+        what="it is retried daily",
+    )
+    shop.wait_for(shop.emit(20), left=1)
+
+    assert [(one["event_id"], one["last_status"]) for one in shop.must("show")["failed"]] == [
+        (refused, "HTTP 410")
+    ]
+    assert refused in shop.run("show", who=staff.sam).out
+    browser = staff.browser(staff.ada)
+    assert "1 undelivered, last status: HTTP 410" in browser.read("/todo?kind=webhooks")
+    assert shop.receiver.url in browser.read(f"/shop?id={shop.id}")
+    assert [(one.level, shop.id in one.detail) for one in check_webhooks()] == [("warning", True)]
+    with staff.harness.engine.connect() as connection:
+        gauges = {one.name: [sample.value for sample in one.samples] for one in read_gauges(connection)}
+    assert gauges["holdfast_webhooks_undelivered"] == [1]
+    assert [seconds > 600 for seconds in gauges["holdfast_webhook_wait_seconds"]] == [True, False]
+
+    shop.receiver.answer = lambda _event: 200
+    browser.run(f"/actions/shop-webhook-retry?shop={shop.id}", staff.ada.password, why="fixed")
+    shop.wait_for([refused])
+    assert "Nothing is left" in browser.read("/todo?kind=webhooks")
+
+
+def test_a_dead_endpoint_is_probed_with_one_event_and_gets_everything_when_it_recovers(a_shop):
+    shop = a_shop().connect()
+    shop.receiver.answer = lambda _event: 503
+    ids = shop.emit(200)
+    wait_until(lambda: shop.must("show")["is_down"], what="the endpoint is down")
+    assert (shop.queue_state(), shop.count()) == ((0, 1), 200)
+    failed = shop.run("test")
+    assert (failed.exit_code, "HTTP 503" in failed.out) == (1, True)
+    assert len(shop.receiver.requests) < 3 * REQUESTS_PER_SHOP
+    shop.receiver.answer = lambda _event: 204
+    assert shop.must("test")["status"] == "HTTP 204"
+    shop.wait_for(ids)
+    assert Counter(one["type"] for one in shop.receiver.accepted) == {
+        "order.rejected": 200,
+        "webhook.test": 1,
+    }
+
+
+def test_a_probe_finds_by_itself_that_the_endpoint_is_back(a_shop):
+    shop = a_shop().connect()
+    shop.receiver.answer = lambda _event: 503 if len(shop.receiver.requests) <= 6 else 204
+    first = shop.emit(5)
+    wait_until(lambda: shop.count("attempts > 0") == 5, what="five events have failed")
+    shop.wait_for(first + shop.emit(10))
+
+
+def test_endpoints_that_hang_delay_no_other_shop(a_shop):
+    *slow, quick = (a_shop().connect() for _ in range(4))
+    waiting = {}
+    for shop in slow:
+        shop.receiver.answer = shop.receiver.hang
+        waiting[shop] = shop.emit(30)
+    wait_until(
+        lambda: all(len(shop.receiver.requests) == REQUESTS_PER_SHOP for shop in slow), what="they all hang"
+    )
+    quick.wait_for(quick.emit(30))
+    assert [shop.count("attempts > 0") for shop in slow] == [0, 0, 0], "no request had to time out first"
+    for shop, ids in waiting.items():
+        shop.receiver.released.set()
+        shop.wait_for(ids)
+
+
+def test_a_request_that_hangs_blocks_no_other_event_of_its_shop(a_shop):
+    shop = a_shop().connect()
+    [stuck] = shop.store()
+    shop.receiver.answer = lambda event: shop.receiver.hang(event) if event["id"] == stuck else 204
+    shop.publish({"id": stuck})
+    wait_until(lambda: shop.receiver.requests, what="it hangs")
+    shop.wait_for(shop.emit(20), left=1)
+    assert shop.count("ended_at IS NULL AND attempts = 0") == 1
+
+
+def test_both_secrets_sign_for_a_day(a_shop, staff):
+    shop = a_shop().connect()
+    new = Webhook(shop.must("set", "--rotate-secret")["secret"])
+    shop.wait_for(shop.emit())
+    assert new.verify(shop.receiver.requests[0].body, shop.receiver.requests[0].headers)
+    left = shop.harness.value("SELECT max(not_after) - now() FROM webhook_secrets")
+    assert timedelta(hours=23) < left < timedelta(hours=24)
+    staff.harness.execute("UPDATE webhook_secrets SET not_after = now() WHERE not_after IS NOT NULL")
+    assert shop.run("test", "--json").json["status"] == "HTTP 401"
+    last = shop.receiver.requests[-1]
+    assert new.verify(last.body, last.headers)["type"] == "webhook.test"
+    with pytest.raises(WebhookVerificationError):
+        Webhook(shop.receiver.secret).verify(last.body, last.headers)
+
+
+def test_remove_returns_undelivered_events_to_the_queue_and_stops_consuming(a_shop, staff):
+    shop = a_shop().connect()
+    shop.wait_for(shop.emit(3))
+    shop.receiver.answer = lambda _event: 503
+    ids = shop.emit(300)
+    wait_until(lambda: shop.count() == 300, what="they are recorded")
+    assert shop.must("retry")["events"] == 300
+    ids += shop.store()
+    assert shop.must("remove")["events"] == 301
+    returned = (
+        "SELECT CAST(unnest(event_ids) AS text) FROM outbox WHERE shop_id = :s AND published_at IS NULL"
+    )
+    assert sorted(id_ for [id_] in staff.harness.execute(returned, s=shop.id)) == sorted(ids)
+    shop.emit()
+    wait_until(lambda: shop.queue_state() == (1, 0), what="a new event stays in the queue")
+
+
+def test_discard_keeps_the_queue_empty_and_sends_nothing(a_shop):
+    shop = a_shop()
+    shop.emit(5)
+    assert "secret" not in shop.must("set", "--discard")
+    wait_until(lambda: shop.queue_state() == (0, 1), what="the queue is consumed")
+    shop.must("remove")
+    wait_until(lambda: shop.queue_state() == (0, 0), what="nothing comes back")
+    assert shop.count("true") == 0
+
+
+def test_an_event_whose_message_is_lost_is_found_in_the_database(a_shop, staff):
+    """As after a restore that forgot the delivery of an acknowledged message."""
+    shop = a_shop().connect()
+    staff.harness.execute(
+        "UPDATE webhook_states SET checked_until = now() - interval '1 hour' WHERE shop_id = :s", s=shop.id
+    )
+    shop.store(age=timedelta(hours=2))
+    shop.store()
+    lost = shop.store(age=timedelta(minutes=30))
+    shop.wait_for(delivered := shop.emit(age=timedelta(minutes=30)))
+    assert not check_for_missed(staff.harness.engine, shop.id)
+    shop.wait_for(lost)
+    check_for_missed(staff.harness.engine, shop.id)
+    assert (shop.receiver.accepted_ids, shop.count("true")) == ({*lost, *delivered}, 0)
+
+
+def test_an_undelivered_answer_outlives_its_stored_event(a_shop, staff):
+    shop = a_shop().connect()
+    shop.receiver.answer = lambda _event: 500
+    ids = shop.emit(type_="balance.reported", age=timedelta(days=8))
+    wait_until(lambda: shop.count("attempts > 0"), what="it has failed")
+    with staff.harness.engine.begin() as connection:
+        assert delete_old_answers(connection, older_than_days=7, limit=10) == 1
+    shop.receiver.answer = lambda _event: 204
+    shop.must("retry")
+    shop.wait_for(ids)
+
+
+def test_a_missing_queue_stops_no_other_shop_and_is_consumed_once_it_is_back(a_shop, process):
+    gone, other = a_shop().connect(), a_shop().connect()
+    gone.wait_for(gone.emit())
+    with gone.broker() as connection:
+        connection.channel().queue_delete(gone.queue)
+    wait_until(lambda: "webhook_queue_unavailable" in process.log.read_text(), what="it is noticed")
+    other.wait_for(other.emit())
+    declaring.declare_shop_queue(gone.broker_url, gone.id)
+    gone.wait_for(gone.emit())
+
+
+def test_a_shop_uses_either_amqp_or_webhooks(a_shop):
+    shop = a_shop()
+    with shop.broker() as connection:
+        connection.channel().basic_consume(shop.queue, lambda *_: None)
+        refused = shop.run("set", "--url", shop.receiver.url)
+    assert (refused.exit_code, refused.out, "has another consumer" in refused.err) == (1, "", True)
+    shop.connect()
+    wait_until(lambda: shop.queue_state() == (0, 1), what="the process consumes")
+    shop.connect("--type", "order.held")
+    assert [one.level for one in check_webhooks()] == ["ok"]
+    with shop.broker() as connection:
+        connection.channel().basic_consume(shop.queue, lambda *_: None)
+        assert [(one.level, shop.queue in one.detail) for one in check_webhooks()] == [("warning", True)]
+
+
+def test_several_copies_send_each_event_once(a_shop, start_webhooks):
+    copies = [start_webhooks() for _ in range(2)]
+    shop = a_shop().connect()
+    wait_until(lambda: shop.queue_state() == (0, 3), what="all copies consume")
+    ids = [id_ for _ in range(15) for id_ in shop.emit(10)]
+    shop.wait_for(ids)
+    assert sorted(one.event["id"] for one in shop.receiver.requests) == sorted(ids)
+    assert [copy.terminate() for copy in copies] == [0, 0]

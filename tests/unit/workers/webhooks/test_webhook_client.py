@@ -1,0 +1,146 @@
+"""Requests to an endpoint on loopback: signatures, TLS, time-outs and the check of resolved addresses."""
+
+import asyncio
+import socket
+import ssl
+import threading
+from contextlib import closing, suppress
+from datetime import UTC, datetime
+from pathlib import Path
+from uuid import uuid4
+
+import httpx
+import pytest
+
+from infra.crypto.signatures import parse_hmac_secret
+from infra.messaging.outbox import StoredEvent
+from infra.tls import verifying_context
+from tests.integration.console.certificates import a_certificate
+from tests.workflow_support.webhook_receiver import Receiver, a_secret
+from workers.webhooks.client import EndpointClient, compose
+
+SECRET = a_secret()
+EVENT = StoredEvent(uuid4(), "acme", "order.held", datetime.now(UTC), '{"order_id": "订单-1"}')
+TRUSTS_NOTHING = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+
+
+def post(url, *, tls=TRUSTS_NOTHING, addresses=("127.0.0.1",), is_production=True, **options):
+    """Return the status of one request. No name is really resolved."""
+
+    async def resolve(_host):
+        if not addresses:
+            raise socket.gaierror
+        return addresses
+
+    async def send():
+        client = EndpointClient(url, tls, is_production=is_production, resolve=resolve, **options)
+        try:
+            return await client.post(*compose(EVENT, [parse_hmac_secret(SECRET)], datetime.now(UTC)))
+        finally:
+            await client.close()
+
+    return asyncio.run(send()).status
+
+
+@pytest.fixture
+def receiver():
+    with closing(Receiver(SECRET)) as receiver:
+        yield receiver
+
+
+def test_the_request_goes_to_the_checked_address_under_the_urls_name(receiver, monkeypatch):
+    monkeypatch.setenv("ALL_PROXY", receiver.url)
+    assert post(f"http://shop.invalid:{receiver.port}/hooks?a=b") == "HTTP 204"
+    [request] = receiver.requests
+    assert (request.path, request.headers["host"]) == ("/hooks?a=b", f"shop.invalid:{receiver.port}")
+    assert request.headers["webhook-id"] == request.event["id"] == str(EVENT.event_id)
+    assert request.event["data"] == {"order_id": "订单-1"}
+
+
+def test_a_redirect_is_not_followed(receiver):
+    receiver.answer = lambda _event: 307
+    assert (post(receiver.url), len(receiver.requests)) == ("HTTP 307", 1)
+
+
+def test_the_certificate_is_verified_for_the_urls_name(tmp_path):
+    certificate, key = a_certificate(tmp_path).values()
+    serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    serving.load_cert_chain(certificate, key)
+    with closing(Receiver(SECRET, tls=serving)) as receiver:
+        trusting = verifying_context(certificate)
+        assert post(receiver.url) == "invalid certificate"
+        # The certificate is for the address, not for this name.
+        assert post(f"https://shop.invalid:{receiver.port}/", tls=trusting) == "invalid certificate"
+        assert post(receiver.url, tls=trusting) == "HTTP 204"
+        assert len(receiver.requests) == 1
+
+
+@pytest.fixture
+def asked(monkeypatch):
+    """Replace the transport, so that nothing connects anywhere; return the hosts that it is asked for."""
+    hosts = []
+
+    async def refuse(_transport, request):
+        hosts.append(request.url.host)
+        raise httpx.ConnectError("refused")
+
+    monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", refuse)
+    return hosts
+
+
+@pytest.mark.parametrize(
+    ("scheme", "addresses", "status"),
+    [
+        ("https", ["192.0.2.1", "169.254.0.1"], "link-local or metadata address"),
+        ("http", ["192.0.2.1"], "remote address without HTTPS"),
+        ("https", [], "host not found"),
+    ],
+)
+def test_nothing_is_sent_if_a_name_resolves_to_a_forbidden_address(asked, scheme, addresses, status):
+    assert (post(f"{scheme}://shop.invalid/", addresses=addresses), asked) == (status, [])
+
+
+def test_each_address_is_tried_in_turn(asked):
+    addresses = ["2001:db8::1", "192.0.2.1"]
+    assert (post("https://shop.invalid/", addresses=addresses), asked) == ("connection failed", addresses)
+
+
+@pytest.mark.parametrize(
+    ("beginning", "status"),
+    [
+        (b"HTTP/1.1 200 OK\r\nx: ", "timeout"),
+        (b"HTTP/1.1 200 OK\r\ncontent-length: 99999999\r\n\r\n", "HTTP 200"),
+        (b"secret text\r\n\r\n", "no valid response"),
+    ],
+)
+def test_an_endless_response_ends_with_a_fixed_status(beginning, status):
+    done = threading.Event()
+
+    def drip(server):
+        with suppress(OSError), server.accept()[0] as connection:
+            connection.sendall(beginning)
+            while not done.wait(0.05):
+                connection.sendall(b"x")
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        threading.Thread(target=drip, args=(server,), daemon=True).start()
+        try:
+            url = f"http://127.0.0.1:{server.getsockname()[1]}/"
+            assert post(url, timeout_seconds=0.5 if status == "timeout" else 30) == status
+        finally:
+            done.set()
+
+
+def test_the_receiver_in_the_manual_accepts_only_signed_events(monkeypatch, capsys):
+    page = (Path(__file__).parents[4] / "docs" / "webhooks.md").read_text(encoding="utf-8")
+    definitions, _, serving = page.split("```python\n")[1].split("```")[0].rpartition("\n\n\n")
+    monkeypatch.setenv("WEBHOOK_SECRET", SECRET)
+    names = {}
+    exec(definitions, names)  # noqa: S102 - our own page
+    with eval(serving.replace("8000", "0").replace(".serve_forever()", ""), names) as server:  # noqa: S307
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        url = f"http://127.0.0.1:{server.server_port}/webhooks"
+        statuses = post(url), httpx.post(url, content=b"{}", trust_env=False).status_code
+        server.shutdown()
+    assert statuses == ("HTTP 204", 401)
+    assert f"{EVENT.event_id} order.held" in capsys.readouterr().out

@@ -1,0 +1,94 @@
+"""Which targets are allowed, the retry schedule, and when an endpoint counts as down."""
+
+from itertools import accumulate
+
+import pytest
+
+from workers.webhooks.decisions import Attempt, Breaker, address_problem, check_url, retry_seconds
+from workers.webhooks.intake import read_event_ids
+
+
+@pytest.mark.parametrize(
+    "address",
+    [
+        *("169.254.0.1", "169.254.169.254", "fe80::1", "fe80::1%eth0", "fd00:ec2::254", "100.100.100.200"),
+        *("::ffff:169.254.0.1", "64:ff9b::a9fe:1", "2002:a9fe:1::", "::169.254.0.1", "fd00:ec2::254%1"),
+        *("0.0.0.0", "::", "224.0.0.1", "ff02::1", "255.255.255.255"),  # noqa: S104 - only checked
+    ],
+)
+def test_an_address_that_is_no_shops_is_refused_in_every_spelling(address):
+    assert address_problem(address, loopback_only=False)
+    with pytest.raises(ValueError, match="address"):
+        check_url(f"https://[{address}]/" if ":" in address else f"https://{address}/")
+
+
+@pytest.mark.parametrize("address", ["192.0.2.1", "10.0.0.1", "2001:db8::1", "fd12::1", "64:ff9b::c000:201"])
+def test_a_remote_address_is_allowed_unless_only_loopback_is(address):
+    assert address_problem(address, loopback_only=False) is None
+    assert address_problem(address, loopback_only=True) == "remote address without HTTPS"
+
+
+@pytest.mark.parametrize("address", ["127.0.0.1", "::1", "::ffff:127.0.0.1"])
+def test_loopback_needs_no_https(address):
+    assert address_problem(address, loopback_only=True) is None
+
+
+@pytest.mark.parametrize(
+    "url",
+    ["https://Shop.example.com", "http://localhost:8000/a?b=c%20d", "http://[::1]:1/", "https://a_b./@"],
+)
+def test_a_url_is_kept_as_typed(url):
+    assert check_url(url) == url
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        *("", "shop.example.com/hooks", "ftp://example.com", "https://", "https://example.com:0"),
+        *("https://example.com:99999", "https://[::1", "https://a..example.com", "https://example.com/#x"),
+        *("https://me:hunter2@example.com", "https://example.com\\@example.org", "https://example.com/a b"),
+        *("https://example.com/\r\nx", "https://bücher.example", "https://example.com/" + "a" * 2_000),
+    ],
+    ids=lambda url: url[:40],
+)
+def test_a_malformed_url_is_refused_without_being_repeated(url):
+    with pytest.raises(ValueError, match=r"^(must|has) ") as refusal:
+        check_url(url)
+    assert "hunter2" not in str(refusal.value)
+
+
+def test_retries_follow_the_specification_and_then_come_daily():
+    since_first = list(accumulate(retry_seconds(attempts) for attempts in range(1, 10)))
+    # The specification's "time since start" of its second, fifth and last attempt.
+    assert since_first[::4] == [5, 7 * 3_600 + 35 * 60 + 5, 75 * 3_600 + 35 * 60 + 5]
+    assert retry_seconds(10) == retry_seconds(10_000) == 86_400
+
+
+def test_only_2xx_succeeds():
+    assert [code for code in range(100, 1_000) if Attempt.answered(code).is_delivered] == [*range(200, 300)]
+
+
+@pytest.mark.parametrize(
+    ("attempt", "events"), [(Attempt("timeout"), 5), (Attempt.answered(503), 5), (Attempt.answered(500), 50)]
+)
+def test_an_endpoint_is_down_after_a_run_of_failed_new_events_until_one_succeeds(attempt, events):
+    breaker, delays = Breaker(), []
+    for _ in range(events):
+        assert not breaker.is_down
+        assert breaker.after(attempt, is_first=False) == breaker, "a retry does not count"
+        breaker = breaker.after(attempt, is_first=True)
+    for _ in range(9):
+        assert breaker.is_down
+        delays.append(breaker.probe_seconds)
+        breaker = breaker.after(attempt, is_first=False)
+    assert delays == [1, 2, 4, 8, 16, 32, 60, 60, 60]
+    assert breaker.after(Attempt.answered(200), is_first=False) == Breaker()
+
+
+@pytest.mark.parametrize(
+    "body",
+    [b"", b"\xff", b"7", b"{}", b'{"id": "x"}', b"[[]]", b'{"a":' + b"[" * 100_000, b'{"id": "\xff"}'],
+    ids=lambda body: repr(body[:12]),
+)
+def test_a_message_that_is_no_event_names_none(body):
+    assert read_event_ids(body) == []

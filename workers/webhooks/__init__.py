@@ -1,0 +1,3 @@
+from infra.stop_signals import exit_if_stopped_while_importing
+
+exit_if_stopped_while_importing()

@@ -1,0 +1,142 @@
+"""The rules of webhook delivery: which targets are allowed, when to retry, and when an endpoint is down."""
+
+import re
+from dataclasses import dataclass
+from datetime import timedelta
+from http import HTTPStatus
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
+from typing import Final, Self
+from urllib.parse import urlsplit
+
+TEST_EVENT: Final = "webhook.test"
+REQUEST_SECONDS: Final = 15.0
+SECRET_OVERLAP: Final = timedelta(hours=24)
+
+_MAX_URL_CHARACTERS: Final = 2_000
+_URL_CHARACTERS: Final = re.compile(r"[!-\[\]-~]+")
+_HOST_NAME: Final = re.compile(r"[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63})*\.?")
+_NAT64: Final = ip_network("64:ff9b::/96")
+# Cloud providers' metadata services outside the link-local ranges.
+_METADATA: Final = frozenset(
+    map(ip_address, ("fd00:ec2::254", "fd20:ce::254", "100.100.100.200", "168.63.129.16", "192.0.0.192"))
+)
+
+# The schedule of the Standard Webhooks specification; its last delay repeats.
+_RETRY_SECONDS: Final = (5, 300, 1_800, 7_200, 18_000, 36_000, 50_400, 72_000, 86_400)
+_MAX_PROBE_SECONDS: Final = 60
+# An endpoint is down after 5 new events in a row that find it unavailable, or 50 that it refuses.
+_DOWN_SCORE: Final = 50
+_UNAVAILABLE_SCORE: Final = 10
+_UNAVAILABLE: Final = frozenset(
+    {
+        HTTPStatus.TOO_MANY_REQUESTS,
+        HTTPStatus.BAD_GATEWAY,
+        HTTPStatus.SERVICE_UNAVAILABLE,
+        HTTPStatus.GATEWAY_TIMEOUT,
+    }
+)
+
+
+def check_url(url: str) -> str:
+    """
+    Validate an endpoint's URL, as far as that is possible without resolving its host.
+
+    Raises:
+        ValueError: the message gives the cause, and never repeats the URL.
+    """
+    if len(url) > _MAX_URL_CHARACTERS or not _URL_CHARACTERS.fullmatch(url):
+        raise ValueError(
+            f"must be at most {_MAX_URL_CHARACTERS} ASCII characters without spaces or backslashes;"
+            " percent-encode the path, and write the host in Punycode"
+        )
+    try:
+        parts = urlsplit(url)
+        host, port = parts.hostname, parts.port
+    except ValueError:
+        raise ValueError("has an invalid host or port") from None
+    if parts.scheme not in {"http", "https"} or not host or port == 0:
+        raise ValueError("must be a URL such as https://shop.example.com/webhooks")
+    if "@" in parts.netloc or "#" in url:
+        raise ValueError("must have no user name, password or fragment; the signature authenticates requests")
+    try:
+        ip_address(host)
+    except ValueError:
+        if not _HOST_NAME.fullmatch(host):
+            raise ValueError("has an invalid host") from None
+    else:
+        if problem := address_problem(host, loopback_only=False):
+            raise ValueError(f"has a {problem}")
+    return url
+
+
+def address_problem(address: str, *, loopback_only: bool) -> str | None:
+    """Return why no request may go to an IP address, or None. Private networks are allowed."""
+    target = _unwrap(ip_address(address))
+    if target.is_loopback:
+        return None
+    if target.is_link_local or target in _METADATA:
+        return "link-local or metadata address"
+    if target.is_unspecified or target.is_multicast or target.is_reserved:
+        return "reserved address"
+    return "remote address without HTTPS" if loopback_only else None
+
+
+def _unwrap(address: IPv4Address | IPv6Address) -> IPv4Address | IPv6Address:
+    """Return the IPv4 address that an IPv6 address leads to, or else the address without its zone."""
+    if isinstance(address, IPv4Address):
+        return address
+    if address in _NAT64:
+        return IPv4Address(address.packed[-4:])
+    return address.ipv4_mapped or address.sixtofour or IPv6Address(address.packed)
+
+
+@dataclass(frozen=True, slots=True)
+class Attempt:
+    """The result of one request. `status` is `HTTP 503`, or a fixed text such as `timeout`."""
+
+    status: str
+    code: int | None = None
+
+    @classmethod
+    def answered(cls, code: int) -> Self:
+        return cls(f"HTTP {code}", code)
+
+    @property
+    def is_delivered(self) -> bool:
+        return self.code is not None and HTTPStatus.OK <= self.code < HTTPStatus.MULTIPLE_CHOICES
+
+    @property
+    def is_unavailable(self) -> bool:
+        """Whether the failure says more about the endpoint than about the event."""
+        return self.code is None or self.code in _UNAVAILABLE
+
+
+def retry_seconds(attempts: int) -> int:
+    """Return the delay after an event's failed attempts, counted from 1."""
+    return _RETRY_SECONDS[min(attempts, len(_RETRY_SECONDS)) - 1]
+
+
+@dataclass(frozen=True, slots=True)
+class Breaker:
+    """An endpoint's circuit breaker. While the endpoint is down, it gets one request at intervals."""
+
+    score: int = 0
+
+    @property
+    def is_down(self) -> bool:
+        return self.score >= _DOWN_SCORE
+
+    @property
+    def probe_seconds(self) -> int:
+        """The delay before the next probe: 1, 2, 4 seconds and so on, up to a minute."""
+        return int(min(_MAX_PROBE_SECONDS, 2 ** (self.score - _DOWN_SCORE)))
+
+    def after(self, attempt: Attempt, *, is_first: bool) -> "Breaker":
+        """Count an attempt. Failed retries do not count, so an event that is refused for ever blocks none."""
+        if attempt.is_delivered:
+            return Breaker()
+        if self.is_down:
+            return self if self.probe_seconds == _MAX_PROBE_SECONDS else Breaker(self.score + 1)
+        if not is_first:
+            return self
+        return Breaker(min(_DOWN_SCORE, self.score + (_UNAVAILABLE_SCORE if attempt.is_unavailable else 1)))

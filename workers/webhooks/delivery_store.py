@@ -1,0 +1,223 @@
+"""
+SQL for the events that wait for a shop's endpoint. Lock the shop first: see `store.lock_shop`.
+
+A delivery holds a copy of its event, so nothing that deletes old events can drop it. A delivered one stays
+until the check for missed events has passed it.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Final
+from uuid import UUID
+
+from sqlalchemy import Connection, text
+
+from infra.messaging.outbox import StoredEvent
+from infra.postgres.arrays import array_of, text_array, uuid_array
+from ledger.ids import ShopId
+from workers.webhooks.decisions import TEST_EVENT
+from workers.webhooks.store import State
+
+_PAGE: Final = 5_000
+_BEFORE_ALL: Final = datetime(2000, 1, 1, tzinfo=UTC)
+_EVENT: Final = "event_id, shop_id, type, occurred_at, CAST(data AS text) AS data"
+_INSERT: Final = """
+    INSERT INTO webhook_deliveries AS old (shop_id, event_id, type, occurred_at, data, next_attempt_at)
+"""
+_IS_WANTED: Final = "(cardinality(CAST(:types AS text[])) = 0 OR type = ANY(CAST(:types AS text[])))"
+
+
+@dataclass(frozen=True, slots=True)
+class Delivery:
+    """An undelivered event, and the number of its failed attempts."""
+
+    event: StoredEvent
+    attempts: int
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """What an attempt changes in its delivery; without `retry_seconds` the delivery ends."""
+
+    event_id: UUID
+    status: str
+    retry_seconds: int | None
+
+
+def _of_shop(state: State) -> dict[str, object]:
+    return {"shop": state.shop_id, "types": text_array(list(state.endpoint.types))}
+
+
+def insert_deliveries(connection: Connection, state: State, event_ids: Collection[UUID]) -> int:
+    """
+    Queue those of these events that are the shop's and that it wants; return how many are the shop's.
+
+    An event that was delivered before is queued again, as `holdfast events replay` expects.
+    """
+    return int(
+        connection.execute(
+            text(f"""
+                WITH own AS (
+                    SELECT event.* FROM unnest(CAST(:ids AS uuid[])) AS given(id) CROSS JOIN LATERAL (
+                        SELECT * FROM events WHERE event_id = given.id OFFSET 0) AS event
+                    WHERE shop_id = :shop
+                ),
+                queued AS (
+                    {_INSERT}
+                    SELECT shop_id, event_id, type, occurred_at, data,
+                           least(occurred_at, statement_timestamp())
+                    FROM own WHERE {_IS_WANTED}
+                    ON CONFLICT (shop_id, event_id) DO UPDATE
+                    SET ended_at = NULL, attempts = 0, last_status = NULL, queued_at = excluded.queued_at,
+                        next_attempt_at = excluded.next_attempt_at
+                    WHERE old.ended_at IS NOT NULL
+                )
+                SELECT count(*) FROM own
+            """),
+            _of_shop(state) | {"ids": uuid_array(list(event_ids))},
+        ).scalar_one()
+    )
+
+
+def insert_test(connection: Connection, event: StoredEvent) -> None:
+    """Queue a test event ahead of all others."""
+    connection.execute(
+        text(f"{_INSERT} VALUES (:shop, :id, :type, :at, CAST(:data AS json), :due)"),
+        {
+            "shop": event.shop_id,
+            "id": event.event_id,
+            "type": event.type,
+            "at": event.occurred_at,
+            "data": event.data,
+            "due": _BEFORE_ALL,
+        },
+    )
+
+
+def find_page_end(connection: Connection, state: State, until: datetime) -> datetime:
+    """Return where the next page of the shop's unchecked events ends; `until` at the latest."""
+    end: datetime | None = connection.scalar(
+        text("""
+            SELECT occurred_at FROM events WHERE shop_id = :shop AND occurred_at > :since
+              AND occurred_at <= :until
+            ORDER BY occurred_at OFFSET :page LIMIT 1
+        """),
+        {"shop": state.shop_id, "since": state.checked_until, "until": until, "page": _PAGE},
+    )
+    return end or until
+
+
+def insert_missed(connection: Connection, state: State, until: datetime) -> int:
+    """Queue the wanted events from `checked_until` to `until` that have no delivery; return how many."""
+    return connection.execute(
+        text(f"""
+            {_INSERT}
+            SELECT shop_id, event_id, type, occurred_at, data, occurred_at FROM events
+            WHERE shop_id = :shop AND occurred_at > :since AND occurred_at <= :until AND {_IS_WANTED}
+            ON CONFLICT (shop_id, event_id) DO NOTHING
+        """),
+        _of_shop(state) | {"since": state.checked_until, "until": until},
+    ).rowcount
+
+
+def delete_ended(connection: Connection, shop_id: ShopId, until: datetime) -> bool:
+    """Delete a page of the ended deliveries of events up to a time; return whether more may be left."""
+    deleted = connection.execute(
+        text("""
+            DELETE FROM webhook_deliveries WHERE ctid = ANY(ARRAY(
+                SELECT ctid FROM webhook_deliveries
+                WHERE shop_id = :shop AND ended_at IS NOT NULL AND occurred_at <= :until LIMIT :page))
+        """),
+        {"shop": shop_id, "until": until, "page": _PAGE},
+    )
+    return deleted.rowcount == _PAGE
+
+
+def find_due(
+    connection: Connection, shop_id: ShopId, *, besides: Collection[UUID], limit: int
+) -> list[Delivery]:
+    """Return the deliveries that have been due for longest."""
+    rows = connection.execute(
+        text(f"""
+            SELECT {_EVENT}, attempts FROM webhook_deliveries
+            WHERE shop_id = :shop AND ended_at IS NULL AND next_attempt_at <= statement_timestamp()
+              AND event_id <> ALL (CAST(:besides AS uuid[]))
+            ORDER BY next_attempt_at LIMIT :limit
+        """),
+        {"shop": shop_id, "besides": uuid_array(list(besides)), "limit": limit},
+    )
+    return [Delivery(StoredEvent(*row[:-1]), row.attempts) for row in rows]
+
+
+def find_probe(connection: Connection, shop_id: ShopId) -> list[Delivery]:
+    """Return the one delivery that is least likely to be refused for its content, due or not."""
+    rows = connection.execute(
+        text(f"""
+            SELECT {_EVENT}, attempts FROM webhook_deliveries WHERE shop_id = :shop AND event_id = (
+                SELECT event_id FROM webhook_deliveries WHERE shop_id = :shop AND ended_at IS NULL
+                ORDER BY type <> :test, attempts, occurred_at DESC LIMIT 1)
+        """),
+        {"shop": shop_id, "test": TEST_EVENT},
+    )
+    return [Delivery(StoredEvent(*row[:-1]), row.attempts) for row in rows]
+
+
+def write_outcomes(connection: Connection, shop_id: ShopId, outcomes: Sequence[Outcome]) -> None:
+    connection.execute(
+        text("""
+            UPDATE webhook_deliveries AS d
+            SET attempts = attempts + 1, last_status = given.status,
+                ended_at = CASE WHEN given.seconds IS NULL THEN clock_timestamp() ELSE ended_at END,
+                next_attempt_at = clock_timestamp() + make_interval(secs => coalesce(given.seconds, 0))
+            FROM unnest(CAST(:ids AS uuid[]), CAST(:statuses AS text[]), CAST(:seconds AS integer[]))
+                AS given(event_id, status, seconds)
+            WHERE d.shop_id = :shop AND d.event_id = given.event_id
+              AND d.event_id = ANY(CAST(:ids AS uuid[]))
+        """),
+        {
+            "shop": shop_id,
+            "ids": uuid_array([one.event_id for one in outcomes]),
+            "statuses": text_array([one.status for one in outcomes]),
+            "seconds": array_of([one.retry_seconds for one in outcomes]),
+        },
+    )
+
+
+def make_due(connection: Connection, shop_id: ShopId) -> None:
+    """End the wait of all deliveries that wait for a retry."""
+    connection.execute(
+        text("""
+            UPDATE webhook_deliveries SET next_attempt_at = statement_timestamp()
+            WHERE shop_id = :shop AND ended_at IS NULL AND next_attempt_at > statement_timestamp()
+        """),
+        {"shop": shop_id},
+    )
+
+
+def count_undelivered(connection: Connection, shop_id: ShopId) -> int:
+    return int(
+        connection.execute(
+            text("""
+                SELECT count(*) FROM webhook_deliveries
+                WHERE shop_id = :shop AND ended_at IS NULL AND type <> :test
+            """),
+            {"shop": shop_id, "test": TEST_EVENT},
+        ).scalar_one()
+    )
+
+
+def read_undelivered(connection: Connection, shop_id: ShopId) -> Iterator[list[StoredEvent]]:
+    """Yield a shop's undelivered events in pages, oldest first, without test events."""
+    statement = text(f"""
+        SELECT {_EVENT} FROM webhook_deliveries WHERE shop_id = :shop AND ended_at IS NULL AND type <> :test
+        ORDER BY occurred_at
+    """)
+    values = {"shop": shop_id, "test": TEST_EVENT}
+    with connection.execute(statement, values, execution_options={"yield_per": _PAGE}) as rows:
+        for page in rows.partitions(_PAGE):
+            yield [StoredEvent(*row) for row in page]
+
+
+def delete_deliveries(connection: Connection, shop_id: ShopId) -> None:
+    connection.execute(text("DELETE FROM webhook_deliveries WHERE shop_id = :shop"), {"shop": shop_id})
