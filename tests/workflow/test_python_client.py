@@ -8,6 +8,7 @@ import secrets
 import subprocess
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from datetime import UTC, datetime
 from urllib.parse import urlsplit
@@ -31,6 +32,7 @@ from tests.workflow_support.broker_gate import Gate
 from tests.workflow_support.outsider import PATIENCE_SECONDS
 from tests.workflow_support.system import CHECKOUT
 
+README = CHECKOUT / "clients" / "python" / "README.md"
 ACCOUNT = {"type": "iban", "iban": "DE89370400440532013000", "holder_name": "Seller One"}
 
 
@@ -96,6 +98,25 @@ def until(client, type_):
         if event.type == type_:
             return seen
     raise AssertionError(f"no {type_} in {seen}")
+
+
+def python_blocks(page):
+    return re.findall(r"^```python\n(.*?)^```", page.read_text(), flags=re.DOTALL | re.MULTILINE)
+
+
+def run_program(system, shop, program):
+    """Run a program that is written for the shop `acme`, and return its output."""
+    ran = subprocess.run(
+        [sys.executable, "-c", re.sub("acme|ACME", shop.id, program)],
+        cwd=shop.folder,
+        env={"SHOP_BROKER_URL": system.broker_url},
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=2 * PATIENCE_SECONDS,
+    )
+    assert ran.returncode == 0, ran.stderr
+    return ran.stdout
 
 
 def test_seller_is_paid_through_a_broker_user_with_a_shops_rights(system, shop, test_servers):
@@ -228,15 +249,54 @@ def test_wrong_login_or_shop_is_refused_without_showing_the_password(system, sho
         assert "not-shown" not in str(refusal.value)
 
 
+def test_threads_share_a_client_that_another_thread_created(shop):
+    client, ids = shop.client(), [f"o-{number}" for number in range(16)]
+    with ThreadPoolExecutor(8) as threads:
+        answers = threads.map(lambda one: client.request("order.paid", shop.order(one)), ids)
+        assert [answer.data["order_id"] for answer in answers] == ids
+
+
+_FORKING_SERVER = """
+import os, threading, traceback
+
+def pay(name):
+    answer = holdfast.request("order.paid", order | {"order_id": name, "bank_reference": f"ACME {name}"})
+    assert answer.data["order_id"] == name
+
+def read_events():
+    for event in holdfast.events():
+        pass
+
+threading.Thread(target=read_events, daemon=True).start()
+children = []
+for number in range(4):
+    if (child := os.fork()) == 0:
+        try:
+            pay(f"child-{number}")
+            holdfast.close()
+        except BaseException:
+            traceback.print_exc()
+            os._exit(1)
+        os._exit(0)
+    children.append(child)
+    pay(f"parent-{number}")
+assert [os.waitpid(child, 0)[1] for child in children] == [0] * 4
+pay("last")
+"""
+
+
+def test_forked_workers_use_a_client_that_their_parent_is_using(system, shop):
+    run_program(system, shop, python_blocks(README)[0] + _FORKING_SERVER)
+
+
+def test_python_in_the_clients_readme_runs(system, shop):
+    printed = run_program(system, shop, "".join(python_blocks(README)))
+    assert printed.split()[-1] in {"withdrawal.accepted", "withdrawal.pending"}
+
+
 def test_python_in_the_shops_guide_runs(system, shop):
-    guide = (CHECKOUT / "docs" / "guides" / "shops.md").read_text()
-    blocks = re.findall(r"^```python\n(.*?)^```", guide, flags=re.DOTALL | re.MULTILINE)
+    blocks = python_blocks(CHECKOUT / "docs" / "guides" / "shops.md")
     assert len(blocks[0].splitlines()) < 10
-    assert blocks[0] in (CHECKOUT / "clients" / "python" / "README.md").read_text()
-    command = [sys.executable, "-c", re.sub("acme|ACME", shop.id, "".join(blocks))]
-    environment = {"SHOP_BROKER_URL": system.broker_url}
-    ran = subprocess.run(
-        command, cwd=shop.folder, env=environment, capture_output=True, text=True, check=False
-    )
-    assert ran.returncode == 0, ran.stderr
-    assert {"order.held", "seller.accepted"} <= {line.split()[0] for line in ran.stdout.splitlines()}
+    assert blocks[0] in README.read_text()
+    printed = run_program(system, shop, "".join(blocks))
+    assert {"order.held", "seller.accepted"} <= {line.split()[0] for line in printed.splitlines()}

@@ -1,10 +1,14 @@
 """A connection to RabbitMQ that is opened on first use and again after it is lost."""
 
+import os
+import re
+import ssl
+import threading
 import time
-from collections.abc import Callable
-from contextlib import suppress
-from typing import TypeVar
-from urllib.parse import urlsplit
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any, TypeVar
+from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import pika
 from pika.adapters.blocking_connection import BlockingChannel
@@ -17,27 +21,24 @@ Result = TypeVar("Result")
 
 _FIRST_PAUSE_SECONDS = 0.05
 _LONGEST_PAUSE_SECONDS = 2.0
-# A broker that stops responding, or blocks publishers, ends an attempt after about this long.
+# A broker that stops responding, blocks publishers or sends no confirm ends an attempt after about this long.
 _SILENCE_SECONDS = 15
+_SHORTEST_ATTEMPT_SECONDS = 2
 # Pika also reports a connection that breaks during the handshake as a probable authentication error.
 _LOGIN_REFUSALS = ("ACCESS_REFUSED", "NOT_ALLOWED")
+# RabbitMQ's limits on connections and channels are NOT_ALLOWED too, but end when another client disconnects.
+_LIMIT = re.compile(r"connection limit|reached the maximum allowed")
 
 
 class Broker:
-    """A RabbitMQ connection with one channel in confirm mode, which reconnects when needed."""
+    """RabbitMQ, with one connection for each process; the threads of a process take turns on it."""
 
-    def __init__(self, url: str) -> None:
-        if not url.startswith(("amqp://", "amqps://")):
-            raise ValueError("the broker's URL must begin with amqp:// or amqps://")
-        if urlsplit(url).username is not None and urlsplit(url).password is None:
-            raise ValueError("the broker's URL names a user but no password")
-        self._parameters = pika.URLParameters(url)
-        if self._parameters.heartbeat is None:
-            self._parameters.heartbeat = _SILENCE_SECONDS
-        if self._parameters.blocked_connection_timeout is None:
-            self._parameters.blocked_connection_timeout = _SILENCE_SECONDS
-        self._connection: pika.BlockingConnection | None = None
-        self._channel: BlockingChannel | None = None
+    def __init__(self, url: str, *, timeout_seconds: float) -> None:
+        self._parameters = _parse_url(url)
+        self._attempt_seconds = min(max(timeout_seconds, _SHORTEST_ATTEMPT_SECONDS), _SILENCE_SECONDS)
+        self._place = f"the broker at {self._parameters.host}:{self._parameters.port}"
+        # A forked process must neither use nor close its parent's connection.
+        self._connections_by_pid: dict[int, _Connection] = {}
 
     @property
     def user(self) -> str | None:
@@ -52,41 +53,122 @@ class Broker:
             Refused: the broker rejects the login or the action.
             Unavailable: the deadline has passed.
         """
+        connection = self._connection()
+        # The broker closes idle connections, so the loss of an old one is no sign of an outage.
+        may_be_stale = connection.is_open
         pause = _FIRST_PAUSE_SECONDS
         while True:
-            is_reused = self._channel is not None
             try:
-                return action(self._open())
+                return connection.run(action)
             except (AMQPError, AMQPConnectorException, OSError) as error:
-                self.close()
-                place = f"the broker at {self._parameters.host}:{self._parameters.port}"
                 if (refusal := _refusal(error)) is not None:
-                    raise Refused(f"{place} refuses the user {self.user}: {refusal}") from error
-                # The broker closes idle connections, so the loss of an old one is no sign of an outage.
-                if is_reused:
+                    raise Refused(f"{self._place} refuses the user {self.user}: {refusal}") from error
+                if may_be_stale and not isinstance(error, TimeoutError):
+                    may_be_stale = False
                     continue
                 if time.monotonic() + pause > deadline:
-                    raise Unavailable(f"{place} is unavailable: {error!r}") from error
-            except BaseException:
-                # Return any unacknowledged message to the queue.
-                self.close()
-                raise
+                    raise Unavailable(f"{self._place} {self._describe_outage(error)}") from error
             time.sleep(pause)
             pause = min(2 * pause, _LONGEST_PAUSE_SECONDS)
 
     def close(self) -> None:
-        connection, self._connection, self._channel = self._connection, None, None
-        if connection is not None:
-            with suppress(AMQPError, OSError):
-                connection.close()
+        self._connection().close()
 
-    def _open(self) -> BlockingChannel:
-        if self._channel is None:
-            self._connection = pika.BlockingConnection(self._parameters)
-            channel = self._connection.channel()
-            channel.confirm_delivery()
-            self._channel = channel
-        return self._channel
+    def _connection(self) -> "_Connection":
+        new = _Connection(self._parameters, self._attempt_seconds)
+        return self._connections_by_pid.setdefault(os.getpid(), new)
+
+    def _describe_outage(self, error: Exception) -> str:
+        if _LIMIT.search(repr(error)):
+            return (
+                f"allows the user {self.user} no more connections or channels: share one Client in each"
+                " process, or ask an operator to raise the limit"
+            )
+        return f"is unavailable: {error!r}"
+
+
+class _Connection:
+    """One process's connection, with one channel in confirm mode."""
+
+    def __init__(self, parameters: pika.URLParameters, attempt_seconds: float) -> None:
+        self._parameters = parameters
+        self._attempt_seconds = attempt_seconds
+        self._lock = threading.RLock()
+        self._pika: pika.BlockingConnection | None = None
+        self._channel: BlockingChannel | None = None
+
+    @property
+    def is_open(self) -> bool:
+        return self._channel is not None
+
+    def run(self, action: Callable[[BlockingChannel], Result]) -> Result:
+        """Try an action once, connecting first if necessary; any error closes the connection."""
+        if not self._lock.acquire(timeout=self._attempt_seconds):
+            raise TimeoutError("other threads are still waiting for the broker")
+        try:
+            if self._pika is None:
+                self._pika = pika.BlockingConnection(self._parameters)
+            with _time_limit(self._pika, self._attempt_seconds):
+                if self._channel is None:
+                    self._channel = self._pika.channel()
+                    self._channel.confirm_delivery()
+                return action(self._channel)
+        except BaseException:
+            # This also returns any unacknowledged message to the queue.
+            self.close()
+            raise
+        finally:
+            self._lock.release()
+
+    def close(self) -> None:
+        with self._lock:
+            connection, self._pika, self._channel = self._pika, None, None
+            if connection is not None and connection.is_open:
+                with suppress(AMQPError, OSError), _time_limit(connection, _SHORTEST_ATTEMPT_SECONDS):
+                    connection.close()
+
+
+@contextmanager
+def _time_limit(connection: pika.BlockingConnection, seconds: float) -> Iterator[None]:
+    """
+    Drop the connection if the block outlasts the limit, so that the blocked call raises `TimeoutError`.
+
+    Heartbeats continue while a queue without a leader confirms nothing. Pika's blocking calls take no timeout
+    and run no public timers, so this ends the stream as pika's own heartbeat check does.
+    """
+    inner: Any = connection._impl  # noqa: SLF001
+    error = TimeoutError(f"no reply within {seconds:g} s")
+    timer = inner.ioloop.call_later(seconds, lambda: inner.is_closed or inner._terminate_stream(error))  # noqa: SLF001
+    try:
+        yield
+    finally:
+        if not inner.is_closed:
+            inner.ioloop.remove_timeout(timer)
+
+
+def _parse_url(url: str) -> pika.URLParameters:
+    if not url.startswith(("amqp://", "amqps://")):
+        raise ValueError("the broker's URL must begin with amqp:// or amqps://")
+    parts = urlsplit(url)
+    if parts.username is not None and parts.password is None:
+        raise ValueError("the broker's URL names a user but no password")
+    query = dict(parse_qsl(parts.query, keep_blank_values=True))
+    ca_file = query.pop("cacertfile", None)
+    parameters = pika.URLParameters(f"{url.partition('?')[0]}?{urlencode(query)}")
+    if ca_file is not None:
+        if parts.scheme != "amqps" or "ssl_options" in query:
+            raise ValueError("the broker's URL may have cacertfile only with amqps:// and no ssl_options")
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        try:
+            context.load_verify_locations(ca_file)
+        except OSError as error:
+            raise ValueError(f"the broker's URL: cannot load cacertfile {ca_file}: {error}") from None
+        parameters.ssl_options = pika.SSLOptions(context, parameters.host)
+    if parameters.heartbeat is None:
+        parameters.heartbeat = _SILENCE_SECONDS
+    if parameters.blocked_connection_timeout is None:
+        parameters.blocked_connection_timeout = _SILENCE_SECONDS
+    return parameters
 
 
 def _refusal(error: Exception) -> str | None:
@@ -94,6 +176,6 @@ def _refusal(error: Exception) -> str | None:
         return str(error.reply_text)
     if isinstance(error, UnroutableError):
         return "no queue takes this event type"
-    if any(code in repr(error) for code in _LOGIN_REFUSALS):
+    if any(code in repr(error) for code in _LOGIN_REFUSALS) and not _LIMIT.search(repr(error)):
         return "check the URL's user, password and virtual host"
     return None

@@ -34,7 +34,7 @@ _IDLE_POLL_SECONDS = 0.2
 
 class Client:
     """
-    One shop's connection to Holdfast. Use one client per thread.
+    One shop's connection to Holdfast. Threads may share it, and a forked process reconnects by itself.
 
     Holdfast sends answers and all other events to one queue. The client verifies each message and commits it
     to the store before acknowledging it, so waiting for an answer loses no other event.
@@ -54,7 +54,8 @@ class Client:
         Read the keys and open the store; the broker is connected on first use.
 
         Args:
-            broker_url: `amqp://` or `amqps://`, with the shop's broker user.
+            broker_url: `amqp://` or `amqps://`, with the shop's broker user; `?cacertfile=FILE` names the
+                certificate authorities to trust instead of the system's.
             shop: the shop's id.
             key: the shop's signing key, or its file.
             holdfast_keys: the file from `holdfast keys public --json`; it may be replaced while running.
@@ -63,11 +64,12 @@ class Client:
 
         Raises:
             BadKey: a key file is missing or malformed.
+            ValueError: the shop's id, the URL or its `cacertfile` is unusable.
         """
         if not _SHOP_ID.fullmatch(shop):
             raise ValueError("shop must have 1 to 64 characters from a-z, 0-9 and -")
         self._shop = shop
-        self._broker = Broker(broker_url)
+        self._broker = Broker(broker_url, timeout_seconds=timeout_seconds)
         self._key = key if isinstance(key, SigningKey) else SigningKey.from_file(key)
         self._holdfast_keys_file = holdfast_keys
         self._holdfast_keys = HoldfastKeys(holdfast_keys)

@@ -21,7 +21,7 @@ class Refused(HoldfastError):
 
 class Unavailable(HoldfastError):
     """
-    The broker could not be reached in time.
+    The broker could not be reached, sent no confirm, or allowed no further connection in time.
 
     If `event_id` is set, that event may or may not have been published: send it again with the same id.
     """

@@ -1,8 +1,12 @@
 """Durable storage for received events, written before they are acknowledged to the broker."""
 
 import json
+import os
 import sqlite3
-from collections.abc import Sequence
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
 from typing import Protocol
 
 from holdfast_client.events import Event
@@ -26,6 +30,13 @@ _SCHEMA = """
         PRIMARY KEY (id, type)
     );
 """
+# Threads take turns, and a fork waits for its turn: SQLite tracks file locks in memory, so a child that was
+# forked during a transaction would find the file locked forever.
+_IN_USE = threading.RLock()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(
+        before=_IN_USE.acquire, after_in_parent=_IN_USE.release, after_in_child=_IN_USE.release
+    )
 
 
 class EventStore(Protocol):
@@ -35,6 +46,8 @@ class EventStore(Protocol):
     All clients of a shop must share one store, because any of them may receive another's answer. A store may
     also have `add_request`, as `SqliteStore` does. Without it, an id that is reused with other content may
     get the earlier content's answer, if that had not been received yet.
+
+    The store is called from every thread and forked process that uses its client.
     """
 
     def add(self, events: Sequence[Event]) -> None:
@@ -54,15 +67,18 @@ class EventStore(Protocol):
 
 
 class SqliteStore:
-    """An `EventStore` in a SQLite file, which the processes of one host can share."""
+    """An `EventStore` in a SQLite file, which the threads and processes of one host can share."""
 
     def __init__(self, path: StrPath) -> None:
-        self._database = sqlite3.connect(path, timeout=_LOCK_SECONDS)
-        self._database.executescript(_SCHEMA)
+        # A forked process opens the file again, perhaps from another working directory.
+        self._path = path if os.fspath(path) in {"", ":memory:"} else Path(path).absolute()
+        self._connections_by_pid: dict[int, sqlite3.Connection] = {}
+        with self._transaction():
+            pass  # report an unusable file before anything is published
 
     def add(self, events: Sequence[Event]) -> None:
-        with self._database:
-            self._database.executemany(
+        with self._transaction() as database:
+            database.executemany(
                 "INSERT INTO events (id, answer_to, envelope) VALUES (?, ?, ?)"
                 " ON CONFLICT (id) DO UPDATE SET answer_to = excluded.answer_to",
                 [(event.id, event.answer_to, json.dumps(event.envelope)) for event in events],
@@ -72,28 +88,39 @@ class SqliteStore:
         return self._select("answer_to = ? ORDER BY position", event_id)
 
     def unlink_answers(self, event_id: str) -> None:
-        with self._database:
-            self._database.execute("UPDATE events SET answer_to = NULL WHERE answer_to = ?", [event_id])
+        with self._transaction() as database:
+            database.execute("UPDATE events SET answer_to = NULL WHERE answer_to = ?", [event_id])
 
     def add_request(self, event_id: str, type_: str, digest: str) -> str:
         """Record the digest of a published event unless its id and type have one; return the first digest."""
-        with self._database:
-            self._database.execute(
-                "INSERT OR IGNORE INTO requests VALUES (?, ?, ?)", [event_id, type_, digest]
-            )
+        with self._transaction() as database:
+            database.execute("INSERT OR IGNORE INTO requests VALUES (?, ?, ?)", [event_id, type_, digest])
             query = "SELECT digest FROM requests WHERE id = ? AND type = ?"
-            return str(self._database.execute(query, [event_id, type_]).fetchone()[0])
+            return str(database.execute(query, [event_id, type_]).fetchone()[0])
 
     def next_unhandled(self) -> Event | None:
         return next(iter(self._select("NOT handled ORDER BY position LIMIT 1")), None)
 
     def mark_handled(self, event: Event) -> None:
-        with self._database:
-            self._database.execute("UPDATE events SET handled = 1 WHERE id = ?", [event.id])
+        with self._transaction() as database:
+            database.execute("UPDATE events SET handled = 1 WHERE id = ?", [event.id])
 
     def close(self) -> None:
-        self._database.close()
+        with _IN_USE:
+            if (database := self._connections_by_pid.pop(os.getpid(), None)) is not None:
+                database.close()
+
+    @contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        with _IN_USE:
+            if (database := self._connections_by_pid.get(os.getpid())) is None:
+                database = sqlite3.connect(self._path, timeout=_LOCK_SECONDS, check_same_thread=False)
+                database.executescript(_SCHEMA)
+                self._connections_by_pid[os.getpid()] = database
+            with database:
+                yield database
 
     def _select(self, condition: str, *values: str) -> list[Event]:
-        rows = self._database.execute(f"SELECT envelope FROM events WHERE {condition}", values)
+        with self._transaction() as database:
+            rows = database.execute(f"SELECT envelope FROM events WHERE {condition}", values).fetchall()
         return [Event(json.loads(envelope)) for (envelope,) in rows]

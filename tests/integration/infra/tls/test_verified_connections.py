@@ -5,6 +5,7 @@ import shutil
 import ssl
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlsplit
@@ -17,6 +18,8 @@ from sqlalchemy.exc import OperationalError
 from holdfast.sandbox.ports import choose_ports
 from holdfast.sandbox.postgres import PrivatePostgres
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
+from holdfast_client import Unavailable
+from holdfast_client.broker import Broker
 from infra.postgres.engine import create_database_engine
 from infra.postgres.refusals import configuration_error
 from infra.rabbitmq.declaring import apply
@@ -130,6 +133,22 @@ def test_a_broker_that_no_system_authority_knows_is_refused(broker: str) -> None
 def test_a_broker_under_another_name_is_refused(broker: str, ca: ThrowawayCa) -> None:
     with pytest.raises(ssl.SSLCertVerificationError, match="IP address mismatch"):
         apply(f"{broker.replace(HOST, '127.0.0.1')}?cacertfile={ca.file}", 1)
+
+
+def test_the_python_client_trusts_only_the_authority_in_its_url(broker, ca, another_ca):
+    def connect(url):
+        with closing(Broker(url, timeout_seconds=PATIENCE_SECONDS)) as client:
+            return client.run(lambda channel: channel.is_open, deadline=0)
+
+    assert connect(f"{broker}?heartbeat=30&cacertfile={quote(str(ca.file))}")
+    other_name = broker.replace(HOST, "127.0.0.1")
+    for url in broker, f"{broker}?cacertfile={another_ca.file}", f"{other_name}?cacertfile={ca.file}":
+        with pytest.raises(Unavailable, match="certificate verify failed"):
+            connect(url)
+    with pytest.raises(ValueError, match=r"cannot load cacertfile /nowhere\.pem"):
+        connect(f"{broker}?cacertfile=/nowhere.pem")
+    with pytest.raises(ValueError, match="only with amqps://"):
+        connect(f"{broker.replace('amqps', 'amqp', 1)}?cacertfile={ca.file}")
 
 
 def test_a_missing_authority_file_is_named(broker: str) -> None:
