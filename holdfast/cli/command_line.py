@@ -57,8 +57,8 @@ class HoldfastCommand(TyperCommand):
         """Print the help, followed by an example."""
         command = current_name(ctx.command_path.partition(" ")[2])
         shown = _for_help(self, ctx)
-        if command in EXAMPLES:
-            shown.epilog = f"Example: holdfast {command} {EXAMPLES[command]}"
+        if command in EXAMPLES or not any(parameter.required for parameter in self.params):
+            shown.epilog = f"Example: holdfast {command} {EXAMPLES.get(command, '')}".rstrip()
         TyperCommand.format_help(shown, ctx, formatter)
 
 

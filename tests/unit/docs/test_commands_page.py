@@ -56,6 +56,17 @@ def test_commands_that_print_data_take_json() -> None:
     assert {name for name, command in COMMANDS.items() if "--json" not in _options(command)} <= TELLS_ONLY
 
 
+def test_every_commands_help_shows_an_example(capsys) -> None:
+    def help_of(name: str, command: Any) -> str:
+        returned = command.get_help(command.context_class(command, info_name=f"holdfast {name}"))
+        return returned + capsys.readouterr().out
+
+    lacking = [
+        name for name, command in COMMANDS.items() if "Example: holdfast" not in help_of(name, command)
+    ]
+    assert lacking == [], "add each to holdfast/cli/examples.py"
+
+
 def test_commands_say_what_they_do() -> None:
     assert [name for name, command in COMMANDS.items() if not command.help] == []
     assert [
