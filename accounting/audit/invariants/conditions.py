@@ -1,8 +1,9 @@
 """
 The conditions under which work may wait, as the audit states them.
 
-The audit shares no code with the workers, so that a fault in a worker's rule shows as a violation instead of
-being repeated here. `tests/integration/accounting/test_release_rule_parity.py` compares the two.
+They are written separately from the workers' rules, so that a fault in one of those shows as a violation.
+Only `AWAITS_REVERSAL` and the SQL helpers are shared, and a fault in them would go unnoticed here.
+`tests/integration/accounting/test_release_rule_parity.py` compares the two versions.
 """
 
 from typing import Final

@@ -213,7 +213,9 @@ def _print_text(findings: list[Finding], coverage: Coverage) -> None:
         print_line(f"{finding.check.name}: {', '.join(finding.examples)}{more}")
     _print_chain_summary(coverage)
     print_line(
-        f"{len(broken)} of {len(findings)} checks failed" if broken else f"all {len(CHECKS)} invariants hold"
+        f"{len(broken)} of {len(findings)} checks failed"
+        if broken
+        else f"all {len(findings)} invariants hold"
     )
 
 

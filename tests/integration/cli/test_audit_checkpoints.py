@@ -39,7 +39,9 @@ def test_audit_resumes_from_the_signed_checkpoint(
 
     assert [what_it_went_on_from(), what_it_went_on_from()] == [None, link]
     assert "skipped: what was verified" in holdfast("audit").out.splitlines()[-1]
-    assert holdfast("audit", "--full", "--json").json["proven_before"] is None
+    full = holdfast("audit", "--full", "--json").json
+    assert full["proven_before"] is None
+    assert f"all {len(full['checks'])} invariants hold" in holdfast("audit", "--full").out
     with harness.engine.begin() as connection:
         connection.execute(
             text("""

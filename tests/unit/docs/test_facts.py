@@ -6,6 +6,8 @@ import tomllib
 from pathlib import Path
 from typing import Any
 
+from accounting.audit import verification
+from accounting.audit.invariants.check import Check
 from accounting.audit.run import CHECKS
 from infra.postgres.session import OLDEST_VERSION
 from infra.rabbitmq.topology import OLDEST_RABBITMQ
@@ -26,13 +28,14 @@ def supported() -> dict[str, str]:
 
 
 def test_every_page_that_counts_the_invariants_counts_those_of_the_audit() -> None:
+    count = len(CHECKS) + sum(isinstance(value, Check) for value in vars(verification).values())
     emitted = {
         f"{page.relative_to(CHECKOUT)}: {number}"
         for page in PAGES
         for number in re.findall(r"(\d+) invariants", page.read_text(encoding="utf-8"))
-        if int(number) != len(CHECKS)
+        if int(number) != count
     }
-    assert emitted == set(), f"the audit has {len(CHECKS)}"
+    assert emitted == set(), f"the audit has {count}"
 
 
 def test_readme_names_the_oldest_versions_that_the_code_takes() -> None:
