@@ -23,7 +23,7 @@ crashes := $(filter-out %/test_failovers.py %/test_lagging_standby.py %/test_led
 
 tests_of_dir = $(if $(DIR),$(wildcard tests/unit/$(DIR) tests/integration/$(DIR)))
 
-.PHONY: help demo demo-bank test test-crashes test-guides test-install test-console test-deploy test-image test-cluster one quick model chaos check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract dependencies
+.PHONY: help demo demo-bank test test-crashes test-guides test-install test-console test-deploy test-image test-cluster one quick model chaos check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract schema diagrams dependencies
 
 help: ## this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -158,6 +158,19 @@ contract: ## regenerate JSON Schemas, the AsyncAPI document, the reference pages
 	@$(bin)/python -m tools.settings_page
 	@$(bin)/python -m tools.metrics_page
 	@$(bin)/python -m tools.process_files
+
+schema: ## regenerate docs/schema.sql, after adding a migration
+	@$(set_up) runtime
+	@$(bin)/python -m tools.schema_file
+
+# The checksum lets a test notice a stale picture without Graphviz.
+diagrams: ## render docs/diagrams/*.dot as SVG (needs Graphviz)
+	@set -e; for source in docs/diagrams/*.dot; do \
+		dot -Tsvg -Gpad=0.15 -Nfontname=Helvetica -Nfontsize=12 -Nshape=box -Nstyle=rounded,filled \
+			-Nfillcolor='#b2dfdb' -Ncolor='#546e7a' -Efontname=Helvetica -Efontsize=10 -Ecolor='#546e7a' \
+			-Earrowsize=0.7 -o $${source%.dot}.svg $$source; \
+		echo "<!-- source: $$(sha256sum < $$source | cut -c1-64) -->" >> $${source%.dot}.svg; \
+	done
 
 lock: ## choose the newest versions of all dependencies and pin them with their hashes
 	@./tools/lock.sh --upgrade

@@ -6,6 +6,7 @@ site_dir: .local/site
 use_directory_urls: false # the site can be read from disk, without a server
 exclude_docs: |
   *.py
+  *.dot
   __pycache__/
 hooks: [docs/site_commands.py]
 extra_css: [site.css]
@@ -66,6 +67,7 @@ nav:
       - Commands: commands.md
       - Settings: settings.md
       - Metrics: metrics.md
+      - Tables: tables.md
       - Database roles: database-roles.md
   - Design:
       - Architecture: architecture.md

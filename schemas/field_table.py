@@ -62,4 +62,7 @@ def _describe(field: JsonSchema) -> str:
 
 
 def _number(value: int) -> str:
-    return f"{value:,}".replace("1,000,000,000,000,000", "10^15")
+    exponent = len(str(abs(value))) - 1
+    if abs(value) == 10**exponent >= 10**9:
+        return f"{'-' if value < 0 else ''}10^{exponent}"
+    return f"{value:,}"

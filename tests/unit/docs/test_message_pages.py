@@ -52,6 +52,7 @@ def test_event_reference_gives_nested_fields_with_their_limits() -> None:
         "| `protection_days` | no | integer, 3 to 7 |",
         "| `splits` | yes | array, 1 to 64 items |",
         "| `splits[].fee` | no | integer, 0 to 10^15 |",
+        "| `opening` | yes | integer, -10^18 to 10^18 |",
         "| `destination.iban` | if `type` is `iban` | string, up to 50 characters |",
         "| `destination.address.town` | yes | string, 1 to 35 characters |",
     } <= set(section("events.md", "Inbound events").splitlines())

@@ -1,0 +1,22 @@
+"""docs/schema.sql creates what the migrations create."""
+
+import psycopg
+
+from tools.schema_file import FILE, HEADER, dump
+
+
+def test_schema_file_is_up_to_date(databases, database_url):
+    """Both sides are loaded and dumped by this server, since versions print the same view differently."""
+
+    def as_this_server_prints(statements):
+        name = databases.create()
+        try:
+            with psycopg.connect(databases.url(name), options="-c search_path=public") as connection:
+                connection.execute(statements.encode())
+            return dump(databases.url(name)).splitlines()
+        finally:
+            databases.drop(name)
+
+    migrated = as_this_server_prints(HEADER + dump(database_url))
+    assert "CREATE TABLE public.postings (" in migrated
+    assert as_this_server_prints(FILE.read_text(encoding="utf-8")) == migrated, "run `make schema`"
