@@ -1016,6 +1016,7 @@ CREATE TABLE public.claims (
     order_id text,
     owed_minor numeric(38,0),
     returned_owed_minor numeric(38,0),
+    arrived_after timestamp with time zone,
     CONSTRAINT claims_amount_check CHECK (((amount_minor >= 0) AND (amount_minor <= '1000000000000000'::bigint))),
     CONSTRAINT claims_cause_check CHECK ((cause = ANY (ARRAY['operator'::text, 'chargeback'::text, 'refund'::text]))),
     CONSTRAINT claims_fee_check CHECK (((fee_minor >= 0) AND ((amount_minor + fee_minor) >= 1))),
@@ -1887,6 +1888,7 @@ CREATE TABLE public.sender_keys (
     not_after timestamp with time zone,
     revoked_at timestamp with time zone,
     created_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    is_bearer boolean DEFAULT false NOT NULL,
     CONSTRAINT sender_keys_material_check CHECK ((((scheme = 'v1a'::text) AND (public_key IS NOT NULL) AND (secret_encrypted IS NULL)) OR ((scheme = 'v1'::text) AND (secret_encrypted IS NOT NULL) AND (public_key IS NULL)))),
     CONSTRAINT sender_keys_sender_kind_check CHECK ((sender_kind = ANY (ARRAY['shop'::text, 'bank'::text])))
 );
@@ -2549,6 +2551,8 @@ CREATE INDEX disputes_open_idx ON public.disputes USING btree (opened_at) WHERE 
 CREATE INDEX ended_instructions_asked_at_idx ON public.ended_instructions USING btree (asked_at);
 
 CREATE INDEX events_answers_idx ON public.events USING btree (occurred_at) WHERE (type = ANY (ARRAY['balance.reported'::text, 'events.repeated'::text, 'order.status_reported'::text, 'question.rejected'::text, 'statement.reported'::text, 'withdrawal.status_reported'::text]));
+
+CREATE INDEX events_feed_idx ON public.events USING btree (shop_id, COALESCE(xact, '0'::xid8), event_id);
 
 CREATE INDEX events_pending_idx ON public.events USING btree (shop_id) WHERE (type = 'withdrawal.pending'::text);
 

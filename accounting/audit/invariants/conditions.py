@@ -2,7 +2,7 @@
 The conditions under which work may wait, as the audit states them.
 
 They are written separately from the workers' rules, so that a fault in one of those shows as a violation.
-Only `AWAITS_REVERSAL` and the SQL helpers are shared, and a fault in them would go unnoticed here.
+Only `awaits_reversal_sql` and the SQL helpers are shared, and a fault in them would go unnoticed here.
 `tests/integration/accounting/test_release_rule_parity.py` compares the two versions.
 """
 
