@@ -101,12 +101,12 @@ class Takeover:
             )
         return spendable
 
-    def begin(self, parts: Sequence[RefundOf]) -> None:
+    def lift_chargeback(self, parts: Sequence[RefundOf]) -> None:
         """Give the sellers that the refund names their share of the chargeback back."""
         self._losses.lift({part.hold.hold_id for part in parts})
 
     def finish(self, refund_key: UUID, amount_minor: int) -> None:
-        """Settle the refund that was booked since `begin`, and divide what is left of the chargeback."""
+        """Settle the refund that was booked since `lift_chargeback`, and divide the remaining chargeback."""
         work, card, working_set = self._work, self._card, self._working_set
         self._write_holds()
         totals = structs.replace(card.totals, declared_minor=card.totals.declared_minor + amount_minor)

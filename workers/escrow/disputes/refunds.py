@@ -82,7 +82,7 @@ def give_back_parts(
     row = _refund_row(work, event, order, decision, origin=origin, refund_id=refund_id)
     parts = [RefundPart(part.hold.hold_id, part.hold.seller_id, part.amount_minor) for part in decision.parts]
     if takeover := find_takeover(work, working_set, order):
-        takeover.begin(decision.parts)
+        takeover.lift_chargeback(decision.parts)
     if not insert_refund(work.connection, row, parts):
         raise LostRace("the refund was booked concurrently by another worker")
     for part in decision.parts:
