@@ -43,6 +43,7 @@ class Payment(Struct, frozen=True, gc=False):
     # None if the period starts at once, and if there are no refunds after release.
     delivery_days: int | None = None
     refund_days: int | None = None
+    has_chargeback: bool = False
 
     @property
     def most_days(self) -> int:

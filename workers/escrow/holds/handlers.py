@@ -50,7 +50,7 @@ from workers.escrow.holds.release_conditions import (
     last_allowed_at,
 )
 from workers.escrow.holds.resume import set_timer
-from workers.messages import HoldFunds, ReleaseHold
+from workers.messages import HoldFunds, ReleaseHold, SettleClawbacks
 from workers.ordering.decisions import Prerequisite, order_subject
 from workers.ordering.handlers import CommandDeferrer
 from workers.ordering.replay_store import find_release_limit
@@ -122,6 +122,9 @@ def _hold_payments(work: UnitOfWork, payment_ids: Sequence[UUID], *, day_seconds
     _emit_held(work, payments, decided)
     for days, hold_ids in group_by_period(holds).items():
         set_timer(work, hold_ids, at=ends_at(work.now, days, day_seconds=day_seconds))
+    # A chargeback that was booked before the holds had nothing to reduce.
+    charged_back = [payment.payment_id for payment in payments if payment.has_chargeback]
+    work.command_for_each(ESCROW_RELEASE, charged_back, lambda ids: SettleClawbacks(payment_ids=ids))
     return len(payments), len(holds)
 
 

@@ -62,7 +62,8 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
         text("""
             SELECT position - 1, p.shop_id, order_id, event_id, currency, p.protection_days,
                    CAST(splits AS text), funded_at IS NOT NULL, fee_bps, funding,
-                   CASE period_starts WHEN 'delivery' THEN delivery_days END, nullif(refund_days, 0)
+                   CASE period_starts WHEN 'delivery' THEN delivery_days END, nullif(refund_days, 0),
+                   charged_back_at IS NOT NULL OR missing_minor <> shared_minor
             FROM unnest(CAST(:ids AS uuid[])) WITH ORDINALITY AS given(id, position)
             -- Forces index lookups: with stale statistics the planner would choose a sequential scan.
             CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = given.id LIMIT 1) AS p
@@ -86,6 +87,7 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
             intern(funding),
             delivery_days,
             refund_days,
+            has_chargeback,
         )
         for (
             index,
@@ -100,6 +102,7 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
             funding,
             delivery_days,
             refund_days,
+            has_chargeback,
         ) in rows
     ]
 

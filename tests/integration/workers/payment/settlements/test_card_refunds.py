@@ -18,6 +18,7 @@ from tests.workflow_support.harness import Harness, database_engine
 from workers.escrow.card_orders.commands import CancelRefund, CorrectCardOrder
 from workers.escrow.clawbacks.booking import make_clawbacks
 from workers.escrow.clawbacks.store import Clawback
+from workers.payment.orders.handlers import receive_orders
 from workers.payout.refunds.commands import SettleRefund
 from workers.query.card_overcharges import find_overcharges
 from workers.query.order_history import trace_order
@@ -64,6 +65,18 @@ def status(shop, order):
 
 def cancel(shop, refund_id):
     return shop.command(CancelRefund(shop=shop.id, refund=refund_id, why="never made"))
+
+
+@pytest.mark.parametrize(("chargeback", "left"), [(10_000, {}), (4_000, {"held": 6_000})])
+def test_a_chargeback_that_is_booked_before_the_hold_reduces_it_at_once(shop, chargeback, left):
+    harness, order = shop.harness, shop.order_data()
+    receive_orders(harness.transactions, [order_paid(shop.id, order)])
+    delayed, harness.commands = harness.commands, []
+    shop.settle(line("payment", order))
+    shop.settle(line("chargeback", order, -chargeback))
+    harness.commands += delayed
+    harness.run()
+    assert of(shop) == left
 
 
 def test_refunds_settle_oldest_first_in_parts_and_reopen_newest_first(shop):
