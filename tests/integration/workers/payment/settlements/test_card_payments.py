@@ -11,8 +11,8 @@ from accounting.audit.inbox_signatures import prove_inbox
 from accounting.audit.invariants import settlements as audit
 from accounting.journal.platform_balance import find_platform_balance
 from accounting.safeguarding.store import read_requirement
-from infra.messaging.queue_progress import NEVER
 from infra.postgres.roles import grant_roles, role_name
+from infra.rabbitmq.topology import ESCROW_DISPUTE
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
 from tests.workflow_support.cards import CardShop, audit_findings, finalize, line, parts_of, provider_settled
 from tests.workflow_support.days import today, yesterday
@@ -27,10 +27,8 @@ from tests.workflow_support.events import (
     register_signers,
 )
 from tests.workflow_support.harness import Harness, database_engine
-from workers.messages import ApplySettlements
 from workers.payment.settlements import store as settlement_store
 from workers.payment.settlements.commands import BookDeposit, MatchSettlement, ResolveLine
-from workers.payment.settlements.handlers import apply_settlements
 from workers.payment.statement_entries.commands import AssignCredit, ResolveDebit, ReturnCredit
 from workers.payout.refunds.commands import SettleRefund
 from workers.query.order_history import trace_order
@@ -341,12 +339,12 @@ def test_a_refund_from_the_providers_dashboard_is_a_partial_reversal(shop):
 def test_a_refund_line_does_not_overtake_the_shops_earlier_request(shop):
     order, harness = shop.order(), shop.harness
     shop.settle(line("payment", order))
-    harness.processed_until = NEVER
-    shop.settle(line("refund", order, -3_000))
-    shop.scan()
-    [[deferred]] = harness.execute("DELETE FROM deferred_commands RETURNING ids")
-    harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 3_000}))
-    apply_settlements(harness.transactions, [ApplySettlements(settlement_keys=tuple(deferred))])
+    with harness.backlog(ESCROW_DISPUTE):
+        shop.settle(line("refund", order, -3_000))
+        shop.scan()
+        assert harness.value("SELECT count(*) FROM deferred_commands") == 1
+        harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 3_000}))
+    assert emitted(shop, "order.unfunded") == []
     assert shop.balances() == {"bank_cash": -8_000, "held": 7_000, "fees": 1_000}
 
 

@@ -8,6 +8,7 @@ from fractions import Fraction
 
 import pytest
 
+from accounting.journal.platform_balance import find_platform_balance
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.events import an_event, fresh, order_paid, refund_requested
@@ -181,11 +182,15 @@ def test_reversing_a_settlements_credit_and_paying_it_again_changes_nothing(harn
     credits_ = play(shop, list(runs_of(THREE, random.Random(1), per_story=2)))  # noqa: S311
 
     def standing():
-        owned = {
-            id_: {account: minor for account, minor in has.items() if minor}
-            for id_, has in sellers_of(shop).items()
-        }
-        return owned, [one.type for one in harness.emitted].count("refund.failed"), shop.surplus()
+        owned = {}
+        for id_, has in sellers_of(shop).items():
+            # A chargeback that reduced a hold is a clawback when it is booked again after the release.
+            has["received"] += has.pop("recovered", 0)
+            owned[id_] = {account: minor for account, minor in has.items() if minor}
+        with harness.engine.connect() as connection:
+            platform = find_platform_balance(connection, shop.id, shop.currency)
+        payable = [platform.payable_minor(source) for source in ("fees", "recovered")]
+        return owned, payable, [one.type for one in harness.emitted].count("refund.failed"), shop.surplus()
 
     before = standing()
     assert len(credits_) > 1
