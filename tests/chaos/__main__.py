@@ -10,6 +10,7 @@ from pathlib import Path
 
 from holdfast.sandbox.installation import LOCAL
 from tests.chaos.run import Options, run
+from tests.chaos.world import HTTP_PROCESSES
 from tests.workflow_support.system import WORKERS
 
 
@@ -32,7 +33,7 @@ def main() -> int:
         rate=given.rate,
         kill_worker_every_seconds=given.kill_every,
         settle_seconds=given.settle,
-        copies=dict.fromkeys(WORKERS, given.copies),
+        copies=dict.fromkeys((*WORKERS, *HTTP_PROCESSES), given.copies),
     )
     folder = Path(LOCAL, "chaos", f"run-{os.getpid()}")
     # Also as a background job, which ignores Ctrl-C by default: whatever was started is stopped again.

@@ -82,6 +82,8 @@ class LoadRecord:
 class ShopDriver:
     """One shop's side: a thread that speaks, a thread that listens, and a seller's platform beside it."""
 
+    WEIGHTS: tuple[tuple[str, int], ...] = tuple(_WEIGHTS.items())
+
     def __init__(
         self,
         shop: Shop,
@@ -141,7 +143,7 @@ class ShopDriver:
 
     def speak(self, rate: float, stopping: threading.Event) -> None:
         """Say something so many times a second until told to stop."""
-        names, weights = list(_WEIGHTS), list(_WEIGHTS.values())
+        names, weights = zip(*self.WEIGHTS, strict=True)
         due = time.monotonic()
         while not stopping.is_set():
             [name] = self._draw.choices(names, weights)
@@ -179,12 +181,15 @@ class ShopDriver:
             self.load_record.unsigned += 1
         emitted = json.loads(body)
         for event in emitted if message.properties["content_type"] == BATCH else [emitted]:
-            self.load_record.heard[event["id"]] = Received(event["id"], event["type"], event["data"])
-            self.load_record.came_about[event["id"]] = datetime.fromisoformat(event["time"])
-            if event["type"] == "order.held":
-                holds = tuple(sorted(hold["hold_id"] for hold in event["data"]["holds"]))
-                self.load_record.holds.setdefault(event["data"]["order_id"], set()).add(holds)
+            self._note_event(event)
         message.channel.basic_ack(message.delivery_tag)
+
+    def _note_event(self, event: dict[str, Any]) -> None:
+        self.load_record.heard[event["id"]] = Received(event["id"], event["type"], event["data"])
+        self.load_record.came_about[event["id"]] = datetime.fromisoformat(event["time"])
+        if event["type"] == "order.held":
+            holds = tuple(sorted(hold["hold_id"] for hold in event["data"]["holds"]))
+            self.load_record.holds.setdefault(event["data"]["order_id"], set()).add(holds)
 
     # What is said.
 

@@ -15,8 +15,9 @@ from holdfast.sandbox.programs import versions
 from tests.chaos.accounting import Account, Fate, account_for, summary
 from tests.chaos.faults import Faults
 from tests.chaos.findings import Inspector
+from tests.chaos.http_shop import HttpShopDriver
 from tests.chaos.load import Buyers, ShopDriver
-from tests.chaos.world import DATABASE, World
+from tests.chaos.world import DATABASE, HTTP_PROCESSES, World
 from tests.workflow_support.harness import database_engine
 from tests.workflow_support.system import WORKERS, Terminal
 
@@ -39,7 +40,7 @@ class Options:
     rate: float = 15.0
     kill_worker_every_seconds: float = 2.0
     settle_seconds: float = 180.0
-    copies: dict[str, int] = field(default_factory=lambda: dict.fromkeys(WORKERS, 2))
+    copies: dict[str, int] = field(default_factory=lambda: dict.fromkeys((*WORKERS, *HTTP_PROCESSES), 2))
 
 
 @dataclass(slots=True)
@@ -150,6 +151,8 @@ class _Run:
                 world.system.a_shop("--funding", "announced", scheme="v1"),
             )
         ]
+        self._http_shop = HttpShopDriver(world, random.Random(draw.random()))
+        self._drivers.append(self._http_shop)
         for driver in self._drivers:
             # A line of its own, which breaks unseen; what is said here goes over the speaker's.
             driver.shop.close()
@@ -171,7 +174,7 @@ class _Run:
                     f"unfinished: {count} {name}" for name, count in self._wait_for_rest(inspector).items()
                 ]
                 self._audits.audit()
-                contradictions += self._audits.violations
+                contradictions += self._audits.violations + self._http_shop.unexpected
                 contradictions += [
                     f"{driver.shop.id} received {driver.load_record.unsigned} unsigned messages"
                     for driver in self._drivers

@@ -17,6 +17,7 @@ import psycopg
 
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.errors import LocalServiceError
+from holdfast.sandbox.ports import choose_ports
 from holdfast.sandbox.rabbitmq import CLUSTER_REQUEUE_SECONDS, RabbitMQCluster
 from tests.chaos.cables import Address, Cable
 from tests.workflow_support.postgres_pair import Member, PostgresPair, eventually
@@ -24,8 +25,9 @@ from tests.workflow_support.system import DAY_SECONDS, Process, System
 
 DATABASE = "holdfast"
 NODES = 3
+HTTP_PROCESSES = ("api", "webhooks")
 _START_TRIES = 5
-# Nine processes and four servers start at once; on a busy machine that takes its time.
+# All processes and four servers start at once; on a busy machine that takes its time.
 _START_SECONDS = 300
 _WATCH_SECONDS = 0.1
 # As soon as a supervisor would.
@@ -64,6 +66,7 @@ class World:
         self._guard: threading.Thread | None = None
         self._system: System | None = None
         self.kills: Counter[str] = Counter()
+        self.api_urls: list[str] = []
         self.ended: list[tuple[str, int]] = []
         self._held_back: set[str] = set()
         # From before the standby is cut off until payouts go on: no shop contradicts itself meanwhile, since
@@ -101,9 +104,14 @@ class World:
         self.system.processes = {
             f"{name}.{number}": Process(f"{name}.{number}", process.command, environment, folder)
             for name, process in PROCESSES.items()
-            if not process.optional
+            if not process.optional or name in HTTP_PROCESSES
             for number in range(1, self._copies.get(name, 1) + 1)
         }
+        copies = [name for name in self.system.processes if name.startswith("api.")]
+        for name, port in choose_ports(folder / "api-ports.json", copies).items():
+            # The shop waits for each response, so a short wait for answers keeps up its load.
+            self.system.processes[name].use(HOLDFAST_API_PORT=str(port), HOLDFAST_API_WAIT_SECONDS="1")
+            self.api_urls.append(f"http://127.0.0.1:{port}")
         self.system.processes["bank"] = Process(
             "bank", [sys.executable, "-m", "banks.simulated"], bank, folder
         )
