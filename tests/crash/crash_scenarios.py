@@ -119,6 +119,8 @@ SCENARIOS = (
         a_shop_gets_webhooks,
         (),
         ("webhook: before record", "webhook: recorded", "webhook: before request", "webhook: answered"),
+        # This length of day gives it sites of its own: a full audit may report other scenarios' shortcuts.
+        day_seconds=2 * DAY_SECONDS,
     ),
     Scenario(
         unauthenticated_and_malformed_messages,

@@ -44,10 +44,9 @@ def a_shop_gets_webhooks(site: Site, begin: Begin) -> None:
         assert all(one.event is not None for one in receiver.requests), "every signature is valid"
         assert len({one.body for one in receiver.requests}) == len(receiver.accepted_ids)
         _holdfast(site, *webhook, "remove", site.shop.id)
-    # The site's other scenarios expect its shop to read every event from the queue.
+    # The site's final check expects its shop to read every event from the queue.
     _holdfast(site, "events", "replay", "--shop", site.shop.id, "--since", "2000-01-01")
-    if not site.excused:
-        _holdfast(site, "audit", "--full")
+    _holdfast(site, "audit", "--full")
 
 
 def _holdfast(site: Site, *arguments: object) -> None:
