@@ -2056,6 +2056,50 @@ CREATE TABLE public.transfers (
     CONSTRAINT transfers_state_check CHECK ((state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text, 'settled'::text, 'failed'::text, 'returned'::text])))
 );
 
+CREATE TABLE public.webhook_deliveries (
+    shop_id text NOT NULL,
+    event_id uuid NOT NULL,
+    type text NOT NULL,
+    occurred_at timestamp with time zone NOT NULL,
+    data json NOT NULL,
+    queued_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    attempts integer DEFAULT 0 NOT NULL,
+    next_attempt_at timestamp with time zone NOT NULL,
+    last_status text,
+    ended_at timestamp with time zone
+);
+
+CREATE TABLE public.webhook_endpoints (
+    shop_id text NOT NULL,
+    url text,
+    types text[] NOT NULL
+);
+
+CREATE TABLE public.webhook_processes (
+    process_id uuid NOT NULL,
+    seen_at timestamp with time zone NOT NULL
+);
+
+CREATE TABLE public.webhook_secrets (
+    shop_id text NOT NULL,
+    secret_id uuid NOT NULL,
+    secret_encrypted bytea NOT NULL,
+    encrypted_under bytea GENERATED ALWAYS AS (substr(secret_encrypted, 1, 9)) STORED,
+    not_after timestamp with time zone
+);
+
+CREATE TABLE public.webhook_states (
+    shop_id text NOT NULL,
+    sender_id uuid,
+    failure_score integer DEFAULT 0 NOT NULL,
+    probe_at timestamp with time zone,
+    last_status text,
+    last_attempt_at timestamp with time zone,
+    last_delivered_at timestamp with time zone,
+    checked_until timestamp with time zone NOT NULL,
+    drained_at timestamp with time zone
+);
+
 CREATE TABLE public.withdrawal_limits (
     shop_id text NOT NULL,
     scope text NOT NULL,
@@ -2408,6 +2452,21 @@ ALTER TABLE ONLY public.transfers
 ALTER TABLE ONLY public.transfers
     ADD CONSTRAINT transfers_pkey PRIMARY KEY (payout_id);
 
+ALTER TABLE ONLY public.webhook_deliveries
+    ADD CONSTRAINT webhook_deliveries_pkey PRIMARY KEY (shop_id, event_id);
+
+ALTER TABLE ONLY public.webhook_endpoints
+    ADD CONSTRAINT webhook_endpoints_pkey PRIMARY KEY (shop_id);
+
+ALTER TABLE ONLY public.webhook_processes
+    ADD CONSTRAINT webhook_processes_pkey PRIMARY KEY (process_id);
+
+ALTER TABLE ONLY public.webhook_secrets
+    ADD CONSTRAINT webhook_secrets_pkey PRIMARY KEY (shop_id, secret_id);
+
+ALTER TABLE ONLY public.webhook_states
+    ADD CONSTRAINT webhook_states_pkey PRIMARY KEY (shop_id);
+
 ALTER TABLE ONLY public.withdrawal_limits
     ADD CONSTRAINT withdrawal_limits_pkey PRIMARY KEY (shop_id, scope, seller_id, currency);
 
@@ -2672,6 +2731,10 @@ CREATE INDEX trace_contexts_recorded_at_idx ON public.trace_contexts USING brin 
 
 CREATE INDEX transfers_open_idx ON public.transfers USING btree (touched_at) WHERE (state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]));
 
+CREATE INDEX webhook_deliveries_due_idx ON public.webhook_deliveries USING btree (shop_id, next_attempt_at) WHERE (ended_at IS NULL);
+
+CREATE INDEX webhook_deliveries_ended_idx ON public.webhook_deliveries USING btree (shop_id, occurred_at) WHERE (ended_at IS NOT NULL);
+
 CREATE INDEX withdrawals_of_seller_idx ON public.withdrawals USING btree (shop_id, seller_id, reserved_at) WHERE (reserved_at IS NOT NULL);
 
 CREATE INDEX withdrawals_of_shop_idx ON public.withdrawals USING btree (shop_id, reserved_at) WHERE (reserved_at IS NOT NULL);
@@ -2739,6 +2802,8 @@ CREATE TRIGGER shop_payouts_logged AFTER INSERT OR DELETE OR UPDATE ON public.sh
 CREATE TRIGGER shop_tolerances_logged AFTER INSERT OR DELETE OR UPDATE ON public.shop_tolerances FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,currency}', '{}');
 
 CREATE TRIGGER shops_logged AFTER INSERT OR DELETE OR UPDATE ON public.shops FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id}', '{}');
+
+CREATE TRIGGER webhook_endpoints_logged AFTER INSERT OR DELETE OR UPDATE ON public.webhook_endpoints FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id}', '{}');
 
 CREATE TRIGGER withdrawal_limits_logged AFTER INSERT OR DELETE OR UPDATE ON public.withdrawal_limits FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,scope,seller_id,currency}', '{}');
 
