@@ -8,9 +8,10 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
+from urllib.parse import unquote, urlsplit
 
 import pika
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -91,6 +92,16 @@ def publishing(broker_url: str) -> Iterator[Send]:
         yield send
     finally:
         publisher.close()
+
+
+@contextmanager
+def publishing_as_shop(broker_url: str) -> Iterator[Send]:
+    """Like `publishing`, with the properties that the Python client sets: a `user_id`, and no id or type."""
+    user = unquote(urlsplit(broker_url).username or "")
+    with publishing(broker_url) as send:
+        yield lambda messages: send(
+            [replace(one, user_id=user, message_id=None, type=None) for one in messages]
+        )
 
 
 class Answers:

@@ -17,7 +17,15 @@ from measuring import pid_of, server_pids
 from sqlalchemy import Engine, create_engine, text
 
 from accounting.journal.chain import chain_postings, chain_records
-from clients import PROTECTION_SECONDS, REFERENCE_PREFIX, SHOP, Sender, publishing, reading
+from clients import (
+    PROTECTION_SECONDS,
+    REFERENCE_PREFIX,
+    SHOP,
+    Sender,
+    publishing,
+    publishing_as_shop,
+    reading,
+)
 from holdfast.launcher.supervisor import Plan
 from holdfast.sandbox.installation import LOCAL, Installation
 from holdfast.sandbox.private_bank import BANK_ID
@@ -80,7 +88,7 @@ def running_holdfast(**variables: str) -> Iterator[Holdfast]:
         stack.callback(owner.dispose)
         system = System(
             name="Holdfast",
-            shop=Sender(f"/shops/{SHOP}", shop_key, stack.enter_context(publishing(shop_url))),
+            shop=Sender(f"/shops/{SHOP}", shop_key, stack.enter_context(publishing_as_shop(shop_url))),
             bank=Sender(
                 f"/banks/{BANK_ID}", bank_key, stack.enter_context(publishing(of_bank[BROKER_VARIABLE]))
             ),

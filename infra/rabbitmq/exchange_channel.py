@@ -303,6 +303,7 @@ class ExchangeChannel:
             message_id=message.message_id,
             type=message.type,
             priority=message.priority,
+            user_id=message.user_id,
         )
         try:
             self._channel.basic_publish(

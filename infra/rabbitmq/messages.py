@@ -118,6 +118,7 @@ class Outgoing:
     headers: Mapping[str, object] = field(default_factory=dict)
     message_id: str | None = None
     priority: int | None = None
+    user_id: str | None = None
 
 
 def command_message(
