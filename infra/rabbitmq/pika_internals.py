@@ -9,7 +9,7 @@ import hashlib
 import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 import pika
 import pika.frame
@@ -114,17 +114,9 @@ class _TruncatingAssembler(ContentFrameAssembler):
         return self._finish()
 
 
-class Reader(Protocol):
-    """Takes frames from the receive buffer before pika does."""
-
-    def read(self, data: bytes) -> tuple[int, bool]:
-        """Parse frames from `data`; return the bytes consumed, and whether the rest is incomplete."""
-
-
 class ReadingConnection(pika.SelectConnection):
-    """A pika connection that passes incoming bytes to `reader` first, once `reader` is set."""
+    """A pika connection that reads in large pieces, and that can be aborted."""
 
-    reader: Reader | None = None
     _has_read_again = False
 
     def read_much_at_once(self) -> None:
@@ -159,18 +151,3 @@ class ReadingConnection(pika.SelectConnection):
             self._transport.abort()
             # The socket is closed in what this calls.
             self.ioloop.process_timeouts()
-
-    def _on_data_available(self, data_in: bytes) -> None:
-        self._frame_buffer += data_in
-        while self._frame_buffer:
-            if self.reader is not None:
-                taken, unfinished = self.reader.read(self._frame_buffer)
-                if taken:
-                    self._trim_frame_buffer(taken)
-                if unfinished or not self._frame_buffer:
-                    return
-            taken, frame = self._read_frame()
-            if not frame:
-                return
-            self._trim_frame_buffer(taken)
-            self._process_frame(frame)

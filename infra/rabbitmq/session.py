@@ -22,7 +22,6 @@ from pika.connection import Connection
 from pika.spec import Basic
 
 from infra.rabbitmq.amqp import CONNECTION_ERRORS, SOCKET_TIMEOUT_SECONDS, connection_parameters
-from infra.rabbitmq.deliveries import DeliveryReader
 from infra.rabbitmq.leases import RENEW_SECONDS, ConsumerLease
 from infra.rabbitmq.messages import Delivery, delivery_from_wire
 from infra.rabbitmq.pika_internals import ReadingConnection, take_all_deliveries, truncate_oversized_bodies
@@ -406,13 +405,6 @@ class Session:
         self._consumers += 1
         self._asked_at = time.monotonic()
         consumer_tag = f"holdfast-{self._consumers}"
-        self._connection.reader = DeliveryReader(
-            self._queue_name,
-            channel_number=self._channel.channel_number,
-            consumer_tag=consumer_tag,
-            frame_max=self._connection.params.frame_max,
-            take=self._take,
-        )
         self._channel.basic_qos(prefetch_count=prefetch)
         self._channel.basic_consume(
             self._queue_name,
@@ -444,34 +436,25 @@ class Session:
         properties: pika.BasicProperties,
         body: bytes,
     ) -> None:
-        """Accept a delivery that the fast path left to pika."""
-        headers = properties.headers or {}
-        self._take(
-            method.delivery_tag,
-            delivery_from_wire(
-                self._queue_name,
-                method.exchange,
-                method.routing_key,
-                body,
-                content_type=properties.content_type,
-                type_=properties.type,
-                headers=headers,
-                message_id=properties.message_id,
-                redelivered=method.redelivered,
-                user_id=properties.user_id,
-            ),
-        )
-        # On a first delivery the count header comes from the sender and is not trusted.
-        if method.redelivered and delivery_count(headers) >= SUSPECT_DELIVERY_COUNT:
-            self._widen = False
-
-    def _take(self, tag: int, delivery: Delivery) -> None:
+        tag, headers = method.delivery_tag, properties.headers or {}
         self._last_tag, self._has_news = tag, True
-        # A delivery count is a numeric header, so the fast path leaves such messages to pika.
-        if self._careful:
-            self._widen = True
+        # On a first delivery the count header comes from the sender and is not trusted.
+        is_suspect = method.redelivered and delivery_count(headers) >= SUSPECT_DELIVERY_COUNT
+        self._widen = self._careful and not is_suspect
         if self._stopped:
             return
+        delivery = delivery_from_wire(
+            self._queue_name,
+            method.exchange,
+            method.routing_key,
+            body,
+            content_type=properties.content_type,
+            type_=properties.type,
+            headers=headers,
+            message_id=properties.message_id,
+            redelivered=method.redelivered,
+            user_id=properties.user_id,
+        )
         if (probe := read_probe(delivery)) is not None:
             self._probes.append((tag, probe))
             self.settle([tag])

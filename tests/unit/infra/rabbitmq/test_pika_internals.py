@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pika
 import pytest
+from pika.adapters.utils import io_services_utils
 
 from infra.rabbitmq import pika_internals
 from infra.rabbitmq.pika_internals import FIRST_UNTRIED_VERSION, OLDEST_VERSION, version_problem
@@ -90,3 +91,9 @@ def test_private_parts_are_used_in_one_module() -> None:
     paths = [path for package in packages for path in (ROOT / package).rglob("*.py")]
     uses = {path: found for path in paths if (found := list(private_uses(path)))}
     assert list(uses) == [SEAM], uses
+
+
+def test_pika_still_asks_its_transport_how_much_to_receive() -> None:
+    """It is set for want of a setting; should the name go, receiving would silently be slow again."""
+    for transport in (io_services_utils._AsyncPlaintextTransport, io_services_utils._AsyncSSLTransport):
+        assert transport._MAX_RECV_BYTES > 0
