@@ -281,7 +281,9 @@ def test_no_event_of_any_type_has_a_second_effect(old, holdfast):
         rows = " UNION ALL ".join(f"SELECT CAST(one AS text) FROM {table} AS one" for table in _EFFECTS)
         return sorted(row[0] for row in old.harness.execute(rows))
 
-    assert {event.envelope.type for event, _ in old.shop.sent} == set(INBOUND)
+    assert {event.envelope.type for event, _ in old.shop.sent} == set(INBOUND), (
+        "this file's history must send every inbound type"
+    )
     before = effects()
     for event, first in old.shop.sent:
         again = old.shop.deliver(event)

@@ -5,7 +5,17 @@ import pytest
 from accounting.audit.invariants import operators as audit
 from holdfast.approvals.catalogue import all_commands
 from holdfast.approvals.effects import EFFECTS
+from holdfast.console.forms.catalogue import FORMS
 from tests.workflow_support.dual_control import two_operator_commands
+
+# They are proposed on the command line only; the console can still approve them.
+_WITHOUT_A_FORM = {
+    *("actions accept", "keys rotate", "operator add", "operator production", "refund request"),
+    *("bank account add", "bank account end", "bank account payouts", "bank files lost", "bank key add"),
+    *("recover adopt payout", "recover adopt refund"),
+    *("seller payout approve", "seller payout propose", "shop payout approve", "shop payout propose"),
+    *("shop collection add", "shop collection end", "shop destination add"),
+}
 
 
 @pytest.mark.parametrize("name", ["ALWAYS", "IN_PRODUCTION", "CONDITIONAL", "TWO_CALLS"])
@@ -25,3 +35,8 @@ def test_every_command_has_a_text_for_its_button():
     missing = sorted(two_operator_commands().keys() - EFFECTS.keys())
     assert not missing, f"add to holdfast/approvals/effects.py: {missing}"
     assert EFFECTS.keys() <= all_commands().keys()
+
+
+def test_every_command_has_a_form_or_is_listed_without_one():
+    missing = two_operator_commands().keys() - {form.kind.policy.name for form in FORMS.values()}
+    assert missing == _WITHOUT_A_FORM, "add a form to holdfast/console/forms/catalogue.py, or list it here"

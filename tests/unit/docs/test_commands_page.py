@@ -37,7 +37,7 @@ def test_the_table_of_commands_is_up_to_date() -> None:
     page = PAGE.read_text(encoding="utf-8")
     assert with_table(page) == page, "run `make contract` and commit what it writes"
     assert "| `holdfast doctor` |" in page
-    assert BY_CURRENT_NAME.keys() <= COMMANDS.keys()
+    assert BY_CURRENT_NAME.keys() <= COMMANDS.keys(), "call `add_command` in holdfast/cli/commands/"
 
 
 def test_every_writing_command_declares_its_approval_policy() -> None:

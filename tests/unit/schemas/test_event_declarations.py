@@ -17,6 +17,8 @@ from schemas.handling import Asset, Blocks, Handling, ReplayKind
 from schemas.inbound import INBOUND, by_type
 from schemas.json_schemas import RULES_IN_WORDS, SEALED
 from schemas.outgoing import OUTGOING
+from tests.unit.schemas.field_kinds import TABLE
+from tests.unit.schemas.schema_examples import VALID_DATA
 
 CHECKOUT = Path(__file__).parents[3]
 # By queue: the packages or files that must name each of its models.
@@ -105,6 +107,8 @@ def find_missing_places(model):
         **{f"{place}: handle it": _has(place, model.__name__) for place in _HANDLERS[handling.queue]},
         "docs/contract.md: list its answers": not is_in_contract
         or _answers_in_the_contract(type_) == answers,
+        "tests/unit/schemas/schema_examples.py: add it to VALID_DATA": type_ in VALID_DATA,
+        "tests/unit/schemas/field_kinds.py: add its fields to TABLE": type_ in TABLE,
         "run `make contract`": (CHECKOUT / f"docs/schemas/{type_}.json").exists(),
     }
     return [place for place, is_done in done.items() if not is_done]
@@ -130,6 +134,8 @@ def test_each_place_that_lacks_a_new_event_is_named():
         "schemas/json_schemas.py: add it to RULES_IN_WORDS",
         "workers/payment/orders/handlers.py: handle it",
         "docs/contract.md: list its answers",
+        "tests/unit/schemas/schema_examples.py: add it to VALID_DATA",
+        "tests/unit/schemas/field_kinds.py: add its fields to TABLE",
         "run `make contract`",
     ]
 
