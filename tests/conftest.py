@@ -47,6 +47,10 @@ _PATIENCE_SECONDS = 280
 _TOLD_AT_ONCE = 3_000
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "typed_names: run commands before operator logins are enforced")
+
+
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     longest_first(items)
     # All that was imported and collected stays to the end; the garbage collector need not look at it again.

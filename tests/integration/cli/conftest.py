@@ -1,16 +1,29 @@
 """The `holdfast` command on real services."""
 
 from collections.abc import Iterator
+from contextlib import ExitStack
 from io import StringIO
 
 import pytest
+from sqlalchemy import Engine
 
 from holdfast.cli import app as cli
 from tests.integration.cli.command_runs import Holdfast, Ran
 from tests.integration.cli.forgotten_transfers import ListingBank
+from tests.integration.cli.terminal import Logins, Terminal
 from tests.workflow_support.events import SellersPlatform
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness
 from workers.recovery import restore_reconciliation
+
+# Files that have not been moved to enforced logins. The list may only shrink: remove a name, and mark the
+# tests that call `execute` or type an approver's name as `typed_names`.
+_WITH_TYPED_NAMES = """
+    a_month_of_card_payments accountants_reports bank_files bank_files_reconcile changing_secrets
+    closing_a_shop daily_records data_loss_commands doctor foreign_database_settings forgotten_passwords
+    inspection_commands pausing_payouts printed_values quarantine_decisions reconciling
+    recovery_expects_transfers recovery_report reviewing_withdrawals safeguarding searches seller_commands
+    shop_identifiers shop_payouts statements withdrawn_currencies
+"""
 
 
 @pytest.fixture
@@ -31,7 +44,7 @@ def holdfast(
         printed = capsys.readouterr()
         return Ran(exit_code, printed.out, printed.err)
 
-    return run
+    return Terminal(run)
 
 
 @pytest.fixture(scope="module")
@@ -40,12 +53,25 @@ def migrated() -> set[str]:
     return set()
 
 
+@pytest.fixture(scope="module")
+def logins(database_url: str, engine: Engine) -> Iterator[Logins]:
+    with ExitStack() as leaving:
+        yield Logins(database_url, engine, leaving)
+
+
 @pytest.fixture
-def set_up(holdfast: Holdfast, database_url: str, migrated: set[str]) -> Holdfast:
-    """Return the command on a database that has its schema."""
+def set_up(
+    request: pytest.FixtureRequest, holdfast: Terminal, database_url: str, migrated: set[str], logins: Logins
+) -> Holdfast:
+    """Return the command on a database that has its schema and enforces logins; see `terminal.py`."""
     if database_url not in migrated:
         assert holdfast("migrate").exit_code == 0
         migrated.add(database_url)
+    is_listed = request.path.stem.removeprefix("test_") in _WITH_TYPED_NAMES.split()
+    if is_listed or request.node.get_closest_marker("typed_names"):
+        logins.trust_typed_names()
+    else:
+        holdfast.log_in(logins)
     return holdfast
 
 

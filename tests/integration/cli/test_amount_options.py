@@ -1,7 +1,12 @@
 """Commands book, confirm and propose the amount that the operator meant."""
 
+import pytest
+
 from tests.integration.cli.test_authenticated_operators import house, run, staff
 from tests.workflow_support.events import fresh
+
+# These tests register their own operators, and enforce logins themselves.
+pytestmark = pytest.mark.typed_names
 
 __all__ = ["house", "run", "staff"]
 

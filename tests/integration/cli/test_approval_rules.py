@@ -4,6 +4,7 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
+import pytest
 from psycopg.types.json import Jsonb
 
 from holdfast.doctor.diagnosis import merge_by_name
@@ -15,6 +16,9 @@ from tests.integration.cli.test_quarantine_decisions import a_message, record, r
 from tests.workflow_support.events import DESTINATION, fresh
 from tests.workflow_support.harness import database_engine
 from workers.payout.pauses.store import find_frozen
+
+# These tests register their own operators, and enforce logins themselves.
+pytestmark = pytest.mark.typed_names
 
 __all__ = ["house", "run", "staff"]
 

@@ -19,6 +19,9 @@ from tests.integration.cli.command_runs import Holdfast, Ran, a_public_key
 from tests.integration.cli.proven import Person, Team, approvals, runner
 from tests.workflow_support.harness import Harness
 
+# These tests register their own operators, and enforce logins themselves.
+pytestmark = pytest.mark.typed_names
+
 ROLES = ("--role", "support", "--role", "finance", "--role", "admin")
 
 

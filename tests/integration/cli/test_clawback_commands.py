@@ -135,6 +135,7 @@ def test_clawback_against_an_unknown_seller_is_refused(set_up: Holdfast, harness
     assert claw_back(set_up, shop, seller, 1, "--order", "no-such-order").exit_code == 1
 
 
+@pytest.mark.typed_names
 def test_large_clawback_needs_two_different_operators(set_up: Holdfast, harness: Harness) -> None:
     shop, seller = a_seller_with(harness, 500_000)
     named = ("--id", "c-1")

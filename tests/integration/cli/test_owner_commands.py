@@ -10,6 +10,9 @@ from tests.integration.cli.proven import Team, runner
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness, database_engine
 from tests.workflow_support.stepped_clock import stepped_clock
 
+# These tests register their own operators, and enforce logins themselves.
+pytestmark = pytest.mark.typed_names
+
 
 @pytest.fixture(scope="module")
 def archive(tmp_path_factory):

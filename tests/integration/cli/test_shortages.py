@@ -140,6 +140,7 @@ def test_non_shortage_or_too_large_shortage_is_refused(shop: Shop) -> None:
     assert shop.accepts("no-such-line", order).exit_code == 1
 
 
+@pytest.mark.typed_names
 def test_fees_bear_one_of_two_shortages_that_are_accepted_at_once(shop: Shop) -> None:
     orders = [order_data(), order_data()]
     lines = []

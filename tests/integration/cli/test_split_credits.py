@@ -32,6 +32,9 @@ from workers.payment.statement_entries.commands import RepayDebt, ResolveDebit, 
 from workers.payment.statement_entries.handlers import receive_bank_events
 from workers.payment.statement_entries.splitting import split_credit
 
+# These tests execute commands directly, which the audit reports once logins are enforced.
+pytestmark = pytest.mark.typed_names
+
 BY_TWO = ("--why", "the payer wrote", "--operator", "ada", "--second-operator", "grace")
 
 

@@ -1,5 +1,7 @@
 """The `approvals` process previews and executes the commands for suspense and for lost transfers."""
 
+import pytest
+
 from tests.integration.cli.forgotten_transfers import forgotten_payout
 from tests.integration.cli.test_authenticated_operators import house, run, staff
 from tests.workflow_support.events import (
@@ -11,6 +13,9 @@ from tests.workflow_support.events import (
     order_data,
     order_paid,
 )
+
+# These tests register their own operators, and enforce logins themselves.
+pytestmark = pytest.mark.typed_names
 
 __all__ = ["house", "run", "staff"]
 
