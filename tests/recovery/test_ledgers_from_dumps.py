@@ -16,15 +16,17 @@ from accounting.audit.run import run_audit
 from accounting.journal.balances import read_seller_balances
 from accounting.journal.chain import chain_postings, chain_records, read_coverage
 from accounting.journal.postings import roll_up_postings
-from accounting.journal.restore_store import belongs_to_another_server
+from accounting.journal.restore_store import adapt_to_this_server, belongs_to_another_server
 from holdfast.approvals.api import Operator
 from holdfast.cli import app as cli
 from holdfast.doctor.database import check_database
 from holdfast.environment import Environment
+from holdfast.gateway.feed import FeedQuery, read_page
 from holdfast.sandbox.postgres import PrivatePostgres
 from infra.postgres.roles import GRANTS, grant_roles, role_name, role_statements
 from infra.rabbitmq.availability import Availability
 from infra.settings import read_schema
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness, database_engine
 from workers.payout.pauses.commands import ResumePayouts
 from workers.runtime.database_watch import DatabaseWatch
@@ -216,3 +218,34 @@ _WITH_THE_LARGEST_XID = """
     UPDATE postings SET xact = '18446744073709551615'
     WHERE posting_id = (SELECT posting_id FROM postings ORDER BY booked_at DESC LIMIT 1)
 """
+
+
+@pytest.mark.timeout(120)
+def test_a_feed_cursor_from_the_old_server_skips_nothing(database_url, young_server):
+    def read(engine, cursor):
+        with engine.begin() as connection:
+            page = read_page(connection, shop, FeedQuery(cursor=cursor))
+        return {event.event_id for event in page.events}, page.next
+
+    with database_engine(database_url) as engine:
+        with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
+            connection.execute(text(_GROW_OLD))
+        harness = Harness(engine)
+        trade(harness, shop := harness.a_shop())
+        wait_until(lambda: read(engine, "")[0], what="the feed has events")
+        served, cursor = read(engine, "")
+        trade(harness, shop)
+        harness.close()
+    target = young_server.url("holdfast")
+    load_dump(young_server, database_url, target)
+    with database_engine(target) as engine:
+        with engine.begin() as connection:
+            adapt_to_this_server(connection)
+        harness = Harness(engine)
+        trade(harness, shop)
+        stored = {
+            row[0] for row in harness.execute("SELECT event_id FROM events WHERE shop_id = :id", id=shop)
+        }
+        harness.close()
+        assert len(stored) == 9
+        wait_until(lambda: served | read(engine, cursor)[0] == stored, what="all are served", patience=30)

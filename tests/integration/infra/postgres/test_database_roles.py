@@ -319,6 +319,18 @@ def test_a_role_may_do_what_its_process_does(
     as_role(process, statement)
 
 
+def test_the_api_can_write_nothing(granted_url):
+    writable = """
+        SELECT relname FROM pg_class
+        WHERE relnamespace = to_regnamespace(current_schema()) AND relkind IN ('r', 'v')
+          AND (has_any_column_privilege(%(role)s, oid, 'INSERT, UPDATE')
+               OR has_table_privilege(%(role)s, oid, 'DELETE, TRUNCATE'))
+    """
+    with psycopg.connect(granted_url) as connection:
+        assert connection.execute(writable, {"role": role_name("api")}).fetchall() == []
+        assert connection.execute(writable, {"role": role_name("query")}).fetchall() != []
+
+
 def test_nobody_changes_the_terms_of_a_hold_not_even_a_superuser(granted_url: str) -> None:
     for term in ("held_at", "release_at", "seller_id", "amount_minor", "fee_bps"):
         with (

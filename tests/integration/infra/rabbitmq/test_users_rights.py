@@ -348,3 +348,18 @@ def test_the_management_api_is_closed_to_all_of_them(gate: Gate, test_servers: A
             trust_env=False,
         )
         assert answer.status_code == 401
+
+
+def test_the_api_writes_shops_events_and_can_do_nothing_else(gate: Gate) -> None:
+    url = gate.url(access.api_user())
+    for type_ in ("order.paid", "withdrawal.requested", "events.requested"):
+        assert tries(url, writes("holdfast.inbound", type_))
+    others = [
+        writes("holdfast.inbound", "bank.credited"),
+        writes("holdfast.events", f"{SHOP}.order.held"),
+        writes("holdfast.deliver", "escrow.release"),
+        writes("", "escrow.release"),
+        reads(f"events.{SHOP}"),
+        reads("payment.intake"),
+    ]
+    assert not any(tries(url, act) for act in (*others, *DECLARES))
