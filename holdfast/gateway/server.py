@@ -6,6 +6,7 @@ import resource
 import secrets
 import signal
 import threading
+import time
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from typing import Final
@@ -26,6 +27,7 @@ from infra.postgres.revisions import schema_problem
 from infra.rabbitmq.amqp import parse_broker_url
 from infra.rabbitmq.publisher import Publisher
 from infra.settings import ENCRYPTION_KEY_BYTES, Settings, SettingsError, load_settings
+from infra.stop_signals import exiting_if_stopped
 from workers.query.snapshots import Snapshots
 from workers.runtime.database_watch import overdue
 from workers.runtime.process import WrongDeployment, announce_ready_file, await_deployment
@@ -49,11 +51,10 @@ def listener_of(settings: Settings) -> Listener:
     )
 
 
+@exiting_if_stopped()
 def main() -> int:
     """Serve until SIGTERM or SIGINT; the exit code is 2 for a wrong configuration."""
     stopping = threading.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: stopping.set())
     try:
         settings = load_api_settings()
         parse_broker_url(str(settings.broker_url))
@@ -100,12 +101,12 @@ def _serve(
         )
         running.callback(health.shutdown)
     await_deployment(engine, settings, stopping, process=_NAME, has_key=False)
-    if stopping.is_set():
-        return
     snapshots = Snapshots(engine, reading, max_age_seconds=settings.query_max_age_seconds)
     threading.Thread(target=snapshots.watch, args=(stopping,), name="primary", daemon=True).start()
     _allow_open_files(BoundedProtocol.MAX_CONNECTIONS + _OTHER_FILES)
     app = create_app(Gateway(settings, engine, publisher, snapshots), proxies)
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: stopping.set())
     url, thread = running.enter_context(
         listening(
             app,
@@ -119,9 +120,11 @@ def _serve(
     log.info("api_listening", url=url)
     is_serving.set()
     announce_ready_file()
-    while thread.is_alive() and not stopping.wait(_LOOK_SECONDS):
-        pass
+    # Not `stopping.wait`: it briefly holds the event's lock, and a signal handler would then deadlock on it.
+    while thread.is_alive() and not stopping.is_set():
+        time.sleep(_LOOK_SECONDS)
     is_serving.clear()
+    log.info("worker_stopping", drain_seconds=settings.drain_seconds)
 
 
 def _open_engine(running: ExitStack, settings: Settings) -> Engine:
