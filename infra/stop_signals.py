@@ -1,14 +1,17 @@
 """
-Exit with code 0 on SIGTERM or SIGINT during start-up, before a process has installed its own handlers.
+Handlers for SIGTERM and SIGINT.
 
-Nothing is in flight yet, and every start-up step is safe to interrupt, so there is nothing to drain.
+During start-up a process exits at once with code 0. Nothing is in flight yet, and every start-up step is safe
+to interrupt, so there is nothing to drain.
 """
 
 import os
 import signal
 import sys
-from collections.abc import Iterator
+import threading
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from typing import Any
 
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
@@ -37,6 +40,20 @@ def exiting_if_stopped() -> Iterator[None]:
     finally:
         for number, handler in previous.items():
             signal.signal(number, handler)
+
+
+def on_stop_signal(stop: Callable[[int], None]) -> dict[signal.Signals, Any]:
+    """
+    Call `stop` with the signal's number on SIGTERM or SIGINT; return the previous handlers.
+
+    It runs in a thread of its own. A handler interrupts the main thread, and would wait for ever for a lock
+    which that holds, such as the lock of the `Event` that it is waiting for.
+    """
+
+    def handle(number: int, _frame: object) -> None:
+        threading.Thread(target=stop, args=(number,), name="stop", daemon=True).start()
+
+    return {number: signal.signal(number, handle) for number in _SIGNALS}
 
 
 def _exit(*_: object) -> None:

@@ -5,7 +5,6 @@ Only the process that holds the advisory lock works; a standby takes over when t
 """
 
 import selectors
-import signal
 import sys
 import threading
 import time
@@ -25,6 +24,7 @@ from infra.observability.log_lines import write_exit_message
 from infra.observability.logs import configure_logs
 from infra.postgres.engine import create_database_engine
 from infra.settings import Settings, SettingsError, load_settings
+from infra.stop_signals import on_stop_signal
 from workers.runtime.database_watch import overdue
 from workers.runtime.failures import describe_failure, is_unavailable, wait_for_database
 from workers.runtime.process import WrongDeployment, announce_ready_file, await_deployment
@@ -48,8 +48,7 @@ def main() -> int:
         return 2
     configure_logs(format_=settings.log_format, process=_NAME, sample_lines=settings.log_sample_lines)
     stopping = threading.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: stopping.set())
+    on_stop_signal(lambda _number: stopping.set())
     engine = create_database_engine(settings, application_name=f"holdfast-{_NAME}")
     try:
         if settings.metrics_port:

@@ -1,6 +1,5 @@
 """The console's process: listens, reports its health, and ends expired sessions."""
 
-import signal
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -16,6 +15,7 @@ from infra.observability.health import serve_health
 from infra.observability.log_lines import write_exit_message
 from infra.observability.logs import configure_logs
 from infra.settings import Settings, SettingsError
+from infra.stop_signals import on_stop_signal
 from workers.runtime.process import announce_ready_file
 
 log = structlog.get_logger(__name__)
@@ -56,8 +56,7 @@ def main() -> int:
         return 2
     configure_logs(format_=settings.log_format, process=_NAME, sample_lines=settings.log_sample_lines)
     stopping = threading.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: stopping.set())
+    on_stop_signal(lambda _number: stopping.set())
     with ExitStack() as running:
         try:
             url, thread = running.enter_context(serving(console))

@@ -4,9 +4,7 @@ import base64
 import gc
 import resource
 import secrets
-import signal
 import threading
-import time
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from typing import Final
@@ -27,7 +25,7 @@ from infra.postgres.revisions import schema_problem
 from infra.rabbitmq.amqp import parse_broker_url
 from infra.rabbitmq.publisher import Publisher
 from infra.settings import ENCRYPTION_KEY_BYTES, Settings, SettingsError, load_settings
-from infra.stop_signals import exiting_if_stopped
+from infra.stop_signals import exiting_if_stopped, on_stop_signal
 from workers.query.snapshots import Snapshots
 from workers.runtime.database_watch import overdue
 from workers.runtime.process import WrongDeployment, announce_ready_file, await_deployment
@@ -105,8 +103,7 @@ def _serve(
     threading.Thread(target=snapshots.watch, args=(stopping,), name="primary", daemon=True).start()
     _allow_open_files(BoundedProtocol.MAX_CONNECTIONS + _OTHER_FILES)
     app = create_app(Gateway(settings, engine, publisher, snapshots), proxies)
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: stopping.set())
+    on_stop_signal(lambda _number: stopping.set())
     url, thread = running.enter_context(
         listening(
             app,
@@ -120,9 +117,8 @@ def _serve(
     log.info("api_listening", url=url)
     is_serving.set()
     announce_ready_file()
-    # Not `stopping.wait`: it briefly holds the event's lock, and a signal handler would then deadlock on it.
     while thread.is_alive() and not stopping.is_set():
-        time.sleep(_LOOK_SECONDS)
+        stopping.wait(_LOOK_SECONDS)
     is_serving.clear()
     log.info("worker_stopping", drain_seconds=settings.drain_seconds)
 

@@ -6,7 +6,6 @@ operating accounts. It runs the same commands as two operators would, and they a
 
 import json
 import os
-import signal
 import subprocess
 import sys
 import threading
@@ -23,6 +22,7 @@ from holdfast.sandbox.env_files import programs
 from holdfast.sandbox.variables import BANK_PROFILE_VARIABLE, DATABASE_VARIABLE, SECOND_VARIABLE
 from infra.postgres.session import connection_arguments, prepare_sessions
 from infra.settings import read_schema
+from infra.stop_signals import on_stop_signal
 from ledger.references import comparable
 
 _POLL_SECONDS = 1.0
@@ -69,8 +69,7 @@ def _run_with_approval(command: Sequence[str]) -> bool:
 def main() -> int:
     """Poll for new accounts until stopped."""
     stopping = threading.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: stopping.set())
+    on_stop_signal(lambda _number: stopping.set())
     profile = read_profile(Path(os.environ[BANK_PROFILE_VARIABLE]))
     arguments = connection_arguments(os.environ[DATABASE_VARIABLE], "holdfast-bank-accounts")
     engine = create_engine("postgresql+psycopg://", connect_args=arguments, isolation_level="AUTOCOMMIT")

@@ -5,7 +5,6 @@ import signal
 import sys
 import threading
 import time
-from types import FrameType
 
 import structlog
 from dramatiq import Worker
@@ -13,6 +12,7 @@ from dramatiq import Worker
 from infra.observability.health import Check
 from infra.observability.metrics import WORKER_THREADS
 from infra.rabbitmq.broker import HoldfastBroker
+from infra.stop_signals import on_stop_signal
 
 log = structlog.get_logger(__name__)
 
@@ -39,12 +39,12 @@ def run(broker: HoldfastBroker, *, threads: int, drain_seconds: float, live: Che
     """
     asked_to_stop = threading.Event()
 
-    def stop(signal_number: int, _frame: FrameType | None) -> None:
+    def stop(signal_number: int) -> None:
         log.info("worker_stopping", signal=signal.Signals(signal_number).name, drain_seconds=drain_seconds)
         asked_to_stop.set()
         broker.stop()
 
-    previous = {number: signal.signal(number, stop) for number in (signal.SIGTERM, signal.SIGINT)}
+    previous = on_stop_signal(stop)
     try:
         broker.batches_ahead = threads + 1
         if broker.low_priority:

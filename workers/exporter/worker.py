@@ -1,6 +1,5 @@
 """`python -m workers.exporter.worker`: exports ledger gauges, read from PostgreSQL."""
 
-import signal
 import sys
 import threading
 import time
@@ -20,6 +19,7 @@ from infra.postgres.engine import create_database_engine
 from infra.postgres.probe import ReadOnlyServer, must_be_the_primary
 from infra.postgres.refusals import configuration_error
 from infra.settings import Settings, SettingsError, load_settings
+from infra.stop_signals import on_stop_signal
 from workers.exporter.snapshot import Snapshot
 from workers.query.gauges import read_gauges
 from workers.runtime.database_watch import overdue
@@ -50,8 +50,7 @@ def main() -> int:
         return 2
     configure_logs(format_=settings.log_format, process=_NAME, sample_lines=settings.log_sample_lines)
     stopping = threading.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: stopping.set())
+    on_stop_signal(lambda _number: stopping.set())
     engine = create_database_engine(settings, application_name=f"holdfast-{_NAME}")
     snapshot = Snapshot(time.monotonic)
     REGISTRY.register(_Books(snapshot))

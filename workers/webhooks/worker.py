@@ -1,7 +1,6 @@
 """`python -m workers.webhooks.worker`: delivers shops' events to their HTTP endpoints."""
 
 import resource
-import signal
 import sys
 import threading
 from collections.abc import Callable
@@ -18,6 +17,7 @@ from infra.observability.logs import configure_logs
 from infra.postgres.engine import create_database_engine
 from infra.rabbitmq.amqp import parse_broker_url
 from infra.settings import Environment, Settings, SettingsError, load_settings
+from infra.stop_signals import on_stop_signal
 from workers.runtime.database_watch import overdue
 from workers.runtime.process import WrongDeployment, announce_ready_file, await_deployment
 from workers.webhooks.intake import Intake
@@ -39,8 +39,7 @@ def main() -> int:
         return 2
     configure_logs(format_=settings.log_format, process=_NAME, sample_lines=settings.log_sample_lines)
     stopping = threading.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: stopping.set())
+    on_stop_signal(lambda _number: stopping.set())
     # Endpoints that hang keep their sockets, and must not use up those of other shops.
     with suppress(ValueError, OSError):
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
