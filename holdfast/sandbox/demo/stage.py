@@ -155,6 +155,10 @@ class Stage:
         return self._installation.bank_url
 
     @property
+    def api_url(self) -> str | None:
+        return self._installation.api_url
+
+    @property
     def bank_folder(self) -> Path:
         """The parent of the connector's folders."""
         return self._installation.bank_folder
@@ -202,6 +206,19 @@ class Stage:
         public = base64.b64encode(key.public_key().public_bytes_raw()).decode()
         command("shop", "key", "add", shop.shop_id, *scopes, "--ed25519", public)
         return sign_with_ed25519(key)
+
+    def register_for_http(self, shop_id: str, webhook_url: str) -> tuple[str, str]:
+        """Register a shop that has no broker user; return its API key and its webhook secret."""
+        command = self._installation.run_command
+        self._registered.append(shop_id)
+        command(
+            "shop", "add", shop_id, "--protection-days", "3", "--reference-prefix", reference_prefix(shop_id)
+        )
+        key = json.loads(
+            command("shop", "api-key", "add", shop_id, "--scope", "orders", "--scope", "sellers", "--json")
+        )
+        endpoint = json.loads(command("shop", "webhook", "set", shop_id, "--url", webhook_url, "--json"))
+        return key["api_key"], endpoint["secret"]
 
     def broker_url(self, shop_id: str) -> str:
         """Return the broker's URL with the user that a registered shop was given."""

@@ -29,6 +29,7 @@ from holdfast.sandbox.demo.display import Display, ShopView, money
 from holdfast.sandbox.demo.disputes import DisputesAct
 from holdfast.sandbox.demo.scenario import Order, Shop, Split, Withdrawal, WithdrawalOutcome, reference_prefix
 from holdfast.sandbox.demo.stage import Stage
+from holdfast.sandbox.demo.web_shop import WebShopAct
 from holdfast.sandbox.demo.working_day import CLIENT_ACCOUNTS, WorkingDay
 
 # Generous for slow machines; a step that takes longer is stuck.
@@ -56,6 +57,8 @@ class Story:
         # Only on the demo's own database: it registers a bank account, and needs two operators.
         self._cards = [CardsAct(build_card_shop(), Inbox(), stage, display)] if stage.has_own_database else []
         self._inboxes |= {act.shop.shop_id: act.inbox for act in self._cards}
+        # A database that the caller provides may be in production mode, where no API key is generated.
+        self._web_shops = [WebShopAct(stage, display, shops[0].currency)] if stage.has_own_database else []
         self._signs: Mapping[str, Sign] = {}
         self._public_keys: Sequence[Mapping[str, str]] = []
         self._bank = BankClient(stage.bank_url, CLIENT_ACCOUNTS if stage.is_explored else None)
@@ -73,8 +76,12 @@ class Story:
         with ExitStack() as cleanup:
             cleanup.callback(self._bank.close)
             cleanup.enter_context(self._reading_events())
+            for web_shop in self._web_shops:
+                cleanup.enter_context(web_shop.connected())
             with self._display.watching(list(self._views.values())):
                 self._prepare_bank_and_sellers()
+                for web_shop in self._web_shops:
+                    web_shop.sell(self._bank)
                 self._sell()
                 self._misbehave()
                 with self._publisher(self._complaints.shop) as publisher:
@@ -85,6 +92,8 @@ class Story:
                 for act in self._cards:
                     with self._publisher(act.shop) as publisher:
                         act.play(publisher, self._bank, self._sealing_key)
+                for web_shop in self._web_shops:
+                    web_shop.await_webhooks()
                 self._await_quarantine()
             checks = self._check()
             if self._stage.is_explored:
@@ -304,6 +313,7 @@ class Story:
             self._stage.balances(wharf), self._stage.account_totals(wharf.shop_id)
         )
         checks += [check for act in self._cards for check in act.check()]
+        checks += [check for web_shop in self._web_shops for check in web_shop.check()]
         paying = [*self._shops, *(act.shop for act in self._cards)]
         checks.append(check_bank(paying, self._inboxes, self._bank.journal(), self._complaints.sent_back))
         if self._stage.suspense_is_empty() is not None:
