@@ -290,7 +290,7 @@ class HoldfastBroker(Broker):
         return None
 
     def stop(self) -> None:
-        """Stop consuming and interrupt waits. Safe from any thread and from a signal handler."""
+        """Stop consuming and interrupt waits. Safe from any thread."""
         self.stopping.set()
 
     def fail(self, reason: str) -> None:
