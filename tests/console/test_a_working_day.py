@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
 import psycopg
+import pytest
 from playwright.sync_api import expect
 
 from tests.console.browser import inspect, log_in
@@ -183,6 +184,7 @@ def export_journal(tab):
         return [*csv.DictReader(file)]
 
 
+@pytest.mark.timeout(900)
 def test_two_operators_clear_every_kind_of_to_do_and_export_the_journal(office, open_tab):
     harness = office.harness
     shop = add_chores(office)
