@@ -50,6 +50,11 @@ def reference_subject(kind: str, reference: str) -> str:
     return f"{kind}/{reference}"
 
 
+def entry_subject(bank_id: str, currency: str, signed_minor: int) -> str:
+    """Return the key of a pending bank entry by its amount, which may be the sum of a provider's report."""
+    return f"entry/{bank_id}/{currency}/{signed_minor}"
+
+
 def card_subject(provider: str, reference: str) -> str:
     """Return the key of a pending report's card payment, whose order may not be booked yet."""
     return f"card/{provider}/{reference}"

@@ -138,9 +138,19 @@ def find_pending_subjects(connection: Connection, subjects: Collection[str]) -> 
 
 
 def find_holds_of_entry(
-    connection: Connection, bank_id: str, *, reference: str, takes_back: str | None
+    connection: Connection,
+    bank_id: str,
+    *,
+    reference: str,
+    takes_back: str | None = None,
+    debit_minor: int | None = None,
 ) -> list[tuple[str, str, str | None]]:
-    """Return shop, order and seller of the holds that a bank entry may concern; `reference` is normalised."""
+    """
+    Return shop, order and seller of the holds that a bank entry may concern; `reference` is normalised.
+
+    A debit also concerns the orders of a settlement whose credit it may reverse. A provider's credits often
+    share their reference, so there the amount must be the same too.
+    """
     rows = connection.execute(
         text(f"""
             SELECT p.shop_id, p.order_id, h.seller_id
@@ -154,21 +164,32 @@ def find_holds_of_entry(
                 UNION ALL
                 SELECT payment_id FROM bank_credits
                 WHERE bank_id = :bank AND {comparable_sql("bank_reference")} = :reference
+                UNION ALL
+                SELECT card.payment_id FROM bank_credits AS c
+                JOIN settlements AS s ON s.entry_id = c.credit_id
+                JOIN settlement_lines AS l USING (settlement_key)
+                JOIN payments AS card
+                    ON (card.provider, card.provider_reference) = (l.provider, l.order_reference)
+                WHERE c.bank_id = :bank AND card.state = 'received'
+                  AND (c.statement_line = :line
+                       OR {comparable_sql("c.bank_reference")} = :reference AND c.amount_minor = :minor)
             )
         """),
-        {"bank": bank_id, "reference": reference or None, "line": takes_back},
+        {"bank": bank_id, "reference": reference or None, "line": takes_back, "minor": debit_minor},
     )
     return [(row.shop_id, row.order_id, row.seller_id) for row in rows]
 
 
 def find_ordered_references(connection: Connection, references: Collection[str]) -> set[str]:
-    """Return those normalised bank references that a booked order has."""
+    """Return those normalised bank references that a booked order has, or the credit of a settlement."""
     return set(
         connection.scalars(
-            text("""
+            text(f"""
                 SELECT reference FROM unnest(CAST(:references AS text[])) AS given(reference)
                 WHERE (SELECT true FROM payments
                        WHERE state = 'received' AND reference_key = reference LIMIT 1)
+                   OR (SELECT true FROM bank_credits AS c JOIN settlements AS s ON s.entry_id = c.credit_id
+                       WHERE {comparable_sql("c.bank_reference")} = reference LIMIT 1)
             """),
             {"references": list(references)},
         )
@@ -229,8 +250,8 @@ def block_referenced_orders(connection: Connection) -> None:
     )
 
 
-# The orders with a negative line that can be booked now: its report has a bank entry of its amount, or was
-# matched a moment ago. A line that then stays open waits for something else, possibly for weeks.
+# The orders with a negative line that can be booked now: its report has a bank entry of its amount, booked or
+# pending, or was matched a moment ago. A line that then stays open waits for something else, maybe for weeks.
 _ABOUT_TO_BE_REVERSED: Final = f"""
     SELECT p.payment_id FROM settlements AS s
     CROSS JOIN LATERAL (
@@ -249,7 +270,10 @@ _ABOUT_TO_BE_REVERSED: Final = f"""
             UNION ALL
             SELECT FROM bank_debits AS e
             WHERE (e.bank_id, e.currency, -e.amount_minor) = (s.bank_id, s.currency, s.net_minor)
-              AND {is_unmatched_debit_sql("e")}) END
+              AND {is_unmatched_debit_sql("e")}
+            UNION ALL
+            SELECT FROM pending_events
+            WHERE subjects @> ARRAY[concat_ws('/', 'entry', s.bank_id, s.currency, s.net_minor)]) END
 """
 
 

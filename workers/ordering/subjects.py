@@ -6,6 +6,7 @@ from sqlalchemy import Connection
 
 from infra.messaging.ingress import InboundEvent
 from ledger.references import comparable
+from schemas.bank_debited import BankDebited
 from schemas.bank_line import DebitKind
 from schemas.handling import Blocks
 from schemas.inbound import INBOUND, InvalidData
@@ -14,6 +15,7 @@ from workers.ordering.decisions import (
     balance_subject,
     card_subject,
     dispute_subject,
+    entry_subject,
     order_subject,
     payment_subject,
     reference_subject,
@@ -44,13 +46,15 @@ def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> 
             return [balance_subject(sender_id, part.seller_id) for part in data.refunds]
         case Blocks.CREDITED_ORDERS:
             reference = comparable(data.bank_reference)
-            holds = store.find_holds_of_entry(connection, sender_id, reference=reference, takes_back=None)
+            holds = store.find_holds_of_entry(connection, sender_id, reference=reference)
             orders = [payment_subject(shop_id, order_id) for shop_id, order_id, _ in holds]
-            return [reference_subject("credited", reference), *orders]
+            entry = entry_subject(sender_id, data.currency, data.amount)
+            return [entry, reference_subject("credited", reference), *orders]
         case Blocks.DEBITED_ORDERS:
+            entry = entry_subject(sender_id, data.currency, -data.amount)
             if data.kind not in {None, DebitKind.REVERSAL}:
-                return []
-            return _debited(connection, sender_id, comparable(data.bank_reference), data.takes_back)
+                return [entry]
+            return [entry, *_debited(connection, sender_id, data)]
         case Blocks.REPORTED_ORDERS:
             # The relay adds the orders and sellers before it advances a watermark.
             return [
@@ -62,10 +66,13 @@ def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> 
             assert_never(blocks)
 
 
-def _debited(connection: Connection, bank_id: str, reference: str, takes_back: str | None) -> list[str]:
+def _debited(connection: Connection, bank_id: str, debit: BankDebited) -> list[str]:
     """Return the orders that a debit may reverse, and their sellers, from whom it would be clawed back."""
+    reference = comparable(debit.bank_reference)
     keys = [reference_subject("debited", reference)] if reference else []
-    holds = store.find_holds_of_entry(connection, bank_id, reference=reference, takes_back=takes_back)
+    holds = store.find_holds_of_entry(
+        connection, bank_id, reference=reference, takes_back=debit.takes_back, debit_minor=debit.amount
+    )
     for shop_id, order_id, seller_id in holds:
         keys += [order_subject(shop_id, order_id), payment_subject(shop_id, order_id)]
         keys += [] if seller_id is None else [seller_subject(shop_id, seller_id)]

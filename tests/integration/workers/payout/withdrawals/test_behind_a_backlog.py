@@ -18,6 +18,7 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     set_limits,
     withdrawal_answers,
 )
+from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import (
     PASSWORD,
     bank_credited,
@@ -310,3 +311,53 @@ def test_a_debit_waits_for_the_order_and_the_credit_that_it_reverses(harness, qu
     assert [one.type for one in harness.emitted if one.type in {"order.unfunded", "hold.released"}] == [
         "order.unfunded"
     ]
+
+
+def a_card_seller(harness):
+    """Return a shop, its platform, and an order of 100.00 for the enrolled `s-1` that is held."""
+    shop = CardShop(harness)
+    platform = harness.platform(shop.id)
+    harness.send_seller_requests(platform.enrols("s-1"))
+    return shop, platform, shop.order()
+
+
+def fail(harness, event):
+    with harness.engine.begin() as connection:
+        record_failure(connection, [event])
+
+
+def recover(harness, event):
+    harness.send_bank_events(event)
+    harness.fire_timers("match_credits")
+    with harness.backlog(PAYMENT_BANK):
+        harness.execute("DELETE FROM pending_events")
+
+
+@pytest.mark.parametrize("other_sales", [0, 9_000], ids=["debit", "credit"])
+def test_a_withdrawal_waits_for_the_failed_bank_entry_of_a_report_with_a_chargeback(harness, other_sales):
+    shop, platform, order = a_card_seller(harness)
+    shop.settle(line("payment", order))
+    shop.release(order)
+    others = [line("payment", shop.order(splits={"s-2": other_sales}))] if other_sales else []
+    settlement_id, net = shop.report(line("chargeback", order, -4_000), *others), other_sales - 4_000
+    data = {"bank_reference": settlement_id, "amount": abs(net), "currency": shop.currency}
+    entry = bank_credited(credit_data(data)) if net > 0 else bank_debited(debit_data(data))
+    fail(harness, entry)
+    harness.seller_withdraws(platform.withdraws("s-1", 10_000))
+    assert money(harness, platform, "s-1") == (10_000, 0)
+    recover(harness, entry)
+    harness.fire_timers("check_password")
+    assert withdrawal_answers(harness.emitted)[-1] == INSUFFICIENT_FUNDS
+    assert money(harness, platform, "s-1") == (6_000, 0)
+
+
+def test_a_failed_reversal_of_a_settlements_credit_blocks_its_orders(harness):
+    shop, platform, order = a_card_seller(harness)
+    settlement_id = shop.report(line("payment", order))
+    shop.entry(10_000, settlement_id)
+    data = {"bank_reference": settlement_id, "amount": 10_000, "currency": shop.currency}
+    fail(harness, reversal := bank_debited(debit_data(data)))
+    shop.release(order)
+    assert money(harness, platform, "s-1") == (0, 0)
+    recover(harness, reversal)
+    assert (shop.credited(order), money(harness, platform, "s-1")) == ([0], (0, 0))
