@@ -84,6 +84,8 @@ def test_no_option_of_any_command_takes_a_secret() -> None:
     taken = {
         f"{command} {option}"
         for command, parameter in _parameters(typer.main.get_command(cli.build_app()))
+        # A flag takes no value.
+        if not getattr(parameter, "is_flag", False)
         for option in (*parameter.opts, parameter.name)
         if suspicious.search(option) and not re.search(r"[-_]file$", option)
     }

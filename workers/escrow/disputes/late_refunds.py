@@ -7,7 +7,6 @@ From `refundable` on, the refund is like any other.
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from uuid import UUID
 
 from accounting.journal.debts import lock_debts
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
@@ -31,6 +30,7 @@ from workers.escrow.disputes.decisions import (
 )
 from workers.escrow.disputes.working_set import WorkingSet
 from workers.ordering.handlers import find_earliest_arrivals
+from workers.payout.refunds.store import NewRefund
 from workers.refusals import Refused
 
 
@@ -116,8 +116,7 @@ def claw_back(
     order: store.Order,
     part: RefundOf,
     *,
-    refund_key: UUID,
-    refund_id: str,
+    refund: NewRefund,
     asked_at: datetime | None,
 ) -> None:
     """Claw back a refund of released money from the seller's balance and the shop's fees into `recovered`."""
@@ -125,13 +124,13 @@ def claw_back(
     working_set.available[_key(order, hold.seller_id)] -= part.seller_minor
     working_set.payable_fees[order.shop_id, order.currency] -= part.fee_minor
     clawback = Clawback(
-        claim_id=refund_clawback_id(refund_key, hold.hold_id),
+        claim_id=refund_clawback_id(refund.refund_key, hold.hold_id),
         shop_id=order.shop_id,
         seller_id=hold.seller_id,
         currency=hold.currency,
         amount_minor=part.seller_minor,
         cause="refund",
-        reason=f"refund {refund_id} after the release",
+        reason=f"refund {refund.refund_id} after the release",
         hold_id=hold.hold_id,
         order_id=order.order_id,
         fee_minor=part.fee_minor,

@@ -89,15 +89,7 @@ def give_back_parts(
         hold = part.hold
         if part.is_late:
             asked_at = working_set.asked_at.get(event.key)
-            claw_back(
-                work,
-                working_set,
-                order,
-                part,
-                refund_key=row.refund_key,
-                refund_id=refund_id,
-                asked_at=asked_at,
-            )
+            claw_back(work, working_set, order, part, refund=row, asked_at=asked_at)
         else:
             working_set.change(order, give_back(part))
         work.post(
