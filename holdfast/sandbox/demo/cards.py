@@ -88,6 +88,7 @@ class CardsAct:
         )
         self._await("refund.settled", 1)
         self._await("order.unfunded", 1)
+        self._await("hold.reduced", 1)
         self._await("hold.released", 2)
         publisher.send(clients.withdrawal_requested(self.shop.withdrawals[0], sealing_key))
         self._await("payout.settled", 1)
@@ -106,7 +107,8 @@ class CardsAct:
         found["safeguarding"] = self.stage.safeguarding(_CURRENCY)
         left_minor = _DEPOSIT_MINOR - _FEES_MINOR
         wanted = {AccountKind.BANK_CASH: left_minor, AccountKind.FEES: left_minor}
-        wanted |= {AccountKind.INCOMING: _CHARGED_BACK_MINOR, AccountKind.HELD: _CHARGED_BACK_MINOR}
+        # The order that was charged back has ended: it lacks its payment, and nothing of it is held.
+        wanted |= {AccountKind.INCOMING: _CHARGED_BACK_MINOR, AccountKind.RECEIVED: _CHARGED_BACK_MINOR}
         accounts = {kind: minor for kind, minor in self.stage.account_totals(_SHOP).items() if minor}
         return [
             Check(
