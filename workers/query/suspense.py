@@ -11,14 +11,12 @@ from sqlalchemy import (
     case,
     cast,
     column,
-    false,
     func,
     literal,
     null,
     select,
     table,
     text,
-    true,
     union_all,
 )
 
@@ -188,7 +186,7 @@ def _open_lines(only: SuspenseFilter) -> Subquery:
             text("settlement_lines.state = 'review' AND settlement_lines.is_suspended"),
             s.settlement_key == line.settlement_key,
             providers.c.provider == s.provider,
-            true() if only.has_provider_lines else false(),
+            literal(only.has_provider_lines),
         ),
     ).subquery("lines")
     of = lines.c

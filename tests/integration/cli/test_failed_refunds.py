@@ -327,6 +327,7 @@ class _SlowBank(ScriptedBank):
         return answer
 
 
+@pytest.mark.typed_names
 def test_late_status_of_the_previous_attempt_does_not_apply_to_the_new_one(
     set_up: Holdfast, make_harness: HarnessFactory
 ) -> None:
