@@ -86,6 +86,7 @@ def console_page(path, printed, folder):
         return browser.get(path).raise_for_status().text
 
 
+@pytest.mark.timeout(900)
 def test_demo_pays_out_beside_packages_with_the_same_names(programs, tmp_path):
     for name in ("schemas", "infra", "ledger", "workers", "holdfast"):
         (tmp_path / name).mkdir()
