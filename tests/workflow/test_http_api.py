@@ -248,8 +248,13 @@ def test_a_posted_query_is_answered_until_its_answer_expires(system, shop):
     first = shop.ask("balance.requested", data, key)
     assert answer(first, "balance.reported")["event_id"] == key
     assert first.json()["id"] not in {event["id"] for event in shop.feed()[0]}
-    sql(system, "DELETE FROM events WHERE event_id = %s", first.json()["id"])
-    assert "new id" in problem(shop.post("balance.requested", data, key), 422)["detail"]
+    expire = "DELETE FROM events WHERE event_id = %s RETURNING CAST(events AS text)"
+    [(row,)] = sql(system, expire, first.json()["id"])
+    try:
+        assert "new id" in problem(shop.post("balance.requested", data, key), 422)["detail"]
+    finally:
+        # The audit of the shared system would miss so young an answer after a quarter of an hour.
+        sql(system, "INSERT INTO events SELECT (CAST(%s AS events)).*", row)
 
 
 # --- authentication ---
