@@ -22,6 +22,7 @@ from infra.settings import Settings
 from tests.workflow_support.broken_servers import eventually
 from tests.workflow_support.events import dispute_opened, fresh, order_data, register_signers
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
+from workers.ordering.replay_store import find_release_limit
 from workers.recovery.replay import extent as replay_extent
 from workers.recovery.replay import store as replays
 from workers.recovery.replay.lease import Lease, ReplayStopped
@@ -226,7 +227,7 @@ def test_only_an_authentic_timestamp_lets_releases_advance(site, harness, is_for
         stopping.set()
         replaying.join(30)
     with site.engine.connect() as connection:
-        limit, since = replays.find_release_limit(connection), replays.find_newest_replay(connection).since
+        limit, since = find_release_limit(connection), replays.find_newest_replay(connection).since
     assert limit == (since if is_forged else datetime.fromtimestamp(message.timestamp, UTC))
 
 
@@ -322,4 +323,4 @@ def test_progress_without_a_time_leaves_the_release_limit(site):
     with site.engine.begin() as connection:
         replay = replays.find_newest_replay(connection)
         replays.advance_replay(connection, replay.replay_id, replays.Progress(next_offset=7))
-        assert replays.find_release_limit(connection) == replay.since
+        assert find_release_limit(connection) == replay.since
