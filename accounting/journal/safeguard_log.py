@@ -100,6 +100,7 @@ SAFEGUARDS: Final[Mapping[str, Safeguard]] = {
     "seller_freezes": Safeguard(),
     "password_resets": Safeguard(),
     "withdrawal_limits": Safeguard(),
+    "withdrawal_terms": Safeguard(),
     "withdrawal_reviews": Safeguard(),
     "shop_payouts": Safeguard(),
     "seller_payouts": Safeguard(),

@@ -10,6 +10,8 @@ from infra.postgres.revisions import head_revision
 ORDER_LIFECYCLE: Final = "0068"
 # Older workers pair each refund line of a provider with a request, instead of comparing an order's totals.
 CARD_TOTALS: Final = "0078"
+# Older workers know no seller page, holdback, payout schedule, seller verification or erasure.
+SELLER_FEATURES: Final = "0085"
 # SQL: true once no worker runs an old release that handles only full chargebacks and no line kinds but
 # payments and reversals. A database without the row is new.
 HAS_ENTRY_KINDS: Final = "(NOT EXISTS (SELECT FROM deployment WHERE coalesce(oldest_code, '') < '0034'))"

@@ -82,6 +82,7 @@ _BOOKS: Final = {
     "taken_parts": "r",
     "claims": "r",
     "withdrawals": "r",
+    "withdrawal_terms": "r",
     "transfers": "r",
     "stopped_payouts": "r",
     "seller_freezes": "r",
@@ -113,6 +114,7 @@ _WRITTEN_FOR_OPERATORS: Final = {
     "asked_again": "ri",
     "withdrawals": "riu",
     "withdrawal_limits": "riud",
+    "withdrawal_terms": "riu",
     "withdrawal_reviews": "riu",
     "payout_pauses": "rid",
     "transfers": "riu",
@@ -224,6 +226,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "password_attempts": "riu",
         "withdrawals": "riu",
         "withdrawal_limits": "r",
+        "withdrawal_terms": "r",
         "withdrawal_reviews": "r",
         # The previous release reads this table directly.
         "payout_pauses": "r",

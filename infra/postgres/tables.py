@@ -1538,6 +1538,26 @@ withdrawal_limits = Table(
     ),
 )
 
+# The minimum withdrawal and the holdback of one seller or, with an empty `seller_id`, of all of a shop's.
+# Where a seller's row has a null, the shop's value applies.
+withdrawal_terms = Table(
+    "withdrawal_terms",
+    metadata,
+    Column("shop_id", Text, primary_key=True),
+    Column("seller_id", Text, primary_key=True),
+    Column("currency", Text, primary_key=True),
+    Column("minimum_minor", BigInteger, nullable=True),
+    Column("holdback_minor", BigInteger, nullable=True),
+    Column("holdback_bps", Integer, nullable=True),
+    Column("holdback_days", Integer, nullable=True),
+    CheckConstraint("minimum_minor >= 0 AND holdback_minor >= 0", name="amounts"),
+    CheckConstraint(
+        "(holdback_bps IS NULL) = (holdback_days IS NULL)"
+        " AND holdback_bps BETWEEN 0 AND 10000 AND holdback_days >= 0",
+        name="share",
+    ),
+)
+
 # Dual-control reviews of pending withdrawals: the maker proposes, the checker decides.
 withdrawal_reviews = Table(
     "withdrawal_reviews",

@@ -44,7 +44,9 @@ OWNERS = {
     "workers/payout/refunds/": "credit_returns refund_parts refunds",
     "workers/payout/sellers/": "destinations seller_freezes",
     "workers/payout/transfers/": "bank_cursors ended_instructions shop_payouts transfers",
-    "workers/payout/withdrawals/": "seller_payouts withdrawal_limits withdrawal_reviews withdrawals",
+    "workers/payout/withdrawals/": """
+        seller_payouts withdrawal_limits withdrawal_reviews withdrawal_terms withdrawals
+    """,
     "workers/query/": "question_allowances",
     "workers/recovery/": "forgotten high_water_marks replays",
     "workers/runtime/": "trace_contexts",
