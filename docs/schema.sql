@@ -2128,6 +2128,18 @@ CREATE TABLE public.withdrawal_reviews (
     CONSTRAINT withdrawal_reviews_verdict_check CHECK ((verdict = ANY (ARRAY['approve'::text, 'reject'::text])))
 );
 
+CREATE TABLE public.withdrawal_terms (
+    shop_id text NOT NULL,
+    seller_id text NOT NULL,
+    currency text NOT NULL,
+    minimum_minor bigint,
+    holdback_minor bigint,
+    holdback_bps integer,
+    holdback_days integer,
+    CONSTRAINT withdrawal_terms_amounts_check CHECK (((minimum_minor >= 0) AND (holdback_minor >= 0))),
+    CONSTRAINT withdrawal_terms_share_check CHECK ((((holdback_bps IS NULL) = (holdback_days IS NULL)) AND ((holdback_bps >= 0) AND (holdback_bps <= 10000)) AND (holdback_days >= 0)))
+);
+
 ALTER TABLE ONLY connector.announced_returns
     ADD CONSTRAINT announced_returns_pkey PRIMARY KEY (end_to_end_id);
 
@@ -2473,6 +2485,9 @@ ALTER TABLE ONLY public.withdrawal_limits
 ALTER TABLE ONLY public.withdrawal_reviews
     ADD CONSTRAINT withdrawal_reviews_pkey PRIMARY KEY (payout_id);
 
+ALTER TABLE ONLY public.withdrawal_terms
+    ADD CONSTRAINT withdrawal_terms_pkey PRIMARY KEY (shop_id, seller_id, currency);
+
 ALTER TABLE ONLY public.withdrawals
     ADD CONSTRAINT withdrawals_pkey PRIMARY KEY (payout_id);
 
@@ -2630,6 +2645,8 @@ CREATE INDEX holds_awaiting_room_idx ON public.holds USING btree (shop_id, curre
 CREATE INDEX holds_due_idx ON public.holds USING btree (release_at) WHERE (state = 'held'::text);
 
 CREATE INDEX holds_frozen_idx ON public.holds USING btree (shop_id) WHERE (state = 'frozen'::text);
+
+CREATE INDEX holds_of_seller_idx ON public.holds USING btree (shop_id, seller_id, currency, release_at) WHERE (state = ANY (ARRAY['held'::text, 'frozen'::text]));
 
 CREATE INDEX holds_refund_period_idx ON public.holds USING btree (refund_days, day_seconds, released_at) WHERE ((refund_days IS NOT NULL) AND (released_at IS NOT NULL));
 
@@ -2808,6 +2825,8 @@ CREATE TRIGGER webhook_endpoints_logged AFTER INSERT OR DELETE OR UPDATE ON publ
 CREATE TRIGGER withdrawal_limits_logged AFTER INSERT OR DELETE OR UPDATE ON public.withdrawal_limits FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,scope,seller_id,currency}', '{}');
 
 CREATE TRIGGER withdrawal_reviews_logged AFTER INSERT OR DELETE OR UPDATE ON public.withdrawal_reviews FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{payout_id}', '{}');
+
+CREATE TRIGGER withdrawal_terms_logged AFTER INSERT OR DELETE OR UPDATE ON public.withdrawal_terms FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,seller_id,currency}', '{}');
 
 ALTER TABLE ONLY connector.returns
     ADD CONSTRAINT returns_end_to_end_id_fkey FOREIGN KEY (end_to_end_id) REFERENCES connector.transfers(end_to_end_id);

@@ -45,6 +45,12 @@ class Answer(OutgoingData):
 
 
 class ReportedBalance(_Part):
+    """
+    `held_back` is the part of `available` that cannot be withdrawn.
+
+    It and the next release are omitted for a query with `as_of`.
+    """
+
     seller_id: str
     currency: str
     held: int
@@ -52,6 +58,9 @@ class ReportedBalance(_Part):
     in_payout: int
     paid_out: int
     owed: int
+    held_back: int | None = None
+    next_release_at: Moment | None = None
+    next_release_amount: int | None = None
 
 
 class BalanceReported(Answer):

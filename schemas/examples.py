@@ -269,6 +269,9 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
                 "in_payout": 0,
                 "paid_out": 0,
                 "owed": 0,
+                "held_back": 100,
+                "next_release_at": "2026-11-30T08:00:00Z",
+                "next_release_amount": 975,
             }
         ],
     },

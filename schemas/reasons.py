@@ -15,6 +15,7 @@ class Reason(StrEnum):
     WRONG_PASSWORD = "wrong_password"  # noqa: S105 - a refusal's name, not a secret
     LOCKED = "locked"
     INSUFFICIENT_FUNDS = "insufficient_funds"
+    BELOW_MINIMUM = "below_minimum"
     UNSUPPORTED_CURRENCY = "unsupported_currency"
     NOT_REFUNDABLE = "not_refundable"
     ALREADY_RESOLVED = "already_resolved"

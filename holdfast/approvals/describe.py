@@ -17,6 +17,8 @@ _AMOUNT_KEYS: Final = frozenset(
         "surplus",
         "per_day",
         "per_withdrawal",
+        "minimum",
+        "holdback",
         "before",
         "after",
     }

@@ -307,6 +307,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "password_attempts": "r",
         "withdrawals": "r",
         "withdrawal_reviews": "r",
+        "withdrawal_terms": "r",
         # The relay pauses payouts when money is missing; only operators resume them.
         "payout_pauses": "ri",
         "stopped_payouts": "r",

@@ -1006,6 +1006,12 @@ holds = Table(
     UniqueConstraint("payment_id", "seller_id"),  # one hold per split; an order's holds
     # Overdue holds and the oldest due one; small, since only open holds are in it.
     Index("holds_due_idx", "release_at", postgresql_where=text("state = 'held'")),
+    # A seller's open holds, the next release first.
+    Index(
+        "holds_of_seller_idx",
+        *("shop_id", "seller_id", "currency", "release_at"),
+        postgresql_where=text("state IN ('held', 'frozen')"),
+    ),
     # Holds that wait for headroom under the exposure limit.
     Index(
         "holds_awaiting_room_idx",

@@ -8,9 +8,8 @@ from itertools import groupby
 from typing import Final, TypedDict
 from uuid import UUID
 
-from sqlalchemy import Connection
-
 from accounting.journal.balances import SellerBalance, read_seller_balances
+from accounting.journal.postings import SellerCurrency
 from accounting.retention.horizon_store import Kind, find_archived_before
 from infra.messaging.outbox import StoredEvent
 from ledger.ids import SellerId, ShopId
@@ -36,6 +35,8 @@ from schemas.questions import (
     WithdrawalStatusRequested,
 )
 from schemas.reasons import Reason
+from workers.payout.withdrawals.terms import Conditions
+from workers.payout.withdrawals.terms_store import find_conditions
 from workers.query import store
 from workers.query.decisions import (
     BAD_CURSOR,
@@ -45,6 +46,7 @@ from workers.query.decisions import (
     validate_moment,
     write_cursor,
 )
+from workers.query.next_releases import NextRelease, find_next_releases
 from workers.query.sellers import (
     Period,
     SellerMovement,
@@ -63,6 +65,7 @@ _BEFORE_ALL: Final = (datetime(1, 1, 1, tzinfo=UTC), UUID(int=0))
 _FIRST_KEY: Final = (SellerId(""), "")
 # A shop, and its own id of an order, a withdrawal or a seller.
 _Key = tuple[str, str]
+_Outlook = tuple[Conditions, NextRelease | None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +84,7 @@ class _Lookups:
     orders: Mapping[_Key, OrderStatus]
     withdrawals: Mapping[_Key, WithdrawalStatus]
     balances: Mapping[_Key, Sequence[SellerBalance]]
+    outlook: Mapping[SellerCurrency, _Outlook]
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +104,7 @@ class _Head(TypedDict):
 
 def answer(snapshot: Snapshot, questions: Sequence[Asked]) -> list[Answered]:
     """Answer or reject each request, in order."""
-    lookups = _look_up(snapshot.connection, questions)
+    lookups = _look_up(snapshot, questions)
     return [
         reject(snapshot, asked, found) if isinstance(found, Refused) else found
         for asked in questions
@@ -114,8 +118,9 @@ def reject(snapshot: Snapshot, asked: Asked, refused: Refused) -> Answered:
     return Answered(QuestionRejected(**head, reason=refused.reason, detail=refused.detail))
 
 
-def _look_up(connection: Connection, questions: Sequence[Asked]) -> _Lookups:
-    """Read the rows that the requests name: at most three queries, plus one per shop asking for balances."""
+def _look_up(snapshot: Snapshot, questions: Sequence[Asked]) -> _Lookups:
+    """Read the rows that the requests name: at most five queries, plus one per shop asking for balances."""
+    connection = snapshot.connection
     orders: list[_Key] = []
     withdrawals: list[_Key] = []
     sellers: dict[ShopId, set[str]] = defaultdict(set)
@@ -130,13 +135,16 @@ def _look_up(connection: Connection, questions: Sequence[Asked]) -> _Lookups:
             case _:
                 pass
     balances: dict[_Key, list[SellerBalance]] = {}
+    keys: list[SellerCurrency] = []
     for shop_id, seller_ids in sellers.items():
         for balance in read_seller_balances(connection, shop_id, seller_ids):
             balances.setdefault((shop_id, balance.seller_id), []).append(balance)
+            keys.append(SellerCurrency(shop_id, balance.seller_id, balance.currency))
     return _Lookups(
         find_order_statuses(connection, orders) if orders else {},
         find_withdrawal_statuses(connection, withdrawals) if withdrawals else {},
         balances,
+        _read_outlook(snapshot, keys),
     )
 
 
@@ -193,11 +201,13 @@ def _report_balances(
             limit=MAX_ITEMS + 1,
         )
         found = read_balances(snapshot.connection, asked.shop_id, keys, at=as_of)
-    balances = [ReportedBalance(**asdict(balance)) for balance in found]
-    if question.currency is not None and seller is not None and not balances:
+    if question.currency is not None and seller is not None and not found:
         # The seller is known but never had money in this currency.
-        nothing = dict.fromkeys(("held", "available", "in_payout", "paid_out", "owed"), 0)
-        balances = [ReportedBalance(seller_id=seller, currency=question.currency, **nothing)]
+        found = [SellerBalance(seller, question.currency, 0, 0, 0, 0, 0)]
+    if question.as_of is None:
+        balances = _with_outlook(snapshot, asked.shop_id, found, lookups.outlook)
+    else:
+        balances = [ReportedBalance(**asdict(balance)) for balance in found]
     fitting = count_fitting([(balance,) for balance in balances])
     reported_as_of = min(as_of or snapshot.as_of, snapshot.as_of)
     last = balances[fitting - 1] if fitting < len(balances) else None
@@ -208,6 +218,35 @@ def _report_balances(
             next=write_cursor(reported_as_of, (last.seller_id, last.currency)) if last else None,
         )
     )
+
+
+def _read_outlook(snapshot: Snapshot, keys: Sequence[SellerCurrency]) -> dict[SellerCurrency, _Outlook]:
+    if not keys:
+        return {}
+    conditions = find_conditions(snapshot.connection, keys, now=snapshot.as_of)
+    releases = find_next_releases(snapshot.connection, keys, now=snapshot.as_of)
+    return {key: (conditions[key], releases.get(key)) for key in keys}
+
+
+def _with_outlook(
+    snapshot: Snapshot,
+    shop_id: ShopId,
+    balances: Sequence[SellerBalance],
+    known: Mapping[SellerCurrency, _Outlook],
+) -> list[ReportedBalance]:
+    """Add the holdback and the next release to current balances; read those that are not `known`."""
+    keys = [SellerCurrency(shop_id, one.seller_id, one.currency) for one in balances]
+    read = _read_outlook(snapshot, [key for key in keys if key not in known])
+    return [
+        ReportedBalance(
+            **asdict(balance),
+            held_back=conditions.held_back(balance.available),
+            next_release_at=release.at if release else None,
+            next_release_amount=release.amount_minor if release else None,
+        )
+        for key, balance in zip(keys, balances, strict=True)
+        for conditions, release in [read.get(key) or known[key]]
+    ]
 
 
 def _report_statement(snapshot: Snapshot, asked: Asked, question: StatementRequested) -> Answered | Refused:

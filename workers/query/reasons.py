@@ -50,6 +50,7 @@ _ISO_20022: Final[Mapping[str, str]] = {
     "TM01": "it missed the bank's cut-off time",
 }
 _OWN: Final[Mapping[str, str]] = {
+    "below_minimum": "the amount was below the minimum withdrawal",
     "insufficient_funds": "the seller's withdrawable balance was too low",
     "locked": "the seller was locked after wrong passwords",
     "not_credited": "the buyer's payment never reached the bank",

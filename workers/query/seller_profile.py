@@ -32,7 +32,7 @@ class OpenHold:
 def find_open_holds(
     connection: Connection, shop_id: ShopId, seller_id: SellerId, after: str | None
 ) -> Page[OpenHold]:
-    """Return a seller's open holds by release date. Holds have no index by seller: this reads open ones."""
+    """Return a seller's open holds by release date."""
     h = holds.c
     columns = (
         h.release_at,

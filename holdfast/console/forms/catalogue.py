@@ -70,7 +70,13 @@ FORMS: Final[Mapping[str, Form]] = {
         "seller reset-password", "Reset a seller's password", labels={"cancel": "Cancel the reset"}
     ),
     "seller-destination-remove": Form("seller destination remove", "Remove a seller's bank account"),
-    "seller-limits": Form("seller limits", "Change a seller's withdrawal limits", _LIMITS),
+    "seller-limits": Form(
+        "seller limits",
+        "Change a seller's withdrawal limits",
+        f"{_LIMITS} The holdback cannot be withdrawn: it is the larger of the amount and the share. For one"
+        " seller, 0 replaces the shop's minimum or holdback, and “none” returns to it.",
+        labels={"holdback_bps": "Holdback share (basis points)", "clear": "Clear the limits"},
+    ),
     "clawback": Form(
         "clawback add",
         "Claw back money",

@@ -192,7 +192,7 @@ def _read(field: Field, values: Values, currency: str) -> tuple[object, str]:
     read: tuple[object, str]
     match field.kind:
         case Kind.AMOUNT if text.lower() == NO_LIMIT:
-            read = NO_LIMIT, "No limit"
+            read = NO_LIMIT, "Not set"
         case Kind.AMOUNT:
             amount = _read_amount(text, currency)
             read = str(amount), money(amount.minor, currency)

@@ -12,6 +12,8 @@ from holdfast.console.formats import link_to, money, url
 from holdfast.console.forms.fields import Values
 from ledger.ids import SellerId, ShopId
 from workers.payout.withdrawals.limit_store import LimitKey, find_limits
+from workers.payout.withdrawals.terms_commands import label_terms
+from workers.payout.withdrawals.terms_store import find_terms
 from workers.query import form_figures
 from workers.query.settlements import find_open_lines, find_settlements
 from workers.query.status import find_withdrawal_statuses
@@ -53,6 +55,8 @@ def read_subject(connection: Connection, command: str, values: Values) -> Subjec
         subject.facts.append(("Terms now", " · ".join(": ".join(pair) for pair in as_pairs(terms))))
     if command.endswith(" limits") and shop:
         subject.facts += _limits(connection, command, shop, SellerId(values.get("seller", "")))
+    if command == "seller limits" and shop:
+        subject.facts += _terms(connection, shop, SellerId(values.get("seller", "")))
     subject.facts += _settlement(connection, values)
     return subject
 
@@ -100,6 +104,14 @@ def _limits(connection: Connection, command: str, shop: ShopId, seller: SellerId
         }
         facts += [("Limit now", f"{limit} {unit}") for unit, limit in limits.items() if limit != ""]
     return facts or [("Limit now", "None of their own" if seller else "None")]
+
+
+def _terms(connection: Connection, shop: ShopId, seller: SellerId) -> Iterator[tuple[str, str]]:
+    for label, text in label_terms(find_terms(connection, shop)):
+        yield f"{label} for each seller", text
+    if seller:
+        for label, text in label_terms(find_terms(connection, shop, seller)):
+            yield f"{label} for this seller", text
 
 
 def _settlement(connection: Connection, values: Values) -> Iterator[tuple[str, str]]:

@@ -11,6 +11,8 @@ from infra.postgres.engine import read_now
 from ledger.ids import ShopId
 from workers.payout.pauses.store import find_pauses
 from workers.payout.withdrawals.limit_store import LimitKey, find_limits
+from workers.payout.withdrawals.terms_commands import label_terms
+from workers.payout.withdrawals.terms_store import find_terms as find_withdrawal_terms
 from workers.query.activity import find_actions
 from workers.query.settlements import find_providers
 from workers.query.shops import find_exposure, find_latest_payouts, find_tolerances, read_shop_balances
@@ -44,6 +46,7 @@ def show_shop(visit: Visit) -> Response:
             exposure=find_exposure(connection, shop),
             tolerances=find_tolerances(connection, shop),
             limits={scope: find_limits(connection, LimitKey(shop, scope)) for scope in ("shop", "sellers")},
+            withdrawal_terms=label_terms(find_withdrawal_terms(connection, shop)),
             keys=list_sender_keys(connection, "shop", shop),
             webhook=find_webhook(connection, shop),
             owned=find_ownership(connection, shop),

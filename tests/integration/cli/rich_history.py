@@ -190,6 +190,7 @@ def _withdrawals_that_wait(harness: Harness, platform: SellersPlatform) -> None:
         shop=platform.shop,
         sellers=careful,
     )
+    harness.execute("INSERT INTO withdrawal_terms VALUES (:shop, '', 'EUR', 1, 1, 1, 1)", shop=platform.shop)
     for seller in careful:
         harness.seller_withdraws(platform.withdraws(seller, 2_000))
     acts = {"approve": execute_approval, "reject": execute_rejection}

@@ -109,6 +109,15 @@ def test_limits_are_set_shown_and_removed(office, ada, finish):
     assert office.harness.execute(limits, seller="") == [(None, 5_000)]
 
 
+def test_a_holdback_is_set_and_shown(office, ada, finish):
+    terms = {"minimum": "5", "holdback": "20.50", "holdback_bps": "250", "holdback_days": "30"}
+    finish("seller-limits?shop=lantern", currency="CHF", **terms)
+    stored = office.harness.execute("SELECT * FROM withdrawal_terms WHERE currency = 'CHF'")
+    assert stored == [("lantern", "", "CHF", 500, 2_050, 250, 30)]
+    assert "Holdback for each seller 20.50 CHF" in ada.read(f"/actions/seller-limits?{SELLER}")
+    assert "2.5% of the releases in the last 30 days" in ada.read("/shop?id=lantern")
+
+
 def test_a_shop_is_added_given_a_key_changed_suspended_and_resumed(office, ada, finish):
     def terms():
         return office.harness.execute(

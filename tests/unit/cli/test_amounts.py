@@ -16,6 +16,8 @@ AMOUNT_OPTIONS = [
     ("shop limits", "--per-day"),
     ("seller limits", "--per-withdrawal"),
     ("seller limits", "--per-day"),
+    ("seller limits", "--minimum"),
+    ("seller limits", "--holdback"),
     ("limit set", "--amount"),
     ("limit set", "--per-day"),
     ("bank account add", "--opening"),

@@ -7,6 +7,7 @@ from enum import StrEnum
 from ledger.names import is_same_person
 from ledger.states import Freeze
 from schemas.reasons import Reason
+from workers.payout.withdrawals.terms import Conditions
 from workers.refusals import Refused
 
 
@@ -47,6 +48,15 @@ def find_exceeded(limits: Limits, usage: Usage, amount_minor: int) -> Limit | No
     if limits.per_hour_count is not None and usage.hour_count + 1 > limits.per_hour_count:
         return Limit.PER_HOUR
     return None
+
+
+def fit_within(limits: Limits, usage: Usage, amount_minor: int) -> int:
+    """Return the largest part of an amount that one more withdrawal can have without exceeding a limit."""
+    if limits.per_withdrawal_minor is not None:
+        amount_minor = min(amount_minor, limits.per_withdrawal_minor)
+    if limits.per_day_minor is not None:
+        amount_minor = min(amount_minor, limits.per_day_minor - usage.day_minor)
+    return 0 if find_exceeded(limits, usage, amount_minor) else max(amount_minor, 0)
 
 
 def cooling_off_until(
@@ -102,12 +112,19 @@ def decide_withdrawal(
     cooling_until: datetime | None,
     now: datetime,
     freeze: Freeze | None = None,
+    conditions: Conditions = Conditions(),  # noqa: B008 - immutable
 ) -> Reserve | Pend | Refused:
     """Decide a withdrawal whose password was checked."""
     if not password_ok:
         return Refused(Reason.WRONG_PASSWORD, "the withdrawal password is wrong")
     if amount_minor > available_minor:
         return Refused(Reason.INSUFFICIENT_FUNDS, "the amount exceeds the withdrawable balance")
+    if amount_minor > conditions.withdrawable(available_minor):
+        return Refused(
+            Reason.INSUFFICIENT_FUNDS, "the amount exceeds the available balance less the holdback"
+        )
+    if amount_minor < conditions.minimum_minor:
+        return Refused(Reason.BELOW_MINIMUM, f"amount: must be at least {conditions.minimum_minor}")
     until = cooling_until if cooling_until is not None and now < cooling_until else None
     if over_limit is None and until is None and freeze is None:
         return Reserve()

@@ -1,6 +1,8 @@
 """Operator actions: show and change how much can be withdrawn without manual review."""
 
+from collections.abc import Mapping
 from dataclasses import replace
+from functools import partial
 from typing import Annotated, Final, Literal
 
 from pydantic import AfterValidator, WrapValidator
@@ -13,20 +15,30 @@ from accounting.actions.fields import Argument, Option
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
 from accounting.amounts import Amount, common_currency, money
+from ledger.money import BASIS_POINTS
 from workers.payout.withdrawals import limit_store as store
 from workers.payout.withdrawals.decisions import Limits
+from workers.payout.withdrawals.terms_commands import TermsChange, lock_change, show_terms
 
 _NONE: Final = "none"
 _MAX_PER_HOUR: Final = 1_000_000
+_MAX_HOLDBACK_DAYS: Final = 730
+_TERMS: Final = ("minimum", "holdback", "holdback_bps", "holdback_days")
 
 
-def _check_count(value: str) -> str:
-    if value != _NONE and not (value.isascii() and value.isdecimal() and int(value) <= _MAX_PER_HOUR):
-        raise ValueError(f"must be a number from 0 to {_MAX_PER_HOUR}, or '{_NONE}'")
+def _check_number(value: str, *, least: int = 0, most: int) -> str:
+    if value != _NONE and not (value.isascii() and value.isdecimal() and least <= int(value) <= most):
+        raise ValueError(f"must be a number from {least} to {most}, or '{_NONE}'")
     return value
 
 
-_Count = Annotated[str, AfterValidator(_check_count)]
+def _as_number(value: Amount | str) -> int | None:
+    return value.minor if isinstance(value, Amount) else None if value == _NONE else int(value)
+
+
+_Count = Annotated[str, AfterValidator(partial(_check_number, most=_MAX_PER_HOUR))]
+_Bps = Annotated[str, AfterValidator(partial(_check_number, most=BASIS_POINTS))]
+_Days = Annotated[str, AfterValidator(partial(_check_number, least=1, most=_MAX_HOLDBACK_DAYS))]
 _AmountLimit = Annotated[
     Amount | Literal["none"],
     fields.amount_from(0),
@@ -54,8 +66,7 @@ class _ChangeLimits(Command):
 
     @property
     def _currency(self) -> str | None:
-        amounts = (one for one in (self.per_withdrawal, self.per_day) if isinstance(one, Amount))
-        return common_currency(self.currency, *amounts)
+        return common_currency(self.currency, *(one for _, one in self if isinstance(one, Amount)))
 
     @property
     def _given(self) -> dict[str, int | None]:
@@ -65,11 +76,7 @@ class _ChangeLimits(Command):
             "per_day_minor": self.per_day,
             "per_hour_count": self.per_hour,
         }
-        return {
-            name: value.minor if isinstance(value, Amount) else None if value == _NONE else int(value)
-            for name, value in given.items()
-            if value is not None
-        }
+        return {name: _as_number(value) for name, value in given.items() if value is not None}
 
     def check(self) -> None:
         if self._currency is None and (self._given or self.clear):
@@ -112,6 +119,9 @@ class _ChangeLimits(Command):
         return None if new == old else (currency, old, new)
 
     def _show(self, context: Context) -> Result:
+        return Result(*self._read_limits(context))
+
+    def _read_limits(self, context: Context) -> tuple[Mapping[str, object], str | Table]:
         key = self.key
         limits = store.find_limits(context.connection, key)
         data = {
@@ -130,7 +140,7 @@ class _ChangeLimits(Command):
             for currency, one in limits.items()
         ]
         table = Table(("currency", "per withdrawal#", "per day#", "per hour#"), rows, _whose(key))
-        return Result(data, table if limits else f"{_whose(key)}: no limits")
+        return data, table if limits else f"{_whose(key)}: no limits"
 
 
 class ChangeShopLimits(_ChangeLimits):
@@ -149,17 +159,37 @@ class ChangeShopLimits(_ChangeLimits):
 
 class ChangeSellerLimits(_ChangeLimits):
     """
-    Show or change how much a seller can withdraw without manual review.
+    Show or change a seller's withdrawal limits, minimum withdrawal and holdback.
 
-    A seller's own limits replace the default for all sellers in that currency. Without options, shows the
-    limits.
+    A withdrawal above a limit needs manual review. A seller's own limits replace the default for all sellers
+    in that currency.
+
+    The holdback cannot be withdrawn: it is the larger of a fixed amount and a share of recent releases. The
+    default minimum, amount and share each apply until a seller has their own: 0 exempts the seller, and
+    'none' returns to the default. --clear does not change them. Without options, shows everything.
     """
 
-    policy = Policy("seller limits", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS, remark=" to raise them")
+    policy = Policy(
+        "seller limits",
+        Approval.TWO_IN_PRODUCTION,
+        area=Area.SETTINGS,
+        remark=" to raise a limit, or to lower a minimum or holdback",
+    )
 
     seller: Annotated[
         fields.Seller | None,
         Argument("[SELLER]", "A seller's id; omit it for the default of all the shop's sellers."),
+    ] = None
+    minimum: Annotated[_AmountLimit | None, fields.amount_option("Smallest withdrawal, or 'none'.")] = None
+    holdback: Annotated[
+        _AmountLimit | None, fields.amount_option("Fixed amount that cannot be withdrawn, or 'none'.")
+    ] = None
+    holdback_bps: Annotated[
+        _Bps | None,
+        Option(metavar="N", help="Share of recent releases that cannot be withdrawn (100 is 1%), or 'none'."),
+    ] = None
+    holdback_days: Annotated[
+        _Days | None, Option(metavar="N", help="Number of days for which a release counts as recent.")
     ] = None
 
     @property
@@ -167,6 +197,41 @@ class ChangeSellerLimits(_ChangeLimits):
         if self.seller is None:
             return store.LimitKey(self.shop, "sellers")
         return store.LimitKey(self.shop, "seller", self.seller)
+
+    @property
+    def _given_terms(self) -> dict[str, int | None]:
+        return {name: _as_number(value) for name, value in self if name in _TERMS and value is not None}
+
+    def check(self) -> None:
+        super().check()
+        if self._currency is None and self._given_terms:
+            raise BadUsage("a minimum and a holdback are per currency: give --currency")
+
+    def only_restricts(self, context: Context) -> bool:
+        change = self._lock_terms(context)
+        return change is not None and change.only_restricts and self._find_change(context) is None
+
+    def execute_directly(self, context: Context) -> Result | None:
+        return None if self._given_terms else super().execute_directly(context)
+
+    def execute(self, context: Context) -> Result:
+        if (change := self._lock_terms(context)) is None:
+            return super().execute(context)
+        change.execute(context, _whose(self.key))
+        return replace(super().execute(context), warning=change.find_warning(context.connection))
+
+    def _lock_terms(self, context: Context) -> TermsChange | None:
+        context.require_shop(self.shop)
+        if self._currency is None or not self._given_terms:
+            return None
+        return lock_change(
+            context.connection, self.shop, self.key.seller_id, self._currency, self._given_terms
+        )
+
+    def _show(self, context: Context) -> Result:
+        data, text = self._read_limits(context)
+        terms, tables = show_terms(context.connection, self.shop, self.key.seller_id)
+        return Result({**data, "terms": terms}, [text, *tables])
 
 
 def _shown(amount_minor: int | None, currency: str) -> str:

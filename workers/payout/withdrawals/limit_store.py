@@ -13,7 +13,9 @@ from infra.postgres.advisory_locks import lock_names
 from infra.postgres.tables import withdrawal_limits
 from ledger.accounts import NO_SELLER
 from ledger.ids import SellerId, ShopId
-from workers.payout.withdrawals.decisions import Limits, Usage
+from ledger.postings import MAX_AMOUNT_MINOR
+from workers.payout.withdrawals.decisions import Limits, Usage, fit_within
+from workers.payout.withdrawals.terms_store import find_conditions
 
 ShopCurrency = tuple[str, str]
 
@@ -43,7 +45,59 @@ def lock_spending(connection: Connection, keys: Iterable[SellerCurrency], *, now
         lock_names(
             connection, "withdrawal limits", (f"{shop_id} {currency}" for shop_id, currency in of_shops)
         )
-    of_sellers = _find_seller_limits(connection, ordered)
+    return _read_spending(connection, ordered, of_shops, now)
+
+
+def plan_withdrawals(
+    connection: Connection, keys: Iterable[SellerCurrency], *, now: datetime
+) -> dict[SellerCurrency, int]:
+    """
+    Return the most that can be withdrawn now from each balance without manual review, in minor units.
+
+    That is the available balance less the holdback, within the seller's limits. A shop's own limits go to
+    its sellers in the order of `keys`. Balances that allow nothing, or less than the minimum, are omitted.
+    Nothing is locked, so the withdrawals must still be decided.
+    """
+    conditions = find_conditions(connection, keys, now=now)
+    ordered = [*conditions]
+    available = _read_available(connection, ordered)
+    spending = _read_spending(connection, ordered, _find_shop_limits(connection, ordered), now)
+    used_by_shops = dict(spending.used_by_shops)
+    planned: dict[SellerCurrency, int] = {}
+    for key, its in conditions.items():
+        shop = (key.shop_id, key.currency)
+        of_seller, used_by_shop = spending.of_sellers.get(key, Limits()), used_by_shops.get(shop, Usage())
+        amount_minor = min(its.withdrawable(available.get(key, 0)), MAX_AMOUNT_MINOR)
+        amount_minor = fit_within(of_seller, spending.used_by_sellers.get(key, Usage()), amount_minor)
+        amount_minor = fit_within(spending.of_shops.get(shop, Limits()), used_by_shop, amount_minor)
+        if amount_minor >= max(its.minimum_minor, 1):
+            planned[key] = amount_minor
+            used_by_shops[shop] = used_by_shop.with_one_more(amount_minor)
+    return planned
+
+
+def _read_available(connection: Connection, keys: Sequence[SellerCurrency]) -> dict[SellerCurrency, int]:
+    return {
+        SellerCurrency(row.shop_id, row.seller_id, row.currency): int(row.available_minor)
+        for row in connection.execute(
+            text("""
+                SELECT shop_id, seller_id, currency, available_minor
+                FROM unnest(CAST(:shops AS text[]), CAST(:sellers AS text[]), CAST(:currencies AS text[]))
+                     AS given(shop_id, seller_id, currency)
+                JOIN available_balances USING (shop_id, seller_id, currency)
+            """),
+            key_arrays(keys),
+        )
+    }
+
+
+def _read_spending(
+    connection: Connection,
+    keys: Sequence[SellerCurrency],
+    of_shops: Mapping[ShopCurrency, Limits],
+    now: datetime,
+) -> Spending:
+    of_sellers = _find_seller_limits(connection, keys)
     return Spending(
         of_sellers,
         of_shops,

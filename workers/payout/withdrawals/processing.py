@@ -41,6 +41,8 @@ from workers.payout.withdrawals.decisions import (
     find_exceeded,
 )
 from workers.payout.withdrawals.ids import end_to_end_id_of, pending_event_id, withdrawal_answer_id
+from workers.payout.withdrawals.terms import Conditions
+from workers.payout.withdrawals.terms_store import find_conditions
 from workers.refusals import REMOVED_DESTINATION, UNKNOWN_DESTINATION, UNKNOWN_SELLER, Refused
 
 # The event detail for a withdrawal under manual review, by reason.
@@ -121,6 +123,7 @@ def decide_withdrawals(
     spending = limit_store.lock_spending(work.connection, map(balance_key, checked), now=work.now)
     frozen = find_frozen(work.connection, ((w.shop_id, w.seller_id) for w in checked))
     balances = lock_available(work.connection, map(balance_key, checked))
+    conditions = find_conditions(work.connection, balances, now=work.certain_now)
     used_by_shops = dict(spending.used_by_shops)
     decisions: dict[UUID, Reserve | Pend | Refused] = {}
     for withdrawal in withdrawals:
@@ -145,6 +148,7 @@ def decide_withdrawals(
             ),
             now=work.certain_now,
             freeze=frozen.get((withdrawal.shop_id, withdrawal.seller_id)),
+            conditions=conditions.get(key, Conditions()),
         )
         if shop in spending.of_shops and not (
             isinstance(decision, Refused) or (isinstance(decision, Pend) and decision.over_limit)

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Annotated, Final
 from uuid import UUID
 
@@ -30,6 +30,7 @@ from workers.payout.withdrawals.decisions import Proposed, cooling_off_until, fi
 from workers.payout.withdrawals.facts import read_seller_facts, utc
 from workers.payout.withdrawals.processing import accept, reserve
 from workers.payout.withdrawals.store import Withdrawal, find_changes
+from workers.payout.withdrawals.terms_store import deduct_holdbacks
 from workers.shops.store import find_state
 
 
@@ -71,7 +72,7 @@ class _SellerPayoutCommand(Command):
 
     def facts(self, connection: Connection) -> Facts:
         drafts = store.find_seller_payouts(connection, self.shop, self.seller, lock=False).values()
-        withdrawable = store.find_withdrawable(connection, self.shop, self.seller)
+        withdrawable = store.find_withdrawable(connection, self.shop, self.seller, now=datetime.now(UTC))
         return [
             *(("Withdrawable", money(minor, currency)) for currency, minor in withdrawable.items()),
             *(
@@ -111,7 +112,7 @@ class _SellerPayoutCommand(Command):
 
 class ProposeSellerPayout(_SellerPayoutCommand):
     """
-    Propose to pay out the whole available balance of a seller whose shop is closed.
+    Propose to pay out the available balance, less any holdback, of a seller whose shop is closed.
 
     The shop is notified. A second operator can approve the payout after a notice period, 14 days by default.
     The proposal expires three days later; a new one then starts a new notice period.
@@ -203,7 +204,8 @@ def propose_seller_payout(
         else:
             known[draft.currency] = (draft_id, draft)
     proposals: dict[UUID, Proposed] = {}
-    for currency, available_minor in store.find_withdrawable(work.connection, *payee.seller).items():
+    withdrawable = store.find_withdrawable(work.connection, *payee.seller, now=work.certain_now)
+    for currency, available_minor in withdrawable.items():
         payout_id, before = known.get(currency, (None, None))
         if payout_id is not None and before is not None:
             if before.destination_id == payee.destination_id:
@@ -216,7 +218,10 @@ def propose_seller_payout(
         new = Proposed(currency, amount_minor, payee.destination_id, work.now + notice, by)
         proposals[_write(work, payee, new, why=why)] = new
     if not proposals:
-        raise CommandFailed(f"seller {payee.seller_id} has no withdrawable balance")
+        limits = command_line("seller limits", *payee.seller)
+        raise CommandFailed(
+            f"seller {payee.seller_id} has no withdrawable balance; `{limits}` shows any holdback"
+        )
     return proposals
 
 
@@ -246,7 +251,8 @@ def approve_seller_payout(
         raise CommandFailed(f"destination {payee.destination_id} of seller {payee.seller_id} was removed")
     is_frozen = payee.seller in find_frozen(work.connection, [payee.seller])
     keys = {one.currency: SellerCurrency(*payee.seller, one.currency) for one in proposed.values()}
-    available = lock_available(work.connection, keys.values())
+    locked = lock_available(work.connection, keys.values())
+    available = deduct_holdbacks(work.connection, locked, now=work.certain_now)
     paid: dict[UUID, Proposed] = {}
     objections: list[str] = []
     for payout_id, one in proposed.items():

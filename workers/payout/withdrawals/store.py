@@ -9,6 +9,7 @@ from uuid import UUID
 from sqlalchemy import Connection, Row, select, text, update
 from sqlalchemy.dialects.postgresql import Insert, insert
 
+from accounting.journal.postings import SellerCurrency
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import available_balances, seller_payouts, withdrawal_reviews, withdrawals
 from ledger.ids import SellerId, ShopId, new_id
@@ -17,6 +18,7 @@ from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING
 from workers.payout.withdrawals.decisions import Pend, Proposal, Proposed, Verdict
+from workers.payout.withdrawals.terms_store import deduct_holdbacks
 
 # The `over_limit` of a withdrawal whose seller's password was changed while it was pending. It is stored like
 # one over a limit, which workers of every release leave to operators.
@@ -439,12 +441,19 @@ def _insert(withdrawal: Withdrawal, now: datetime) -> Insert:
     )
 
 
-def find_withdrawable(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> dict[str, int]:
-    """Return a seller's positive withdrawable balances by currency, in minor units."""
+def find_withdrawable(
+    connection: Connection, shop_id: ShopId, seller_id: SellerId, *, now: datetime
+) -> dict[str, int]:
+    """Return what a seller has available beyond the holdback, by currency; positive minor units."""
     b = available_balances.c
     query = select(b.currency, b.available_minor).filter_by(shop_id=shop_id, seller_id=seller_id)
     rows = connection.execute(query.where(b.available_minor > 0).order_by(b.currency))
-    return {currency: int(minor) for currency, minor in rows}
+    available = {SellerCurrency(shop_id, seller_id, currency): int(minor) for currency, minor in rows}
+    return {
+        key.currency: minor
+        for key, minor in deduct_holdbacks(connection, available, now=now).items()
+        if minor
+    }
 
 
 def find_seller_payouts(

@@ -9,10 +9,12 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
+from accounting.journal.postings import SellerCurrency
 from ledger.states import ReplayState
 from workers.escrow.holds.release_conditions_store import is_releasable_sql
 from workers.ordering.replay_store import waits_for_replay
 from workers.payment.statement_entries.overdue_store import find_matchable_credits
+from workers.payout.withdrawals.terms_store import find_conditions
 from workers.recovery.replay.windows import RequestedWithdrawal
 
 
@@ -418,27 +420,34 @@ def find_covered(
     connection: Connection, withdrawals: Sequence[RequestedWithdrawal], *, coming: Sequence[UUID] = ()
 ) -> set[RequestedWithdrawal]:
     """
-    Return the withdrawals of which the whole amount is withdrawable.
+    Return the withdrawals of which the whole amount is withdrawable: available, and not held back.
 
     Money from one of the `coming` holds counts only for withdrawals that were signed once it was due.
     """
+    rows = connection.execute(
+        text(f"""
+            WITH released AS MATERIALIZED (
+                SELECT h.* FROM unnest(CAST(:coming AS uuid[])) AS given (hold_id)
+                JOIN holds AS h USING (hold_id) WHERE h.state = 'released'
+            )
+            SELECT g.place, shop_id, seller_id, currency, statement_timestamp() AS now,
+                   b.available_minor - g.amount - (
+                       SELECT coalesce(sum(h.amount_minor - h.refunded_minor - h.fee_minor), 0)
+                       FROM released AS h
+                       WHERE (h.shop_id, h.seller_id, h.currency) = (g.shop_id, g.seller_id, g.currency)
+                         AND h.release_at > g.signed_at) AS left_minor
+            FROM {_GIVEN} JOIN available_balances AS b USING (shop_id, seller_id, currency)
+        """),
+        {"coming": list(coming), **_given(withdrawals)},
+    ).all()
+    if not rows:
+        return set()
+    keys = [SellerCurrency(row.shop_id, row.seller_id, row.currency) for row in rows]
+    conditions = find_conditions(connection, keys, now=rows[0].now)
     return {
         withdrawals[row.place - 1]
-        for row in connection.execute(
-            text(f"""
-                WITH released AS MATERIALIZED (
-                    SELECT h.* FROM unnest(CAST(:coming AS uuid[])) AS given (hold_id)
-                    JOIN holds AS h USING (hold_id) WHERE h.state = 'released'
-                )
-                SELECT g.place FROM {_GIVEN} JOIN available_balances AS b USING (shop_id, seller_id, currency)
-                WHERE b.available_minor >= g.amount + (
-                    SELECT coalesce(sum(h.amount_minor - h.refunded_minor - h.fee_minor), 0)
-                    FROM released AS h
-                    WHERE (h.shop_id, h.seller_id, h.currency) = (g.shop_id, g.seller_id, g.currency)
-                      AND h.release_at > g.signed_at)
-            """),
-            {"coming": list(coming), **_given(withdrawals)},
-        )
+        for row, key in zip(rows, keys, strict=True)
+        if row.left_minor >= conditions[key].holdback_minor
     }
 
 

@@ -1,4 +1,8 @@
-"""The minimum withdrawal and the holdback, for all sellers of a shop or for one."""
+"""
+The minimum withdrawal and the holdback, for all sellers of a shop or for one, and a seller's open holds.
+
+The index is built first and outside the transaction: after a failure the whole migration can run again.
+"""
 
 from alembic import op
 
@@ -30,5 +34,11 @@ _STATEMENTS = (
 
 
 def upgrade() -> None:
+    with op.get_context().autocommit_block():
+        op.execute("DROP INDEX CONCURRENTLY IF EXISTS holds_of_seller_idx")
+        op.execute(
+            "CREATE INDEX CONCURRENTLY holds_of_seller_idx ON holds"
+            " (shop_id, seller_id, currency, release_at) WHERE state IN ('held', 'frozen')"
+        )
     for statement in _STATEMENTS:
         op.execute(statement)

@@ -10,17 +10,20 @@ from sqlalchemy import Connection, Engine, event
 
 from infra.messaging.outbox import delete_old_answers
 from infra.postgres.roles import grant_roles, role_name
+from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     an_event,
     bank_credited,
     bank_debited,
     credit_data,
     debit_data,
+    dispute_opened,
     fresh,
     order_data,
     order_paid,
 )
 from tests.workflow_support.harness import EmittedEvent, Harness
+from workers.payout.sellers.commands import FreezeSeller
 from workers.query import store
 from workers.query.handlers import QueryTools, answer_questions
 from workers.query.snapshots import Snapshots
@@ -57,7 +60,7 @@ def _ask(harness: Harness, tools: QueryTools, shop: str, type_: str, **question:
         event_id,
     )
     assert set(emitted.data["position"]) == {"link", "hash"}
-    assert len(json.dumps(emitted.data)) <= 48 * 1024
+    assert len(json.dumps(emitted.data, separators=(",", ":"))) <= 48 * 1024
     return emitted
 
 
@@ -120,6 +123,37 @@ def test_seller_gets_the_balance_and_its_history(harness: Harness) -> None:
     assert payout["state"] in {"submitted", "settled"}
 
 
+def test_a_balance_has_its_holdback_and_next_release_whether_frozen_or_not(harness):
+    shop, tools = harness.a_shop(fee_bps=100), _tools(harness)
+    seller = harness.a_seller(harness.platform(shop), available=10_000)
+
+    def balance(**question):
+        [found] = _ask(harness, tools, shop, "balance.requested", **question).data["balances"]
+        return {name: value for name, value in found.items() if name.startswith(("held_", "next_"))}
+
+    assert balance(seller_id=seller) == {"held_back": 0}
+    harness.execute("INSERT INTO withdrawal_terms VALUES (:shop, '', 'CNY', NULL, 0, 1000, 30)", shop=shop)
+    unpaid, disputed, charged_back, *due, later = (
+        order_data(splits={seller: amount}) for amount in (100, 200, 300, 1_000, 2_000, 4_000)
+    )
+    for orders in ([unpaid], [disputed], [charged_back], due, [later]):
+        harness.send_orders(*(order_paid(shop, order) for order in orders))
+    harness.pass_protection(shop, unpaid["order_id"])
+    harness.send_buyer_requests(dispute_opened(shop, disputed, dispute_id="d-1"))
+    harness.send_bank_events(bank_credited(credit_data(charged_back)))
+    harness.send_bank_events(bank_debited(debit_data(charged_back)))
+    status = _ask(harness, tools, shop, "order.status_requested", order_id=due[0]["order_id"])
+    release_at = status.data["holds"][0]["release_at"]
+    expected = {"held_back": 990, "next_release_at": release_at, "next_release_amount": 2_970}
+    assert balance(seller_id=seller) == balance() == expected
+    assert balance(seller_id=seller, as_of=_now(harness)) == {}
+
+    execute(harness, FreezeSeller(shop=shop, seller=seller, silent=True, reason="a suspicion"))
+    assert balance(seller_id=seller) == expected
+    harness.execute("UPDATE withdrawal_terms SET holdback_minor = 50000 WHERE shop_id = :shop", shop=shop)
+    assert balance(seller_id=seller)["held_back"] == 9_900
+
+
 def test_a_query_about_something_unknown_or_invalid_is_rejected(harness):
     shop, tools = harness.a_shop(), _tools(harness)
 
@@ -173,8 +207,11 @@ def test_pages_are_all_as_of_the_first_and_hold_everybody_once(harness: Harness)
         for first in range(0, 320, 64)
     ]
     harness.send_orders(*[order_paid(shop, order) for order in orders])
+    past = _ask(harness, tools, shop, "balance.requested", as_of=_now(harness)).data
+    assert len(past["balances"]) == 256
+    # With their next releases, the balances reach the page's size first.
     first = _ask(harness, tools, shop, "balance.requested").data
-    assert len(first["balances"]) == 256
+    assert 200 < len(first["balances"]) < 256
     more = order_data(splits={"s-300": 500})
     harness.send_orders(order_paid(shop, more))
     last = _ask(harness, tools, shop, "balance.requested", cursor=first["next"]).data

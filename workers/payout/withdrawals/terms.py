@@ -1,0 +1,65 @@
+"""
+The minimum withdrawal and the holdback: pure rules.
+
+The holdback is computed and never posted. It stays in `available`, where chargebacks and late refunds take
+it from.
+"""
+
+from dataclasses import dataclass
+
+from ledger.money import BASIS_POINTS
+
+
+@dataclass(frozen=True, slots=True)
+class Share:
+    """A share, in basis points, of what was released to a seller in the last `days` days."""
+
+    bps: int
+    days: int
+
+
+@dataclass(frozen=True, slots=True)
+class Terms:
+    """What operators have set in one currency, for one seller or for all of a shop's; None is not set."""
+
+    minimum_minor: int | None = None
+    holdback_minor: int | None = None
+    share: Share | None = None
+
+    def over(self, default: "Terms") -> "Terms":
+        """Return these terms, with `default` for each value that is not set. A value of 0 is set."""
+        return Terms(
+            default.minimum_minor if self.minimum_minor is None else self.minimum_minor,
+            default.holdback_minor if self.holdback_minor is None else self.holdback_minor,
+            self.share or default.share,
+        )
+
+
+def lowers_holdback(old: Terms, new: Terms) -> bool:
+    """Return whether the fixed amount, the share or its number of days is smaller in `new`."""
+    before, after = old.share or Share(0, 0), new.share or Share(0, 0)
+    return (new.holdback_minor or 0) < (old.holdback_minor or 0) or (
+        before.bps > 0 and (after.bps < before.bps or after.days < before.days)
+    )
+
+
+def compute_holdback(terms: Terms, released_minor: int) -> int:
+    """Return the larger of the fixed amount and the share of the recent releases, which is rounded up."""
+    share_minor = -(-released_minor * terms.share.bps // BASIS_POINTS) if terms.share else 0
+    return max(terms.holdback_minor or 0, share_minor)
+
+
+@dataclass(frozen=True, slots=True)
+class Conditions:
+    """The minimum and the holdback that apply to one seller's balance at one time; minor units."""
+
+    minimum_minor: int = 0
+    holdback_minor: int = 0
+
+    def held_back(self, available_minor: int) -> int:
+        """Return the part of an available balance that cannot be withdrawn."""
+        return max(0, min(self.holdback_minor, available_minor))
+
+    def withdrawable(self, available_minor: int) -> int:
+        """Return the rest of an available balance. It may be less than the minimum."""
+        return available_minor - self.held_back(available_minor)

@@ -1,0 +1,167 @@
+"""The part of `holdfast seller limits` that shows and changes the minimum withdrawal and the holdback."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Final
+
+from sqlalchemy import Connection
+
+from accounting.actions.context import Context
+from accounting.actions.errors import BadUsage
+from accounting.actions.result import Table
+from accounting.amounts import money
+from infra.postgres.deployment import SELLER_FEATURES
+from ledger.ids import SellerId, ShopId
+from ledger.money import format_minor
+from workers.payout.withdrawals import terms_store as store
+from workers.payout.withdrawals.terms import Share, Terms, lowers_holdback
+
+_SELLERS_NAMED: Final = 10
+
+
+@dataclass(frozen=True, slots=True)
+class TermsChange:
+    """A change to what is set for one seller or, with an empty `seller_id`, for all of a shop's."""
+
+    shop_id: ShopId
+    seller_id: SellerId
+    currency: str
+    old: Terms
+    new: Terms
+    default: Terms
+    """The shop's terms if the change is for one seller."""
+
+    @property
+    def only_restricts(self) -> bool:
+        """Whether no withdrawal becomes possible, now or when the shop's terms are raised."""
+        old, new = self.old.over(self.default), self.new.over(self.default)
+        if lowers_holdback(old, new) or (new.minimum_minor or 0) < (old.minimum_minor or 0):
+            return False
+        # A seller's own copy of the shop's holdback restricts nothing, and escapes a later increase.
+        return not self.seller_id or not (
+            (self.old.holdback_minor is None and self.new.holdback_minor == (old.holdback_minor or 0))
+            or (
+                self.old.share is None
+                and self.new.share
+                and (not self.new.share.bps or new.share == old.share)
+            )
+        )
+
+    def execute(self, context: Context, whose: str) -> None:
+        if self.new == self.old:
+            return
+        context.require_finalized(SELLER_FEATURES, "would ignore a minimum or a holdback")
+        store.write_terms(context.connection, self.shop_id, self.seller_id, self.currency, self.new)
+        # The approver must see what applies, which for one seller includes the shop's values.
+        before, after = (_as_details(one, self.default) for one in (self.old, self.new))
+        details = {"currency": self.currency, "before": before, "after": after}
+        context.record("withdrawal_limits_changed", whose, details)
+
+    def find_warning(self, connection: Connection) -> str | None:
+        """Name the sellers whom the shop's new holdback does not reach in full."""
+        if self.seller_id:
+            return None
+        own = store.find_own_terms(connection, self.shop_id, self.currency)
+        lower = [seller for seller, terms in own.items() if lowers_holdback(self.new, terms.over(self.new))]
+        more = f" and {len(lower) - _SELLERS_NAMED} more" if lower[_SELLERS_NAMED:] else ""
+        named = ", ".join(lower[:_SELLERS_NAMED]) + more
+        return f"these sellers keep their own, lower holdback: {named}" if lower else None
+
+
+def lock_change(
+    connection: Connection,
+    shop_id: ShopId,
+    seller_id: SellerId,
+    currency: str,
+    given: Mapping[str, int | None],
+) -> TermsChange:
+    """
+    Lock a shop's terms, and apply the options in `given` to them; a value of None unsets one.
+
+    Raises:
+        BadUsage: a share would lack its rate or its number of days.
+    """
+    store.lock_terms(connection, shop_id)
+    old = store.find_terms(connection, shop_id, seller_id).get(currency, Terms())
+    default = store.find_terms(connection, shop_id).get(currency, Terms()) if seller_id else Terms()
+    new = replace(
+        old,
+        minimum_minor=given.get("minimum", old.minimum_minor),
+        holdback_minor=given.get("holdback", old.holdback_minor),
+    )
+    if given.keys() & {"holdback_bps", "holdback_days"}:
+        new = replace(new, share=_change_share(old.over(default).share or Share(0, 0), given))
+    return TermsChange(shop_id, seller_id, currency, old, new, default)
+
+
+def _change_share(share: Share, given: Mapping[str, int | None]) -> Share | None:
+    bps, days = given.get("holdback_bps", share.bps), given.get("holdback_days", share.days)
+    if not bps and given.get("holdback_days"):
+        raise BadUsage("--holdback-days needs --holdback-bps above 0")
+    if given.get("holdback_bps") and not days:
+        raise BadUsage("--holdback-bps needs --holdback-days")
+    if bps is None or days is None:
+        return None
+    return Share(bps, days if bps else 0)
+
+
+def show_terms(
+    connection: Connection, shop_id: ShopId, seller_id: SellerId
+) -> tuple[Mapping[str, object], list[Table]]:
+    """Return the terms that apply, as JSON by currency and as text. Inherited values are marked."""
+    own = store.find_terms(connection, shop_id, seller_id)
+    defaults = store.find_terms(connection, shop_id)
+    data, rows = {}, []
+    for currency in sorted(own.keys() | defaults.keys()):
+        terms = own.get(currency, Terms())
+        default = defaults.get(currency, Terms())
+        in_effect = terms.over(default)
+        data[currency] = {"inherited": [], **_as_details(terms, default)}
+        cells = zip(_describe(terms, currency), _describe(in_effect, currency), strict=True)
+        rows.append(
+            (currency, *(mine or (f"{shops} (the shop's)" if shops else "none") for mine, shops in cells))
+        )
+    return data, [Table(("currency", "minimum#", "holdback#", "holdback share"), rows)] if rows else []
+
+
+def label_terms(by_currency: Mapping[str, Terms]) -> list[tuple[str, str]]:
+    """Return a label and a text for each value that is set."""
+    return [
+        (label, text)
+        for currency, terms in by_currency.items()
+        for label, text in zip(
+            ("Minimum withdrawal", "Holdback", f"Holdback share ({currency})"),
+            _describe(terms, currency),
+            strict=True,
+        )
+        if text
+    ]
+
+
+def _describe(terms: Terms, currency: str) -> tuple[str, str, str]:
+    """Return the minimum, the fixed holdback and the share as text; each is empty if it is not set."""
+    minimum, fixed = (
+        "" if minor is None else money(minor, currency)
+        for minor in (terms.minimum_minor, terms.holdback_minor)
+    )
+    if terms.share is None:
+        return minimum, fixed, ""
+    percent = format_minor(terms.share.bps, 2).rstrip("0").rstrip(".")
+    period = "day" if terms.share.days == 1 else f"{terms.share.days} days"
+    return minimum, fixed, f"{percent}% of the releases in the last {period}" if terms.share.bps else "0%"
+
+
+def _as_details(terms: Terms, default: Terms) -> dict[str, object]:
+    """Return the values that apply, and the names of any that come from `default`."""
+    own, in_effect = _by_option(terms), _by_option(terms.over(default))
+    inherited = [name for name, value in in_effect.items() if value != own[name]]
+    return {**in_effect, **({"inherited": inherited} if inherited else {})}
+
+
+def _by_option(terms: Terms) -> dict[str, int | None]:
+    return {
+        "minimum": terms.minimum_minor,
+        "holdback": terms.holdback_minor,
+        "holdback_bps": terms.share and terms.share.bps,
+        "holdback_days": terms.share and terms.share.days,
+    }
