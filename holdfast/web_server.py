@@ -1,4 +1,4 @@
-"""The listening socket, TLS and proxy rules that the console and the HTTP API share."""
+"""The listening socket, TLS and proxy rules that the console, the HTTP API and the seller page share."""
 
 import re
 import socket

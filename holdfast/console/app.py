@@ -27,8 +27,9 @@ from holdfast.console.pages import (
     shops,
     suspense,
 )
-from holdfast.console.protection import Protection
+from holdfast.console.protection import SITE
 from holdfast.console.web import Call, Console, PageError, show_error
+from holdfast.web_protection import Protection
 
 ROUTES: list[BaseRoute] = [
     route
@@ -59,4 +60,4 @@ def create_app(console: Console) -> ASGIApp:
     )
     app.router.redirect_slashes = False
     app.state.console = console
-    return Protection(app, console.exposure)
+    return Protection(app, console.exposure, SITE)

@@ -21,10 +21,10 @@ from starlette.routing import Route
 from accounting.actions.errors import CommandFailed
 from holdfast.approvals.api import Operator
 from holdfast.console import formats
-from holdfast.console.config import Exposure
 from holdfast.console.readings import Readings
 from holdfast.console.sessions import Session, Sessions
 from holdfast.failures import one_line
+from holdfast.web_protection import Exposure
 from infra.settings import Settings
 from workers.query.logins import SessionLogin
 from workers.query.paging import BadCursor, plan_for_pages

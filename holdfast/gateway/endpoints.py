@@ -15,19 +15,20 @@ from starlette.responses import Response
 
 from holdfast.gateway import feed, messages
 from holdfast.gateway.access import Access, read_bearer_key
-from holdfast.gateway.answers import Answers, Progress, Sent
+from holdfast.gateway.answers import Progress, Sent
 from holdfast.gateway.batching import Batcher
 from holdfast.gateway.limits import InProgress, RateLimit, SignedBodies
 from holdfast.gateway.messages import Submission
-from holdfast.gateway.problems import invalid, unauthorized, unavailable
-from holdfast.gateway.responses import cloud_event, json_response, refuse_expired, rejection, respond
+from holdfast.gateway.problems import invalid, unauthorized
+from holdfast.gateway.responses import cloud_event, json_response, rejection, respond
 from holdfast.gateway.routes import JSON_TYPE, POSTED
+from holdfast.gateway.sending import DATABASE_SECONDS, Sender
 from infra.failpoints import failpoint
 from infra.keys.own import find_own_public_keys
 from infra.messaging.outbox import StoredEvent
 from infra.postgres.polling import poll
 from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
-from infra.rabbitmq.messages import Outgoing, PublishOutcome
+from infra.rabbitmq.messages import Outgoing
 from infra.rabbitmq.publisher import Publisher
 from infra.settings import Settings
 from ledger.ids import ShopId, new_id
@@ -51,8 +52,6 @@ from workers.query.snapshots import Snapshots
 
 _SIGNATURE_HEADERS: Final = (ID_HEADER, TIMESTAMP_HEADER, SIGNATURE_HEADER)
 _SCOPES: Final = {model.TYPE: model.SCOPE for model in POSTED.values()}
-# How long a request waits for the database before it is refused.
-_DATABASE_SECONDS: Final = 10.0
 # Queries and the feed each have their own threads, so that slow statements delay neither orders nor the feed.
 _QUERY_THREADS: Final = 2
 
@@ -65,11 +64,10 @@ class Gateway:
     def __init__(
         self, settings: Settings, engine: Engine, publisher: Publisher, snapshots: Snapshots
     ) -> None:
-        self._settings = settings
         self._engine = engine
         self._snapshots = snapshots
         self._access = Access(engine, settings)
-        self._answers = Answers(engine)
+        self._sender = Sender(settings, engine, publisher, _SCOPES)
         self._request_rate = RateLimit(settings.api_requests_per_minute, "requests")
         self._query_rate = RateLimit(settings.questions_per_minute, "queries")
         self._in_progress = InProgress()
@@ -77,14 +75,11 @@ class Gateway:
         self._query_threads = ThreadPoolExecutor(_QUERY_THREADS, "queries")
         self._feed_thread = ThreadPoolExecutor(1, "feed")
         self._own_keys: Batcher[None, object] = Batcher("own-keys", self._read_own_keys)
-        publish = partial(publisher.publish, timeout_s=settings.publish_timeout_seconds)
-        # One for each type, so that a queue that does not confirm delays only its own events.
-        self._publishers = {type_: Batcher(f"publish-{type_}", publish) for type_ in _SCOPES}
 
     async def post_event(self, model: type[EventData], request: Request) -> Response:
         """Sign the body as an event of this type, publish it, and return its answer."""
         bearer, scope = read_bearer_key(request.headers.getlist("authorization")), model.SCOPE or ""
-        async with asyncio.timeout(_DATABASE_SECONDS):
+        async with asyncio.timeout(DATABASE_SECONDS):
             await self._access.admit_bearer(bearer, scope)
 
         async def submit() -> tuple[Sequence[Sent], Sequence[Progress]]:
@@ -92,9 +87,9 @@ class Gateway:
             event_id = messages.read_event_id(request)
             data = await messages.read_body(request, MAX_EVENT_BYTES)
             # The key may have been revoked while a slow client sent the body.
-            async with asyncio.timeout(_DATABASE_SECONDS):
+            async with asyncio.timeout(DATABASE_SECONDS):
                 now = await self._access.admit_bearer(bearer, scope)
-            return await self._submit(messages.sign_event(bearer, model.TYPE, event_id, data, now))
+            return await self._sender.submit(messages.sign_event(bearer, model.TYPE, event_id, data, now))
 
         self._request_rate.count(bearer.shop_id)
         with self._in_progress.one(bearer.shop_id):
@@ -112,7 +107,7 @@ class Gateway:
                     body = await messages.read_body(request, MAX_BODY_BYTES, count)
                     submission = await self._verify(request, body, media_type)
                     in_progress.enter_context(self._in_progress.one(submission.events[0].shop_id))
-                    return await self._submit(submission)
+                    return await self._sender.submit(submission)
 
             return await self._await_answers(*await submit(), is_batch=media_type == BATCH_CONTENT_TYPE)
 
@@ -146,7 +141,7 @@ class Gateway:
 
     async def get_keys(self, _request: Request) -> Response:
         """Return Holdfast's public keys, which need no authentication."""
-        async with asyncio.timeout(_DATABASE_SECONDS):
+        async with asyncio.timeout(DATABASE_SECONDS):
             return json_response(await self._own_keys.submit(None))
 
     async def _verify(self, request: Request, body: bytes, media_type: str) -> Submission:
@@ -158,7 +153,7 @@ class Gateway:
         if kind != "shop":
             raise invalid("source: must be /shops/<shop_id>")
         headers = {name: request.headers[name] for name in _SIGNATURE_HEADERS}
-        async with asyncio.timeout(_DATABASE_SECONDS):
+        async with asyncio.timeout(DATABASE_SECONDS):
             signature = await self._access.admit_signed(shop_id, scope, headers, body)
         self._request_rate.count(shop_id)
         if media_type == SINGLE_CONTENT_TYPE and signature.webhook_id != first.id:
@@ -166,42 +161,23 @@ class Gateway:
         message = Outgoing(INBOUND_EXCHANGE, first.type, body, media_type, headers=headers)
         return Submission(message, messages.validate_events(envelopes, media_type))
 
-    async def _submit(self, submission: Submission) -> tuple[Sequence[Sent], Sequence[Progress]]:
-        """Publish the message, unless the workers have received all its events already."""
-        sent = submission.events
-        async with asyncio.timeout(_DATABASE_SECONDS):
-            progress = await self._answers.find(sent)
-        refuse_expired(sent, progress)
-        if all(one.is_received for one in progress):
-            return sent, progress
-        failpoint("api: before publish")
-        try:
-            async with asyncio.timeout(self._settings.publish_timeout_seconds):
-                outcome = await self._publishers[sent[0].type].submit(submission.message)
-        except TimeoutError:
-            outcome = PublishOutcome.UNKNOWN
-        if outcome is not PublishOutcome.CONFIRMED:
-            raise unavailable("the broker did not confirm the event, which may or may not take effect")
-        failpoint("api: confirmed")
-        return sent, progress
-
     async def _await_answers(
         self, sent: Sequence[Sent], known: Sequence[Progress], *, is_batch: bool
     ) -> Response:
-        progress = await self._answers.wait(sent, known, self._settings.api_wait_seconds)
+        progress = await self._sender.wait(sent, known)
         failpoint("api: before response")
         return respond(sent, progress, is_batch=is_batch)
 
     async def _admit_reader(self, request: Request, scope: str) -> ShopId:
         bearer = read_bearer_key(request.headers.getlist("authorization"))
-        async with asyncio.timeout(_DATABASE_SECONDS):
+        async with asyncio.timeout(DATABASE_SECONDS):
             await self._access.admit_bearer(bearer, scope)
         self._request_rate.count(bearer.shop_id)
         return bearer.shop_id
 
     async def _read(self, shop_id: ShopId, threads: ThreadPoolExecutor, read: Callable[[], Read]) -> Read:
         with self._in_progress.one(shop_id):
-            async with asyncio.timeout(_DATABASE_SECONDS):
+            async with asyncio.timeout(DATABASE_SECONDS):
                 return await asyncio.get_running_loop().run_in_executor(threads, read)
 
     def _answer(self, asked: Asked) -> StoredEvent:

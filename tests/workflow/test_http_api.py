@@ -17,8 +17,8 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from holdfast.gateway.limits import MAX_REQUESTS_OF_A_SHOP
+from holdfast.gateway.process import _allow_open_files
 from holdfast.gateway.routes import POSTED, QUERIED
-from holdfast.gateway.server import _allow_open_files
 from holdfast.sandbox.ports import choose_ports
 from infra.messaging.signed_messages import unpack
 from schemas.examples import EXAMPLES

@@ -1,7 +1,9 @@
-"""One seller, as operators see them: what stops their payouts, their open holds, and their statement."""
+"""One seller: their open holds as operators see them, and their statement."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 from typing import Final
 from uuid import UUID
 
@@ -11,11 +13,17 @@ from infra.postgres.tables import holds
 from ledger.ids import SellerId, ShopId
 from ledger.states import HoldState
 from ledger.waiting import Why
+from workers.query.exports import Export, Record
 from workers.query.paging import BadCursor, Page, read_key, read_page, write_key
 from workers.query.sellers import Period, SellerMovement, read_movements, read_periods
 from workers.query.status import find_order_statuses
 
 _HOLDS_A_PAGE: Final = 15
+_CSV_BATCH: Final = 10_000
+_CSV_COLUMNS: Final = (
+    *("booked_at", "kind", "order_id", "withdrawal_id", "amount", "balance", "currency"),
+    *("shop", "seller"),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,3 +117,31 @@ def read_statement_page(
         lines.append((movement, balance))
         reached = (movement.at, movement.cause_id)
     return StatementPage(period, lines, None)
+
+
+def export_statement(
+    connection: Connection,
+    shop_id: ShopId,
+    seller_id: SellerId,
+    currency: str,
+    *,
+    start: datetime,
+    end: datetime,
+) -> Export:
+    """Return a whole statement: the opening balance, each movement, and the closing balance."""
+    read = partial(read_statement_page, connection, shop_id, seller_id, currency, start=start, end=end)
+
+    def lines() -> Iterator[Record]:
+        part = read(after=None, size=_CSV_BATCH)
+        yield {"kind": "opening", "balance": part.period.opening_minor}
+        while True:
+            for one, balance in part.lines:
+                about = {"booked_at": one.at, "order_id": one.order_id, "withdrawal_id": one.withdrawal_id}
+                yield about | {"kind": one.kind.value, "amount": one.amount_minor, "balance": balance}
+            if part.next is None:
+                break
+            part = read(after=part.next, size=_CSV_BATCH)
+        yield {"kind": "closing", "balance": part.period.closing_minor}
+
+    blank = dict.fromkeys(_CSV_COLUMNS) | {"shop": shop_id, "seller": seller_id, "currency": currency}
+    return Export(_CSV_COLUMNS, ("amount", "balance"), (blank | one for one in lines()))

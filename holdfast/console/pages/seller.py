@@ -1,6 +1,6 @@
 """The console's seller pages: balances, holds, the statement, and why money has not been paid out."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from functools import partial
@@ -20,21 +20,16 @@ from workers.payout.pauses.store import find_pauses
 from workers.payout.sellers.freeze_store import find_frozen_sellers
 from workers.payout.sellers.store import find_seller
 from workers.query.activity import find_actions
-from workers.query.exports import Export, Record
+from workers.query.exports import Export
 from workers.query.lists import find_withdrawal_states
 from workers.query.paging import PAGE_SIZE, Page
-from workers.query.seller_profile import StatementPage, find_open_holds, read_statement_page
+from workers.query.seller_profile import StatementPage, export_statement, find_open_holds, read_statement_page
 from workers.query.status import find_withdrawal_statuses
 from workers.query.timeline import WAITS
 from workers.query.withdrawals import find_withdrawals
 from workers.shops.store import find_state
 
 _SHOWN: Final = 10
-_CSV_BATCH: Final = 10_000
-_CSV_COLUMNS: Final = (
-    *("booked_at", "kind", "order_id", "withdrawal_id", "amount", "balance", "currency"),
-    *("shop", "seller"),
-)
 
 
 def show_seller(visit: Visit) -> Response:
@@ -93,27 +88,17 @@ class _Statement:
     last: date
     currencies: Sequence[str]
 
-    def read(self, connection: Connection, *, after: str | None, size: int) -> StatementPage:
+    @property
+    def period(self) -> dict[str, datetime]:
         start, end = (datetime.combine(day, time(), UTC) for day in (self.first, self.last + timedelta(1)))
+        return {"start": start, "end": end}
+
+    def read(self, connection: Connection, *, after: str | None, size: int) -> StatementPage:
         whose = (self.shop, self.seller, self.currency)
-        return read_statement_page(connection, *whose, start=start, end=end, after=after, size=size)
+        return read_statement_page(connection, *whose, **self.period, after=after, size=size)
 
     def export(self, connection: Connection) -> Export:
-        whose = {"shop": self.shop, "seller": self.seller, "currency": self.currency}
-        records = (dict.fromkeys(_CSV_COLUMNS) | whose | one for one in self._lines(connection))
-        return Export(_CSV_COLUMNS, ("amount", "balance"), records)
-
-    def _lines(self, connection: Connection) -> Iterator[Record]:
-        part = self.read(connection, after=None, size=_CSV_BATCH)
-        yield {"kind": "opening", "balance": part.period.opening_minor}
-        while True:
-            for one, balance in part.lines:
-                about = {"booked_at": one.at, "order_id": one.order_id, "withdrawal_id": one.withdrawal_id}
-                yield about | {"kind": one.kind.value, "amount": one.amount_minor, "balance": balance}
-            if part.next is None:
-                break
-            part = self.read(connection, after=part.next, size=_CSV_BATCH)
-        yield {"kind": "closing", "balance": part.period.closing_minor}
+        return export_statement(connection, self.shop, self.seller, self.currency, **self.period)
 
 
 def _select_statement(visit: Visit) -> _Statement:

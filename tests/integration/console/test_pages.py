@@ -19,6 +19,7 @@ from tests.integration.console.office import pages_of, text_of
 from tests.workflow_support import canaries
 from tests.workflow_support.cards import CardShop, line, parts_of, provider_settled
 from tests.workflow_support.events import bank_credited, credit_data, dispute_opened, order_paid
+from workers.query import seller_profile
 from workers.query.overview import FlowReader
 from workers.query.tasks import Overdue, TaskKind, find_cases
 
@@ -204,7 +205,7 @@ def test_a_statement_pages_without_gaps_and_equals_its_csv(office, ada, monkeypa
     assert re.findall(r">([ow]-\d+)</a>", "".join(pages)) == [
         row["order_id"] or row["withdrawal_id"] for row in rows
     ]
-    monkeypatch.setattr(seller, "_CSV_BATCH", 7)
+    monkeypatch.setattr(seller_profile, "_CSV_BATCH", 7)
     assert ada.get(f"/seller/statement.csv?{query}").text == download.text
 
 
