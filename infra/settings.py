@@ -48,6 +48,7 @@ SECRET_SETTINGS = (
     "encryption_key",
     "old_encryption_keys",
     "password_peppers",
+    "sellers_signing_key",
 )
 _MAX_SECRET_BYTES = 64 << 10
 PUBLIC_SCHEMA = "public"
@@ -80,7 +81,7 @@ class SettingsError(Exception):
     """The environment is not a valid configuration; the message names each offending variable."""
 
 
-def _is_encryption_key(value: SecretStr) -> SecretStr:
+def _is_256_bit_key(value: SecretStr) -> SecretStr:
     try:
         raw = base64.b64decode(value.get_secret_value(), validate=True)
     except binascii.Error as error:
@@ -92,7 +93,7 @@ def _is_encryption_key(value: SecretStr) -> SecretStr:
 
 def _are_encryption_keys(value: SecretStr) -> SecretStr:
     for key in _listed(value):
-        _is_encryption_key(key)
+        _is_256_bit_key(key)
     return value
 
 
@@ -164,7 +165,7 @@ class Settings(BaseSettings):
     """Where the bank connector listens, and where `payout` and `approvals` reach it."""
     bank_profile: FilePath | None = None
     """Path of the [profile](guides/banks.md) with the bank's file formats. Only the connector reads it."""
-    encryption_key: Annotated[SecretStr, AfterValidator(_is_encryption_key)]
+    encryption_key: Annotated[SecretStr, AfterValidator(_is_256_bit_key)]
     """32 bytes in base64. Encrypts private keys, HMAC secrets and bank accounts at rest (AES-256-GCM)."""
     old_encryption_keys: Annotated[SecretStr, AfterValidator(_are_encryption_keys)] | None = None
     """
@@ -397,6 +398,29 @@ class Settings(BaseSettings):
     api_wait_seconds: Annotated[PositiveFloat, Field(le=20)] = 10.0
     """How long a confirmed request waits for its answer before it gets the status 202; at most 20."""
 
+    sellers_address: str = "127.0.0.1"
+    """
+    Listen address of the [seller page](deploying.md#serve-the-seller-page). Any but loopback needs a TLS
+    certificate or a TLS proxy.
+    """
+    sellers_port: Annotated[NonNegativeInt, Field(le=65_535)] = 8490
+    """The page's port; 0 picks a free one and logs it."""
+    sellers_url: HttpUrl | None = None
+    """
+    The address that sellers open, such as `https://payouts.example.com`. The `api` process needs it too, to
+    create links.
+    """
+    sellers_tls_certificate: FilePath | None = None
+    """Path of the page's certificate chain, in PEM."""
+    sellers_tls_key: FilePath | None = None
+    """Path of the page's private key."""
+    sellers_proxies: str | None = None
+    """Comma-separated addresses or networks of the page's TLS proxy; only they may connect."""
+    sellers_signing_key: Annotated[SecretStr, AfterValidator(_is_256_bit_key)] | None = None
+    """The Ed25519 key with which the page signs events: 32 random bytes in base64. Only `sellers` gets it."""
+    sellers_public_key: str | None = None
+    """Its public half in base64, which `approvals` registers for `holdfast shop page enable`."""
+
     @field_validator("broker_url", "broker_management_url", "bank_url", mode="before")
     @classmethod
     def _has_its_password_encoded(cls, url: object) -> object:
@@ -534,6 +558,12 @@ _HINTS = {
     "api_proxies": "example: 10.0.0.7,10.1.0.0/24",
     "api_tls_certificate": "example: /etc/holdfast/api.crt",
     "api_tls_key": "example: /etc/holdfast/api.key",
+    "sellers_url": "example: https://payouts.example.com",
+    "sellers_proxies": "example: 10.0.0.7,10.1.0.0/24",
+    "sellers_tls_certificate": "example: /etc/holdfast/sellers.crt",
+    "sellers_tls_key": "example: /etc/holdfast/sellers.key",
+    "sellers_signing_key": f"`holdfast init` generates it, or use {_NEW_KEY}",
+    "sellers_public_key": "`holdfast init` derives it from HOLDFAST_SELLERS_SIGNING_KEY",
     "cooling_off_seconds": "example: 86400",
     "closing_notice_seconds": "example: 1209600",
     "encryption_key": f"use the installation's key, or for a new installation generate one with {_NEW_KEY}",

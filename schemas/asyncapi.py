@@ -102,7 +102,7 @@ def signer(type_: str) -> str:
     """Describe whose key signs events of this type."""
     if type_ in OUTGOING:
         return f"Holdfast (`source` is `{OUR_SOURCE}`)"
-    scope = INBOUND[type_].SCOPE
+    scope = INBOUND[type_].signing_scope()
     if scope is None:
         return "a bank"
     return f"a shop, with a key of scope {' or '.join(f'`{one}`' for one in scope.split(' or '))}"

@@ -7,8 +7,12 @@ from pydantic import BaseModel, ConfigDict
 
 from schemas.handling import Handling
 
-# A shop's key of any scope is accepted.
+# Any of the shop's own keys is accepted.
 ANY_SCOPE: Final = "orders or sellers"
+# The scope of the seller page's key, which signs some events on behalf of a shop's sellers.
+AGENT_SCOPE: Final = "agent"
+# That key's event ids and withdrawal ids have a prefix, so that it cannot use up the shop's own ids.
+AGENT_ID_PREFIXES: Final = ("page-", "schedule-")
 
 
 class Strict(BaseModel):
@@ -22,7 +26,8 @@ class EventData(Strict):
 
     TYPE is the CloudEvents type, SCOPE the scope that a shop's key needs (None: sent by banks), SUBJECT the
     field that a reply names, REJECTED the reply's type (None: there is no reply), HANDLING its queue and
-    ordering, and NO_CONTENT the fields that may differ when the same event is resent.
+    ordering, NO_CONTENT the fields that may differ when the same event is resent, and AGENT whether the
+    seller page's key may sign it too.
     """
 
     TYPE: ClassVar[str]
@@ -31,6 +36,17 @@ class EventData(Strict):
     REJECTED: ClassVar[str | None]
     HANDLING: ClassVar[Handling]
     NO_CONTENT: ClassVar[frozenset[str]] = frozenset({"sealed"})
+    AGENT: ClassVar[bool] = False
+
+    @classmethod
+    def signing_scope(cls) -> str | None:
+        """Return the scopes of all keys that may sign this type, such as `sellers or agent`."""
+        return f"{cls.SCOPE} or {AGENT_SCOPE}" if cls.AGENT else cls.SCOPE
+
+    @property
+    def needs_link(self) -> bool:
+        """Whether the seller needs a live link if the seller page's key signs this event."""
+        return True
 
     def content_hash(self) -> bytes:
         """Return SHA-256 of the values after validation.

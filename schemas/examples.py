@@ -6,6 +6,7 @@ from schemas.envelope import OUR_SOURCE
 from schemas.inbound import INBOUND
 
 # Not a real token: a truncated JWE.
+_LINK_ID = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"
 _SEALED: Final = "eyJhbGciOiJFQ0RILUVTIiwiZW5jIjoiQTI1NkdDTSJ9..aXY.Y2lwaGVydGV4dA.dGFn"
 _HOLD_ID: Final = "019d3f6a-1d2e-8a54-9a3b-5be0c0c9f2aa"
 _MONEY: Final = {"amount": 1250, "currency": "EUR"}
@@ -51,6 +52,12 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     "seller.enrolled": {"seller_id": "s-1", "destination_id": "d-1", "sealed": _SEALED},
     "seller.password_changed": {"seller_id": "s-1", "sealed": _SEALED},
     "seller.destination_removed": {"seller_id": "s-1", "destination_id": "d-2", "sealed": _SEALED},
+    "seller.link_requested": {
+        "link_id": _LINK_ID,
+        "seller_id": "s-1",
+        "return_url": "https://acme.example.com/account",
+        "locale": "de",
+    },
     "withdrawal.requested": {
         "withdrawal_id": "w-1",
         "seller_id": "s-1",
@@ -212,6 +219,12 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     "refund.settled": {"refund_id": "r-1", "order_id": "o-1", "event_id": "e-4"},
     "refund.failed": {"refund_id": "r-1", "order_id": "o-1", "event_id": "e-4", "reason": "AC04"},
     "seller.accepted": {"seller_id": "s-1", "event_id": "e-6"},
+    "seller.link_created": {
+        "link_id": _LINK_ID,
+        "seller_id": "s-1",
+        "event_id": "e-10",
+        "expires_at": "2026-11-23T08:30:00Z",
+    },
     "seller.rejected": {
         "seller_id": "s-1",
         "event_id": "e-7",

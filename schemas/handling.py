@@ -37,6 +37,8 @@ class Blocks(Enum):
     """The resolution of the dispute `dispute_id`."""
     SELLER = auto()
     """The requests of the seller `seller_id`."""
+    LINK = auto()
+    """The requests that the seller page sends for the seller `seller_id`."""
     REFUNDED_SELLERS = auto()
     """The withdrawals of the sellers in `refunds`."""
     CREDITED_ORDERS = auto()

@@ -32,6 +32,7 @@ from schemas.questions import (
 )
 from schemas.seller_destination_removed import SellerDestinationRemoved
 from schemas.seller_enrolled import SellerEnrolled
+from schemas.seller_link_requested import SellerLinkRequested
 from schemas.seller_password_changed import SellerPasswordChanged
 from schemas.withdrawal_requested import WithdrawalRequested
 
@@ -60,6 +61,7 @@ INBOUND = by_type(
     SellerEnrolled,
     SellerPasswordChanged,
     SellerDestinationRemoved,
+    SellerLinkRequested,
     WithdrawalRequested,
     DisputeOpened,
     DisputeResolved,

@@ -63,6 +63,9 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
     "seller.enrolled": (_SEALED,),
     "seller.password_changed": (_SEALED,),
     "seller.destination_removed": (_SEALED,),
+    "seller.link_requested": (
+        "`link_id` is the SHA-256, in hexadecimal, of a new random token: 32 bytes in unpadded base64url.",
+    ),
     "withdrawal.requested": (_SEALED, _CURRENCY),
     "dispute.opened": (
         f"`reason` {_ONE_LINE}.",

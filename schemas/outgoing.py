@@ -194,6 +194,16 @@ class SellerRejected(SellerAccepted):
     TYPE: ClassVar[str] = "seller.rejected"
 
 
+class SellerLinkCreated(OutgoingData):
+    """The link opens the seller page until `expires_at`; `event_id` is the request."""
+
+    TYPE: ClassVar[str] = "seller.link_created"
+    link_id: str
+    seller_id: str
+    event_id: str
+    expires_at: Moment
+
+
 class FreezeReason(StrEnum):
     """The reason for a seller's freeze, as disclosed to the shop."""
 
@@ -446,6 +456,7 @@ OUTGOING: dict[str, type[OutgoingData]] = {
         HoldReleased,
         SellerAccepted,
         SellerRejected,
+        SellerLinkCreated,
         SellerDebited,
         SellerDebitReversed,
         SellerDebtPaid,

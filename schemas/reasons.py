@@ -24,6 +24,8 @@ class Reason(StrEnum):
     COOLING_OFF = "cooling_off"
     UNKNOWN_WITHDRAWAL = "unknown_withdrawal"
     TOO_MANY = "too_many"
+    NO_LINK = "no_link"
+    PAGE_DISABLED = "page_disabled"
 
 
 class QuarantineReason(StrEnum):

@@ -95,6 +95,7 @@ Destination = Annotated[
 class SellerEnrolled(EventData):
     TYPE: ClassVar[str] = "seller.enrolled"
     SCOPE: ClassVar[str | None] = "sellers"
+    AGENT: ClassVar[bool] = True
     SUBJECT: ClassVar[str] = "seller_id"
     REJECTED: ClassVar[str | None] = "seller.rejected"
     HANDLING: ClassVar[Handling] = Handling(

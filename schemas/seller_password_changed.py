@@ -10,6 +10,7 @@ from schemas.handling import Asset, Blocks, Handling, ReplayKind
 class SellerPasswordChanged(EventData):
     TYPE: ClassVar[str] = "seller.password_changed"
     SCOPE: ClassVar[str | None] = "sellers"
+    AGENT: ClassVar[bool] = True
     SUBJECT: ClassVar[str] = "seller_id"
     REJECTED: ClassVar[str | None] = "seller.rejected"
     HANDLING: ClassVar[Handling] = Handling(

@@ -10,6 +10,7 @@ from schemas.handling import Handling, ReplayKind
 class WithdrawalRequested(EventData):
     TYPE: ClassVar[str] = "withdrawal.requested"
     SCOPE: ClassVar[str | None] = "sellers"
+    AGENT: ClassVar[bool] = True
     SUBJECT: ClassVar[str] = "withdrawal_id"
     REJECTED: ClassVar[str | None] = "withdrawal.rejected"
     HANDLING: ClassVar[Handling] = Handling(

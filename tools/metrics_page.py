@@ -33,6 +33,7 @@ _SET_BY = {
         metrics.WITHDRAWALS_IN_REVIEW,
     ),
     "HTTP API": (metrics.API_REQUEST_SECONDS, metrics.API_REQUESTS, metrics.API_REQUESTS_IN_PROGRESS),
+    "Seller page": (metrics.SELLER_PAGE_REQUEST_SECONDS, metrics.SELLER_PAGE_REQUESTS),
     "Bank connector": (
         metrics.BANK_FILES_REFUSED,
         metrics.BANK_FILES_UNANSWERED,
@@ -42,7 +43,7 @@ _SET_BY = {
         metrics.BANK_STATEMENT_BREAKS,
     ),
 }
-_SECTIONS = ("Workers", "Relay", "Exporter", "Bank connector", "HTTP API", "Webhooks")
+_SECTIONS = ("Workers", "Relay", "Exporter", "Bank connector", "HTTP API", "Seller page", "Webhooks")
 
 
 @dataclass(frozen=True, slots=True)

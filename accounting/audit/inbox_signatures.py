@@ -14,13 +14,14 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.audit.agent_events import find_unlinked
 from accounting.audit.signed_lines import find_changed_lines
 from accounting.retention.horizon_store import Kind, find_archived_before
 from infra.crypto.signatures import Scheme, SignatureRefused, VerifyingKey, verify
 from infra.keys.senders import SIGNED_AFTER_EXPIRY
 from infra.messaging.inbox import inbox_source
 from infra.messaging.signed_messages import KeptMessage, unpack
-from infra.rabbitmq.topology import ESCROW_DISPUTE, WORK_QUEUES
+from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYOUT_SELLER, PAYOUT_WITHDRAWAL
 from schemas.bank_debited import BankDebited
 from schemas.envelope import (
     BATCH_CONTENT_TYPE,
@@ -32,7 +33,8 @@ from schemas.envelope import (
     MalformedMessage,
     parse_message,
 )
-from schemas.inbound import INBOUND, InvalidData, hash_of_raw, validate_data
+from schemas.event_data import AGENT_SCOPE
+from schemas.inbound import INBOUND, InvalidData, hash_of_raw, types_in, validate_data
 from schemas.one_pass import FastOrder, read_orders_paid
 from schemas.reasons import QuarantineReason
 
@@ -42,6 +44,7 @@ _EVENTS_A_PORTION: Final = 20_000
 # Keys are cached for a second, and a message's time is the sender's.
 _OVERLAP: Final = timedelta(minutes=1)
 _A_CENTURY_SECONDS: Final = 100 * 365 * 86_400
+_BOOKED_IN_PARTS: Final = {*types_in(ESCROW_DISPUTE, PAYOUT_SELLER, PAYOUT_WITHDRAWAL), BankDebited.TYPE}
 
 # An event, and the hash of its content.
 _Hashed = tuple[Envelope, bytes]
@@ -216,6 +219,7 @@ def find_faults(
     """Yield the faults of messages and their events; skip those whose body was verified and then erased."""
     events: list[_Hashed] = []
     bodies: list[bytes] = []
+    of_agents: list[Envelope] = []
     for one in kept:
         if one.was_dropped:
             continue
@@ -229,9 +233,12 @@ def find_faults(
         else:
             events += in_it
             bodies.append(one.message.body)
+            if AGENT_SCOPE in keys[one.message.key_id].scopes:
+                of_agents += [event for event, _ in in_it]
     if not events:
         return
     yield from find_changed_lines(connection, events)
+    yield from find_unlinked(connection, of_agents, row.proof_id)
     known = {
         (found.source, found.event_id): (found.type, bytes(found.content_hash), found.proof_id)
         for found in connection.execute(
@@ -288,11 +295,11 @@ def _may_be_missing(connection: Connection, types: set[str], proof_id: UUID, own
     """
     Return whether signed events of these types may lack an inbox row.
 
-    A batch of disputes, refunds or debits can be booked in several transactions, and retention deletes the
-    ids that a duplicate would refer to. Either way the `own` verified rows must be all that these messages
-    added.
+    A batch of disputes, refunds, debits or sellers' requests can be booked in several transactions, and
+    retention deletes the ids that a duplicate would refer to. Either way the `own` verified rows must be all
+    that these messages added.
     """
-    is_booked_in_parts = types.issubset([*WORK_QUEUES[ESCROW_DISPUTE], BankDebited.TYPE])
+    is_booked_in_parts = types <= _BOOKED_IN_PARTS
     if not is_booked_in_parts and find_archived_before(connection, Kind.INBOX) is None:
         return False
     added = text("SELECT events FROM signed_messages WHERE proof_id = :proof")
@@ -353,7 +360,7 @@ def _check_signature(
             now=datetime.fromtimestamp(signed.timestamp, UTC),
             max_age_s=_A_CENTURY_SECONDS,
             max_ahead_s=_A_CENTURY_SECONDS,
-            scope=INBOUND[first.type].SCOPE,
+            scope=INBOUND[first.type].signing_scope(),
         )
     except SignatureRefused as error:
         return error.detail

@@ -55,6 +55,7 @@ EFFECTS: Final[Mapping[str, str]] = {
     "shop deposit": "book the deposit",
     "shop destination add": "add the shop's account",
     "shop key add": "add the shop's key",
+    "shop page enable": "enable the shop's seller page",
     "shop limits": "change the shop's limits",
     "shop payout approve": "pay the shop",
     "shop payout end": "record the payout's outcome",

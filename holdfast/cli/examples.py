@@ -39,6 +39,8 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "shop key list": "acme",
     "shop key expire": f"acme {_KEY} --at 2035-01-01T00:00:00Z",
     "shop key revoke": f"acme {_KEY}",
+    "shop page enable": "acme --name 'Acme Market'",
+    "shop page disable": "acme",
     "shop webhook set": "acme --url https://acme.example.com/webhooks",
     **{f"shop webhook {word}": "acme" for word in ("show", "test", "retry", "remove")},
     "shop collection add": "acme --reference-prefix ACME",

@@ -22,7 +22,6 @@ from nacl.signing import VerifyKey
 
 from infra.crypto.ed25519_points import BadPublicKey, check_public_key
 from schemas.envelope import ID_HEADER, SIGNATURE_HEADER, TIMESTAMP_HEADER
-from schemas.event_data import ANY_SCOPE
 from schemas.reasons import QuarantineReason
 
 _HEADERS: Final = (ID_HEADER, TIMESTAMP_HEADER, SIGNATURE_HEADER)
@@ -140,7 +139,7 @@ def verify(
     first_key: str | None = None,
 ) -> VerifiedSignature:
     """
-    Verify a message's signatures; one valid signature by a key with `scope` is enough.
+    Verify a message's signatures; one valid signature by a key with `scope` (`a`, `a or b`) is enough.
 
     `first_key` is the id of the key to try first: the one that verified this sender's last message. At most
     `MAX_CHECKS` signatures are checked, however many keys and signatures there are.
@@ -159,7 +158,7 @@ def verify(
     right_key = wrong_key = None
     signatures = _Signatures(signature)
     for key in signatures.fitting(keys, signed, first_key):
-        if scope is None or scope in key.scopes or (scope == ANY_SCOPE and key.scopes):
+        if scope is None or scope in key.scopes or not key.scopes.isdisjoint(scope.split(" or ")):
             right_key = key
             break
         wrong_key = key

@@ -30,6 +30,7 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.namespace import lock_seed, schema_of
 from infra.postgres.tables import sender_keys
 from ledger.ids import new_id
+from schemas.event_data import AGENT_SCOPE
 
 SenderKind = Literal["shop", "bank"]
 
@@ -243,11 +244,12 @@ def add_sender_key(
         ValueError: a scope that this sender can't have, an empty validity period, or a key with another use.
         TooManyKeys: every forged message is tried with every active key, so their number is bounded.
     """
-    if not set(scopes) <= (_SHOP_SCOPES if kind == "shop" else frozenset()):
+    is_agent = kind == "shop" and list(scopes) == [AGENT_SCOPE]
+    if not (is_agent or set(scopes) <= (_SHOP_SCOPES if kind == "shop" else frozenset())):
         raise ValueError("a shop's key may have the scopes orders and sellers, a bank's key has none")
     _lock_sender(connection, kind, sender_id)
     if kind == "shop":
-        _refuse_other_use(connection, sender_id, material, is_bearer=is_bearer)
+        _refuse_other_use(connection, sender_id, material, is_bearer=is_bearer, is_agent=is_agent)
     known = _find_same_key(
         connection, vault, kind=kind, sender_id=sender_id, scheme=scheme, material=material, scopes=scopes
     )
@@ -287,18 +289,25 @@ def _lock_sender(connection: Connection, kind: SenderKind, sender_id: str) -> No
     )
 
 
-def _refuse_other_use(connection: Connection, shop_id: str, material: bytes, *, is_bearer: bool) -> None:
-    """Keep API keys and signing keys apart: the API sees an API key, so its signatures prove no origin."""
-    others = connection.scalars(
+def _refuse_other_use(
+    connection: Connection, shop_id: str, material: bytes, *, is_bearer: bool, is_agent: bool
+) -> None:
+    """
+    Keep API keys, signing keys and the seller page's key apart.
+
+    The API sees an API key, so its signatures prove no origin, and the page's key must have no other scope.
+    """
+    others = connection.execute(
         text("""
-            SELECT public_key FROM sender_keys
-            WHERE sender_kind = 'shop' AND sender_id = :id AND scheme = 'v1a' AND is_bearer <> :is_bearer
+            SELECT public_key, is_bearer, :agent = ANY(scopes) AS is_agent FROM sender_keys
+            WHERE sender_kind = 'shop' AND sender_id = :id AND scheme = 'v1a'
         """),
-        {"id": shop_id, "is_bearer": is_bearer},
+        {"id": shop_id, "agent": AGENT_SCOPE},
     )
-    if material in map(bytes, others):
-        use = "a signing key" if is_bearer else "an API key"
-        raise ValueError(f"shop {shop_id} has registered this key as {use}: generate another one")
+    for row in others:
+        if bytes(row.public_key) == material and (row.is_bearer, row.is_agent) != (is_bearer, is_agent):
+            use = "an API key" if row.is_bearer else "its page's key" if row.is_agent else "a signing key"
+            raise ValueError(f"shop {shop_id} has registered this key as {use}: generate another one")
 
 
 def _material_columns(vault: Vault, key_id: UUID, scheme: Scheme, material: bytes) -> dict[str, bytes | None]:

@@ -26,7 +26,7 @@ from infra.rabbitmq.publisher import Publisher
 from infra.rabbitmq.topology import PAYMENT_INTAKE, WORK_QUEUES
 from ledger.ids import ShopId
 from schemas.envelope import Envelope, MalformedMessage, parse_message
-from schemas.event_data import EventData
+from schemas.event_data import AGENT_ID_PREFIXES, AGENT_SCOPE, EventData
 from schemas.inbound import INBOUND, InvalidData, hash_of_raw, validate_data
 from schemas.one_pass import FastOrder, read_orders_paid
 from schemas.order_paid import OrderPaid
@@ -75,7 +75,7 @@ def read_message(delivery: Delivery) -> ReadMessage | Refusal:
     sender = first.sender
     if sender[0] != ("bank" if model.SCOPE is None else "shop"):
         return Refusal(QuarantineReason.UNKNOWN_SENDER, f"{first.type} does not come from a {sender[0]}")
-    return ReadMessage(sender, model.SCOPE, envelopes, None)
+    return ReadMessage(sender, model.signing_scope(), envelopes, None)
 
 
 def _check_route(delivery: Delivery, type_: str) -> Refusal | None:
@@ -98,7 +98,8 @@ class InboundEvent(Struct, frozen=True, gc=False):
 
     `sender_id` is the shop or bank that signed it. `content_hash` distinguishes a duplicate from different
     content. `message` is the signed message that carried it, shared by all events of a batch. `is_replayed`
-    is set if a relay published it again after a data loss; orders never need it.
+    is set if a relay published it again after a data loss; orders never need it. `is_agent` is set if the
+    seller page's key signed it, on the shop's behalf.
     """
 
     sender_id: str
@@ -108,6 +109,7 @@ class InboundEvent(Struct, frozen=True, gc=False):
     content_hash: bytes
     message: SignedMessage | None = None
     is_replayed: bool = False
+    is_agent: bool = False
 
     @property
     def shop_id(self) -> ShopId:
@@ -319,12 +321,9 @@ class Ingress:
                 self._last_key_ids.clear()
             self._last_key_ids[read.sender, read.scope] = verified.key.key_id
         envelopes = read.envelopes
-        if len(envelopes) == 1 and verified.webhook_id != envelopes[0].id and not _is_batch(delivery):
-            return Refusal(
-                QuarantineReason.WEBHOOK_ID_MISMATCH,
-                "webhook-id is not the event's id",
-                f"{kind}s/{sender_id}",
-            )
+        is_agent = AGENT_SCOPE in verified.key.scopes
+        if wrong := _check_ids(delivery, envelopes, verified.webhook_id, is_agent=is_agent):
+            return Refusal(*wrong, f"{kind}s/{sender_id}")
         if delivery.attempt == 0:
             # A retry's time in a delay lane does not count as waiting for a worker.
             batch.sent.append((delivery.queue_name, verified.timestamp))
@@ -338,9 +337,25 @@ class Ingress:
             ]
         events = [_event(sender_id, sender, envelope, message) for envelope in envelopes]
         # Only a relay may publish to this exchange.
-        if delivery.exchange == ROUTING_EXCHANGE:
-            return [structs.replace(event, is_replayed=True) for event in events]
+        is_replayed = delivery.exchange == ROUTING_EXCHANGE
+        if is_replayed or is_agent:
+            return [structs.replace(event, is_replayed=is_replayed, is_agent=is_agent) for event in events]
         return events
+
+
+def _check_ids(
+    delivery: Delivery, envelopes: Sequence[Envelope], webhook_id: str, *, is_agent: bool
+) -> tuple[QuarantineReason, str] | None:
+    """Return the reason and detail if an authentic message has an id that its signer may not use."""
+    if len(envelopes) == 1 and webhook_id != envelopes[0].id and not _is_batch(delivery):
+        return QuarantineReason.WEBHOOK_ID_MISMATCH, "webhook-id is not the event's id"
+    for envelope in envelopes if is_agent else ():
+        withdrawal_id = envelope.data.get("withdrawal_id") if isinstance(envelope.data, dict) else None
+        ids = (envelope.id, withdrawal_id) if isinstance(withdrawal_id, str) else (envelope.id,)
+        if not all(one.startswith(AGENT_ID_PREFIXES) for one in ids):
+            prefixes = " or ".join(AGENT_ID_PREFIXES)
+            return QuarantineReason.WRONG_SCOPE, f"the ids of a key of scope agent begin with {prefixes}"
+    return None
 
 
 @cache

@@ -277,3 +277,13 @@ API_REQUESTS_IN_PROGRESS = Gauge(
     "holdfast_api_requests_in_progress",
     "Authenticated HTTP requests without a response yet; the limit is 2,000. Normal: below 100.",
 )
+SELLER_PAGE_REQUESTS = Counter(
+    "holdfast_seller_page_requests_total",
+    "HTTP requests to the seller page's known paths. Normal: none with a status from 500 on.",
+    ["route", "status"],
+)
+SELLER_PAGE_REQUEST_SECONDS = Histogram(
+    "holdfast_seller_page_request_seconds",
+    "Time from a request to the seller page to its response, with any wait for the answer. Normal: below 2.",
+    buckets=(0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 20),
+)

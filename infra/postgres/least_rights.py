@@ -155,6 +155,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "transfers": {"u": ("touched_at",)},
         "ended_instructions": {"u": ("asked_at",)},
         "signed_messages": {"u": ("messages", "proven_at")},
+        "seller_links": {"u": ("drained_at",)},
         "password_attempts": {"r": _all_but("password_attempts", "sealed")},
     },
     "query": {"holdfast_keys": {"r": _PUBLIC_KEYS}, "events": {"i": _EVENT_COLUMNS}},
@@ -169,6 +170,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "settlements": {"u": _SETTLEMENT_MATCH},
         "settlement_lines": {"u": ("order_reference", "is_for_shop", "kind")},
         "holdfast_keys": {"r": _PUBLIC_KEYS, "u": ("not_after",)},
+        "seller_links": {"u": ("ended_at",)},
         **_FOR_OPERATORS,
     },
     "operator": {

@@ -101,6 +101,7 @@ _WRITTEN_FOR_OPERATORS: Final = {
     "holdfast_keys": "riu",
     "sellers": "ru",
     "password_resets": "riu",
+    "seller_links": "ru",
     "destinations": "riu",
     "shop_payouts": "riu",
     "seller_payouts": "riu",
@@ -168,7 +169,7 @@ _FUNCTIONS_OF_OPERATORS: Final = (
     "note_proven",
     "note_progress",
 )
-_FUNCTIONS_OF_RELAY: Final = ("destroy_ended_sealing_keys",)
+_FUNCTIONS_OF_RELAY: Final = ("destroy_ended_sealing_keys", "delete_old_seller_links")
 
 # Letters: r SELECT, i INSERT, u UPDATE (which locking a row needs too), d DELETE.
 GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
@@ -222,6 +223,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "claims": "r",
         "sealing_keys": "r",
         "sellers": "riu",
+        "seller_links": "ri",
         "destinations": "riu",
         "password_attempts": "riu",
         "withdrawals": "riu",
@@ -267,10 +269,17 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         **dict.fromkeys(("alembic_version", "deployment", "seal", "shops", "inbox", "events"), "r"),
         **_BOOKS,
     },
+    # Serves the seller page. Like `api`, it writes nothing.
+    "sellers": {
+        **dict.fromkeys(("alembic_version", "deployment", "seal", "shops", "inbox", "events"), "r"),
+        **dict.fromkeys(("seller_links", "withdrawal_terms", "withdrawal_limits", "available_balances"), "r"),
+        **_BOOKS,
+    },
     "relay": {
         **_ALL_WORKERS,
         "inbox": "r",
         "signed_messages": "ru",
+        "seller_links": "ru",
         "asked_again": "rid",
         "probe_reports": "rd",
         "consumer_leases": "rd",
@@ -358,16 +367,24 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
 }
 
 
+_PUBLIC_HALVES: Final = {
+    "holdfast_keys": ("use", "public_jwk", "created_at", "not_after"),
+    "sender_keys": (
+        *("key_id", "sender_kind", "sender_id", "scheme", "public_key", "scopes"),
+        *("not_before", "not_after", "revoked_at", "created_at", "is_bearer"),
+    ),
+}
 # Readable columns of otherwise closed tables: enough to count waiting messages, without their content.
 COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "query": {"sellers": ("shop_id", "seller_id")},
-    "api": {
-        "sellers": ("shop_id", "seller_id"),
-        "holdfast_keys": ("use", "public_jwk", "created_at", "not_after"),
-        "sender_keys": (
-            *("key_id", "sender_kind", "sender_id", "scheme", "public_key", "scopes"),
-            *("not_before", "not_after", "revoked_at", "created_at", "is_bearer"),
+    "api": {"sellers": ("shop_id", "seller_id"), **_PUBLIC_HALVES},
+    "sellers": {
+        "sellers": (
+            *("shop_id", "seller_id", "enrolled_at", "password_changed_at", "password_reset_until"),
+            *("failed_attempts", "locked_until", "locked_by_failures"),
         ),
+        "destinations": ("shop_id", "seller_id", "destination_id", "masked", "added_at", "removed_at"),
+        **_PUBLIC_HALVES,
     },
     "bank": {"providers": ("payer_account",)},
     "webhooks": {"holdfast_keys": ("kid", "not_after"), "signing_keys": ("kid", "encrypted_under")},

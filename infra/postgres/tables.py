@@ -199,6 +199,8 @@ shops = Table(
     Column("delivery_days", SmallInteger, nullable=False, server_default="30"),
     # For how many days after its release a hold can be refunded.
     Column("refund_days", SmallInteger, nullable=False, server_default="0"),
+    # The name on the seller page. The page is enabled while the shop has a key of scope `agent`.
+    Column("page_name", Text, nullable=True),
     CheckConstraint("period_starts IN ('payment', 'delivery')", name="period_starts"),
     CheckConstraint("delivery_days BETWEEN 1 AND 90", name="delivery_days"),
     CheckConstraint("refund_days BETWEEN 0 AND 3650", name="refund_days"),
@@ -1439,6 +1441,28 @@ destinations = Table(
     _moment("added_at"),
     # Nothing is sent to a removed destination. The row stays for past payouts, and its id is not reused.
     _moment("removed_at", nullable=True),
+)
+
+# A link opens the seller page for one seller. `link_id` is the SHA-256 of its token, which is not stored.
+seller_links = Table(
+    "seller_links",
+    metadata,
+    Column("link_id", Text, primary_key=True),
+    Column("shop_id", Text, nullable=False),
+    Column("seller_id", Text, nullable=False),
+    Column("event_id", Text, nullable=False),
+    # The shop's key that signed the request. Revoking it ends the link.
+    Column("key_id", Uuid, nullable=True),
+    Column("return_url", Text, nullable=False),
+    Column("locale", Text, nullable=True),
+    _moment("created_at"),
+    _moment("expires_at"),
+    _moment("ended_at", nullable=True),
+    # When every request that arrived before the expiry was known to be processed or pending.
+    _moment("drained_at", nullable=True),
+    Index("seller_links_of_seller_idx", "shop_id", "seller_id", "expires_at"),
+    Index("seller_links_expires_at_idx", "expires_at"),
+    Index("seller_links_undrained_idx", "expires_at", postgresql_where=text("drained_at IS NULL")),
 )
 
 password_attempts = Table(

@@ -166,6 +166,17 @@ def api_user() -> BrokerUser:
     )
 
 
+def sellers_user() -> BrokerUser:
+    """Return the user of the `sellers` process: writes the event types that its key signs, reads nothing."""
+    types = [name for name, model in INBOUND.items() if model.AGENT]
+    return BrokerUser(
+        "holdfast-sellers",
+        write=f"^{_one_of([INBOUND_EXCHANGE])}$",
+        read=NOTHING,
+        routing_keys={INBOUND_EXCHANGE: f"^{_one_of(types)}$"},
+    )
+
+
 def webhooks_user() -> BrokerUser:
     """Return the user of the `webhooks` process, which consumes shops' queues and publishes nothing."""
     return BrokerUser("holdfast-webhooks", write=NOTHING, read=f"^{_SHOP_QUEUES}$")
@@ -199,8 +210,8 @@ def bank_user(bank_id: str) -> BrokerUser:
 
 def installation_users(schema: str = PUBLIC_SCHEMA) -> tuple[BrokerUser, ...]:
     """Return the users that every installation has."""
-    users = (operator_user(), approvals_user(), api_user(), webhooks_user(), *map(worker_user, WORKER_QUEUES))
-    return tuple(user.of_installation(schema) for user in users)
+    others = (operator_user(), approvals_user(), api_user(), sellers_user(), webhooks_user())
+    return tuple(user.of_installation(schema) for user in (*others, *map(worker_user, WORKER_QUEUES)))
 
 
 def user_definitions(

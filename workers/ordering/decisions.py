@@ -16,6 +16,8 @@ from schemas.inbound import INBOUND
 AWAITED_QUEUES: Final = tuple(
     dict.fromkeys(model.HANDLING.queue for model in INBOUND.values() if model.HANDLING.replay is not None)
 )
+# The queues of the events that the seller page's key may sign.
+AGENT_QUEUES: Final = tuple(sorted({model.HANDLING.queue for model in INBOUND.values() if model.AGENT}))
 
 _SHORTEST_PAUSE, _LONGEST_PAUSE = timedelta(seconds=1), timedelta(seconds=60)
 
@@ -38,6 +40,11 @@ def dispute_subject(shop_id: str, dispute_id: str) -> str:
 def seller_subject(shop_id: str, seller_id: str) -> str:
     """Return the key that pending changes to a seller's password, destinations or balance block."""
     return f"seller/{shop_id}/{seller_id}"
+
+
+def link_subject(shop_id: str, seller_id: str) -> str:
+    """Return the key that is blocked while a request for a link to a seller's page is pending."""
+    return f"link/{shop_id}/{seller_id}"
 
 
 def balance_subject(shop_id: str, seller_id: str) -> str:

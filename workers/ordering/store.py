@@ -17,7 +17,7 @@ from infra.postgres.references import comparable_sql
 from ledger.ids import new_id
 from schemas.disputes import RefundRequested
 from schemas.envelope import SIGNATURE_HEADER
-from workers.ordering.decisions import AWAITED_QUEUES
+from workers.ordering.decisions import AGENT_QUEUES, AWAITED_QUEUES
 
 EventKey = tuple[str, str]
 
@@ -396,8 +396,8 @@ def find_awaited_queues(connection: Connection) -> dict[str | None, datetime]:
     """
     Return, by queue, the arrival time up to which its messages need to be processed.
 
-    Deferred work needs that to go on. A refund period or a key that has ended needs it too: until the
-    watermark has passed the deadline, any message may have arrived in time.
+    Deferred work needs that to go on. A refund period, key or seller link that has ended needs it too: until
+    the watermark has passed the deadline, any message may have arrived in time.
     """
     rows = connection.execute(
         text(f"""
@@ -411,11 +411,18 @@ def find_awaited_queues(connection: Connection) -> dict[str | None, datetime]:
                     UNION ALL
                     SELECT unnest(CAST(:of_keys AS text[])), max(not_after) FROM sender_keys
                     WHERE revoked_at IS NULL AND not_after <= statement_timestamp()
+                    UNION ALL
+                    SELECT unnest(CAST(:of_links AS text[])), max(expires_at) FROM seller_links
+                    WHERE expires_at <= statement_timestamp()
                 ) AS deadlines LEFT JOIN queue_progress USING (queue)
                 WHERE passed_at > coalesce(processed_until, '-infinity')
             ) AS waiting GROUP BY queue
         """),
-        {"of_refunds": RefundRequested.HANDLING.queue, "of_keys": list(AWAITED_QUEUES)},
+        {
+            "of_refunds": RefundRequested.HANDLING.queue,
+            "of_keys": list(AWAITED_QUEUES),
+            "of_links": list(AGENT_QUEUES),
+        },
     )
     return {row.queue: row.since for row in rows}
 

@@ -16,6 +16,7 @@ from workers.ordering.decisions import (
     card_subject,
     dispute_subject,
     entry_subject,
+    link_subject,
     order_subject,
     payment_subject,
     reference_subject,
@@ -31,7 +32,7 @@ def find_subjects(connection: Connection, event: InboundEvent) -> list[str]:
     return sorted({key for one in declared for key in _keys(connection, one, event.sender_id, event.data)})
 
 
-def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> list[str]:  # noqa: ANN401, PLR0911 - any model with the fields that `blocks` names
+def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> list[str]:  # noqa: ANN401, C901, PLR0911 - any model with the fields that `blocks` names
     match blocks:
         case Blocks.ORDER:
             return [order_subject(sender_id, data.order_id)]
@@ -42,6 +43,8 @@ def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> 
             return [dispute_subject(sender_id, data.dispute_id)]
         case Blocks.SELLER:
             return [seller_subject(sender_id, data.seller_id)]
+        case Blocks.LINK:
+            return [link_subject(sender_id, data.seller_id)]
         case Blocks.REFUNDED_SELLERS:
             return [balance_subject(sender_id, part.seller_id) for part in data.refunds]
         case Blocks.CREDITED_ORDERS:

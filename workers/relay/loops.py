@@ -22,7 +22,7 @@ from infra.messaging.outbox import (
     lease_events,
 )
 from infra.messaging.outbox_publisher import Published
-from infra.messaging.queue_progress import delete_old_reports
+from infra.messaging.queue_progress import delete_old_reports, find_processed_until
 from infra.messaging.recorded_messages import delete_discarded
 from infra.postgres.polling import poll
 from infra.rabbitmq.availability import Availability
@@ -31,6 +31,8 @@ from infra.rabbitmq.mark_stream import MarksInMemory, MarkStream
 from infra.rabbitmq.queue_depth import QueueDepth
 from ledger.ids import ShopId
 from schemas.answers import KEPT_DAYS
+from workers.ordering.decisions import AGENT_QUEUES
+from workers.payout.links.store import delete_old_links, mark_drained
 from workers.recovery.data_loss_detection import HighWater
 from workers.recovery.replay.runner import replay_next
 from workers.relay import deferred_work, stream_coverage
@@ -224,7 +226,11 @@ def tidy(process: WorkerProcess) -> bool:
         discarded = delete_discarded(connection, older_than_days=_DISCARDED_DAYS, limit=_TIDY_ROWS)
         delete_old_reports(connection)
         answers = delete_old_answers(connection, older_than_days=KEPT_DAYS, limit=_TIDY_ROWS)
-    return _TIDY_ROWS in {deleted, forgotten, discarded, answers, aside}
+    with process.engine.begin() as connection:
+        until = find_processed_until(connection, AGENT_QUEUES)
+        drained = mark_drained(connection, processed_until=until, limit=_TIDY_ROWS)
+        links = delete_old_links(connection, limit=_TIDY_ROWS)
+    return _TIDY_ROWS in {deleted, forgotten, discarded, answers, aside, drained, links}
 
 
 def _full_queues(process: WorkerProcess) -> list[ShopId]:

@@ -62,6 +62,7 @@ IN_PRODUCTION: Final = {
     "shop collection end": "shop_collection_ended",
     "shop destination add": "shop_destination_added",
     "shop key add": "shop_key_added",
+    "shop page enable": "shop_page_enabled",
     "shop webhook set": "shop_webhook_set",
 }
 # Whether these need an approver depends on a limit or an option, which the audit does not evaluate again. It

@@ -34,12 +34,14 @@ from workers.query.shops import find_exposure, find_open_disputes, find_proposed
 from workers.shops.collection.commands import AddCollection, EndCollection, describe_ownership
 from workers.shops.commands import CloseShop, ResumeShop, SuspendShop, describe_remaining
 from workers.shops.keys.commands import AddShopKey, ExpireShopKey, RevokeShopKey, Scope, describe_keys
+from workers.shops.pages.commands import DisablePage, EnablePage
 from workers.shops.remaining_store import find_remaining
 from workers.shops.store import is_shop
 from workers.shops.terms.commands import AddShop
 
 app = typer.Typer(help="Manage shops: terms, keys, limits, payouts and closure.", no_args_is_help=True)
 key_app = typer.Typer(help="A shop's signing keys.", no_args_is_help=True)
+page_app = typer.Typer(help="The page on which a shop's sellers withdraw their money.", no_args_is_help=True)
 collection_app = typer.Typer(
     help="Manage the accounts and reference prefixes that identify a shop's incoming transfers.",
     no_args_is_help=True,
@@ -50,6 +52,7 @@ app.add_typer(destination_app, name="destination")
 app.add_typer(payout_app, name="payout")
 app.add_typer(collection_app, name="collection")
 app.add_typer(webhook_app, name="webhook")
+app.add_typer(page_app, name="page")
 add_command(app, "add", AddShop)
 app.command("list")(list_shops)
 add_command(app, "suspend", SuspendShop)
@@ -60,6 +63,8 @@ add_command(app, "deposit", BookDeposit)
 add_command(key_app, "add", AddShopKey)
 add_command(key_app, "expire", ExpireShopKey)
 add_command(key_app, "revoke", RevokeShopKey)
+add_command(page_app, "enable", EnablePage)
+add_command(page_app, "disable", DisablePage)
 add_command(collection_app, "add", AddCollection)
 add_command(collection_app, "end", EndCollection)
 

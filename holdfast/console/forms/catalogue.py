@@ -198,6 +198,16 @@ FORMS: Final[Mapping[str, Form]] = {
     ),
     "shop-key-expire": Form("shop key expire", "Expire a shop's signing key", labels={"at": "Valid until"}),
     "shop-key-revoke": Form("shop key revoke", "Revoke a shop's signing key"),
+    "shop-page-enable": Form(
+        "shop page enable",
+        "Enable a shop's seller page",
+        "The page can then send the requests of sellers to whom the shop has given a link.",
+    ),
+    "shop-page-disable": Form(
+        "shop page disable",
+        "Disable a shop's seller page",
+        "Its links end at once, and scheduled payouts stop.",
+    ),
     "shop-webhook-set": Form(
         "shop webhook set",
         "Change a shop's webhook endpoint",

@@ -34,6 +34,7 @@ from tests.workflow_support.events import (
     statement_data,
 )
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness, database_engine
+from tests.workflow_support.links import enable_page, link_requested
 from tests.workflow_support.stepped_clock import stepped_clock
 from workers.query.handlers import QueryTools, answer_questions
 from workers.query.snapshots import Snapshots
@@ -115,7 +116,9 @@ def _live_through_every_type(shop, clock):
     )
     clock.step(4 * DAY_SECONDS)
     shop.harness.fire_timers()
+    enable_page(shop.harness, platform.shop)
     shop.send(
+        link_requested(platform.shop, "s-1"),
         platform.withdraws("s-1", 1_000, withdrawal_id="w-1"),
         platform.withdraws("s-1", 1_000, withdrawal_id="w-refused", password=WRONG_PASSWORD),
         platform.removes_destination("s-1", "d-2"),

@@ -416,6 +416,11 @@ def a_shops_key(world):
     return world.shop, "--scope", "orders", "--ed25519", a_public_key()
 
 
+@case("shop page enable")
+def a_shops_page(world):
+    return world.shop, "--name", "Acme Market", "--ed25519", a_public_key()
+
+
 @case("shop webhook set")
 def a_shops_endpoint(world):
     assert world.staff.run(world.staff.ada, "topology", "apply").exit_code == 0

@@ -38,6 +38,7 @@ from tests.workflow_support.events import (
     statement_data,
 )
 from tests.workflow_support.harness import DAY_SECONDS, Harness
+from tests.workflow_support.links import add_link, enable_page
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.payment.statement_entries.commands import RepayDebt, SplitCredit
 from workers.payment.statement_entries.store import close_statements
@@ -297,6 +298,8 @@ def _other_safeguards(harness: Harness) -> None:
            VALUES (gen_random_uuid(), 'shop', :shop, 'v1a', sha256(''), '{orders}', now())""",
     ):
         harness.execute(statement, shop=shop)
+    enable_page(harness, shop)
+    add_link(harness, shop, "s-1")
 
 
 @pytest.fixture(scope="module")

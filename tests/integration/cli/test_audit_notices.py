@@ -172,6 +172,7 @@ _SABOTAGE = {
     "nothing_sealed_is_kept": """
         UPDATE signed_messages SET received_at = received_at - interval '8 days'
     """,
+    "links_match_their_events": "UPDATE seller_links SET seller_id = 'mine'",
     "rows_say_what_was_signed": "UPDATE withdrawals SET destination_id = 'mine'",
     "what_waited_is_as_told": "UPDATE withdrawals SET over_limit = NULL",
     "nothing_is_forgotten": "UPDATE forgotten SET state = 'open', ended_at = NULL, ended_by = NULL",

@@ -33,10 +33,13 @@ from tests.workflow_support.events import (
     statement_closed,
     statement_data,
 )
+from tests.workflow_support.links import by_agent, link_requested
 
 # Releases happen on days 0 to 12 of a burst, so each refund period ends between the next two bursts.
 REFUND_DAYS = 21
 SELLERS = ("s-1", "s-2")
+# This seller uses the seller page, and gets a link before each visit.
+ON_THE_PAGE = "s-2"
 
 
 @dataclass
@@ -71,6 +74,10 @@ class History:
         return self.random.random() < probability
 
     def add(self, event, label=None):
+        if event.data.AGENT and event.data.seller_id == ON_THE_PAGE:
+            event = by_agent(event)
+            if not any(one.is_agent for one in self.bursts[-1]):
+                self.add(link_requested(self.shop, ON_THE_PAGE))
         self.bursts[-1].append(event)
         self.labels[event.envelope.id] = label or event.envelope.type
 

@@ -19,6 +19,7 @@ from tests.integration.ordering.histories import History
 from tests.integration.ordering.simulated_queues import BEGINNING, SECOND, PromptQueues, SlowQueues
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.harness import Harness, database_engine
+from tests.workflow_support.links import enable_page
 from tests.workflow_support.stepped_clock import stepped_clock
 
 HISTORIES = int(os.environ.get("HOLDFAST_ORDERING_HISTORIES", "45"))
@@ -86,6 +87,7 @@ def begin(queues, histories):
             """,
             **history.terms,
         )
+        enable_page(queues.harness, history.shop)
 
 
 def send_burst(queues, histories, number):

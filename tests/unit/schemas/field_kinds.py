@@ -271,6 +271,20 @@ TABLE: dict[str, dict[str, Kind]] = {
     },
     "seller.enrolled": {"seller_id": ID, "destination_id": ID, "sealed": SEALED_TEXT},
     "seller.destination_removed": {"seller_id": ID, "destination_id": ID, "sealed": SEALED_TEXT},
+    "seller.link_requested": {
+        "link_id": Kind(accepted=("f" * 64,), refused=(*NOT_TEXT, "", "f" * 63, "F" * 64)),
+        "seller_id": ID,
+        "return_url": Kind(
+            accepted=("https://a.example", "http://[::1]:8000/a?b=c#d", "https://a.example/" + "x" * 2030),
+            refused=(
+                *(*NOT_TEXT, *CONTROLS, "", "javascript:alert(1)", "//a.example", "https://"),
+                *("https://a.example@b.example", "https://a.example/a b", "https://a.example/" + "x" * 2031),
+            ),
+        ),
+        "locale": Kind(
+            accepted=("en", "de-CH", "zh_CN", "zh-Hans-CN"), refused=(*NOT_TEXT, "", "e", "de-", "<b>")
+        ),
+    },
     "seller.password_changed": {"seller_id": ID, "sealed": SEALED_TEXT},
     "withdrawal.requested": {
         "withdrawal_id": ID,

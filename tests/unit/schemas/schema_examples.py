@@ -82,6 +82,12 @@ VALID_DATA: dict[str, dict[str, Any]] = {
     },
     "seller.enrolled": {"seller_id": "s-1", "destination_id": "d-1", "sealed": SEALED},
     "seller.destination_removed": {"seller_id": "s-1", "destination_id": "d-1", "sealed": SEALED},
+    "seller.link_requested": {
+        "link_id": "a" * 64,
+        "seller_id": "s-1",
+        "return_url": "https://acme.example.com/account",
+        "locale": "de",
+    },
     "seller.password_changed": {"seller_id": "s-1", "sealed": SEALED},
     "withdrawal.requested": {
         "withdrawal_id": "w-1",

@@ -35,6 +35,7 @@ _FIELDS = {
     Blocks.PAYMENT: {"order_id", "bank_reference"},
     Blocks.DISPUTE: {"dispute_id"},
     Blocks.SELLER: {"seller_id"},
+    Blocks.LINK: {"seller_id"},
     Blocks.REFUNDED_SELLERS: {"refunds"},
     Blocks.CREDITED_ORDERS: {"bank_reference"},
     Blocks.DEBITED_ORDERS: {"bank_reference", "kind", "takes_back"},

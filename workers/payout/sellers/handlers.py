@@ -14,8 +14,11 @@ from schemas.outgoing import SellerRejected
 from schemas.reasons import Reason
 from schemas.seller_destination_removed import SellerDestinationRemoved
 from schemas.seller_enrolled import SellerEnrolled
+from schemas.seller_link_requested import SellerLinkRequested
 from schemas.seller_password_changed import SellerPasswordChanged
 from schemas.told import OutgoingData
+from workers.ordering.handlers import Deferral
+from workers.payout.links.handlers import create_links, require_links
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.decisions import decide_request
 from workers.payout.passwords.requests import await_password, find_locked
@@ -37,14 +40,21 @@ _PURPOSES = {
 @batch_actor(queue=PAYOUT_SELLER, message=InboundEvent, name="seller_changed")
 def receive_seller_events(
     transactions: Transactions, events: Sequence[InboundEvent], *, opener: Callable[[], Opener]
-) -> None:
-    """Book `seller.enrolled`, `seller.password_changed` and `seller.destination_removed` events."""
+) -> list[Deferral]:
+    """Book sellers' requests other than withdrawals, and shops' requests for links; return deferred ones."""
+    deferrals: list[Deferral] = []
     with transactions.begin("receive_seller_events") as work:
         for round_ in in_rounds(events, lambda event: (event.key,)):
+            admitted, deferred = require_links(work, round_, rejection=_seller_rejection)
             fresh = take_in(
-                work, round_, answer_ids=partial(map, _seller_answer), rejection=_seller_rejection
+                work, admitted, answer_ids=partial(map, _seller_answer), rejection=_seller_rejection
             )
-            _book_seller_requests(work, fresh, opener)
+            create_links(work, fresh, answer_id=_seller_answer, rejection=_seller_rejection)
+            _book_seller_requests(
+                work, [one for one in fresh if isinstance(one.data, _SellerRequest)], opener
+            )
+            deferrals += deferred
+    return deferrals
 
 
 def _seller_request(event: InboundEvent) -> _SellerRequest:
@@ -59,7 +69,7 @@ def _seller_answer(event: InboundEvent) -> UUID:
 
 def _seller_rejection(event: InboundEvent, reason: Reason, detail: str) -> OutgoingData:
     data = event.data
-    seller_id = data.seller_id if isinstance(data, _SellerRequest) else event.subject_id
+    seller_id = data.seller_id if isinstance(data, _SellerRequest | SellerLinkRequested) else event.subject_id
     return SellerRejected(seller_id=seller_id, event_id=event.envelope.id, reason=reason, detail=detail)
 
 

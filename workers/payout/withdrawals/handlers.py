@@ -21,6 +21,7 @@ from workers.messages import ResumeWithdrawal
 from workers.ordering.decisions import seller_subject
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
 from workers.payout.earlier_events import defer_resumptions
+from workers.payout.links.handlers import require_links
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.decisions import Proceed, decide_request
 from workers.payout.passwords.requests import await_password, find_locked
@@ -55,10 +56,11 @@ def receive_withdrawals(
     deferrals: list[Deferral] = []
     with transactions.begin("receive_withdrawals") as work:
         for round_ in in_rounds(events, _withdrawal_keys):
-            deferred = _await_destinations(work, round_)
+            admitted, deferred = require_links(work, round_, rejection=_withdrawal_rejection)
+            deferred += _await_destinations(work, admitted)
             fresh = take_in(
                 work,
-                leave_out(round_, deferred),
+                leave_out(admitted, deferred),
                 answer_ids=partial(map, _withdrawal_answer),
                 rejection=_withdrawal_rejection,
                 preceding_events=other_event_ids,
