@@ -2,7 +2,7 @@
 
 import csv
 import json
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, is_dataclass
 from datetime import datetime
 from io import StringIO
@@ -23,6 +23,17 @@ _BLANKS: Final = "".join({" ", *_SPACES, *_SHAPING})
 def as_json_text(value: Any) -> str:  # noqa: ANN401 - any JSON value
     """Return a JSON document; times as RFC 3339 in UTC, ids as text."""
     return json.dumps(value, indent=2, default=_encode) + "\n"
+
+
+def json_chunks(head: Mapping[str, object], lists: Mapping[str, Iterable[object]]) -> Iterator[str]:
+    """Yield one JSON object in parts: the members of `head`, at least one, then lists of any length."""
+    yield as_json_text(head).removesuffix("\n}\n")
+    for name, items in lists.items():
+        yield f",\n  {json.dumps(name)}: ["
+        for position, item in enumerate(items):
+            yield f"{',' if position else ''}\n    {json.dumps(item, default=_encode)}"
+        yield "\n  ]"
+    yield "\n}\n"
 
 
 class _Writable(Protocol):

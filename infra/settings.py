@@ -323,6 +323,12 @@ class Settings(BaseSettings):
     """Retention of the event ids of orders and credits; at least 400."""
     retain_password_attempts_days: _RetentionDays | None = None
     """Retention of refused password attempts; at least 30."""
+    retain_payees_days: _RetentionDays | None = None
+    """Retention of an [erased](personal-data.md) seller's paid accounts and name, from the last payout."""
+    retain_bank_texts_days: _RetentionDays | None = None
+    """Retention of the texts and counter-accounts of settled bank entries; at least 30."""
+    retain_archives_days: _RetentionDays | None = None
+    """Retention of archive files, from the end of the period that they cover; at least 30."""
     archive_folder: DirectoryPath | None = None
     """An existing folder for the files of `holdfast retention run`."""
     retain_traces_days: Annotated[PositiveInt, Field(le=_CENTURY_DAYS)] = 90
@@ -551,6 +557,9 @@ _HINTS = {
     "retain_messages_days": "example: 90",
     "retain_inbox_days": f"the contract remembers event ids for {EVENT_ID_DAYS} days",
     "retain_password_attempts_days": "example: 90",
+    "retain_payees_days": "example: 1825",
+    "retain_bank_texts_days": "example: 1825",
+    "retain_archives_days": "example: 1825",
     "console_proxies": "example: 10.0.0.7,10.1.0.0/24",
     "console_url": "example: https://console.example.com",
     "console_tls_certificate": "example: /etc/holdfast/console.crt",

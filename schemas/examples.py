@@ -259,6 +259,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     },
     "seller.frozen": {"seller_id": "s-1", "reason": "review"},
     "seller.unfrozen": {"seller_id": "s-1", "reason": "review"},
+    "seller.erased": {"seller_id": "s-1"},
     "seller.payout_proposed": {
         "seller_id": "s-1",
         "amount": 1000,

@@ -224,6 +224,13 @@ class SellerUnfrozen(SellerFrozen):
     TYPE: ClassVar[str] = "seller.unfrozen"
 
 
+class SellerErased(OutgoingData):
+    """The seller's password and destinations are removed, and their requests are rejected."""
+
+    TYPE: ClassVar[str] = "seller.erased"
+    seller_id: str
+
+
 class SellerPayoutProposed(OutgoingData):
     """Operators propose to pay out the balance of a closed shop's seller, after an objection period."""
 
@@ -464,6 +471,7 @@ OUTGOING: dict[str, type[OutgoingData]] = {
         SellerCredited,
         SellerFrozen,
         SellerUnfrozen,
+        SellerErased,
         SellerPayoutProposed,
         ShopClosing,
         WithdrawalAccepted,

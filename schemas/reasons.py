@@ -11,6 +11,7 @@ class Reason(StrEnum):
     SHOP_SUSPENDED = "shop_suspended"
     UNKNOWN_ORDER = "unknown_order"
     UNKNOWN_SELLER = "unknown_seller"
+    SELLER_ERASED = "seller_erased"
     UNKNOWN_DESTINATION = "unknown_destination"
     WRONG_PASSWORD = "wrong_password"  # noqa: S105 - a refusal's name, not a secret
     LOCKED = "locked"

@@ -12,5 +12,6 @@ class Refused:
 
 
 UNKNOWN_SELLER = Refused(Reason.UNKNOWN_SELLER, "no such seller has enrolled")
+SELLER_ERASED = Refused(Reason.SELLER_ERASED, "the seller was erased; coming back needs a password reset")
 UNKNOWN_DESTINATION = Refused(Reason.UNKNOWN_DESTINATION, "the seller has no such destination")
 REMOVED_DESTINATION = Refused(Reason.UNKNOWN_DESTINATION, "the destination was removed")

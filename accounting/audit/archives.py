@@ -30,7 +30,7 @@ _EVIDENCE: Final = Check(
     "",
 )
 _FILES: Final = Check(
-    2, "archive_files_match", "the folder has every archive file, unchanged, and no other", ""
+    2, "archive_files_match", "the folder has every retained archive file, unchanged, and no other", ""
 )
 
 
@@ -66,12 +66,14 @@ def check_archives(connection: Connection, mark: Checkpoint | None) -> Iterator[
 
 
 def check_files(connection: Connection, folder: ArchiveFolder) -> Finding:
-    """Read every archive's file, and report those that are changed, missing or extra."""
-    extra = set(folder.names)
+    """Read every file that retention has not deleted, and report those that are changed, missing or extra."""
+    extra, keys = set(folder.names), find_all_public_signing_keys(connection)
     count, broken = 0, []
     for archive in read_archives(connection):
         count += 1
         extra.discard(archive.name)
+        if archive.is_deleted(keys):
+            continue
         try:
             read_lines(folder.path, archive)
         except BadArchive as error:

@@ -81,20 +81,22 @@ SAFEGUARDS: Final[Mapping[str, Safeguard]] = {
     "bank_statements": Safeguard(ignored=("closed_at",), routine="before IS NULL"),
     "sender_keys": Safeguard(ignored=("secret_encrypted",)),
     "holdfast_keys": Safeguard(ignored=("private_encrypted",)),
-    # Sellers enrol and change their passwords, which ends a reset.
+    # Sellers enrol and change their passwords, which ends a reset. Only a reset ends an erasure.
     "sellers": Safeguard(
         ignored=(
             *("password_hash", "password_witness"),
             *("failed_attempts", "locked_until", "locked_by_failures"),
         ),
         routine=f"""
-            before IS NULL OR {_only_changed("password_changed_at", "password_reset_until")}
-                              AND after ->> 'password_reset_until' IS NULL""",
+            before IS NULL
+            OR {_only_changed("password_changed_at", "password_reset_until", "erased_at")}
+               AND after ->> 'password_reset_until' IS NULL AND after ->> 'erased_at' IS NULL
+               AND (before ->> 'erased_at' IS NULL OR before ->> 'password_reset_until' IS NOT NULL)""",
     ),
     # Sellers add destinations and fill empty columns; a value once set stays. Operators manage shops'
     # destinations.
     "destinations": Safeguard(
-        ignored=("details_encrypted",),
+        ignored=("details_encrypted", "masked"),
         routine="after ->> 'seller_id' <> '' AND (before IS NULL OR after @> jsonb_strip_nulls(before))",
     ),
     "seller_freezes": Safeguard(),

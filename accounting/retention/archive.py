@@ -18,6 +18,7 @@ from typing import Final
 from uuid import UUID
 
 from accounting.retention.horizon_store import Kind
+from infra.crypto.chain_heads import verifies
 from infra.files import sync_path
 
 _OWNER_ONLY: Final = 0o600
@@ -44,6 +45,10 @@ class Archive:
     archived_at: datetime
     kid: str
     signature: bytes = b""
+    # Set once retention has deleted the file.
+    deleted_at: datetime | None = None
+    deletion_kid: str | None = None
+    deletion_signature: bytes | None = None
 
     @property
     def name(self) -> str:
@@ -62,6 +67,19 @@ class Archive:
         hashes = ((one or b"").hex() for one in (self.file_hash, self.places_hash, self.evidence_hash))
         parts = ("holdfast-archive-1", self.archive_id, self.kind, self.row_count, self.link_id)
         return "|".join(map(str, (*parts, *moments, *hashes))).encode()
+
+    def signed_deletion(self, deleted_at: datetime) -> bytes:
+        """Return the content that is signed to record the file's deletion."""
+        parts = ("holdfast-archive-deleted-1", self.archive_id, self.file_hash.hex(), _stamp(deleted_at))
+        return "|".join(map(str, parts)).encode()
+
+    def is_deleted(self, keys: Mapping[str, Mapping[str, str]]) -> bool:
+        """Return whether one of Holdfast's public keys has signed the file's deletion."""
+        if self.deleted_at is None or self.deletion_kid is None or self.deletion_signature is None:
+            return False
+        return verifies(
+            self.signed_deletion(self.deleted_at), self.deletion_signature, self.deletion_kid, keys
+        )
 
 
 def _stamp(moment: datetime) -> str:
@@ -110,6 +128,16 @@ def reveal(folder: Path, archive: Archive) -> None:
         _read(hidden, archive)
         hidden.rename(folder / archive.name)
     sync_path(folder)
+
+
+def delete_file(folder: Path, archive: Archive) -> bool:
+    """Delete an archive's file durably; return whether it existed."""
+    path = folder / archive.name
+    if not path.exists():
+        return False
+    path.unlink()
+    sync_path(folder)
+    return True
 
 
 def read_lines(folder: Path, archive: Archive) -> list[bytes]:

@@ -28,6 +28,7 @@ from accounting.retention.archive import (
     Archive,
     BadArchive,
     compress,
+    delete_file,
     read_content,
     read_lines,
     reveal,
@@ -37,6 +38,7 @@ from accounting.retention.horizon_store import Kind, find_archived_before
 from infra.crypto.chain_heads import sign
 from infra.crypto.encryption import Vault
 from infra.crypto.own_keys import OwnKey
+from infra.keys.own import find_all_public_signing_keys
 from infra.postgres.engine import lift_time_outs, read_now
 from ledger.ids import new_id
 
@@ -59,6 +61,7 @@ class RetentionResult:
     waiting: Counter[Kind] = field(default_factory=Counter)
     problems: list[str] = field(default_factory=list)
     lost: list[str] = field(default_factory=list)
+    deleted_files: int = 0
 
 
 def apply_retention(
@@ -69,9 +72,12 @@ def apply_retention(
     *,
     connections: int,
     rows_a_file: int = ROWS_A_FILE,
+    delete_files_before: datetime | None = None,
 ) -> RetentionResult:
     """
     Archive and remove rows that are older than their kind's cutoff; a kind without one is left alone.
+
+    The files of rows that earlier runs removed are deleted if their periods end by `delete_files_before`.
 
     Raises:
         CommandFailed: the audit fails, another run is active, or the folder cannot be written.
@@ -86,7 +92,7 @@ def apply_retention(
             raise CommandFailed(f"cannot sign archives: {error}") from None
         run = _Run(engine, snapshot, folder, key, _audit(engine, snapshot, vault, connections), rows_a_file)
         try:
-            run.check_only_copies()
+            run.expire_and_check_files(delete_files_before or _BEGINNING)
             run.remove(cutoffs)
             run.archive(cutoffs)
         except (OSError, BadArchive) as error:
@@ -128,13 +134,25 @@ class _Run:
     outcome: RetentionResult = field(default_factory=RetentionResult)
     contested: store.ContestedIds = field(default_factory=store.ContestedIds)
 
-    def check_only_copies(self) -> None:
+    def expire_and_check_files(self, before: datetime) -> None:
         """
-        Report missing or changed files of rows that earlier runs deleted.
+        Of the files whose rows earlier runs deleted, delete the old ones, and report missing or changed ones.
 
         The run continues: it reads each file back before deleting its rows, and a loss may be permanent.
         """
-        for archive in store.read_removed(self.snapshot):
+        keys = find_all_public_signing_keys(self.snapshot)
+        for archive in list(store.read_removed(self.snapshot)):
+            is_deleted = archive.is_deleted(keys)
+            if archive.until <= before and not is_deleted:
+                with self.engine.begin() as connection:
+                    now = read_now(connection)
+                    signature = sign(self.key, archive.signed_deletion(now))
+                    store.mark_deleted(connection, archive, now, self.key.kid, signature)
+                is_deleted = True
+            if is_deleted:
+                # Also a file that a crash has left, or that has come back from a backup.
+                self.outcome.deleted_files += delete_file(self.folder, archive)
+                continue
             try:
                 read_content(self.folder, archive)
             except BadArchive as error:

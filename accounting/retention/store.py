@@ -222,7 +222,7 @@ class ContestedIds:
 _ARCHIVES: Final = """
     SELECT archive_id, kind, since, until, row_count, file_hash,
            sha256(convert_to(places, 'UTF8')) AS places_hash, evidence_hash, link_id, archived_at, kid,
-           signature
+           signature, deleted_at, deletion_kid, deletion_signature
     FROM archives WHERE {} ORDER BY until
 """
 
@@ -329,6 +329,17 @@ def mark_removed(connection: Connection, archive: Archive) -> bool:
             """),
             {"id": archive.archive_id},
         ).rowcount
+    )
+
+
+def mark_deleted(connection: Connection, archive: Archive, at: datetime, kid: str, signature: bytes) -> None:
+    """Record that an archive's file is deleted; commit this before deleting it."""
+    connection.execute(
+        text("""
+            UPDATE archives SET deleted_at = :at, deletion_kid = :kid, deletion_signature = :signature
+            WHERE archive_id = :id
+        """),
+        {"id": archive.archive_id, "at": at, "kid": kid, "signature": signature},
     )
 
 

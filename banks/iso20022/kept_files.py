@@ -9,9 +9,12 @@ import os
 import re
 import secrets
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import IO
 
+from banks.iso20022.messages import Unreadable
+from banks.iso20022.pain001 import KeptFile, read_payment_file
 from banks.startup_errors import CannotStart
 
 _OWNER_ONLY = 0o600
@@ -61,6 +64,24 @@ class KeptFiles:
         if not self.has(message_id):
             write_durably(self.path(message_id), content)
 
+    def replace(self, message_id: str, content: bytes) -> None:
+        """
+        Replace a file, atomically, by a version with less personal data.
+
+        Raises:
+            Unreadable: a restore would not find the same payments in both; the file is unchanged.
+        """
+        path = self.path(message_id)
+        unfinished = path.with_name(f".{path.name}.blanked")
+        write_unfinished(unfinished, content)
+        try:
+            if _as_recalled(unfinished) != _as_recalled(path):
+                raise Unreadable("would lose a payment's id or amount")
+            unfinished.replace(path)
+        finally:
+            unfinished.unlink(missing_ok=True)
+        sync_folder(self._folder)
+
     def settle_at(self, place: str, waiting: Sequence[str]) -> None:
         """Record the location that payment files are submitted to, and refuse an unsafe change of it.
 
@@ -86,6 +107,12 @@ class KeptFiles:
         if not path.exists():
             write_durably(path, secrets.token_hex(8).encode())
         return path.read_text(encoding="ascii").strip()
+
+
+def _as_recalled(path: Path) -> KeptFile:
+    """Return all that a restored journal takes from a kept file."""
+    file = read_payment_file(path)
+    return replace(file, payments=[replace(one, payee_account="") for one in file.payments])
 
 
 def write_durably(path: Path, content: bytes) -> None:

@@ -90,7 +90,7 @@ class Overlaps:
         first, last = with_nearby_days([day for one in new for day in (one.first_day, one.last_day)])
         days = {day_of_key(key) for one in new for key, _ in one.entries if key}
         if days:
-            self._import_earlier_files(account, first, last, new)
+            self.import_earlier_files(account, first, last, new)
         days |= extract_store.find_days(self.connection, account, first, last)
         old = extract_store.find_extracts(self.connection, account, first, last, days) if days else []
         keep_alive = partial(reading_store.keep_alive, self.connection)
@@ -133,7 +133,7 @@ class Overlaps:
                 " booked. Deliver the missing statements, or one statement of the whole day"
             )
 
-    def _import_earlier_files(self, account: str, first: date, last: date, new: Sequence[Extract]) -> None:
+    def import_earlier_files(self, account: str, first: date, last: date, new: Sequence[Extract]) -> None:
         """Make the extracts of the nearby statements that were booked without one, from their files."""
         for row in extract_store.find_files_without_extracts(self.connection, account, first, last):
             try:

@@ -6,7 +6,7 @@ payments, even if the database loses data in a restore.
 
 import re
 import unicodedata
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime
 from pathlib import Path
@@ -198,6 +198,25 @@ class _Writer:
 def write_payment_file(file: PaymentFile, terms: Payments) -> bytes:
     """Return the bytes of a payment file; the same content gives the same bytes."""
     return "".join(_Writer(file, terms).lines()).encode()
+
+
+# A payment as `_Writer` writes it: the id and amount, and then the payee's bank, name, account and the text.
+_PAYMENT = re.compile(
+    rb"(<CdtTrfTxInf><PmtId><EndToEndId>([^<]*)</EndToEndId></PmtId><Amt>.*?</Amt>).*?(</CdtTrfTxInf>)"
+)
+
+
+def has_payees(content: bytes) -> bool:
+    """Whether a payment file still names a payee."""
+    return b"<Cdtr>" in content
+
+
+def without_payees(content: bytes, *, spared: Collection[str]) -> bytes:
+    """Return a payment file whose payments have only their id and amount, but for the `spared` ids."""
+    return _PAYMENT.sub(
+        lambda one: one[0] if one[2].decode(errors="replace") in spared else one[1] + one[3],
+        content,
+    )
 
 
 def _account(number: str) -> str:

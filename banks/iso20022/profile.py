@@ -122,6 +122,9 @@ TimeOfDay = Annotated[time, BeforeValidator(_clock)]
 Name = Annotated[OneLine, Len(1, 70), AfterValidator(_named)]
 
 
+RetentionDays = Annotated[int, Field(ge=30, le=36_500)]
+
+
 class _Part(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", hide_input_in_errors=True)
 
@@ -209,6 +212,8 @@ class Payments(_Part):
     text: Annotated[OneLine, Len(1, 100)] = "Payout"
     # Whether accounts without an IBAN can be paid, by the number of a bank and of an account.
     plain_accounts: bool = False
+    # After this many days, payees' names and accounts are removed from the files in `kept`.
+    keep_payees_days: RetentionDays | None = None
 
     @model_validator(mode="after")
     def _check_consistency(self) -> Self:
@@ -236,7 +241,9 @@ class Statements(_Part):
     interest_codes: tuple[str, ...] = ()
     # The encoding of MT940 files, such as cp1250. The default is UTF-8, and Windows-1252 for other bytes.
     mt940_encoding: Annotated[str, AfterValidator(_encoding)] | None = None
+    # After these many days, settled entries lose their payer's name and account, and their text.
     keep_payers_days: PositiveInt = 400
+    keep_texts_days: RetentionDays | None = None
 
 
 class Folders(_Part):
@@ -251,6 +258,8 @@ class Folders(_Part):
     name: Annotated[str, AfterValidator(_file_name)] = "{message_id}.xml"
     # A file that was changed so recently may still be being written.
     settle_seconds: NonNegativeInt = 5
+    # After this many days, files in `done` are deleted. It must be longer than database backups are kept.
+    keep_done_days: RetentionDays | None = None
 
 
 class Sftp(_Part):

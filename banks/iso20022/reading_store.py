@@ -448,25 +448,6 @@ def as_read_statement(row: Row) -> ReadStatement:
 # --- payers' accounts ---
 
 
-def forget_payers(connection: Connection, *, days: int) -> int:
-    """Erase the payer's account from credits published, and camt.054 entries read, more than `days` ago."""
-    connection.execute(
-        text("""
-            DELETE FROM connector.breakdowns
-            WHERE read_at < statement_timestamp() - make_interval(days => :days)
-        """),
-        {"days": days},
-    )
-    forgotten = connection.execute(
-        text("""
-            UPDATE connector.lines SET payer = NULL
-            WHERE payer IS NOT NULL AND told_at < statement_timestamp() - make_interval(days => :days)
-        """),
-        {"days": days},
-    )
-    return forgotten.rowcount
-
-
 # Table, key and encrypted column of every place that stores a payer's account.
 _PAYERS = (("lines", "statement_line", "payer"), ("breakdowns", "id", "entry"))
 

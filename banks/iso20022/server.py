@@ -23,13 +23,14 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 
 from banks.interface import TransferInterface, no_such_thing, refused
-from banks.iso20022 import reading_store, statuses, store
+from banks.iso20022 import statuses, store
 from banks.iso20022.book import JournalBook, reencrypt_payers
 from banks.iso20022.feed import JournalFeed
 from banks.iso20022.folders import BankSide, OutFolder, make_folders
 from banks.iso20022.kept_files import KeptFiles
 from banks.iso20022.profile import BadProfile, Profile, read_profile
 from banks.iso20022.reading import FileReader
+from banks.iso20022.retention import RetentionPass
 from banks.iso20022.watch import report_problems
 from banks.iso20022.writing import PaymentWriter
 from banks.keys import read_signing_key
@@ -52,6 +53,7 @@ log = structlog.get_logger(__name__)
 
 _PASS_SECONDS = 1.0
 _WATCH_SECONDS = 60.0
+_RETENTION_SECONDS = 86_400.0
 # A host that loses power leaves its session open, so set an idle timeout; `reacquire` runs more often.
 _SILENT_AT_MOST = "3min"
 
@@ -93,6 +95,7 @@ def run_connector(settings: Settings) -> int:
             "payments": repeated("payments", lambda: writer.write_due(datetime.now(UTC)), _PASS_SECONDS),
             "statements": _reading(reader, feed),
             "telling": EventPublisher(feed, publisher, key, f"/banks/{profile.bank.id}").run,
+            "retention": _retaining(engine, profile, kept),
             "watch": repeated(
                 "watch", lambda: _watch(engine, profile, vault, connector_lock), _WATCH_SECONDS
             ),
@@ -165,6 +168,25 @@ def _reading(reader: FileReader, feed: JournalFeed) -> Loop:
             feed.wake()
 
     return repeated("statements", read, _PASS_SECONDS)
+
+
+def _retaining(engine: Engine, profile: Profile, kept: KeptFiles) -> Loop:
+    """Return the loop that applies retention at the start and then daily; a failed pass is soon repeated."""
+    due_at = 0.0
+
+    def run(stopping: threading.Event) -> None:
+        def apply() -> None:
+            nonlocal due_at
+            if time.monotonic() < due_at:
+                return
+            for _ in RetentionPass(engine, profile, kept, datetime.now(UTC)).steps():
+                if stopping.is_set():
+                    return
+            due_at = time.monotonic() + _RETENTION_SECONDS
+
+        repeated("retention", apply, _WATCH_SECONDS)(stopping)
+
+    return run
 
 
 def _check_schema(engine: Engine) -> None:
@@ -291,5 +313,4 @@ def _watch(engine: Engine, profile: Profile, vault: Vault, connector_lock: Conne
     with engine.begin() as connection:
         statuses.refresh_held_files(connection)
         report_problems(connection, profile, datetime.now(UTC))
-        reading_store.forget_payers(connection, days=profile.statements.keep_payers_days)
         reencrypt_payers(connection, vault)

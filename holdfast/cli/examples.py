@@ -71,6 +71,8 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "seller show": "acme s-1",
     "seller freeze": f"acme s-1 --reason review {_WHY}",
     "seller frozen": "--shop acme",
+    "seller erase": f"acme s-1 {_WHY}",
+    "seller export": "acme s-1",
     "seller unfreeze": f"acme s-1 {_WHY}",
     "seller destination remove": f"acme s-1 d-2 {_WHY}",
     "seller unlock": f"acme s-1 {_WHY}",

@@ -1,7 +1,7 @@
 """
 Masking of payout destinations: enough to recognise an account, too little to use it.
 
-The full destination is stored only encrypted; the masked form may appear in tables, logs and answers.
+The full destination is stored only encrypted; the masked form may be shown, but never enters the hash chain.
 """
 
 import json
@@ -10,6 +10,8 @@ from typing import Final
 
 from ledger.ids import SellerId, ShopId
 
+# Takes the place of the masked number once a destination is overwritten.
+ERASED_MASK: Final = "erased"
 _ELLIPSIS: Final = "…"
 _SHOWN_AT_EACH_END: Final = 4
 # At most one third of a short account number is shown, so that the rest cannot be guessed.

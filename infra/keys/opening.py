@@ -20,6 +20,8 @@ _ROWS_AT_ONCE: Final = 1_000
 # Bank cursors are checked only once no older release runs: older code writes a cursor without a MAC.
 CHECKS_CURSORS: Final = "EXISTS (SELECT FROM deployment WHERE oldest_code >= '0049')"
 _WRITTEN_AT: Final = {"destinations": "added_at", "sender_keys": "created_at"}
+# Ciphertexts that erasure overwrites; the check `erasures_are_on_record` covers these rows.
+_MAY_BE_EMPTY: Final = {"destinations": "erased_at IS NOT NULL"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +82,7 @@ def _verify_passwords(
             SELECT shop_id, seller_id, password_hash, password_witness,
                    coalesce(password_changed_at > (SELECT signed_since FROM deployment), false) AS needs_one
             FROM sellers
-            WHERE (shop_id, seller_id) > (:shop, :seller)
+            WHERE (shop_id, seller_id) > (:shop, :seller) AND erased_at IS NULL
               AND password_changed_at >= coalesce(CAST(:since AS timestamptz), '-infinity')
             ORDER BY shop_id, seller_id LIMIT :limit
         """),
@@ -113,6 +115,7 @@ def _read(
             text(f"""
                 SELECT {column.key_names}, {column.column} FROM {column.table}
                 WHERE {column.column} IS NOT NULL {beyond}
+                  AND NOT ({column.column} = '' AND {_MAY_BE_EMPTY.get(column.table, "false")})
                   AND {_WRITTEN_AT[column.table]} >= coalesce(CAST(:since AS timestamptz), '-infinity')
                 ORDER BY {column.key_names} LIMIT :limit
             """),

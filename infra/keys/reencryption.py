@@ -122,7 +122,7 @@ def count_under_other_keys(connection: Connection, vault: Vault) -> dict[str, in
                 text(f"""
                     SELECT count(*) FROM (
                         {column.beginnings or f"SELECT {_beginning(column, vault)} FROM {column.table}"}
-                    ) AS c (beginning) WHERE beginning <> :prefix
+                    ) AS c (beginning) WHERE beginning <> :prefix AND beginning <> ''
                 """),
                 {"prefix": vault.current_prefix},
             ).scalar_one()

@@ -259,7 +259,8 @@ BANK_REJECTIONS_UNMATCHED = Gauge(
 )
 BANK_ROUND_FAILS = Gauge(
     "holdfast_bank_round_fails",
-    "1 while a task of the connector is failing. Label what: payments, statements, watch. Normal: 0.",
+    "1 while a task of the connector is failing. Label what: payments, statements, watch, retention."
+    " Normal: 0.",
     ["what"],
 )
 API_REQUESTS = Counter(

@@ -88,7 +88,10 @@ _BOOKS: Final = {
     "seller_freezes": "r",
 }
 
-_VIEWS: Final = ("entries", "balance_lines", "cash_lines", "credit_owners", "payouts", "stopped_payouts")
+_VIEWS: Final = (
+    *("entries", "balance_lines", "cash_lines", "credit_owners", "payouts", "stopped_payouts"),
+    "entry_needs",
+)
 _EVERYTHING_READ: Final = dict.fromkeys(("alembic_version", *metadata.tables, *_VIEWS), "r")
 _KEYS: Final = {"signing_keys": "r", "sealing_keys": "r"}
 _WRITTEN_FOR_OPERATORS: Final = {
@@ -99,7 +102,7 @@ _WRITTEN_FOR_OPERATORS: Final = {
     "reference_prefixes": "riu",
     "sender_keys": "riu",
     "holdfast_keys": "riu",
-    "sellers": "ru",
+    "sellers": "riu",
     "password_resets": "riu",
     "seller_links": "ru",
     "destinations": "riu",
@@ -348,7 +351,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "webhook_processes": "riud",
     },
     # The bank connector works in its own schema and cannot read shops' or sellers' money.
-    "bank": {"alembic_version": "r", "deployment": "r"},
+    "bank": {"alembic_version": "r", "deployment": "r", "entry_needs": "r"},
     # Executes operators' proposals.
     "approvals": {**_EVERYTHING_READ, **_KEYS, **_WRITTEN_FOR_OPERATORS, **WRITTEN_ABOUT_OPERATORS},
     # The `holdfast` command, except `migrate`, `recover` and `retention`, which need the owner. It writes

@@ -1385,6 +1385,8 @@ sellers = Table(
     _moment("password_reset_until", nullable=True),
     # Money was held before the seller enrolled, so a cooling-off applies as after a password change.
     Column("money_waited", Boolean, nullable=False, server_default=text("false")),
+    # The seller is erased and the hash is empty. The row stays, so that nobody can enrol under this id.
+    _moment("erased_at", nullable=True),
     CheckConstraint("failed_attempts >= 0", name="failed_attempts"),
 )
 
@@ -1441,6 +1443,8 @@ destinations = Table(
     _moment("added_at"),
     # Nothing is sent to a removed destination. The row stays for past payouts, and its id is not reused.
     _moment("removed_at", nullable=True),
+    # When its seller was erased. `details_encrypted` is emptied then, or by retention if it was ever paid.
+    _moment("erased_at", nullable=True),
 )
 
 # A link opens the seller page for one seller. `link_id` is the SHA-256 of its token, which is not stored.
@@ -2160,9 +2164,13 @@ archives = Table(
     _moment("archived_at"),
     Column("kid", Text, nullable=False),
     Column("signature", LargeBinary, nullable=False),
-    # When the rows were deleted; the only column that changes.
+    # When the rows were deleted. This and the file's deletion are outside the hash chain.
     _moment("removed_at", nullable=True),
     _written_by(),
+    # When retention deleted the file, with a signature of its own.
+    _moment("deleted_at", nullable=True),
+    Column("deletion_kid", Text, nullable=True),
+    Column("deletion_signature", LargeBinary, nullable=True),
     UniqueConstraint("kind", "since"),  # no period is archived twice
     Index(None, "kind", "until"),  # where a table's history begins
     Index(None, "xact"),  # finds rows that are not yet chained

@@ -59,6 +59,8 @@ OWNERS = {
     """,
 }
 FOREIGN_WRITES = [
+    # Retention overwrites personal data, with the database owner's login.
+    "accounting/retention/personal_store.py writes destinations",
     # Retention deletes what it has archived, with the database owner's login.
     "accounting/retention/store.py writes events",
     "accounting/retention/store.py writes inbox",

@@ -17,6 +17,7 @@ from banks.iso20022.kept_files import KeptFiles
 from banks.iso20022.pain001 import read_payment_file
 from banks.iso20022.profile import Profile, read_profile
 from banks.iso20022.reading import FileReader
+from banks.iso20022.retention import RetentionPass
 from banks.iso20022.watch import statement_problems
 from banks.iso20022.writing import PaymentWriter
 from banks.wire import TransferRequest
@@ -71,6 +72,17 @@ class Connector:
     def write(self) -> int:
         return self.writer.write_due(datetime.now(UTC) + timedelta(seconds=5))
 
+    def apply_retention(self) -> None:
+        list(RetentionPass(self.engine, self.profile, self.kept, datetime.now(UTC)).steps())
+
+    def grow_old(self, days: int) -> None:
+        """Move the times that retention reads into the past."""
+        for table, column in (
+            *(("lines", "told_at"), ("received_files", "received_at")),
+            *(("payment_files", "execution_day"), ("breakdowns", "read_at")),
+        ):
+            self.execute(f"UPDATE connector.{table} SET {column} = {column} - interval '{days} days'")
+
     def state(self, end_to_end_id: str) -> tuple[Any, Any]:
         answer = self.book.find(end_to_end_id)
         return answer["state"], answer.get("returned_amount", answer["reason"])
@@ -110,6 +122,20 @@ class Bank(Connector):
         path.write_text(f'{PROFILE}{accounts}[statements]\nreferences = ["ACME-[0-9]{{6}}"]\n{statements}')
         self.kept.close()
         self.profile = read_profile(path)
+        self.open()
+
+    def keep_for_30_days(self, bank_id="haus"):
+        """Switch every retention on; under a new `bank_id`, Holdfast has none of the bank's entries yet."""
+        changes = {
+            "bank": {"id": bank_id},
+            "payments": {"keep_payees_days": 30},
+            "folders": {"keep_done_days": 30},
+            "statements": {"keep_payers_days": 30, "keep_texts_days": 30},
+        }
+        self.kept.close()
+        self.profile = self.profile.model_copy(
+            update={name: getattr(self.profile, name).model_copy(update=one) for name, one in changes.items()}
+        )
         self.open()
 
     def send(self, *contents):

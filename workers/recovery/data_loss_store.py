@@ -159,6 +159,11 @@ def find_losses(connection: Connection) -> list[Loss]:
     return [_loss(row) for row in connection.execute(query)]
 
 
+def find_lost_actions(connection: Connection) -> list[ListedAction]:
+    """Return the operator actions that are known to be lost, also those of ended losses."""
+    return [action for row in connection.execute(select(forgotten)) for action in _loss(row).actions or ()]
+
+
 def is_quiet(connection: Connection, *, seconds: float) -> bool:
     """
     Return whether every unresolved loss was replayed over `seconds` ago and no new loss has appeared.

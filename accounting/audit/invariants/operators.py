@@ -36,6 +36,7 @@ ALWAYS: Final = {
     "refund cancel": "refund_cancelled",
     "refund end": "refund_ended",
     "refund request": "refund_requested",
+    "seller erase": "seller_erased",
     "seller unfreeze": "seller_unfrozen",
     "shop close": "shop_closed",
     "shop deposit": "deposit_booked",

@@ -132,6 +132,24 @@ _REMOVED_DESTINATIONS_ARE_UNUSED = """
         OR t.state = 'failed' AND t.sent_at IS NULL AND t.reason IS DISTINCT FROM 'insufficient_funds')
 """
 
+# Erased passwords and overwritten accounts are exempt from decryption, so each needs its operator action.
+_ERASURES_ARE_ON_RECORD = """
+    WITH erasures AS (SELECT subject, details FROM public.operator_actions WHERE action = 'seller_erased')
+    SELECT shop_id || '/' || seller_id AS example,
+           CASE WHEN erased_at IS NULL THEN password_hash = ''
+                ELSE password_hash <> '' OR named.subject IS NULL END AS broken
+    FROM sellers
+    LEFT JOIN (SELECT DISTINCT subject FROM erasures) AS named ON named.subject = shop_id || '/' || seller_id
+    UNION ALL
+    SELECT concat_ws('/', shop_id, seller_id, destination_id),
+           erased_at IS NULL OR removed_at IS NULL OR named.subject IS NULL
+    FROM destinations
+    LEFT JOIN (
+        SELECT DISTINCT subject, jsonb_array_elements_text(details -> 'destinations') AS id FROM erasures
+    ) AS named ON (named.subject, named.id) = (shop_id || '/' || seller_id, destination_id)
+    WHERE erased_at IS NOT NULL OR details_encrypted = ''
+"""
+
 _NOTHING_LEFT_BEFORE_ITS_COOLING_OFF = """
     SELECT w.shop_id || '/' || w.withdrawal_id AS example,
            w.state = 'accepted' AND (w.decided_at < w.pending_until OR t.created_at < w.pending_until)
@@ -299,6 +317,12 @@ CHECKS: Final = (
         "removed_destinations_are_unused",
         "a destination is removed if and only if its seller or an operator asked, and is not used afterwards",
         _REMOVED_DESTINATIONS_ARE_UNUSED,
+    ),
+    Check(
+        7,
+        "erasures_are_on_record",
+        "no password or account was erased without an operator action, and no erased seller has a password",
+        _ERASURES_ARE_ON_RECORD,
     ),
     Check(
         7,

@@ -19,6 +19,7 @@ from infra.postgres.states import LossState
 from workers.recovery import commands
 from workers.recovery.data_loss_store import Loss, find_losses
 from workers.recovery.decisions import Decision
+from workers.recovery.erasures import LostErasure, find_lost_erasures
 from workers.recovery.restore_reconciliation import fetch_transfers, find_decisions
 from workers.recovery.store import find_last_received
 from workers.recovery.stream_gaps import REPUBLISH
@@ -55,6 +56,7 @@ def report(*, json: JsonOption = False) -> None:
         losses = find_losses(connection)
         since = min((loss.since for loss in losses if loss.since), default=None)
         last_heard = find_last_received(connection, since)
+        erasures = find_lost_erasures(connection, environment.settings.archive_folder)
     if json:
         print_json(
             {
@@ -62,10 +64,12 @@ def report(*, json: JsonOption = False) -> None:
                 "forgotten": [asdict(loss) for loss in losses],
                 "decisions": [asdict(decision) for decision in decisions],
                 "last_heard": last_heard,
+                "lost_erasures": [asdict(one) for one in erasures],
             }
         )
     else:
         _print_text(losses, last_heard, decisions, listed)
+        _print_erasures(erasures)
     if decisions:
         raise typer.Exit(FAILED)
 
@@ -100,6 +104,15 @@ def _print_text(
         print_line(f"nothing to decide: all {listed} of the bank's transfers are recorded with their outcome")
 
 
+def _print_erasures(erasures: Sequence[LostErasure]) -> None:
+    if erasures:
+        print_table(
+            ("lost erasure (UTC)", "shop", "seller"),
+            [(one.erased_at, one.shop, one.seller) for one in erasures],
+        )
+        print_line("their data is back: run `holdfast seller erase` again once payouts are resumed")
+
+
 def _print_actions(losses: Sequence[Loss]) -> None:
     """Print the lost operator actions, which a replay cannot restore."""
     gone = [action for loss in losses for action in loss.actions or ()]
@@ -111,5 +124,6 @@ def _print_actions(losses: Sequence[Loss]) -> None:
         print_line("repeat those actions that still apply")
     if any(loss.actions is None for loss in losses):
         print_line(
-            "operator actions in that period are unknown: check shops, keys, limits, clawbacks and approvals"
+            "operator actions in that period are unknown: check shops, keys, limits, clawbacks and approvals,"
+            " and ask shops for the `seller.erased` events since the last run of retention"
         )

@@ -1,6 +1,7 @@
 """`holdfast seller`: inspect sellers, and manage their lockouts and limits."""
 
 from dataclasses import asdict
+from functools import partial
 from typing import Annotated, Any
 
 import typer
@@ -19,11 +20,14 @@ from holdfast.cli.options import (
     currency_code,
     external_id,
 )
-from holdfast.cli.output import print_json, print_line, print_table
+from holdfast.cli.output import Printed, print_json, print_line, print_table
 from holdfast.cli.running import add_command
 from holdfast.environment import Environment
+from infra.documents import json_chunks
+from infra.postgres.engine import lift_time_outs, read_now
 from ledger.ids import SellerId
 from workers.escrow.clawbacks.store import find_clawbacks, find_owed
+from workers.payout.erasure.commands import EraseSeller
 from workers.payout.passwords.commands import ResetPassword, UnlockSeller
 from workers.payout.passwords.reset_store import find_proposals
 from workers.payout.sellers.commands import FreezeSeller, RemoveDestination, UnfreezeSeller
@@ -35,6 +39,7 @@ from workers.payout.withdrawals.seller_payout_commands import (
     ProposeSellerPayout,
     RejectSellerPayout,
 )
+from workers.query.seller_export import SECTIONS, read_section
 from workers.query.sellers import find_keys, read_balances
 from workers.shops.store import is_shop
 
@@ -55,6 +60,7 @@ destination_app = typer.Typer(
 add_command(app, "reset-password", ResetPassword)
 add_command(app, "freeze", FreezeSeller)
 add_command(app, "unfreeze", UnfreezeSeller)
+add_command(app, "erase", EraseSeller)
 add_command(app, "unlock", UnlockSeller)
 add_command(app, "limits", ChangeSellerLimits)
 add_command(payout_app, "propose", ProposeSellerPayout)
@@ -131,7 +137,9 @@ def _print_seller(found: dict[str, Any], balances: list[SellerBalance]) -> None:
     if found["locked"]:
         ends = found["locked_until"]
         state += f" until {ends:%Y-%m-%d %H:%M:%S} UTC" if ends else " until an operator lifts it"
-    if found["enrolled_at"] is None:
+    if found["erased_at"] is not None:
+        print_line(f"seller {seller} of {shop} was erased at {found['erased_at']:%Y-%m-%d %H:%M:%S} UTC")
+    elif found["enrolled_at"] is None:
         print_line(f"seller {seller} of {shop} has not enrolled and cannot withdraw yet")
     else:
         print_line(f"seller {seller} of {shop}: {state}; {found['failed_attempts']} wrong passwords in a row")
@@ -160,6 +168,34 @@ def _print_balances(balances: list[SellerBalance]) -> None:
         ("seller", *(f"{part.replace('_', ' ')}#" for part in _PARTS)),
         [(one.seller_id, *(money(getattr(one, part), one.currency) for part in _PARTS)) for one in balances],
     )
+
+
+@app.command("export")
+def export_seller(
+    shop: ShopArgument,
+    seller: SellerArgument,
+    *,
+    internal: Annotated[
+        bool,
+        typer.Option(
+            "--internal",
+            help="Add silent freezes, and operators' names, reasons and actions. Not for the seller.",
+        ),
+    ] = False,
+) -> None:
+    """Write what Holdfast stores about a seller as JSON, with full accounts. Needs the encryption key."""
+    environment, output = Environment(Resource.DATABASE | Resource.VAULT), Printed()
+    with environment.reading() as connection:
+        if not is_shop(connection, shop):
+            raise unknown("shop", shop)
+        if find_seller(connection, shop, seller) is None:
+            raise CommandFailed(f"shop {shop} has no seller {seller}")
+        lift_time_outs(connection)
+        head = {"shop": shop, "seller": seller, "exported_at": read_now(connection)}
+        balances = map(asdict, read_seller_balances(connection, shop, {seller}))
+        read = partial(read_section, connection, environment.vault, shop, seller, internal=internal)
+        for part in json_chunks(head, {"balances": balances} | {name: read(name) for name in SECTIONS}):
+            output.write(part)
 
 
 @app.command("frozen")

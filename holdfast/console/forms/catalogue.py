@@ -65,6 +65,7 @@ FORMS: Final[Mapping[str, Form]] = {
         labels={"reason": "Kind", "silent": "Freeze silently"},
     ),
     "unfreeze": Form("seller unfreeze", "Unfreeze a seller"),
+    "seller-erase": Form("seller erase", "Erase a seller"),
     "unlock": Form("seller unlock", "Unlock a seller"),
     "seller-reset-password": Form(
         "seller reset-password", "Reset a seller's password", labels={"cancel": "Cancel the reset"}

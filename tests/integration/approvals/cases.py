@@ -370,6 +370,11 @@ def a_forgotten_password(world):
     return world.shop, seller, "--event", request.envelope.id
 
 
+@case("seller erase")
+def a_seller_without_money(world):
+    return world.shop, world.harness.a_seller(world.platform)
+
+
 @case("seller unfreeze")
 def a_frozen_seller(world):
     execute(world.harness, FreezeSeller(shop=world.shop, seller=(seller := world.seller()), reason="review"))

@@ -281,5 +281,7 @@ def test_migrate_defers_a_contraction_and_runs_the_expand_migrations_after_it(
     with engine.connect() as connection:
         assert revisions.pending_contraction(connection) == "9002"
         assert not _has_index(connection, "payments_bank_reference_key")
-        assert connection.scalar(text("SELECT oldest_code FROM deployment")) == (oldest_code or "0058")
+        released = [one for one in revisions.scripts_after("0057") if one.contracts and one.revision < "9001"]
+        oldest = connection.scalar(text("SELECT oldest_code FROM deployment"))
+        assert oldest == (oldest_code or released[-1].revision)
     engine.dispose()

@@ -112,6 +112,7 @@ _SABOTAGE = {
     "nothing_left_to_frozen_sellers": "UPDATE seller_freezes SET ended_at = NULL, frozen_at = '2000-01-01'",
     "closed_shops_payouts_had_two_names": "UPDATE seller_payouts SET amount_minor = amount_minor + 1",
     "removed_destinations_are_unused": "UPDATE destinations SET removed_at = clock_timestamp()",
+    "erasures_are_on_record": "UPDATE destinations SET details_encrypted = ''",
     "passwords_changed_rightly": "DELETE FROM password_resets",
     "adoptions_are_on_record": "DELETE FROM operator_actions WHERE action = 'payout_adopted'",
     "debts_are_repaid_by_what_came_back": "UPDATE transfers SET state = 'settled' WHERE state = 'returned'",

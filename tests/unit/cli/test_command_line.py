@@ -128,6 +128,7 @@ _TWO_NAMES = {
     "refund request": ("acme", "r-1", "--order=o-1", "--part=s-1=1"),
     "refund retry": ("--shop=acme", "--refund=r-1"),
     "refund settle": ("--shop=acme", "--refund=r-1"),
+    "seller erase": ("acme", "s-1", "--why=requested"),
     "seller unfreeze": ("acme", "s-1"),
     "shop close": ("acme",),
     "shop payout resolve": ("acme", "p-1", "--paid", "--evidence=letter"),

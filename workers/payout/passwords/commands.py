@@ -24,7 +24,7 @@ from workers.payout.withdrawals.facts import read_seller_facts
 from workers.payout.withdrawals.processing import send_to_review
 
 _REQUEST_TYPES: Final = {SellerEnrolled.TYPE, SellerPasswordChanged.TYPE}
-_REQUEST_REASONS: Final = {Reason.WRONG_PASSWORD, Reason.LOCKED}
+_REQUEST_REASONS: Final = {Reason.WRONG_PASSWORD, Reason.LOCKED, Reason.SELLER_ERASED}
 _ASK_AGAIN: Final = "ask the shop for a new request"
 
 
@@ -64,7 +64,7 @@ class ResetPassword(Command):
 
     After the second operator's approval the old password is invalid, and pending withdrawals go to manual
     review. The shop then sends seller.enrolled again, which sets the password and starts a cooling-off period
-    for withdrawals.
+    for withdrawals. An erased seller comes back the same way.
     """
 
     policy = Policy(

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from schemas.reasons import Reason
-from workers.refusals import UNKNOWN_DESTINATION, UNKNOWN_SELLER, Refused
+from workers.refusals import SELLER_ERASED, UNKNOWN_DESTINATION, UNKNOWN_SELLER, Refused
 
 # Consecutive failures, and the duration of the resulting lockout.
 _LOCKS = {5: timedelta(minutes=15), 10: timedelta(hours=24)}
@@ -37,6 +37,7 @@ def decide_request(
     destination_known: bool,
     locked: bool,
     sealed_problem: str | None,
+    erased: bool = False,
 ) -> Proceed | Refused:
     """
     Validate a request before its password check, in the contract's order of refusals.
@@ -48,8 +49,8 @@ def decide_request(
         return Refused(Reason.SHOP_SUSPENDED, "the shop is suspended")
     if not seller_known:
         return Proceed() if sealed_problem is None else UNKNOWN_SELLER
-    if not destination_known:
-        return UNKNOWN_DESTINATION
+    if erased or not destination_known:
+        return SELLER_ERASED if erased else UNKNOWN_DESTINATION
     if locked:
         return Refused(Reason.LOCKED, "too many wrong passwords; try again later")
     if sealed_problem is not None:

@@ -33,7 +33,7 @@ from workers.payout.passwords import store
 from workers.payout.passwords.checked import Checked, Requests, Turn, take_turn
 from workers.payout.passwords.decisions import LOCK_NAMES, Count, decide_count, name_lock
 from workers.payout.passwords.sealed_requests import SealedContent, SealedProblem, open_sealed
-from workers.refusals import Refused
+from workers.refusals import SELLER_ERASED, Refused
 from workers.runtime.actors import batch_actor
 
 log = structlog.get_logger(__name__)
@@ -132,6 +132,10 @@ def _count(
                 later.append(attempt.attempt_id)
                 continue
             taken.add(attempt.seller_key)
+            if seller is not None and seller.is_barred(attempt.purpose, work.now):
+                tools.requests[attempt.purpose].refuse(work, attempt, SELLER_ERASED)
+                done.add(attempt.attempt_id)
+                continue
             if seller is None or attempt.counted:
                 turns.append(take_turn(attempt, seller, now=work.now))
                 continue
@@ -238,7 +242,7 @@ def _decide(transactions: Transactions, checked: Sequence[Checked], tools: Passw
 def _apply_reset(
     result: Checked, sellers: Mapping[store.SellerKey, store.Seller], *, now: datetime
 ) -> Checked:
-    """Treat a password as wrong if operators allowed a reset of it during the check."""
+    """Treat a password as wrong if operators reset or erased it during the check."""
     turn = result.turn
     if result.ok and turn.seller_known:
         today = take_turn(turn.attempt, sellers.get(turn.attempt.seller_key), now=now)

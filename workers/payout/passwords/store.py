@@ -12,7 +12,7 @@ from infra.postgres.tables import password_attempts, sellers
 from ledger.ids import SellerId, ShopId
 from ledger.states import AttemptState, Purpose
 from workers.ordering.replay_store import waits_for_replay
-from workers.payout.passwords.decisions import Count
+from workers.payout.passwords.decisions import Count, may_enrol_again
 
 SellerKey = tuple[ShopId, SellerId]  # shop id, seller id
 
@@ -26,6 +26,12 @@ class Seller:
     locked_until: datetime | None
     locked_by_failures: bool
     password_reset_until: datetime | None
+    is_erased: bool = False
+
+    def is_barred(self, purpose: Purpose, now: datetime) -> bool:
+        """Return whether erasure bars a request. It bars all but the enrolment after a password reset."""
+        is_reset = may_enrol_again(password_reset_until=self.password_reset_until, now=now)
+        return self.is_erased and not (is_reset and purpose is Purpose.ENROLMENT)
 
 
 def find_sellers(connection: Connection, keys: Iterable[SellerKey]) -> dict[SellerKey, Seller]:
@@ -48,11 +54,12 @@ def _read_sellers(connection: Connection, keys: Iterable[SellerKey], locking: st
             row.locked_until,
             row.locked_by_failures,
             row.password_reset_until,
+            row.is_erased,
         )
         for row in connection.execute(
             text(f"""
                 SELECT shop_id, seller_id, password_hash, failed_attempts, locked_until, locked_by_failures,
-                       password_reset_until
+                       password_reset_until, erased_at IS NOT NULL AS is_erased
                 FROM sellers
                 WHERE (shop_id, seller_id) IN (
                     SELECT * FROM unnest(CAST(:shops AS text[]), CAST(:sellers AS text[]))
@@ -306,11 +313,11 @@ def change_password(
     password_witness: bytes,
     now: datetime,
 ) -> None:
-    """Store a new password and close any open reset."""
+    """Store a new password and close any open reset; an erased seller is back with that."""
     connection.execute(
         text("""
             UPDATE sellers SET password_hash = :hash, password_witness = :witness,
-                               password_changed_at = :now, password_reset_until = NULL
+                               password_changed_at = :now, password_reset_until = NULL, erased_at = NULL
             WHERE shop_id = :shop AND seller_id = :seller
         """),
         {
@@ -380,4 +387,19 @@ def insert_seller(
             skip_existing=True,
             returning=("seller_id",),
         )
+    )
+
+
+def erase_password(connection: Connection, shop_id: ShopId, seller_id: SellerId, *, now: datetime) -> None:
+    """Mark a seller as erased and remove the password; one who never enrolled gets a row too."""
+    connection.execute(
+        text("""
+            INSERT INTO sellers
+                (shop_id, seller_id, password_hash, enrolled_at, password_changed_at, erased_at)
+            VALUES (:shop, :seller, '', :now, :now, :now)
+            ON CONFLICT (shop_id, seller_id) DO UPDATE
+            SET password_hash = '', password_witness = NULL, erased_at = :now, password_reset_until = NULL,
+                failed_attempts = 0, locked_until = NULL, locked_by_failures = false
+        """),
+        {"shop": shop_id, "seller": seller_id, "now": now},
     )

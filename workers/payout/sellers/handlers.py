@@ -93,6 +93,7 @@ def _book_seller_requests(
             # Checked with the password: the enrolment that adds it may still be waiting for its own check.
             destination_known=True,
             locked=(event.shop_id, SellerId(request.seller_id)) in locked,
+            erased=seller is not None and seller.is_barred(_PURPOSES[request.TYPE], work.now),
             sealed_problem=check_sealed(opener, request, shop_id=event.shop_id, event_id=event.envelope.id),
         )
         if isinstance(decision, Refused):

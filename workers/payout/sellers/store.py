@@ -7,6 +7,7 @@ from typing import Any
 
 from sqlalchemy import Connection, select, text, update
 
+from infra.crypto.destinations import ERASED_MASK
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import destinations
 from ledger.ids import SellerId, ShopId
@@ -61,6 +62,33 @@ def mark_destination_removed(connection: Connection, key: DestinationKey, *, now
     connection.execute(update(destinations).filter_by(**_columns(key)).values(removed_at=now))
 
 
+def mark_destinations_erased(
+    connection: Connection, shop_id: ShopId, seller_id: SellerId, *, now: datetime
+) -> dict[str, bool]:
+    """
+    Mark a locked seller's destinations as erased, and overwrite those that no bank was asked to pay.
+
+    Return whether each is overwritten, by id; those of an earlier erasure are left out.
+    """
+    rows = connection.execute(
+        text("""
+            WITH paid AS (
+                SELECT destination_id FROM withdrawals JOIN transfers USING (payout_id)
+                WHERE (shop_id, seller_id) = (:shop, :seller) AND reserved_at IS NOT NULL
+                  AND coalesce(sent_at, settled_at) IS NOT NULL
+            )
+            UPDATE destinations SET erased_at = :now,
+                details_encrypted = CASE WHEN destination_id IN (TABLE paid) THEN details_encrypted
+                                         ELSE '' END,
+                masked = CASE WHEN destination_id IN (TABLE paid) THEN masked ELSE :mask END
+            WHERE (shop_id, seller_id) = (:shop, :seller) AND erased_at IS NULL
+            RETURNING destination_id, details_encrypted = '' AS is_overwritten
+        """),
+        {"shop": shop_id, "seller": seller_id, "now": now, "mask": ERASED_MASK},
+    )
+    return {row.destination_id: row.is_overwritten for row in rows}
+
+
 def _columns(key: DestinationKey) -> dict[str, str]:
     return dict(zip(("shop_id", "seller_id", "destination_id"), key, strict=True))
 
@@ -98,7 +126,7 @@ def find_seller(connection: Connection, shop_id: ShopId, seller_id: SellerId) ->
     row = (
         connection.execute(
             text("""
-                SELECT shop_id AS shop, seller_id AS seller, enrolled_at, password_changed_at,
+                SELECT shop_id AS shop, seller_id AS seller, enrolled_at, password_changed_at, erased_at,
                        coalesce(failed_attempts, 0) AS failed_attempts,
                        coalesce(locked_by_failures OR locked_until > clock_timestamp(), false) AS locked,
                        CASE WHEN NOT locked_by_failures THEN locked_until END AS locked_until,

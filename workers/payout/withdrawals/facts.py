@@ -61,6 +61,8 @@ def read_seller_facts(
         )
     changed_at = seller["password_changed_at"]
     password = f"changed {utc(changed_at)}" if changed_at > enrolled_at else "unchanged since enrolment"
+    if seller["erased_at"] is not None:
+        password = f"erased {utc(seller['erased_at'])}"
     if seller["password_reset_until"] is not None:
         password += "; a reset is open"
     added = [

@@ -145,6 +145,7 @@ def _book_withdrawals(work: UnitOfWork, events: Sequence[InboundEvent], opener: 
             seller_known=seller is not None,
             destination_known=_destination_key(event) in destinations,
             locked=(event.sender_id, request.seller_id) in locked,
+            erased=seller is not None and seller.is_erased,
             sealed_problem=check_sealed(opener, request, shop_id=event.shop_id, event_id=event.envelope.id),
         )
         row = _withdrawal_row(work, event, decision)

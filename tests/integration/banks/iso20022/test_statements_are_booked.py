@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from banks.iso20022 import reading_store, store
+from banks.iso20022 import store
 from banks.iso20022.book import reencrypt_payers
 from banks.iso20022.feed import JournalFeed
 from infra.crypto.encryption import Vault
@@ -263,8 +263,8 @@ def test_a_waiting_breakdown_is_encrypted_follows_the_key_and_expires(bank):
     bank.configure()
     bank.send(statement("0", "30", entry("30.00", reference="R-1")))
     assert bank.booked() == [(1000, A), (2000, B)]
-    with bank.engine.begin() as connection:
-        reading_store.forget_payers(connection, days=0)
+    bank.execute("UPDATE connector.breakdowns SET read_at = read_at - interval '401 days'")
+    bank.apply_retention()
     assert bank.query("SELECT id FROM connector.breakdowns") == []
 
 

@@ -85,7 +85,15 @@ def test_every_table_has_a_line_and_every_line_a_table() -> None:
         if process in {"payment", "bank_events", "escrow", "payout", "query", "relay", "webhooks"}
         for table in tables
     }
-    views = {"entries", "balance_lines", "payouts", "stopped_payouts", "credit_owners", "cash_lines"}
+    views = {
+        "entry_needs",
+        "entries",
+        "balance_lines",
+        "payouts",
+        "stopped_payouts",
+        "credit_owners",
+        "cash_lines",
+    }
     views |= {"signing_keys", "sealing_keys"}
     assert listed == {*metadata.tables, "alembic_version", *views}
     only_operators = {

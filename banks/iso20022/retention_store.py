@@ -1,0 +1,111 @@
+"""SQL for the connector's retention: the journal's payers and texts, and the files that have become old."""
+
+from datetime import date, datetime
+from typing import Final
+
+from sqlalchemy import Connection, text
+
+from banks.iso20022.store import Row
+
+LINES_AT_ONCE: Final = 2_000
+
+# For a line `l`: it is published, and Holdfast can send nothing back for it any more. A line that Holdfast
+# lacks may still come, unless the connector has a database of its own, where only the age counts.
+_IS_SETTLED: Final = """(l.told_at IS NOT NULL AND coalesce(
+    (SELECT max(n.needed_until) < :now FROM entry_needs AS n
+     WHERE (n.bank_id, n.statement_line, n.is_credit) = (:bank, l.statement_line, l.is_credit)),
+    NOT EXISTS (SELECT FROM entry_needs WHERE bank_id = :bank)))"""
+_IN_PAGE: Final = f"l.seq > :after AND l.seq <= :after + {LINES_AT_ONCE} AND l.told_at < :before"
+
+
+def find_last_line(connection: Connection) -> int:
+    """Return the highest `seq` of the journal's lines."""
+    return int(connection.execute(text("SELECT coalesce(max(seq), 0) FROM connector.lines")).scalar_one())
+
+
+def delete_breakdowns(connection: Connection, *, before: datetime) -> None:
+    """Delete the camt.054 entries, which name payers, that were read before a time."""
+    connection.execute(text("DELETE FROM connector.breakdowns WHERE read_at < :before"), {"before": before})
+
+
+def erase_payers(connection: Connection, bank_id: str, *, after: int, before: datetime, now: datetime) -> int:
+    """Erase the payers of the settled lines in a page that were published before a time; return how many."""
+    return connection.execute(
+        text(f"""
+            UPDATE connector.lines AS l SET payer = NULL
+            WHERE {_IN_PAGE} AND l.payer IS NOT NULL AND {_IS_SETTLED}
+        """),
+        {"bank": bank_id, "after": after, "before": before, "now": now},
+    ).rowcount
+
+
+def erase_texts(connection: Connection, bank_id: str, *, after: int, before: datetime, now: datetime) -> int:
+    """
+    Erase the texts of the settled lines in a page that were published before a time; return how many.
+
+    A line's id stays, and the search for duplicates takes a missing text for an equal one.
+    """
+    return connection.execute(
+        text(f"""
+            UPDATE connector.lines AS l SET data = to_json(to_jsonb(l.data) - 'text')
+            WHERE {_IN_PAGE} AND l.data ->> 'text' IS NOT NULL AND {_IS_SETTLED}
+        """),
+        {"bank": bank_id, "after": after, "before": before, "now": now},
+    ).rowcount
+
+
+def find_old_files(connection: Connection, *, before: datetime) -> set[str]:
+    """Return the names of the incoming files that were read before a time."""
+    names = connection.execute(
+        text("SELECT file FROM connector.received_files WHERE state = 'read' AND received_at < :before"),
+        {"before": before},
+    )
+    return {*names.scalars()}
+
+
+def find_files_with_open_credits(
+    connection: Connection, bank_id: str, files: list[str], *, after: int, now: datetime
+) -> set[str]:
+    """Return those of the files that have an unsettled credit in a page of lines."""
+    names = connection.execute(
+        text(f"""
+            SELECT DISTINCT l.file FROM connector.lines AS l
+            WHERE l.seq > :after AND l.seq <= :after + {LINES_AT_ONCE} AND l.is_credit
+                AND l.file IN (SELECT unnest(CAST(:files AS text[]))) AND NOT {_IS_SETTLED}
+        """),
+        {"bank": bank_id, "files": files, "after": after, "now": now},
+    )
+    return {*names.scalars()}
+
+
+def find_periods(connection: Connection, file: str) -> list[Row]:
+    """Return the accounts of a file's statements, each with the first and last day."""
+    rows = connection.execute(
+        text("""
+            SELECT account, min(first_day) AS first_day, max(last_day) AS last_day
+            FROM connector.statements WHERE file = :file GROUP BY account
+        """),
+        {"file": file},
+    )
+    return [*rows.mappings()]
+
+
+def find_old_payment_files(connection: Connection, *, before: date) -> list[str]:
+    """Return the ids of the submitted payment files that were to be executed before a day."""
+    ids = connection.execute(
+        text("""
+            SELECT message_id FROM connector.payment_files
+            WHERE stage = 'handed_over' AND execution_day < :before ORDER BY execution_day, message_id
+        """),
+        {"before": before},
+    )
+    return [*ids.scalars()]
+
+
+def find_pending(connection: Connection, message_id: str) -> set[str]:
+    """Return the end-to-end ids of a file's payments that have no final status yet."""
+    ids = connection.execute(
+        text("SELECT end_to_end_id FROM connector.transfers WHERE message_id = :id AND state = 'pending'"),
+        {"id": message_id},
+    )
+    return {*ids.scalars()}

@@ -1,0 +1,226 @@
+"""An erased seller has no password and no account, and comes back only through a password reset."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from accounting.actions.errors import CommandFailed
+from accounting.retention.personal_data import overwrite_payees
+from infra.keys.opening import prove_encrypted
+from infra.keys.reencryption import count_under_other_keys
+from tests.workflow_support import cards
+from tests.workflow_support.banks import PENDING, SETTLED, ScriptedBank
+from tests.workflow_support.books import balance
+from tests.workflow_support.commands import execute
+from tests.workflow_support.events import PASSWORD, fresh, order_data, order_paid
+from workers.escrow.clawbacks.commands import AddClawback
+from workers.payout.erasure.commands import EraseSeller
+from workers.payout.passwords.commands import ResetPassword
+from workers.payout.sellers.commands import FreezeSeller, UnfreezeSeller
+
+NEW_PASSWORD = "an entirely new one"
+
+
+@pytest.fixture
+def harness(make_harness):
+    harness = make_harness(ScriptedBank(submit=[SETTLED]))
+    cards.finalize(harness)
+    return harness
+
+
+def erase(harness, platform, seller):
+    return execute(harness, EraseSeller(shop=platform.shop, seller=seller, why="requested")).data
+
+
+def a_paid_seller(harness, platform):
+    """Return a seller who has withdrawn everything to `d-1`, and has never used `d-2`."""
+    seller = harness.a_seller(platform, available=10_000)
+    harness.seller_withdraws(platform.withdraws(seller, 10_000))
+    harness.send_seller_requests(platform.enrols(seller, destination_id="d-2"))
+    return seller
+
+
+def stored_accounts(harness, seller):
+    query = (
+        "SELECT destination_id FROM destinations WHERE seller_id = :s AND details_encrypted <> '' ORDER BY 1"
+    )
+    return [row.destination_id for row in harness.execute(query, s=seller)]
+
+
+def reasons(emitted):
+    return [one.data.get("reason") for one in emitted]
+
+
+def come_back(harness, platform, seller):
+    request = platform.enrols(seller, password=NEW_PASSWORD, destination_id="d-3")
+    assert reasons(harness.send_seller_requests(request)) == ["seller_erased"]
+    reset = ResetPassword(shop=platform.shop, seller=seller, event=request.envelope.id, why="is back")
+    for operator in ("ada", "ben"):
+        execute(harness, reset, operator=operator)
+    assert reasons(harness.seller_withdraws(platform.withdraws(seller, 1))) == ["seller_erased"]
+    again = platform.enrols(seller, password=NEW_PASSWORD, destination_id="d-3")
+    assert [one.type for one in harness.send_seller_requests(again)] == ["seller.accepted"]
+
+
+def retain(harness, *, days_later):
+    """Overwrite as a retention of 30 days would, some days from now."""
+    before = harness.value("SELECT clock_timestamp()") + timedelta(days=days_later - 30)
+    overwrite_payees(harness.engine, before=before)
+
+
+def test_unpaid_accounts_go_at_once_and_paid_ones_after_their_retention(harness, platform):
+    seller, other = a_paid_seller(harness, platform), a_paid_seller(harness, platform)
+    harness.emitted.clear()
+    erased = erase(harness, platform, seller)
+    assert (erased["overwritten"], erased["retained"]) == (["d-2"], ["d-1"])
+    assert not erase(harness, platform, seller)["changed"]
+    assert [(one.type, one.data) for one in harness.emitted] == [("seller.erased", {"seller_id": seller})]
+    retain(harness, days_later=29)
+    assert stored_accounts(harness, seller) == ["d-1"]
+    retain(harness, days_later=31)
+    assert (stored_accounts(harness, seller), stored_accounts(harness, other)) == ([], ["d-1", "d-2"])
+    with harness.engine.connect() as connection:
+        assert prove_encrypted(connection, harness.vault).broken == ()
+        assert count_under_other_keys(connection, harness.vault) == {}
+
+
+def _withdrawable(harness, platform, seller):
+    harness.released_order(platform.shop, splits={seller: 500})
+
+
+def _held(harness, platform, seller):
+    harness.send_orders(order_paid(platform.shop, order_data(splits={seller: 500})))
+
+
+def _owing(harness, platform, seller):
+    _withdrawable(harness, platform, seller)
+    harness.seller_withdraws(platform.withdraws(seller, 500))
+    options = {"shop": platform.shop, "seller": seller, "amount": "5.00 CNY"}
+    execute(harness, AddClawback.decode(options, why="fraud"))
+
+
+def _at_the_bank(harness, platform, seller):
+    _withdrawable(harness, platform, seller)
+    harness.transfer_tools = replace(harness.transfer_tools, bank=ScriptedBank(submit=[PENDING]))
+    harness.seller_withdraws(platform.withdraws(seller, 500))
+
+
+def _unchecked(harness, platform, seller):
+    harness.book_withdrawals(platform.withdraws(seller, 500))
+
+
+def _frozen(harness, platform, seller):
+    execute(harness, FreezeSeller(shop=platform.shop, seller=seller, reason="legal", silent=True))
+
+
+@pytest.mark.parametrize(
+    ("prepare", "obstacle"),
+    [
+        (_withdrawable, "5.00 CNY is available"),
+        (_held, "5.00 CNY is held"),
+        (_owing, "5.00 CNY is owed"),
+        (_at_the_bank, "5.00 CNY is being paid out; unfinished payouts: 1"),
+        (_unchecked, "unfinished payouts: 1"),
+        (_frozen, "the seller is frozen"),
+    ],
+)
+def test_open_business_is_named_and_nothing_is_erased(harness, platform, prepare, obstacle):
+    seller = harness.a_seller(platform)
+    prepare(harness, platform, seller)
+    with pytest.raises(CommandFailed, match=f"cannot be erased yet: {obstacle}"):
+        erase(harness, platform, seller)
+    assert stored_accounts(harness, seller) == ["d-1"]
+    harness.run()
+    assert reasons(harness.send_seller_requests(platform.enrols(seller))) == [None]
+
+
+def test_erasure_waits_for_the_upgrade_and_for_a_replay(harness, platform):
+    seller = harness.a_seller(platform)
+    for change, undo, message in (
+        (
+            "UPDATE deployment SET oldest_code = '0084'",
+            "UPDATE deployment SET oldest_code = '9999'",
+            "finalize",
+        ),
+        (
+            "INSERT INTO replays (since, asked_by, why, reached_at) VALUES (now(), 'ada', '', now())",
+            "DELETE FROM replays",
+            "recovery from a data loss",
+        ),
+    ):
+        harness.execute(change)
+        with pytest.raises(CommandFailed, match=message):
+            erase(harness, platform, seller)
+        harness.execute(undo)
+    with pytest.raises(CommandFailed, match="has no seller"):
+        erase(harness, platform, fresh("s"))
+
+
+def test_every_request_is_rejected_without_a_password_check(harness, platform):
+    seller = harness.a_seller(platform)
+    erase(harness, platform, seller)
+    answers = [
+        *harness.send_seller_requests(
+            platform.enrols(seller, destination_id="d-2"),
+            platform.changes_password(seller, old=PASSWORD, new=NEW_PASSWORD),
+            platform.removes_destination(seller, "d-1"),
+        ),
+        *harness.seller_withdraws(platform.withdraws(seller, 1)),
+    ]
+    assert reasons(answers) == ["seller_erased"] * 4
+    assert harness.value("SELECT count(*) FROM password_attempts WHERE seller_id = :s", s=seller) == 1
+
+
+@pytest.mark.parametrize("moment", ["waiting", "being checked"])
+def test_an_enrolment_that_erasure_overtakes_stores_nothing(harness, platform, monkeypatch, moment):
+    seller = harness.a_seller(platform)
+    harness.book_seller_requests(platform.enrols(seller, destination_id="d-2"))
+    if moment == "waiting":
+        erase(harness, platform, seller)
+    else:
+        monkeypatch.setattr(
+            "workers.payout.passwords.handlers.failpoint",
+            lambda name: name == "password: checked" and erase(harness, platform, seller),
+        )
+    harness.run()
+    assert [one.type for one in harness.emitted] == ["seller.erased", "seller.rejected"]
+    assert stored_accounts(harness, seller) == []
+    assert harness.value("SELECT password_hash FROM sellers WHERE seller_id = :s", s=seller) == ""
+
+
+def test_nobody_can_enrol_as_an_erased_seller_who_never_enrolled(harness, platform):
+    seller = fresh("s")
+    harness.released_order(platform.shop, splits={seller: 500})
+    options = {"shop": platform.shop, "seller": seller, "amount": "5.00 CNY"}
+    execute(harness, AddClawback.decode(options, why="fraud"))
+    erase(harness, platform, seller)
+    come_back(harness, platform, seller)
+
+
+def test_a_late_return_waits_for_its_owner_who_comes_back_by_a_reset(harness, platform):
+    seller = a_paid_seller(harness, platform)
+    erase(harness, platform, seller)
+    harness.bank.sends_back(harness.bank.submitted[-1].end_to_end_id)
+    harness.collect_returns()
+    assert balance(harness.engine, platform.shop, seller)["available"] == 10_000
+    retain(harness, days_later=31)
+    assert stored_accounts(harness, seller) == ["d-1"]
+
+    come_back(harness, platform, seller)
+    to_old = platform.withdraws(seller, 10_000, password=NEW_PASSWORD)
+    to_new = platform.withdraws(seller, 10_000, password=NEW_PASSWORD, destination_id="d-3")
+    assert reasons(harness.seller_withdraws(to_old, to_new)) == ["unknown_destination", "cooling_off"]
+    retain(harness, days_later=31)
+    assert stored_accounts(harness, seller) == ["d-3"]
+
+
+def test_a_freeze_after_the_erasure_suspends_retention(harness, platform):
+    seller = a_paid_seller(harness, platform)
+    erase(harness, platform, seller)
+    _frozen(harness, platform, seller)
+    retain(harness, days_later=31)
+    assert stored_accounts(harness, seller) == ["d-1"]
+    execute(harness, UnfreezeSeller(shop=platform.shop, seller=seller))
+    retain(harness, days_later=31)
+    assert stored_accounts(harness, seller) == []
