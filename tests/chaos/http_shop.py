@@ -49,13 +49,13 @@ class HttpShopDriver(ShopDriver):
         self._receiver.secret = _printed(endpoint)["secret"]
 
     def listen(self, stopping: threading.Event) -> None:
-        """Let the receiver run until told to stop."""
+        """Let the receiver run until `stopping` is set."""
         with contextlib.closing(self._receiver):
             while not stopping.wait(_PAUSE_SECONDS):
                 self.load_record.unsigned = sum(one.event is None for one in list(self._receiver.requests))
 
     def _answer(self, event: dict) -> int:
-        """Fail some events once. A second retry, or one that the database forgets, takes five minutes."""
+        """Fail some events once. A second retry, or one that a restore loses, would take five minutes."""
         is_new = event["id"] not in self._seen
         self._seen.add(event["id"])
         if is_new and not self._is_consistent() and self._failing.random() < _FAILS_ONCE:

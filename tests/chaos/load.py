@@ -355,7 +355,8 @@ class Buyers:
 
     def __init__(self, drivers: list[ShopDriver], bank_url: str) -> None:
         self._drivers = drivers
-        self._url = f"{bank_url}/credits"
+        # One client: building one loads the certificate authorities, which costs more than the request.
+        self._bank = httpx.Client(base_url=bank_url, timeout=10)
 
     def pay(self, stopping: threading.Event) -> None:
         while not stopping.wait(_PAUSE_SECONDS):
@@ -375,6 +376,6 @@ class Buyers:
         headers = {"Idempotency-Key": fresh("credits")}
         while True:
             with contextlib.suppress(httpx.HTTPError):
-                httpx.post(self._url, json=lines, headers=headers, timeout=10).raise_for_status()
+                self._bank.post("/credits", json=lines, headers=headers).raise_for_status()
                 return
             time.sleep(_PAUSE_SECONDS)
