@@ -107,6 +107,14 @@ class Freeze(StrEnum):
     SILENT = "silent"  # the shop is not notified
 
 
+class Verification(StrEnum):
+    """The state of a seller's identity check. If the shop requires one, only a verified seller is paid."""
+
+    VERIFIED = "verified"
+    UNVERIFIED = "unverified"  # there is no verdict, or a negative one
+    EXPIRED = "expired"
+
+
 class EndVerdict(StrEnum):
     """The outcome that operators record for a transfer whose status the bank never reported."""
 

@@ -142,6 +142,7 @@ class WithdrawalFacts:
     reason: str | None
     transfer: TransferState | None
     is_stopped: bool
+    is_unverified: bool = False
 
 
 def judge_withdrawal(facts: WithdrawalFacts) -> str:
@@ -155,6 +156,8 @@ def why_withdrawal_waits(facts: WithdrawalFacts) -> str | None:
     """Return the reason why a withdrawal is waiting or was rejected, or None."""
     if facts.state is not WithdrawalState.ACCEPTED:
         return facts.reason
+    if facts.transfer is TransferState.READY and facts.is_unverified:
+        return "not_verified"
     if facts.transfer is TransferState.READY and facts.is_stopped:
         return "paused"
     return "bank" if facts.transfer in OPEN_STATES else None

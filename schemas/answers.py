@@ -48,7 +48,8 @@ class ReportedBalance(_Part):
     """
     `held_back` is the part of `available` that cannot be withdrawn.
 
-    It and the next release are omitted for a query with `as_of`.
+    `verification` is given if the shop requires it. These two and the next release are omitted for a query
+    with `as_of`.
     """
 
     seller_id: str
@@ -61,6 +62,7 @@ class ReportedBalance(_Part):
     held_back: int | None = None
     next_release_at: Moment | None = None
     next_release_amount: int | None = None
+    verification: Literal["verified", "unverified", "expired"] | None = None
 
 
 class BalanceReported(Answer):

@@ -5,8 +5,15 @@ from typing import Any, Final
 from schemas.envelope import OUR_SOURCE
 from schemas.inbound import INBOUND
 
-# Not a real token: a truncated JWE.
 _LINK_ID = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"
+_VERDICT: Final = {
+    "seller_id": "s-1",
+    "status": "verified",
+    "decided_at": "2026-11-23T08:00:00Z",
+    "reference": "case-4711",
+    "valid_until": "2028-11-23T00:00:00Z",
+}
+# Not a real token: a truncated JWE.
 _SEALED: Final = "eyJhbGciOiJFQ0RILUVTIiwiZW5jIjoiQTI1NkdDTSJ9..aXY.Y2lwaGVydGV4dA.dGFn"
 _HOLD_ID: Final = "019d3f6a-1d2e-8a54-9a3b-5be0c0c9f2aa"
 _MONEY: Final = {"amount": 1250, "currency": "EUR"}
@@ -58,6 +65,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "return_url": "https://acme.example.com/account",
         "locale": "de",
     },
+    "seller.verification_changed": {**_VERDICT, "sealed": _SEALED},
     "withdrawal.requested": {
         "withdrawal_id": "w-1",
         "seller_id": "s-1",
@@ -379,6 +387,12 @@ SEALED_EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "seller_id": "s-1",
         "destination_id": "d-2",
         "password": "correct horse battery",
+    },
+    "seller.verification_changed": {
+        "shop_id": "acme",
+        "event_id": "e-10",
+        **_VERDICT,
+        "holder_name": "Seller One",
     },
     "withdrawal.requested": {
         "shop_id": "acme",

@@ -34,6 +34,7 @@ from schemas.seller_destination_removed import SellerDestinationRemoved
 from schemas.seller_enrolled import SellerEnrolled
 from schemas.seller_link_requested import SellerLinkRequested
 from schemas.seller_password_changed import SellerPasswordChanged
+from schemas.seller_verification_changed import SellerVerificationChanged
 from schemas.withdrawal_requested import WithdrawalRequested
 
 
@@ -62,6 +63,7 @@ INBOUND = by_type(
     SellerPasswordChanged,
     SellerDestinationRemoved,
     SellerLinkRequested,
+    SellerVerificationChanged,
     WithdrawalRequested,
     DisputeOpened,
     DisputeResolved,

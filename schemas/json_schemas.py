@@ -15,6 +15,7 @@ from schemas.questions import MAX_STATEMENT_DAYS
 from schemas.seller_destination_removed import SealedDestinationRemoval
 from schemas.seller_enrolled import SealedEnrolment
 from schemas.seller_password_changed import SealedPasswordChange
+from schemas.seller_verification_changed import SealedVerification
 from schemas.withdrawal_requested import SealedWithdrawal
 
 JsonSchema = dict[str, Any]
@@ -26,6 +27,7 @@ SEALED: Final[dict[str, type[BaseModel]]] = {
     "seller.enrolled": SealedEnrolment,
     "seller.password_changed": SealedPasswordChange,
     "seller.destination_removed": SealedDestinationRemoval,
+    "seller.verification_changed": SealedVerification,
     "withdrawal.requested": SealedWithdrawal,
 }
 
@@ -65,6 +67,11 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
     "seller.destination_removed": (_SEALED,),
     "seller.link_requested": (
         "`link_id` is the SHA-256, in hexadecimal, of a new random token: 32 bytes in unpadded base64url.",
+    ),
+    "seller.verification_changed": (
+        "`decided_at` is at most 5 minutes in the future, and earlier than `valid_until`.",
+        "`sealed` is required if `status` is `verified`; otherwise it and `valid_until` are ignored.",
+        _SEALED,
     ),
     "withdrawal.requested": (_SEALED, _CURRENCY),
     "dispute.opened": (

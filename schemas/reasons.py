@@ -15,6 +15,7 @@ class Reason(StrEnum):
     UNKNOWN_DESTINATION = "unknown_destination"
     WRONG_PASSWORD = "wrong_password"  # noqa: S105 - a refusal's name, not a secret
     LOCKED = "locked"
+    NOT_VERIFIED = "not_verified"
     INSUFFICIENT_FUNDS = "insufficient_funds"
     BELOW_MINIMUM = "below_minimum"
     UNSUPPORTED_CURRENCY = "unsupported_currency"

@@ -34,6 +34,7 @@ _TOUCHED: Final = frozenset(
         *("withdrawals_had_one_password", "cancelled_money_is_back", "reviews_had_two_names"),
         *("nothing_left_before_its_cooling_off", "nothing_left_to_frozen_sellers"),
         *("removed_destinations_are_unused", "erasures_are_on_record"),
+        *("nothing_left_to_unverified_sellers", "other_holders_were_reviewed"),
         *("passwords_changed_rightly", "adoptions_are_on_record", "closed_shops_payouts_had_two_names"),
         *("debts_are_repaid_by_what_came_back", "shop_payouts_had_two_names"),
         *("one_instruction_per_withdrawal", "payouts_follow_the_bank"),

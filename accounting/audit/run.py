@@ -30,6 +30,7 @@ from accounting.audit.invariants import (
     refunds,
     settlements,
     signed_content,
+    verification,
     withdrawals,
     witnesses,
 )
@@ -52,6 +53,7 @@ CHECKS: Final[tuple[Check, ...]] = tuple(
             *signed_content.CHECKS,
             *links.CHECKS,
             *withdrawals.CHECKS,
+            *verification.CHECKS,
             *messaging.CHECKS,
             *at_rest.CHECKS,
             *witnesses.CHECKS,

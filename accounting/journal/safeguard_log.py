@@ -100,6 +100,8 @@ SAFEGUARDS: Final[Mapping[str, Safeguard]] = {
         routine="after ->> 'seller_id' <> '' AND (before IS NULL OR after @> jsonb_strip_nulls(before))",
     ),
     "seller_freezes": Safeguard(),
+    # The payout worker adds the verdicts that arrive as events.
+    "seller_verdicts": Safeguard(routine="before IS NULL AND after ->> 'event_id' IS NOT NULL"),
     "password_resets": Safeguard(),
     "withdrawal_limits": Safeguard(),
     "withdrawal_terms": Safeguard(),

@@ -10,6 +10,9 @@ from sqlalchemy import Connection, text
 Row = Mapping[str, Any]
 
 _ANSWERED = "end_to_end_id, seq, state, reason, amount_minor, currency, returned_minor, content_hash"
+# For a transfer `t`: it may go into the next payment file. One to an unverified seller waits.
+_IS_WAITING = """message_id IS NULL AND state = 'pending'
+    AND NOT EXISTS (SELECT FROM unverified_transfers AS u WHERE u.end_to_end_id = t.end_to_end_id)"""
 
 
 def insert_rows(connection: Connection, table: str, rows: Sequence[Row], *, returning: str) -> list[Any]:
@@ -154,10 +157,10 @@ def find_waiting(connection: Connection) -> list[Row]:
     share.
     """
     rows = connection.execute(
-        text("""
+        text(f"""
             SELECT account, currency, instant, service_level, count(*) AS payments, min(accepted_at) AS since
-            FROM connector.transfers
-            WHERE message_id IS NULL AND state = 'pending' AND service_level IS NOT NULL
+            FROM connector.transfers AS t
+            WHERE {_IS_WAITING} AND service_level IS NOT NULL
             GROUP BY account, currency, instant, service_level
             ORDER BY account, currency, instant, service_level
         """)
@@ -169,11 +172,11 @@ def decide_file(connection: Connection, file: Row, *, at_most: int) -> int:
     """Create a payment file's row and assign waiting transfers to it, oldest first; return how many."""
     insert_rows(connection, "payment_files", [file], returning="message_id")
     given = connection.execute(
-        text("""
+        text(f"""
             UPDATE connector.transfers SET message_id = :message_id, changed_at = clock_timestamp()
             WHERE end_to_end_id IN (
-                SELECT end_to_end_id FROM connector.transfers
-                WHERE message_id IS NULL AND state = 'pending'
+                SELECT end_to_end_id FROM connector.transfers AS t
+                WHERE {_IS_WAITING}
                     AND (account, currency, instant) = (:account, :currency, :instant)
                     AND service_level = :service_level
                 ORDER BY seq LIMIT :at_most FOR UPDATE

@@ -48,6 +48,7 @@ EFFECTS: Final[Mapping[str, str]] = {
     "seller reset-password": "reset the password",
     "seller unfreeze": "unfreeze the seller",
     "seller unlock": "unlock the seller",
+    "seller verify": "verify the seller",
     "shop add": "set the shop's terms",
     "shop api-key add": "add the shop's API key",
     "shop close": "close the shop",

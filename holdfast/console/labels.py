@@ -108,11 +108,11 @@ LABELS: Final[Mapping[str, Mapping[str, str]]] = {
 TONES: Final[Mapping[str, str]] = {
     state: tone
     for tone, states in {
-        "good": "ok released settled done read answered replayed resolved booked active enrolled",
+        "good": "ok released settled done read answered replayed resolved booked active enrolled verified",
         "bad": "rejected failed returned refused shortfall unexplained no_account unknown unknown_provider"
         " wrong_format wrong_total refund_failed charged_back overdue locked suspended revoked",
         "warn": "pending proposed frozen open unpaid disputed refunding waiting in_review cooling_off"
-        " seller_frozen in_debt closing with_provider partly_refunded",
+        " seller_frozen in_debt closing with_provider partly_refunded unverified",
     }.items()
     for state in states.split()
 }

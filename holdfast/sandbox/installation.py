@@ -228,7 +228,7 @@ class Installation:
         """Give a shop its own user of the private broker, and return its URL."""
         if self._broker_logins is None:
             return self.broker_url
-        user = shop_user(ShopId(shop_id), {"orders", "sellers"})
+        user = shop_user(ShopId(shop_id), {"orders", "sellers", "compliance"})
         self._broker_logins.admit([user])
         return self._broker_logins.url_of(user)
 

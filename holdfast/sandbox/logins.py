@@ -43,7 +43,9 @@ _ROLES: Final[Mapping[str, str]] = {
 
 # The shared user for local test shops: it may publish and read what any shop may.
 _SHOPS: Final = replace(
-    shop_user(ShopId("any"), {"orders", "sellers"}), name="local-shops", read=r"^events\.[a-z0-9-]+$"
+    shop_user(ShopId("any"), {"orders", "sellers", "compliance"}),
+    name="local-shops",
+    read=r"^events\.[a-z0-9-]+$",
 )
 # Read-only access to the management API.
 _MONITOR: Final = BrokerUser("local-monitor", write=NOTHING, read=NOTHING, tags="monitoring")

@@ -7,6 +7,7 @@ The full destination is stored only encrypted; the masked form may be shown, but
 import json
 from collections.abc import Mapping
 from typing import Final
+from uuid import UUID
 
 from ledger.ids import SellerId, ShopId
 
@@ -21,6 +22,11 @@ _SHOWN_PART: Final = 3
 def destination_context(shop_id: ShopId, seller_id: SellerId, destination_id: str) -> str:
     """Return the encryption context that binds a destination to its row, so it cannot be moved."""
     return json.dumps(["destination", shop_id, seller_id, destination_id])
+
+
+def verified_name_context(shop_id: str, seller_id: str, verdict_id: UUID) -> str:
+    """Return the encryption context that binds a verified name to its verdict."""
+    return json.dumps(["verified name", shop_id, seller_id, str(verdict_id)])
 
 
 def mask_destination(destination: Mapping[str, object]) -> str:

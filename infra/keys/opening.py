@@ -19,7 +19,11 @@ from infra.keys.reencryption import ENCRYPTED, OWN_KEYS, EncryptedColumn
 _ROWS_AT_ONCE: Final = 1_000
 # Bank cursors are checked only once no older release runs: older code writes a cursor without a MAC.
 CHECKS_CURSORS: Final = "EXISTS (SELECT FROM deployment WHERE oldest_code >= '0049')"
-_WRITTEN_AT: Final = {"destinations": "added_at", "sender_keys": "created_at"}
+_WRITTEN_AT: Final = {
+    "destinations": "added_at",
+    "sender_keys": "created_at",
+    "verified_names": "recorded_at",
+}
 # Ciphertexts that erasure overwrites; the check `erasures_are_on_record` covers these rows.
 _MAY_BE_EMPTY: Final = {"destinations": "erased_at IS NOT NULL"}
 

@@ -7,7 +7,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Engine, text
 
-from infra.crypto.destinations import destination_context
+from infra.crypto.destinations import destination_context, verified_name_context
 from infra.crypto.encryption import DecryptionFailed, Vault
 from infra.crypto.witnesses import password_context
 from infra.keys.own import own_context
@@ -50,6 +50,9 @@ ENCRYPTED: Final = (
     EncryptedColumn("destinations", "destinations", "details_encrypted",
                     (("shop_id", "text"), ("seller_id", "text"), ("destination_id", "text")),
                     destination_context),
+    EncryptedColumn("verified names", "verified_names", "name_encrypted",
+                    (("shop_id", "text"), ("seller_id", "text"), ("verdict_id", "uuid")),
+                    verified_name_context),
     EncryptedColumn("password witnesses", "sellers", "password_witness",
                     (("shop_id", "text"), ("seller_id", "text")), password_context),
     EncryptedColumn("HMAC secrets", "sender_keys", "secret_encrypted", (("key_id", "uuid"),), secret_context),

@@ -41,7 +41,7 @@ FRESH_SECONDS = 0.02
 MAX_USABLE_KEYS = 8
 # How long after its expiry a key's signature may be dated, because the sender's clock may be ahead.
 SIGNED_AFTER_EXPIRY = timedelta(minutes=5)
-_SHOP_SCOPES = frozenset({"orders", "sellers"})
+_SHOP_SCOPES = frozenset({"orders", "sellers", "compliance"})
 
 ValueT = TypeVar("ValueT")
 
@@ -246,7 +246,9 @@ def add_sender_key(
     """
     is_agent = kind == "shop" and list(scopes) == [AGENT_SCOPE]
     if not (is_agent or set(scopes) <= (_SHOP_SCOPES if kind == "shop" else frozenset())):
-        raise ValueError("a shop's key may have the scopes orders and sellers, a bank's key has none")
+        raise ValueError(
+            "a shop's key may have the scopes orders, sellers and compliance, a bank's key has none"
+        )
     _lock_sender(connection, kind, sender_id)
     if kind == "shop":
         _refuse_other_use(connection, sender_id, material, is_bearer=is_bearer, is_agent=is_agent)

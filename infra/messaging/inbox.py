@@ -20,11 +20,14 @@ from schemas.inbound import INBOUND
 
 _SELLERS: Final = "#sellers"
 _OF_SELLERS: Final = frozenset(type_ for type_, model in INBOUND.items() if model.SCOPE == "sellers")
+_SUFFIXES: Final = {
+    type_: f"#{model.SCOPE}" for type_, model in INBOUND.items() if model.SCOPE in {"sellers", "compliance"}
+}
 
 
 def inbox_source(source: str, type_: str) -> str:
     """Return the inbox source for an event of this type."""
-    return source + _SELLERS if type_ in _OF_SELLERS else source
+    return source + _SUFFIXES.get(type_, "")
 
 
 class Arrival(Struct, frozen=True, gc=False):

@@ -86,11 +86,12 @@ _BOOKS: Final = {
     "transfers": "r",
     "stopped_payouts": "r",
     "seller_freezes": "r",
+    "seller_verifications": "r",
 }
 
 _VIEWS: Final = (
     *("entries", "balance_lines", "cash_lines", "credit_owners", "payouts", "stopped_payouts"),
-    "entry_needs",
+    *("entry_needs", "seller_verifications", "unverified_transfers"),
 )
 _EVERYTHING_READ: Final = dict.fromkeys(("alembic_version", *metadata.tables, *_VIEWS), "r")
 _KEYS: Final = {"signing_keys": "r", "sealing_keys": "r"}
@@ -109,6 +110,8 @@ _WRITTEN_FOR_OPERATORS: Final = {
     "shop_payouts": "riu",
     "seller_payouts": "riu",
     "seller_freezes": "riu",
+    "seller_verdicts": "riu",
+    "verified_names": "riu",
     "exposure_bounds": "riu",
     "shop_tolerances": "riu",
     "providers": "riu",
@@ -237,6 +240,9 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "payout_pauses": "r",
         "stopped_payouts": "r",
         "seller_freezes": "r",
+        "seller_verdicts": "ri",
+        "seller_verifications": "r",
+        "verified_names": "ri",
         "balance_lines": "r",
         "payouts": "r",
         "transfers": "riu",
@@ -324,6 +330,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "payout_pauses": "ri",
         "stopped_payouts": "r",
         "seller_freezes": "r",
+        "seller_verifications": "r",
         "payouts": "r",
         "transfers": "ru",
         "ended_instructions": "ru",
@@ -351,7 +358,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "webhook_processes": "riud",
     },
     # The bank connector works in its own schema and cannot read shops' or sellers' money.
-    "bank": {"alembic_version": "r", "deployment": "r", "entry_needs": "r"},
+    "bank": {"alembic_version": "r", "deployment": "r", "entry_needs": "r", "unverified_transfers": "r"},
     # Executes operators' proposals.
     "approvals": {**_EVERYTHING_READ, **_KEYS, **_WRITTEN_FOR_OPERATORS, **WRITTEN_ABOUT_OPERATORS},
     # The `holdfast` command, except `migrate`, `recover` and `retention`, which need the owner. It writes
@@ -364,6 +371,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
             for table in ("alembic_version", *metadata.tables)
             if table not in {"sellers", "destinations", "password_attempts", "sender_keys", "holdfast_keys"}
             and table not in {"recorded_messages", "signed_messages", "safeguard_changes", "webhook_secrets"}
+            and table != "verified_names"
         },
         **dict.fromkeys(_VIEWS, "r"),
     },

@@ -201,6 +201,8 @@ shops = Table(
     Column("refund_days", SmallInteger, nullable=False, server_default="0"),
     # The name on the seller page. The page is enabled while the shop has a key of scope `agent`.
     Column("page_name", Text, nullable=True),
+    # Since when only verified sellers are paid.
+    _moment("verification_since", nullable=True),
     CheckConstraint("period_starts IN ('payment', 'delivery')", name="period_starts"),
     CheckConstraint("delivery_days BETWEEN 1 AND 90", name="delivery_days"),
     CheckConstraint("refund_days BETWEEN 0 AND 3650", name="refund_days"),
@@ -1413,6 +1415,36 @@ seller_freezes = Table(
     ),
 )
 
+# Every verdict on a seller's identity. The view `seller_verifications` has the one that counts.
+seller_verdicts = Table(
+    "seller_verdicts",
+    metadata,
+    Column("shop_id", Text, primary_key=True),
+    Column("seller_id", Text, primary_key=True),
+    Column("verdict_id", Uuid, primary_key=True),
+    Column("status", Text, nullable=False),
+    _moment("decided_at"),
+    _moment("valid_until", nullable=True),
+    Column("reference", Text, nullable=True),
+    # Null for a verdict by operators.
+    Column("event_id", Text, nullable=True),
+    _moment("recorded_at"),
+    # An operator's `unverified` outranks all other verdicts until two operators verify the seller.
+    _moment("lifted_at", nullable=True),
+    CheckConstraint("status IN ('verified', 'unverified')", name="status"),
+)
+
+# The names of `verified` verdicts. They are apart from those, which are logged, so that they can be erased.
+verified_names = Table(
+    "verified_names",
+    metadata,
+    Column("shop_id", Text, primary_key=True),
+    Column("seller_id", Text, primary_key=True),
+    Column("verdict_id", Uuid, primary_key=True),
+    Column("name_encrypted", LargeBinary, nullable=False),
+    _moment("recorded_at"),
+)
+
 # Password resets: the platform's event that requested each, and the operators who approved it.
 password_resets = Table(
     "password_resets",
@@ -1522,12 +1554,14 @@ withdrawals = Table(
     _moment("decided_at", nullable=True),
     # When the password was accepted and the money reserved; limits count by this time.
     _moment("reserved_at", nullable=True),
-    # Why it waits or last waited; the limit it exceeds, or `password_changed`; when its cooling-off ends.
+    # Why it waits or last waited; the limit it exceeds, or another cause of review; its cooling-off's end.
     Column("pending_reason", Text, nullable=True),
     Column("over_limit", Text, nullable=True),
     _moment("pending_until", nullable=True),
     # When an operator imported it, without a password, because the bank had already paid it.
     _moment("adopted_at", nullable=True),
+    # The verdict whose name is not that of the destination's holder; such a withdrawal needs approval.
+    Column("mismatched_verdict", Uuid, nullable=True),
     CheckConstraint(_is_one_of("state", WithdrawalState), name="state"),
     CheckConstraint("(state = 'rejected') = (reason IS NOT NULL)", name="reason"),
     CheckConstraint("amount_minor BETWEEN 1 AND 1000000000000000", name="amount"),

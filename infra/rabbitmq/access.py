@@ -162,7 +162,7 @@ def api_user() -> BrokerUser:
         API,
         write=f"^{_one_of([INBOUND_EXCHANGE])}$",
         read=NOTHING,
-        routing_keys={INBOUND_EXCHANGE: _types_of(ANY_SCOPE.split(" or "))},
+        routing_keys={INBOUND_EXCHANGE: _types_of([*ANY_SCOPE.split(" or "), "compliance"])},
     )
 
 

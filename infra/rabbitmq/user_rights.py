@@ -8,6 +8,7 @@ open to every routing key: a bank's user may then publish `order.paid`.
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import combinations
 from typing import Any
 
 from infra.rabbitmq.access import BrokerUser, bank_user, installation_users, shop_user
@@ -15,11 +16,9 @@ from infra.rabbitmq.topology import Drift, Finding
 from ledger.ids import ShopId
 
 _OUTSIDER = re.compile(r"(shop|bank)\.([a-z0-9-]{1,64})(\.\w+)?")
-_SCOPES: Sequence[frozenset[str]] = (
-    frozenset({"orders", "sellers"}),
-    frozenset({"orders"}),
-    frozenset({"sellers"}),
-)
+_SCOPES: Sequence[Sequence[str]] = [
+    scopes for count in (1, 2, 3) for scopes in combinations(("orders", "sellers", "compliance"), count)
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +50,7 @@ def findings_of_rights(rights: Rights) -> Iterator[Finding]:
 
 
 def _outsider(name: str) -> tuple[BrokerUser, ...]:
-    """Return the valid definitions of a shop's or bank's user; a shop's has one scope or both."""
+    """Return the valid definitions of a shop's or bank's user; a shop's has any of the scopes."""
     match = _OUTSIDER.fullmatch(name)
     if match is None:
         return ()

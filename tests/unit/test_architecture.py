@@ -45,6 +45,7 @@ OWNERS = {
     "workers/payout/refunds/": "credit_returns refund_parts refunds",
     "workers/payout/sellers/": "destinations seller_freezes",
     "workers/payout/transfers/": "bank_cursors ended_instructions shop_payouts transfers",
+    "workers/payout/verification/": "seller_verdicts verified_names",
     "workers/payout/withdrawals/": """
         seller_payouts withdrawal_limits withdrawal_reviews withdrawal_terms withdrawals
     """,

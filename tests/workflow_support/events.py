@@ -119,7 +119,7 @@ def register_signers(connection: Connection) -> None:
                 "kind": kind,
                 "sender": sender_id,
                 "key": key.public_key().public_bytes_raw(),
-                "scopes": ["orders", "sellers"] if kind == "shop" else [],
+                "scopes": ["compliance", "orders", "sellers"] if kind == "shop" else [],
             },
         )
 
@@ -264,6 +264,23 @@ class SellersPlatform:
             {"password": password},
             **event,
         )
+
+    def verdict(
+        self,
+        seller: str,
+        status: str = "verified",
+        *,
+        name: str = DESTINATION["holder_name"],
+        decided_at: str = PAID_AT,
+        valid_until: str | None = None,
+        **event: Any,
+    ) -> InboundEvent:
+        type_ = "seller.verification_changed"
+        data = {"seller_id": seller, "status": status, "decided_at": decided_at, "reference": fresh("case")}
+        data |= {"valid_until": valid_until} if valid_until else {}
+        if status == "verified":
+            return self._asks(type_, data, {"holder_name": name}, **event)
+        return an_event(f"/shops/{self.shop}", type_, data, **event)
 
     def _asks(
         self,

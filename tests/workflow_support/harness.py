@@ -251,7 +251,9 @@ class Harness:
 
     def book_seller_requests(self, *events: InboundEvent) -> None:
         """Only the first step: the request is booked and waits for its password."""
-        seller_handlers.receive_seller_events(self.transactions, events, opener=self.keys.opener)
+        seller_handlers.receive_seller_events(
+            self.transactions, events, opener=self.keys.opener, vault=self.vault
+        )
 
     def seller_withdraws(self, *events: InboundEvent) -> list[EmittedEvent]:
         return self._run_and_collect(lambda: self.book_withdrawals(*events))

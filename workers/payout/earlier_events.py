@@ -1,7 +1,7 @@
 """Make sellers' requests and refunds wait for the events that reached the broker before them."""
 
 from collections.abc import Collection, Iterable, Mapping
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Final, NamedTuple, Protocol
 from uuid import UUID
 
@@ -23,6 +23,8 @@ _BEFORE_CHANGES: Final = queues_that_reduce(Asset.CREDENTIALS)
 _BEFORE_REFUNDS: Final = queues_that_reduce(Asset.REFUND)
 _CHANGES: Final = frozenset(Purpose) - {Purpose.WITHDRAWAL, Purpose.ENROLMENT}
 _LOOK_AGAIN_MS: Final = 1000
+# A transfer is submitted only if every verdict that reached the broker this long ago has been processed.
+_VERDICT_LAG: Final = timedelta(seconds=60)
 
 
 class _Payout(NamedTuple):
@@ -120,6 +122,27 @@ def defer_approved_transfers(work: UnitOfWork, payout_ids: Iterable[UUID]) -> tu
     payouts = {one.payout_id: _Payout(one.shop_id, one.seller_id, one.created_at) for one in approved}
     deferred = _await_sellers(work, payouts, SubmitTransfer)
     return deferred, payouts.keys() - deferred
+
+
+def defer_for_verdicts(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:
+    """
+    Defer transfers to sellers who need verification until earlier verdicts are booked.
+
+    Those are the verdicts that arrived before the acceptance, or before the verdict that lets the transfer
+    continue. A command may have been queued for long, so it also waits for all but the newest of the others.
+    """
+    return defer_commands(
+        work,
+        {
+            one.payout_id: Prerequisite(
+                max(one.allowed_at, work.now - _VERDICT_LAG), seller_subject(one.shop_id, one.seller_id)
+            )
+            for one in store.find_transfers_needing_verdicts(work.connection, payout_ids)
+        },
+        awaits=_BEFORE_CHANGES,
+        queue=PAYOUT_BANK,
+        command=SubmitTransfer,
+    )
 
 
 def defer_refunds(work: UnitOfWork, refund_keys: Iterable[UUID]) -> set[UUID]:

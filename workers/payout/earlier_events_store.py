@@ -67,6 +67,23 @@ def find_approved_transfers(connection: Connection, payout_ids: Iterable[UUID]) 
     ).all()
 
 
+def find_transfers_needing_verdicts(connection: Connection, payout_ids: Iterable[UUID]) -> Sequence[Row[Any]]:
+    """Return the transfers that may yet be submitted, of shops that require verification."""
+    return connection.execute(
+        text("""
+            SELECT t.payout_id, w.shop_id, w.seller_id, greatest(t.created_at, (
+                SELECT recorded_at FROM seller_verifications
+                WHERE (shop_id, seller_id) = (w.shop_id, w.seller_id))) AS allowed_at
+            FROM unnest(CAST(:ids AS uuid[])) AS given(id)
+            CROSS JOIN LATERAL (SELECT * FROM withdrawals WHERE payout_id = given.id LIMIT 1) AS w
+            JOIN shops AS s ON s.shop_id = w.shop_id AND s.verification_since IS NOT NULL
+            CROSS JOIN LATERAL (SELECT * FROM transfers WHERE payout_id = given.id LIMIT 1) AS t
+            WHERE t.state IN ('ready', 'sending', 'unknown')
+        """),
+        {"ids": uuid_array(payout_ids)},
+    ).all()
+
+
 def find_open_attempts(
     connection: Connection, sellers: Mapping[UUID, tuple[str, str]], purposes: Iterable[Purpose]
 ) -> set[UUID]:

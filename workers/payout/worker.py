@@ -36,7 +36,7 @@ def declare_actors(process: WorkerProcess) -> None:
     transfer_tools, password_tools = _transfer_tools(process), _password_tools(process)
     transactions, opener = process.transactions, process.keys.opener
     process.declare(receive_withdrawals, transactions, opener=opener)
-    process.declare(receive_seller_events, transactions, opener=opener)
+    process.declare(receive_seller_events, transactions, opener=opener, vault=process.vault)
     process.declare(check_passwords, transactions, tools=password_tools)
     process.declare(resume_withdrawals, transactions)
     process.declare(submit_transfers, transactions, tools=transfer_tools)
@@ -89,7 +89,7 @@ def requests_by_purpose(vault: Vault, *, cooling_off_seconds: int) -> dict[Purpo
         vault, on_password_change=send_to_review, remove_destination=remove_destination
     )
     return {
-        Purpose.WITHDRAWAL: WithdrawalRequests(cooling_off_seconds=cooling_off_seconds),
+        Purpose.WITHDRAWAL: WithdrawalRequests(vault, cooling_off_seconds=cooling_off_seconds),
         Purpose.ENROLMENT: of_sellers,
         Purpose.PASSWORD_CHANGE: of_sellers,
         Purpose.DESTINATION_REMOVAL: of_sellers,

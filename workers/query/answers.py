@@ -13,6 +13,7 @@ from accounting.journal.postings import SellerCurrency
 from accounting.retention.horizon_store import Kind, find_archived_before
 from infra.messaging.outbox import StoredEvent
 from ledger.ids import SellerId, ShopId
+from ledger.states import Verification
 from schemas.answers import (
     Answer,
     BalanceReported,
@@ -35,6 +36,7 @@ from schemas.questions import (
     WithdrawalStatusRequested,
 )
 from schemas.reasons import Reason
+from workers.payout.verification.store import find_verifications
 from workers.payout.withdrawals.terms import Conditions
 from workers.payout.withdrawals.terms_store import find_conditions
 from workers.query import store
@@ -65,7 +67,7 @@ _BEFORE_ALL: Final = (datetime(1, 1, 1, tzinfo=UTC), UUID(int=0))
 _FIRST_KEY: Final = (SellerId(""), "")
 # A shop, and its own id of an order, a withdrawal or a seller.
 _Key = tuple[str, str]
-_Outlook = tuple[Conditions, NextRelease | None]
+_Outlook = tuple[Conditions, NextRelease | None, Verification | None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,7 +121,7 @@ def reject(snapshot: Snapshot, asked: Asked, refused: Refused) -> Answered:
 
 
 def _look_up(snapshot: Snapshot, questions: Sequence[Asked]) -> _Lookups:
-    """Read the rows that the requests name: at most five queries, plus one per shop asking for balances."""
+    """Read the rows that the requests name: at most six queries, plus one per shop asking for balances."""
     connection = snapshot.connection
     orders: list[_Key] = []
     withdrawals: list[_Key] = []
@@ -225,7 +227,10 @@ def _read_outlook(snapshot: Snapshot, keys: Sequence[SellerCurrency]) -> dict[Se
         return {}
     conditions = find_conditions(snapshot.connection, keys, now=snapshot.as_of)
     releases = find_next_releases(snapshot.connection, keys, now=snapshot.as_of)
-    return {key: (conditions[key], releases.get(key)) for key in keys}
+    states = find_verifications(snapshot.connection, ((key.shop_id, key.seller_id) for key in keys))
+    return {
+        key: (conditions[key], releases.get(key), states.get((key.shop_id, key.seller_id))) for key in keys
+    }
 
 
 def _with_outlook(
@@ -234,7 +239,7 @@ def _with_outlook(
     balances: Sequence[SellerBalance],
     known: Mapping[SellerCurrency, _Outlook],
 ) -> list[ReportedBalance]:
-    """Add the holdback and the next release to current balances; read those that are not `known`."""
+    """Add the holdback, next release and verification to current balances; read any not `known`."""
     keys = [SellerCurrency(shop_id, one.seller_id, one.currency) for one in balances]
     read = _read_outlook(snapshot, [key for key in keys if key not in known])
     return [
@@ -243,9 +248,10 @@ def _with_outlook(
             held_back=conditions.held_back(balance.available),
             next_release_at=release.at if release else None,
             next_release_amount=release.amount_minor if release else None,
+            verification=verification.value if verification else None,
         )
         for key, balance in zip(keys, balances, strict=True)
-        for conditions, release in [read.get(key) or known[key]]
+        for conditions, release, verification in [read.get(key) or known[key]]
     ]
 
 

@@ -29,7 +29,14 @@ _DEFERRED_BY = {
     "password_attempts": "attempt_id",
 }
 # How the names of operators' actions begin, by the kind of their subject.
-_ON_SELLERS = ("seller_frozen", "seller_un", "password_", "destination_", "withdrawal_limits_")
+_ON_SELLERS = (
+    "seller_frozen",
+    "seller_un",
+    "seller_verified",
+    "password_",
+    "destination_",
+    "withdrawal_limits_",
+)
 _ON_WITHDRAWALS = ("withdrawal_", "shop_payout_", "payout_")
 _ON_ORDERS = ("refund_", "dispute_")
 

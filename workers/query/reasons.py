@@ -53,11 +53,13 @@ _OWN: Final[Mapping[str, str]] = {
     "below_minimum": "the amount was below the minimum withdrawal",
     "insufficient_funds": "the seller's withdrawable balance was too low",
     "locked": "the seller was locked after wrong passwords",
+    "name_mismatch": "the account is not in the seller's verified name",
     "not_credited": "the buyer's payment never reached the bank",
     "not_made": "operators recorded that the bank never made it",
+    "not_verified": "the seller was not verified",
     "over_limit": "over a withdrawal limit",
     "paid_again": "the buyer paid the money in again",
-    "under_review": "the seller was frozen",
+    "under_review": "operators rejected it in review",
 }
 _CODE: Final = re.compile(r"[A-Z]{2}[A-Z0-9]{2}")
 _NAME: Final = re.compile(r"[a-z]+(_[a-z]+)+")

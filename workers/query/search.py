@@ -139,7 +139,8 @@ _EVENTS: Final = """
         UNION ALL
         SELECT found.answer_id FROM shops CROSS JOIN LATERAL (
             SELECT answer_id FROM inbox
-            WHERE source IN ('/shops/' || shop_id, '/shops/' || shop_id || '#sellers') AND event_id = :text
+            WHERE source IN ('/shops/' || shop_id, '/shops/' || shop_id || '#sellers',
+                             '/shops/' || shop_id || '#compliance') AND event_id = :text
             OFFSET 0
         ) AS found
     ))

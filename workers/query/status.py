@@ -33,6 +33,7 @@ from ledger.waiting import (
 )
 from workers.escrow.holds.release_conditions_store import is_backed_sql
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING, is_frozen_sql
+from workers.payout.verification.store import is_unverified_sql
 from workers.payout.withdrawals.store import REPORTED_REASON
 from workers.query.settlements import find_waiting_for_deductions
 
@@ -237,12 +238,15 @@ def find_withdrawal_statuses(
             SELECT w.shop_id, w.withdrawal_id, w.seller_id, w.amount_minor, w.currency, w.state,
                    CASE WHEN :for_operators AND {AWAITS_UNFREEZING} THEN 'under_review'
                         WHEN w.state <> 'pending' THEN w.reason
+                        WHEN :for_operators AND w.pending_reason = 'over_limit'
+                             AND w.mismatched_verdict IS NOT NULL THEN 'name_mismatch'
                         WHEN :for_operators THEN w.pending_reason ELSE {REPORTED_REASON} END AS reason,
                    CASE WHEN w.state = 'pending' AND w.pending_reason = 'cooling_off' THEN w.pending_until
                    END AS until,
                    t.state AS transfer, t.reason AS bank_reason,
                    EXISTS (SELECT FROM stopped_payouts AS stopped WHERE stopped.shop_id IN ('*', w.shop_id))
-                       OR {is_frozen_sql("w.shop_id", "w.seller_id")} AS is_stopped
+                       OR {is_frozen_sql("w.shop_id", "w.seller_id")} AS is_stopped,
+                   {is_unverified_sql("w.shop_id", "w.seller_id")} AS is_unverified
             FROM unnest(CAST(:shops AS text[]), CAST(:ids AS text[])) AS given(shop_id, withdrawal_id)
             JOIN withdrawals AS w ON (w.shop_id, w.withdrawal_id) = (given.shop_id, given.withdrawal_id)
             LEFT JOIN transfers AS t ON t.payout_id = w.payout_id
@@ -258,6 +262,7 @@ def find_withdrawal_statuses(
             row.reason,
             row.transfer and TransferState(row.transfer),
             is_stopped=row.is_stopped,
+            is_unverified=row.is_unverified,
         )
         found[row.shop_id, row.withdrawal_id] = WithdrawalStatus(
             judge_withdrawal(facts),

@@ -30,6 +30,8 @@ WAITS: Final[Mapping[str, str]] = {
     Why.PERIOD: "its protection period is not over",
     "over_limit": "it is over a withdrawal limit and needs review",
     "under_review": "the seller is frozen",
+    "name_mismatch": "its account is not in the seller's verified name, which needs review",
+    "not_verified": "the seller is not verified",
     "cooling_off": "the password or destination changed recently; it continues after the cooling-off period",
     "paused": "payouts are paused, or the seller is frozen",
     "bank": "the bank has not reported a final status",

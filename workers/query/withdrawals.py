@@ -32,6 +32,8 @@ class ListedWithdrawal:
     # Why it is pending, was rejected or has failed.
     reason: str | None
     over_limit: str | None
+    # The account is not in the seller's verified name.
+    name_mismatch: bool
     # It waits only for the seller's freeze to end.
     frozen: bool
     # The end of its cooling-off period.
@@ -77,6 +79,7 @@ def find_withdrawals(
             *(w.currency, w.destination_id, d.masked.label("destination"), shown_state.label("state")),
             case((is_pending, w.pending_reason), else_=func.coalesce(w.reason, t.reason)).label("reason"),
             w.over_limit,
+            w.mismatched_verdict.is_not(None).label("name_mismatch"),
             literal_column(AWAITS_UNFREEZING).label("frozen"),
             case((and_(is_pending, w.pending_reason == "cooling_off"), w.pending_until)).label("until"),
             *(w.requested_at, w.reserved_at.label("since")),

@@ -21,6 +21,7 @@ from infra.postgres.sweep_marks import ALL_TIME, Window, next_window, set_mark
 from workers.escrow.holds.release_conditions_store import is_releasable_sql
 from workers.ordering.replay_store import find_release_limit, waits_for_replay
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING, is_frozen_sql
+from workers.payout.verification.store import is_unverified_sql
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +134,7 @@ def find_stuck_transfers(
     """
     Return transfers without a final status that have not been sent or polled for a while.
 
-    Excluded: `ready` transfers whose payouts are stopped or whose seller is frozen.
+    Excluded: `ready` transfers whose payouts are stopped or whose seller is frozen or unverified.
     """
     return [
         StuckTransfer(row.payout_id, row.state != "ready")
@@ -148,7 +149,8 @@ def find_stuck_transfers(
                         SELECT FROM payouts AS o
                         WHERE o.payout_id = t.payout_id AND (
                             EXISTS (SELECT FROM stopped_payouts AS p WHERE p.shop_id IN ('*', o.shop_id))
-                            OR {is_frozen_sql("o.shop_id", "o.seller_id")})))
+                            OR {is_frozen_sql("o.shop_id", "o.seller_id")}
+                            OR {is_unverified_sql("o.shop_id", "o.seller_id")})))
                 ORDER BY t.touched_at LIMIT :limit
             """),
             {"grace": grace_seconds, "submitted": submitted_grace_seconds, "limit": limit},

@@ -70,13 +70,15 @@ def find_shops(connection: Connection) -> list[dict[str, Any]]:
                        own
                         WHERE own.shop_id = shops.shop_id AND ended_at IS NULL) AS reference_prefixes,
                        (SELECT count(*) FROM collection_accounts AS own
-                        WHERE own.shop_id = shops.shop_id AND ended_at IS NULL) AS collection_accounts
+                        WHERE own.shop_id = shops.shop_id AND ended_at IS NULL) AS collection_accounts,
+                       verification_since IS NOT NULL AS requires_verification
                 FROM shops ORDER BY shop_id
             """)
         ).mappings()
     ]
     for shop in found:
         shop.update(shop.pop("optional") or {})
+        shop.update({"verification": "required"} if shop.pop("requires_verification") else {})
     return found
 
 

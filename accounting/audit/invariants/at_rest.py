@@ -10,6 +10,7 @@ from accounting.audit.invariants.conditions import (
     IS_RELEASABLE,
     is_frozen_sql,
 )
+from accounting.audit.invariants.verification import awaits_verification_sql
 from accounting.journal.debts import CHARGEBACKS, MAKES_A_CLAWBACK
 from infra.postgres.references import comparable_sql
 
@@ -73,8 +74,8 @@ _COOLED_OFF_WITHDRAWALS_GO_ON = f"""
        OR {AWAITS_UNFREEZING} AND NOT {is_frozen_sql("w")}
 """
 
-# A ready transfer is not submitted while payouts are paused, its seller is frozen, or data lost in a restore
-# is outstanding. The grace period starts when payouts resume.
+# A ready transfer is not submitted while payouts are paused, its seller is frozen or unverified, or data lost
+# in a restore is outstanding. The grace period starts when payouts resume.
 _IS_STOPPED: Final = "EXISTS (SELECT FROM stopped_payouts AS p WHERE p.shop_id IN ('*', {shop}))"
 
 _TRANSFERS_ARE_ASKED_FOR = f"""
@@ -82,10 +83,14 @@ _TRANSFERS_ARE_ASKED_FOR = f"""
            greatest(t.touched_at, (
                SELECT max(f.ended_at) FROM seller_freezes AS f
                WHERE (f.shop_id, f.seller_id) = (o.shop_id, o.seller_id)
+           ), (
+               SELECT max(v.recorded_at) FROM seller_verdicts AS v
+               WHERE (v.shop_id, v.seller_id) = (o.shop_id, o.seller_id)
            )) < transaction_timestamp()
                - CASE WHEN t.state IN ('submitted', 'unknown') THEN {BANK_BOUND} ELSE {BOUND} END
            AND NOT (t.state = 'ready' AND ({_IS_STOPPED.format(shop="o.shop_id")}
-                                           OR {is_frozen_sql("o")})) AS broken
+                                           OR {is_frozen_sql("o")}
+                                           OR {awaits_verification_sql("o")})) AS broken
     FROM transfers AS t LEFT JOIN payouts AS o ON o.payout_id = t.payout_id
     WHERE t.{IS_OPEN_TRANSFER}
     UNION ALL

@@ -38,6 +38,7 @@ ALWAYS: Final = {
     "refund request": "refund_requested",
     "seller erase": "seller_erased",
     "seller unfreeze": "seller_unfrozen",
+    "seller verify": "seller_verified",
     "shop close": "shop_closed",
     "shop deposit": "deposit_booked",
     "shop payout end": "shop_payout_ended",
@@ -85,6 +86,8 @@ CONDITIONAL: Final = {
     "shop limits": "withdrawal_limits_changed",
     "suspense assign": "credit_assigned",
 }
+# These always need an approver, whatever the rest of their command does.
+_WITH_OPTION: Final = {"shop add --verification off": "verification_ended"}
 # The maker's action and the checker's.
 TWO_CALLS: Final = {
     "seller payout approve": ("seller_payout_proposed", "seller_payout_approved"),
@@ -161,7 +164,7 @@ _TWO_LOGINS_AGREED = f"""
     FROM proposals AS p WHERE p.state IN ('approved', 'done') AND p.decided_login IS NOT NULL
     UNION ALL
     SELECT 'action ' || a.action_id, p.decided_login IS NULL AND NOT {_WAS_ALONE} AND CASE
-        WHEN a.action IN ({_actions(ALWAYS)}) THEN true
+        WHEN a.action IN ({_actions(ALWAYS | _WITH_OPTION)}) THEN true
         WHEN p.takes_role IS NOT NULL OR a.details ->> 'second_operator' IS NOT NULL THEN true
         -- Release 0.2.0 did not mark these actions in single-operator mode.
         ELSE a.action IN ({_actions(IN_PRODUCTION)}) AND NOT one_operator
@@ -170,7 +173,7 @@ _TWO_LOGINS_AGREED = f"""
     FROM operator_actions AS a
     JOIN deployment ON a.acted_at >= proven_since
     LEFT JOIN proposals AS p USING (proposal_id)
-    WHERE a.action IN ({_actions(ALWAYS | IN_PRODUCTION | CONDITIONAL)})
+    WHERE a.action IN ({_actions(ALWAYS | _WITH_OPTION | IN_PRODUCTION | CONDITIONAL)})
     UNION ALL
     SELECT 'action ' || a.action_id, CASE
         WHEN p.proposal_id IS NULL THEN true

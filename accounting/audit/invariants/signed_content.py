@@ -112,7 +112,29 @@ _ROWS_SAY_WHAT_WAS_SIGNED: Final = f"""
     FROM withdrawals
 """
 
+_VERDICT: Final = _content_hash(
+    "seller.verification_changed",
+    *(_text("seller_id", "seller_id"), _text("status", "status"), _instant("decided_at", "decided_at")),
+    f"{_text('reference', 'reference')} || coalesce(',' || {_instant('valid_until', 'valid_until')}, '')",
+)
+# The safeguard log accepts a new verdict without an operator action if it names an event.
+_VERDICTS_WERE_SIGNED: Final = f"""
+    SELECT 'verdict ' || shop_id || '/' || v.event_id AS example,
+           (i.content_hash, i.answer_id, answer.type)
+           IS DISTINCT FROM ({_VERDICT}, verdict_id, 'seller.accepted') AS broken
+    FROM seller_verdicts AS v
+    LEFT JOIN inbox AS i ON (i.source, i.event_id) = ('/shops/' || shop_id || '#compliance', v.event_id)
+    LEFT JOIN LATERAL (SELECT type FROM events WHERE event_id = v.verdict_id) AS answer ON true
+    WHERE v.event_id IS NOT NULL
+"""
+
 CHECKS: Final = (
+    Check(
+        6,
+        "verdicts_were_signed",
+        "each verdict that operators did not record matches an accepted, signed event in every field",
+        _VERDICTS_WERE_SIGNED,
+    ),
     Check(
         6,
         "rows_say_what_was_signed",

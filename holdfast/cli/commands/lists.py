@@ -29,6 +29,7 @@ from holdfast.environment import Environment
 from infra.postgres.engine import lift_time_outs
 from ledger.ids import ShopId
 from schemas.reasons import Reason
+from workers.payout.withdrawals.decisions import NAME_MISMATCH
 from workers.query.disputes import find_disputes
 from workers.query.suspense import SuspenseEntry, SuspenseFilter, find_suspense, sum_suspense
 from workers.query.withdrawals import ListedWithdrawal, find_withdrawals
@@ -211,7 +212,8 @@ def _waits_for(row: ListedWithdrawal) -> str:
     if row.frozen:
         return "the end of the seller's freeze"
     if row.reason == Reason.OVER_LIMIT:
-        return f"review ({row.over_limit})"
+        causes = dict.fromkeys([row.over_limit, *([NAME_MISMATCH] if row.name_mismatch else [])])
+        return f"review ({', '.join(map(str, causes))})"
     return f"{row.until:%Y-%m-%d %H:%M:%S} UTC"
 
 

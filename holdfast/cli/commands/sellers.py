@@ -33,6 +33,9 @@ from workers.payout.passwords.reset_store import find_proposals
 from workers.payout.sellers.commands import FreezeSeller, RemoveDestination, UnfreezeSeller
 from workers.payout.sellers.freeze_store import find_frozen_sellers
 from workers.payout.sellers.store import find_seller
+from workers.payout.verification.commands import UnverifySeller, VerifySeller
+from workers.payout.verification.store import find_verdict, find_verification
+from workers.payout.withdrawals.facts import describe_verdict
 from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
 from workers.payout.withdrawals.seller_payout_commands import (
     ApproveSellerPayout,
@@ -61,6 +64,8 @@ add_command(app, "reset-password", ResetPassword)
 add_command(app, "freeze", FreezeSeller)
 add_command(app, "unfreeze", UnfreezeSeller)
 add_command(app, "erase", EraseSeller)
+add_command(app, "verify", VerifySeller)
+add_command(app, "unverify", UnverifySeller)
 add_command(app, "unlock", UnlockSeller)
 add_command(app, "limits", ChangeSellerLimits)
 add_command(payout_app, "propose", ProposeSellerPayout)
@@ -124,6 +129,8 @@ def show_seller(shop: ShopArgument, seller: SellerArgument, *, json: JsonOption 
         found["password_resets_proposed"] = find_proposals(connection, shop, seller)
         found["owed"] = find_owed(connection, shop, seller)
         found["frozen"] = next(iter(find_frozen_sellers(connection, shop, seller)), None)
+        found["verification"] = find_verification(connection, shop, seller)
+        found["verdict"] = find_verdict(connection, shop, seller)
         found["claims"] = find_clawbacks(connection, shop, seller, standing_only=True, limit=_CLAWBACKS_SHOWN)
     if json:
         print_json(found)
@@ -147,6 +154,7 @@ def _print_seller(found: dict[str, Any], balances: list[SellerBalance]) -> None:
         print_line(
             f"frozen since {found['frozen']['frozen_at']:%Y-%m-%d %H:%M:%S} UTC: {found['frozen']['reason']}"
         )
+    _print_verification(found)
     if found["password_reset_until"]:
         print_line(f"may enrol a new password until {found['password_reset_until']:%Y-%m-%d %H:%M:%S} UTC")
     for proposal in found["password_resets_proposed"]:
@@ -161,6 +169,11 @@ def _print_seller(found: dict[str, Any], balances: list[SellerBalance]) -> None:
         print_line(f"owes {money(owed, currency)}: later releases pay it first")
     if found["claims"]:
         print_clawbacks(found["claims"])
+
+
+def _print_verification(found: dict[str, Any]) -> None:
+    if found["verification"] or found["verdict"]:
+        print_line(describe_verdict(found["verdict"]) + ("" if found["verification"] else "; not required"))
 
 
 def _print_balances(balances: list[SellerBalance]) -> None:

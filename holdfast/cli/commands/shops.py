@@ -75,7 +75,8 @@ def print_broker_user(
     password_file: PasswordFileOption,
     *,
     scope: Annotated[
-        list[Scope], typer.Option(help="Let the user publish order events or seller events; repeatable.")
+        list[Scope],
+        typer.Option(help="Let the user publish order events, seller events or KYC verdicts; repeatable."),
     ],
     vhost: VhostOption = DEFAULT_VHOST,
     json: JsonOption = True,  # noqa: ARG001 - the output is always JSON

@@ -66,6 +66,13 @@ FORMS: Final[Mapping[str, Form]] = {
     ),
     "unfreeze": Form("seller unfreeze", "Unfreeze a seller"),
     "seller-erase": Form("seller erase", "Erase a seller"),
+    "seller-verify": Form(
+        "seller verify",
+        "Verify a seller",
+        "The seller can be paid, unless they are frozen. The last verified name is kept. If there is none,"
+        " the first payout to each bank account needs manual review.",
+    ),
+    "seller-unverify": Form("seller unverify", "Withdraw a seller's verification"),
     "unlock": Form("seller unlock", "Unlock a seller"),
     "seller-reset-password": Form(
         "seller reset-password", "Reset a seller's password", labels={"cancel": "Cancel the reset"}

@@ -19,6 +19,7 @@ from workers.escrow.clawbacks.store import find_clawbacks
 from workers.payout.pauses.store import find_pauses
 from workers.payout.sellers.freeze_store import find_frozen_sellers
 from workers.payout.sellers.store import find_seller
+from workers.payout.verification.store import find_verdict, find_verification
 from workers.query.activity import find_actions
 from workers.query.exports import Export
 from workers.query.lists import find_withdrawal_states
@@ -54,6 +55,8 @@ def show_seller(visit: Visit) -> Response:
             profile=profile,
             balances=balances,
             freeze=freeze,
+            verification=find_verification(connection, shop, seller),
+            verdict=find_verdict(connection, shop, seller),
             is_paused=is_paused,
             is_suspended=find_state(connection, shop) == ShopState.SUSPENDED,
             states=find_withdrawal_states(connection, shop, [one.withdrawal for one in withdrawals]),

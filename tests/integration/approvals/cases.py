@@ -381,6 +381,11 @@ def a_frozen_seller(world):
     return world.shop, seller
 
 
+@case("seller verify")
+def an_unverified_seller(world):
+    return world.shop, world.seller(), "--reference", "case-1"
+
+
 @case("seller unlock")
 def a_locked_seller(world):
     world.harness.execute(

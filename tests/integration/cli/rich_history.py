@@ -252,6 +252,16 @@ def _a_shop_that_closed(harness: Harness) -> None:
     harness.run()
 
 
+def _a_shop_that_verifies(harness: Harness) -> None:
+    """A payout to a verified seller, and one in review because the account has another holder."""
+    platform = harness.platform(harness.a_shop())
+    harness.execute("UPDATE shops SET verification_since = now() WHERE shop_id = :shop", shop=platform.shop)
+    for name in ("Ada Seller", "Somebody Else"):
+        seller = harness.a_seller(platform, available=1_000)
+        harness.send_seller_requests(platform.verdict(seller, name=name))
+        harness.seller_withdraws(platform.withdraws(seller, 500))
+
+
 def _what_a_restore_had_forgotten(engine: Engine, shop: str) -> None:
     """One payout that the bank has kept, and one that came back; both advanced in part."""
     bank = ScriptedBank(find=[SETTLED])
@@ -322,6 +332,7 @@ def history(engine: Engine) -> Iterator[Engine]:
     _money_of_the_shops_own(engine, shop)
     _what_a_restore_had_forgotten(engine, shop)
     _a_shop_that_closed(harness)
+    _a_shop_that_verifies(harness)
     _a_settlement_that_waits(harness)
     _a_day_on_record(harness)
     harness.execute("""

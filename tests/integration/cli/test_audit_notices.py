@@ -110,6 +110,9 @@ _SABOTAGE = {
         UPDATE withdrawals SET pending_until = clock_timestamp() - interval '1 hour' WHERE state = 'pending'
     """,
     "nothing_left_to_frozen_sellers": "UPDATE seller_freezes SET ended_at = NULL, frozen_at = '2000-01-01'",
+    "nothing_left_to_unverified_sellers": "UPDATE seller_verdicts SET valid_until = recorded_at",
+    "other_holders_were_reviewed": "UPDATE withdrawals SET over_limit = NULL",
+    "verdicts_were_signed": "UPDATE seller_verdicts SET valid_until = '2999-01-01'",
     "closed_shops_payouts_had_two_names": "UPDATE seller_payouts SET amount_minor = amount_minor + 1",
     "removed_destinations_are_unused": "UPDATE destinations SET removed_at = clock_timestamp()",
     "erasures_are_on_record": "UPDATE destinations SET details_encrypted = ''",

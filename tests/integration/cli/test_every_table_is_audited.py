@@ -36,6 +36,7 @@ _SAFEGUARD_ROWS = {
     "sellers": ("true", "enrolled_at = enrolled_at - interval '9 days'", "seller_id = 'mine'"),
     "destinations": ("true", "added_at = added_at - interval '9 days'", "destination_id = 'mine'"),
     "seller_freezes": ("true", "ended_at = frozen_at", f"freeze_id = {_A_UUID}"),
+    "seller_verdicts": ("true", "status = 'unverified'", f"verdict_id = {_A_UUID}, event_id = NULL"),
     "password_resets": (
         "valid_until IS NOT NULL",
         "valid_until = valid_until + interval '1 day'",

@@ -12,6 +12,7 @@ comes later may take effect first. A burst therefore has none that would change 
 
 import random
 from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
 
 from tests.workflow_support.cards import line, parts_of, provider_settled
 from tests.workflow_support.events import (
@@ -37,6 +38,7 @@ from tests.workflow_support.links import by_agent, link_requested
 
 # Releases happen on days 0 to 12 of a burst, so each refund period ends between the next two bursts.
 REFUND_DAYS = 21
+DECIDED = datetime(2026, 1, 1, tzinfo=UTC)
 SELLERS = ("s-1", "s-2")
 # This seller uses the seller page, and gets a link before each visit.
 ON_THE_PAGE = "s-2"
@@ -64,6 +66,7 @@ class History:
             "fee": self.random.choice([0, 500]),
             "refund_days": self.random.choice([0, REFUND_DAYS, REFUND_DAYS, REFUND_DAYS]),
             "starts": self.random.choice(["payment", "payment", "delivery"]),
+            "verification_since": self.random.choice([None, DECIDED]),
         }
         self.platform = SellersPlatform(self.shop, public_jwk)
         self.orders, self.passwords, self.bursts = [], {}, []
@@ -180,6 +183,7 @@ class History:
         for seller in SELLERS:
             before = self.passwords.get(seller, PASSWORD)
             self.change_seller(seller)
+            self.judge_seller(seller)
             if available.get(seller) and self.chance(0.8):
                 amount = available[seller] if self.chance(0.6) else self.random.randint(1, available[seller])
                 password = self.random.choice([before, self.passwords.get(seller, PASSWORD)])
@@ -196,6 +200,13 @@ class History:
             self.add(self.platform.changes_password(seller, old=password, new=password + "!"))
         elif self.chance(0.3):
             self.add(self.platform.removes_destination(seller, "d-1", password=password))
+
+    def judge_seller(self, seller):
+        """Add verdicts whose dates are in no order, and may be equal."""
+        for _ in range(self.random.randint(1, 2) if self.terms["verification_since"] else 0):
+            decided_at = DECIDED + timedelta(days=len(self.bursts) + self.random.randint(0, 2))
+            status = "verified" if self.chance(0.65) else "unverified"
+            self.add(self.platform.verdict(seller, status, decided_at=decided_at.isoformat()))
 
     def ask(self):
         """Add a query or a statement. Neither moves money, whenever it is processed."""

@@ -112,7 +112,9 @@ class PromptQueues:
             "payment.bank": partial(receive_bank_events, transactions),
             "escrow.dispute": partial(receive_recourse, transactions),
             "payout.withdrawal": partial(receive_withdrawals, transactions, opener=opener),
-            "payout.seller": partial(receive_seller_events, transactions, opener=opener),
+            "payout.seller": partial(
+                receive_seller_events, transactions, opener=opener, vault=self.harness.vault
+            ),
             "query.question": self.answer,
         }[queue]
         for deferral in handle([one.content for one in messages]) or ():

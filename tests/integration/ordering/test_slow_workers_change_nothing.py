@@ -11,7 +11,7 @@ from itertools import zip_longest
 
 import pytest
 
-from accounting.audit.invariants import orders, protection, refunds, settlements, withdrawals
+from accounting.audit.invariants import orders, protection, refunds, settlements, verification, withdrawals
 from ledger.accounts import SELLER_KINDS
 from schemas.inbound import INBOUND
 from tests.integration.model.model_comparison import forget_everything
@@ -34,7 +34,9 @@ LEAPS = 5
 _NOISE = {"sealed", "booked_at", "paid_at", "currency", "buyer_id", "statement_line", "digest", "format"}
 _OF_SELLERS = tuple(sorted(map(str, SELLER_KINDS)))
 _AUDITED = [
-    check for part in (orders, refunds, settlements, protection, withdrawals) for check in part.CHECKS
+    check
+    for part in (orders, refunds, settlements, protection, withdrawals, verification)
+    for check in part.CHECKS
 ]
 _STATE = {
     "balance": f"""
@@ -82,8 +84,9 @@ def begin(queues, histories):
             WITH provider AS (
                 INSERT INTO providers (provider, shop_id, format) VALUES (:shop, :shop, 'generic'))
             INSERT INTO shops
-                (shop_id, protection_days, funding, fee_bps, refund_days, period_starts, delivery_days)
-            VALUES (:shop, 3, :funding, :fee, :refund_days, :starts, 1)
+                (shop_id, protection_days, funding, fee_bps, refund_days, period_starts, delivery_days,
+                 verification_since)
+            VALUES (:shop, 3, :funding, :fee, :refund_days, :starts, 1, :verification_since)
             """,
             **history.terms,
         )
@@ -221,4 +224,5 @@ def test_stalled_and_failing_consumers_change_no_outcome_and_no_balance(engine, 
         ("refund after the release", "refund.rejected", "not_refundable"),
         ("withdrawal.requested", "withdrawal.accepted", None),
         ("withdrawal.requested", "withdrawal.rejected", "insufficient_funds"),
+        ("withdrawal.requested", "withdrawal.rejected", "not_verified"),
     }

@@ -130,6 +130,7 @@ _TWO_NAMES = {
     "refund settle": ("--shop=acme", "--refund=r-1"),
     "seller erase": ("acme", "s-1", "--why=requested"),
     "seller unfreeze": ("acme", "s-1"),
+    "seller verify": ("acme", "s-1", "--reference", "case-1", "--why", "checked"),
     "shop close": ("acme",),
     "shop payout resolve": ("acme", "p-1", "--paid", "--evidence=letter"),
     "withdrawal resolve": ("acme", "w-1", "--not-paid", "--evidence=letter"),

@@ -286,6 +286,14 @@ TABLE: dict[str, dict[str, Kind]] = {
         ),
     },
     "seller.password_changed": {"seller_id": ID, "sealed": SEALED_TEXT},
+    "seller.verification_changed": {
+        "seller_id": ID,
+        "status": Kind(accepted=("verified", "unverified"), refused=(*NOT_TEXT, "", "Verified", "expired")),
+        "decided_at": TIME,
+        "reference": ID,
+        "valid_until": TIME,
+        "sealed": SEALED_TEXT,
+    },
     "withdrawal.requested": {
         "withdrawal_id": ID,
         "seller_id": ID,

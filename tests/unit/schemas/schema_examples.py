@@ -89,6 +89,14 @@ VALID_DATA: dict[str, dict[str, Any]] = {
         "locale": "de",
     },
     "seller.password_changed": {"seller_id": "s-1", "sealed": SEALED},
+    "seller.verification_changed": {
+        "seller_id": "s-1",
+        "status": "verified",
+        "decided_at": "2026-11-23T08:00:00Z",
+        "reference": "case-1",
+        "valid_until": "2028-11-23T08:00:00Z",
+        "sealed": SEALED,
+    },
     "withdrawal.requested": {
         "withdrawal_id": "w-1",
         "seller_id": "s-1",

@@ -20,6 +20,7 @@ from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.tables import payout_pauses
 from ledger.ids import ShopId
 from ledger.states import Freeze
+from workers.payout.verification.store import find_unverified
 
 # Stands for every shop in `payout_pauses`; no shop can be called that.
 ALL_SHOPS: Final = "*"
@@ -40,19 +41,20 @@ def find_stopped(connection: Connection, rows: Collection[Leaving]) -> set[UUID]
     """
     Return the keys of the instructions that must not be submitted.
 
-    An instruction is blocked if its seller is frozen or its shop's payouts are stopped, by an operator or
-    after data was lost in a restore. A shared lock blocks pauses and freezes until the transaction ends, so
-    no worker starts a new submission once such a command has returned.
+    An instruction is blocked if its seller is frozen or unverified, or its shop's payouts are stopped, by an
+    operator or after data was lost in a restore. A shared lock blocks pauses, freezes and verdicts until the
+    transaction ends, so no worker starts a new submission once one of them has committed.
     """
     if not rows:
         return set()
     _share_pauses(connection)
     shops = {row.shop_id for row in connection.execute(text("SELECT shop_id FROM stopped_payouts"))}
-    frozen = _read_frozen(connection, {(row.shop_id, row.seller_id) for row in rows if row.seller_id})
+    sellers = {(row.shop_id, row.seller_id) for row in rows if row.seller_id}
+    blocked = _read_frozen(connection, sellers).keys() | find_unverified(connection, sellers)
     return {
         row.key
         for row in rows
-        if not shops.isdisjoint((ALL_SHOPS, row.shop_id)) or (row.shop_id, row.seller_id) in frozen
+        if not shops.isdisjoint((ALL_SHOPS, row.shop_id)) or (row.shop_id, row.seller_id) in blocked
     }
 
 

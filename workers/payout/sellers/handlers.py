@@ -5,6 +5,7 @@ from functools import partial
 from uuid import UUID
 
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
+from infra.crypto.encryption import Vault
 from infra.crypto.sealed import Opener
 from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import PAYOUT_SELLER
@@ -16,6 +17,7 @@ from schemas.seller_destination_removed import SellerDestinationRemoved
 from schemas.seller_enrolled import SellerEnrolled
 from schemas.seller_link_requested import SellerLinkRequested
 from schemas.seller_password_changed import SellerPasswordChanged
+from schemas.seller_verification_changed import SellerVerificationChanged
 from schemas.told import OutgoingData
 from workers.ordering.handlers import Deferral
 from workers.payout.links.handlers import create_links, require_links
@@ -24,6 +26,7 @@ from workers.payout.passwords.decisions import decide_request
 from workers.payout.passwords.requests import await_password, find_locked
 from workers.payout.passwords.sealed_requests import check_sealed
 from workers.payout.sellers import store
+from workers.payout.verification.handlers import book_verdicts
 from workers.refusals import Refused
 from workers.runtime.actors import batch_actor
 from workers.runtime.intake import take_in
@@ -39,10 +42,14 @@ _PURPOSES = {
 
 @batch_actor(queue=PAYOUT_SELLER, message=InboundEvent, name="seller_changed")
 def receive_seller_events(
-    transactions: Transactions, events: Sequence[InboundEvent], *, opener: Callable[[], Opener]
+    transactions: Transactions, events: Sequence[InboundEvent], *, opener: Callable[[], Opener], vault: Vault
 ) -> list[Deferral]:
-    """Book sellers' requests other than withdrawals, and shops' requests for links; return deferred ones."""
+    """Book sellers' requests other than withdrawals, link requests and verdicts; return deferred ones."""
     deferrals: list[Deferral] = []
+    if verdicts := [event for event in events if event.envelope.type == SellerVerificationChanged.TYPE]:
+        with transactions.begin("receive_seller_events") as work:
+            book_verdicts(work, verdicts, opener=opener, vault=vault)
+    events = [event for event in events if event.envelope.type != SellerVerificationChanged.TYPE]
     with transactions.begin("receive_seller_events") as work:
         for round_ in in_rounds(events, lambda event: (event.key,)):
             admitted, deferred = require_links(work, round_, rejection=_seller_rejection)

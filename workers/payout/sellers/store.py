@@ -119,7 +119,7 @@ def find_seller(connection: Connection, shop_id: ShopId, seller_id: SellerId) ->
     """
     Return a seller's details for display, without the password hash or full account numbers.
 
-    Return None if the seller has neither enrolled nor appeared in an order.
+    Return None if the seller has not enrolled, appeared in an order or had a verdict.
 
     `enrolled_at` is None for a seller who has never enrolled.
     """
@@ -136,6 +136,7 @@ def find_seller(connection: Connection, shop_id: ShopId, seller_id: SellerId) ->
                 LEFT JOIN sellers USING (shop_id, seller_id)
                 WHERE enrolled_at IS NOT NULL
                    OR EXISTS (SELECT FROM balance_lines WHERE (shop_id, seller_id) = (:shop, :seller))
+                   OR EXISTS (SELECT FROM seller_verifications WHERE (shop_id, seller_id) = (:shop, :seller))
             """),
             {"shop": shop_id, "seller": seller_id},
         )

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 from uuid import UUID
 
 from accounting.journal.debts import lock_standing_debts
@@ -18,12 +19,14 @@ from ledger.states import EndVerdict, TransferState
 from schemas.outgoing import OUTGOING
 from schemas.reasons import Reason
 from workers.messages import CheckTransfer, SubmitTransfer
-from workers.payout.earlier_events import defer_approved_transfers
+from workers.payout.earlier_events import defer_approved_transfers, defer_for_verdicts
 from workers.payout.instructions import BankStatus, TransferAnswer, TransferInstruction
 from workers.payout.pauses.store import may_have_lost_data
 from workers.payout.transfers import life_cycle, store
 from workers.payout.transfers.decisions import Source, own_kind
 from workers.payout.transfers.life_cycle import RESULTS, Booked, LifeCycle, TransferTools, book_answers
+from workers.payout.verification.names import find_mismatches
+from workers.payout.withdrawals.decisions import NAME_MISMATCH
 from workers.payout.withdrawals.store import find_requested_after_data_loss
 from workers.runtime.actors import batch_actor
 
@@ -42,9 +45,10 @@ def submit_transfers(
     payout_ids = {payout_id for command in commands for payout_id in command.payout_ids}
     with transactions.begin("send_transfer") as work:
         deferred, approved = defer_approved_transfers(work, payout_ids)
+        deferred |= defer_for_verdicts(work, payout_ids - deferred)
         if approved:
             _fail_for_debts(work, store.lock_transfers(work.connection, payout_ids - deferred), approved)
-        to_ask = life_cycle.begin_sending(work, PAYOUT, payout_ids - deferred)
+        to_ask = _compare_names(work, life_cycle.begin_sending(work, PAYOUT, payout_ids - deferred), tools)
     _ask_and_book(transactions, to_ask, tools, tries=0)
 
 
@@ -56,8 +60,27 @@ def check_transfers(
     for tries in sorted({command.tries for command in commands}):
         payout_ids = {id_ for command in commands if command.tries == tries for id_ in command.payout_ids}
         with transactions.begin("ask_transfer") as work:
-            to_ask = life_cycle.begin_asking(work, PAYOUT, payout_ids)
+            to_ask = _compare_names(work, life_cycle.begin_asking(work, PAYOUT, payout_ids), tools)
         _ask_and_book(transactions, to_ask, tools, tries=tries + 1)
+
+
+def _compare_names(
+    work: UnitOfWork, to_ask: life_cycle.ToAsk[store.Transfer], tools: TransferTools
+) -> life_cycle.ToAsk[store.Transfer]:
+    """Flag transfers for `_veto`: since their acceptance, another name may have come to apply."""
+    keys = [one.destination_key for one in to_ask.rows if one.state is not TransferState.SUBMITTED]
+    mismatched = find_mismatches(work.connection, tools.vault, keys)
+    rows = [
+        replace(one, has_other_holder=True) if one.destination_key in mismatched else one
+        for one in to_ask.rows
+    ]
+    return replace(to_ask, rows=rows)
+
+
+def _veto(transfer: store.Transfer) -> str | None:
+    if transfer.is_destination_removed:
+        return _DESTINATION_REMOVED
+    return NAME_MISMATCH if transfer.has_other_holder else None
 
 
 def fail_unsent_transfers(work: UnitOfWork, payout_ids: Sequence[UUID]) -> list[UUID]:
@@ -197,5 +220,5 @@ PAYOUT = LifeCycle(
     check=lambda keys, tries: CheckTransfer(payout_ids=keys, tries=tries),
     counter=PAYOUTS,
     denial_event="bank_forgot_transfer",
-    veto=lambda transfer: _DESTINATION_REMOVED if transfer.is_destination_removed else None,
+    veto=_veto,
 )

@@ -114,7 +114,7 @@ class ToAsk(Generic[RowT]):
 
     rows: Sequence[RowT]
     unsent: Collection[UUID]
-    # Instructions that are blocked by a pause or a freeze.
+    # Instructions that are blocked by a pause, a freeze or a missing verification.
     stopped: Collection[UUID]
     asked_at: datetime
 
@@ -188,7 +188,7 @@ def begin_sending(work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[UUID])
     """
     Mark ready instructions as sending; those that may have been submitted before are queried instead.
 
-    Ready instructions stay ready while the shop's payouts are stopped or the seller is frozen.
+    Ready instructions stay ready while the shop's payouts are stopped, or the seller is frozen or unverified.
     """
     rows = [row for row in life.lock(work.connection, keys) if row.state in OPEN_STATES]
     stopped = find_stopped(work.connection, rows)

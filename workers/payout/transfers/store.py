@@ -63,10 +63,16 @@ class Transfer(BankInstruction):
     destination_id: str
     details_encrypted: bytes
     is_destination_removed: bool
+    # Set just before a submission: the account is not in the verified name, and nobody has approved that.
+    has_other_holder: bool = False
 
     @property
     def key(self) -> UUID:
         return self.payout_id
+
+    @property
+    def destination_key(self) -> tuple[str, str, str]:
+        return self.shop_id, self.seller_id, self.destination_id
 
     @property
     def balance_key(self) -> SellerCurrency:

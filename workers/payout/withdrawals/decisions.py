@@ -3,12 +3,17 @@
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import StrEnum
+from typing import Final
+from uuid import UUID
 
 from ledger.names import is_same_person
 from ledger.states import Freeze
 from schemas.reasons import Reason
 from workers.payout.withdrawals.terms import Conditions
 from workers.refusals import Refused
+
+# Why a withdrawal is in review, or a transfer failed: the account is not in the seller's verified name.
+NAME_MISMATCH: Final = "name_mismatch"
 
 
 class Limit(StrEnum):
@@ -85,8 +90,8 @@ class Reserve:
 @dataclass(frozen=True, slots=True)
 class Pend:
     """
-    The funds are reserved and the withdrawal waits: for review (over a limit, or seller frozen) or for its
-    cooling-off.
+    The funds are reserved and the withdrawal waits: for review (over a limit, account in another name, or
+    seller frozen) or for its cooling-off.
 
     If both apply, the review comes first, and `until` is kept for the remaining cooling-off.
     """
@@ -94,16 +99,24 @@ class Pend:
     over_limit: Limit | None
     until: datetime | None
     freeze: Freeze | None = None
+    mismatched_verdict: UUID | None = None
+
+    @property
+    def review_cause(self) -> str | None:
+        """Why operators must approve it; None if it continues by itself after the freeze or cooling-off."""
+        return self.over_limit or (NAME_MISMATCH if self.mismatched_verdict else None)
 
     @property
     def reason(self) -> Reason:
         """The reason given to the shop; a silent freeze is reported as over the limit."""
+        if self.review_cause == NAME_MISMATCH:
+            return Reason.UNDER_REVIEW
         if self.over_limit is not None or self.freeze is Freeze.SILENT:
             return Reason.OVER_LIMIT
         return Reason.COOLING_OFF if self.freeze is None else Reason.UNDER_REVIEW
 
 
-def decide_withdrawal(
+def decide_withdrawal(  # noqa: PLR0911 - one return and one fact for each rule
     *,
     password_ok: bool,
     amount_minor: int,
@@ -113,10 +126,14 @@ def decide_withdrawal(
     now: datetime,
     freeze: Freeze | None = None,
     conditions: Conditions = Conditions(),  # noqa: B008 - immutable
+    is_unverified: bool = False,
+    mismatched_verdict: UUID | None = None,
 ) -> Reserve | Pend | Refused:
     """Decide a withdrawal whose password was checked."""
     if not password_ok:
         return Refused(Reason.WRONG_PASSWORD, "the withdrawal password is wrong")
+    if is_unverified:
+        return Refused(Reason.NOT_VERIFIED, "the seller's identity is not verified")
     if amount_minor > available_minor:
         return Refused(Reason.INSUFFICIENT_FUNDS, "the amount exceeds the withdrawable balance")
     if amount_minor > conditions.withdrawable(available_minor):
@@ -126,9 +143,9 @@ def decide_withdrawal(
     if amount_minor < conditions.minimum_minor:
         return Refused(Reason.BELOW_MINIMUM, f"amount: must be at least {conditions.minimum_minor}")
     until = cooling_until if cooling_until is not None and now < cooling_until else None
-    if over_limit is None and until is None and freeze is None:
+    if over_limit is None and until is None and freeze is None and mismatched_verdict is None:
         return Reserve()
-    return Pend(over_limit, until, freeze)
+    return Pend(over_limit, until, freeze, mismatched_verdict)
 
 
 class Verdict(StrEnum):

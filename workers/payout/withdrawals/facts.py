@@ -1,6 +1,8 @@
 """The current state of a withdrawal and its seller, for the operators who review it."""
 
+from collections.abc import Mapping
 from datetime import UTC, datetime
+from typing import Any
 
 from sqlalchemy import Connection
 
@@ -11,9 +13,12 @@ from accounting.journal.postings import SellerCurrency
 from ledger.ids import SellerId, ShopId
 from workers.payout.sellers.freeze_store import find_freeze
 from workers.payout.sellers.store import find_seller
+from workers.payout.verification.store import find_verdict, find_verification
 from workers.payout.withdrawals import store
-from workers.payout.withdrawals.decisions import Limits
+from workers.payout.withdrawals.decisions import NAME_MISMATCH, Limits
 from workers.payout.withdrawals.limit_store import find_limits_of
+
+_OTHER_HOLDER = "not the verified name; an approval also allows later withdrawals to this account"
 
 
 def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> Facts:
@@ -27,6 +32,8 @@ def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id
         state = f"no longer waits: it is {row.state}"
     elif row.over_limit == store.PASSWORD_CHANGED:
         state = "in review, because the password was changed after the request"
+    elif row.over_limit == NAME_MISMATCH and row.pending_reason == "over_limit":
+        state = "in review, because of the account's holder"
     elif row.over_limit is not None and row.pending_reason == "over_limit":
         state = f"in review, because it is over the limit {row.over_limit.replace('_', ' ')}"
     else:
@@ -34,6 +41,7 @@ def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id
     return [
         ("Amount", money(row.amount_minor, row.currency)),
         ("Withdrawal", state),
+        *([("Account holder", _OTHER_HOLDER)] if row.mismatched_verdict else []),
         *([("Cooling-off ends", utc(row.pending_until))] if row.pending_until else []),
         *read_seller_facts(connection, shop_id, row.seller_id, row.destination_id),
         ("Seller's limits", _describe_limits(of_seller, row.currency)),
@@ -52,6 +60,8 @@ def read_seller_facts(
     enrolled_at, accounts = seller["enrolled_at"], seller["destinations"]
     frozen = ", frozen" if find_freeze(connection, shop_id, seller_id) else ""
     facts = [("Seller", f"{seller_id}, enrolled {utc(enrolled_at)}{frozen}")]
+    if find_verification(connection, shop_id, seller_id) is not None:
+        facts.append(("Verification", describe_verdict(find_verdict(connection, shop_id, seller_id))))
     if destination_id is not None:
         masked = next(
             (one["destination"] for one in accounts if one["destination_id"] == destination_id), None
@@ -71,6 +81,19 @@ def read_seller_facts(
         if one["added_at"] > enrolled_at
     ]
     return [*facts, ("Password", password), ("Accounts", "; ".join(added) or "none added since enrolment")]
+
+
+def describe_verdict(verdict: Mapping[str, Any] | None) -> str:
+    """Describe the result of `find_verdict` in one line."""
+    if verdict is None:
+        return "unverified: there is no verdict"
+    parts = [
+        f"{verdict['state']}: decided {utc(verdict['decided_at'])}"
+        + " by operators" * verdict["by_operators"],
+        verdict["valid_until"] and f"valid until {utc(verdict['valid_until'])}",
+        verdict["reference"] and f"reference {verdict['reference']}",
+    ]
+    return ", ".join(filter(None, parts))
 
 
 def utc(instant: datetime) -> str:

@@ -6,7 +6,7 @@ twice, so resuming checks only for a debt incurred meanwhile. See docs/decisions
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from datetime import timedelta
 from typing import Final
 from uuid import UUID
@@ -17,19 +17,24 @@ from accounting.journal.debts import lock_standing_debts
 from accounting.journal.netting import repay_from_payouts
 from accounting.journal.postings import SellerCurrency, lock_available
 from accounting.journal.unit_of_work import UnitOfWork, milliseconds_until
+from infra.crypto.encryption import Vault
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.postings import Posting, PostingKind
 from schemas.outgoing import WithdrawalAccepted, WithdrawalPending, WithdrawalRejected
 from schemas.reasons import Reason
 from workers.messages import ResumeWithdrawal, SubmitTransfer
+from workers.ordering.replay_store import find_release_limit
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.checked import Checked
 from workers.payout.pauses.store import find_frozen, may_have_lost_data
 from workers.payout.sellers import store as seller_store
 from workers.payout.transfers import store as transfer_store
 from workers.payout.transfers.handlers import fail_unsent_transfers
+from workers.payout.verification.names import find_mismatches
+from workers.payout.verification.store import find_unverified
 from workers.payout.withdrawals import limit_store, store
 from workers.payout.withdrawals.decisions import (
+    NAME_MISMATCH,
     Limit,
     Limits,
     Pend,
@@ -55,7 +60,8 @@ _REVIEW_DETAILS: Final = {
 class WithdrawalRequests:
     """Acts on withdrawals after their password check."""
 
-    def __init__(self, *, cooling_off_seconds: int) -> None:
+    def __init__(self, vault: Vault, *, cooling_off_seconds: int) -> None:
+        self._vault = vault
         self._cooling_off_seconds = cooling_off_seconds
 
     def refuse(self, work: UnitOfWork, attempt: password_store.Attempt, refused: Refused) -> None:
@@ -83,6 +89,7 @@ class WithdrawalRequests:
             right={id_ for id_, result in by_payout.items() if result.ok},
             known_sellers=sellers,
             cooling_off_seconds=self._cooling_off_seconds,
+            vault=self._vault,
         )
         accepted: list[store.Withdrawal] = []
         waiting: list[tuple[store.Withdrawal, Pend]] = []
@@ -113,6 +120,7 @@ def decide_withdrawals(
     right: Collection[UUID],
     known_sellers: Collection[password_store.SellerKey],
     cooling_off_seconds: int,
+    vault: Vault,
 ) -> dict[UUID, Reserve | Pend | Refused]:
     """
     Decide locked withdrawals after their password check, at most one per seller. `right` holds the payout ids
@@ -124,14 +132,16 @@ def decide_withdrawals(
     frozen = find_frozen(work.connection, ((w.shop_id, w.seller_id) for w in checked))
     balances = lock_available(work.connection, map(balance_key, checked))
     conditions = find_conditions(work.connection, balances, now=work.certain_now)
+    unverified = _find_unverified(work, checked)
+    mismatched = find_mismatches(work.connection, vault, (w.destination for w in checked))
     used_by_shops = dict(spending.used_by_shops)
     decisions: dict[UUID, Reserve | Pend | Refused] = {}
     for withdrawal in withdrawals:
         key = balance_key(withdrawal)
         shop = (withdrawal.shop_id, withdrawal.currency)
-        changed = changes.get((withdrawal.shop_id, withdrawal.seller_id, withdrawal.destination_id))
+        changed = changes.get(withdrawal.destination)
         if changed is None:
-            known = (withdrawal.shop_id, withdrawal.seller_id) in known_sellers
+            known = withdrawal.seller in known_sellers
             decisions[withdrawal.payout_id] = UNKNOWN_DESTINATION if known else UNKNOWN_SELLER
             continue
         decision = decide_withdrawal(
@@ -140,23 +150,27 @@ def decide_withdrawals(
             available_minor=balances.get(key, 0),
             over_limit=_find_exceeded(spending, used_by_shops, withdrawal),
             cooling_until=cooling_off_until(
-                enrolled_at=changed.enrolled_at,
-                password_changed_at=changed.password_changed_at,
-                destination_added_at=changed.destination_added_at,
-                money_waited=changed.money_waited,
-                cooling_off=timedelta(seconds=cooling_off_seconds),
+                **asdict(changed), cooling_off=timedelta(seconds=cooling_off_seconds)
             ),
             now=work.certain_now,
-            freeze=frozen.get((withdrawal.shop_id, withdrawal.seller_id)),
+            freeze=frozen.get(withdrawal.seller),
             conditions=conditions.get(key, Conditions()),
+            is_unverified=withdrawal.seller in unverified,
+            mismatched_verdict=mismatched.get(withdrawal.destination),
         )
         if shop in spending.of_shops and not (
-            isinstance(decision, Refused) or (isinstance(decision, Pend) and decision.over_limit)
+            isinstance(decision, Refused) or (isinstance(decision, Pend) and decision.review_cause)
         ):
             used = used_by_shops.get(shop, Usage())
             used_by_shops[shop] = used.with_one_more(withdrawal.amount_minor)
         decisions[withdrawal.payout_id] = decision
     return decisions
+
+
+def _find_unverified(work: UnitOfWork, withdrawals: Iterable[store.Withdrawal]) -> set[tuple[str, str]]:
+    """Judge expiry at the time that a replay has reached: the bank may have paid a replayed withdrawal."""
+    sellers = (withdrawal.seller for withdrawal in withdrawals)
+    return find_unverified(work.connection, sellers, at=find_release_limit(work.connection))
 
 
 def _find_exceeded(
@@ -221,6 +235,9 @@ def pend(work: UnitOfWork, waiting: Sequence[tuple[store.Withdrawal, Pend]]) -> 
     for withdrawal, decision in waiting:
         if decision.reason is Reason.COOLING_OFF and decision.until is not None:
             emit_cooling_off(work, withdrawal, WaitUntil(decision.until))
+        elif decision.review_cause == NAME_MISMATCH:
+            detail = "the account is not in the seller's verified name; awaiting manual review"
+            _emit_pending(work, withdrawal, decision.reason, detail)
         else:
             _emit_pending(work, withdrawal, decision.reason, _REVIEW_DETAILS[decision.reason])
 

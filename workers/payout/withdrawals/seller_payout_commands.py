@@ -18,6 +18,7 @@ from accounting.actions.result import Result, command_line, moment
 from accounting.amounts import money
 from accounting.journal.postings import SellerCurrency, lock_available
 from accounting.journal.unit_of_work import UnitOfWork
+from infra.crypto.encryption import DecryptionFailed
 from ledger.ids import SellerId, ShopId, derive_id
 from ledger.postings import MAX_AMOUNT_MINOR
 from ledger.states import SellerPayoutState
@@ -25,6 +26,8 @@ from schemas.outgoing import SellerPayoutProposed
 from workers.payout.passwords import store as password_store
 from workers.payout.pauses.store import find_frozen
 from workers.payout.sellers.store import find_destinations
+from workers.payout.verification import store as verification_store
+from workers.payout.verification.names import find_mismatches
 from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import Proposed, cooling_off_until, find_objection
 from workers.payout.withdrawals.facts import read_seller_facts, utc
@@ -54,6 +57,7 @@ _CHECKER: Final = SecondCall(
     "seller payout approve",
     alternatives=("destination",),
 )
+_OTHER_HOLDER: Final = "not confirmed to be the verified name"
 # `Context.first_approver`
 FirstApprover = Callable[[str], str | None]
 
@@ -83,12 +87,27 @@ class _SellerPayoutCommand(Command):
             *read_seller_facts(connection, self.shop, self.seller, self.destination),
         ]
 
-    def _record(self, context: Context, action: str, payouts: dict[UUID, Proposed]) -> None:
+    def _find_mismatch(self, context: Context) -> UUID | None:
+        """Return the seller's verdict unless the account is known to be in its name, or was approved."""
+        connection = context.connection
+        key = (self.shop, self.seller, self.destination)
+        if not (holders := verification_store.find_holders(connection, [key])):
+            return None
+        try:
+            return find_mismatches(connection, context.session.vault, [key]).get(key)
+        except DecryptionFailed:
+            # Until operators are identified by login, the command runs without the encryption key.
+            return UUID(str(holders[0].verdict_id))
+
+    def _record(
+        self, context: Context, action: str, payouts: dict[UUID, Proposed], mismatch: UUID | None = None
+    ) -> None:
         amounts = {
             str(payout_id): money(one.amount_minor, one.currency) for payout_id, one in payouts.items()
         }
+        details = {"destination_id": self.destination, "payouts": amounts}
         context.record(
-            action, f"{self.shop}/{self.seller}", {"destination_id": self.destination, "payouts": amounts}
+            action, f"{self.shop}/{self.seller}", details | ({"holder": _OTHER_HOLDER} if mismatch else {})
         )
 
     def _describe(self, payout: Proposed) -> str:
@@ -131,13 +150,15 @@ class ProposeSellerPayout(_SellerPayoutCommand):
             notice=timedelta(seconds=context.settings.closing_notice),
             first_approver=context.first_approver,
         )
+        mismatch = self._find_mismatch(context)
         if proposed.keys() - before.keys():
-            self._record(context, "seller_payout_proposed", proposed)
+            self._record(context, "seller_payout_proposed", proposed, mismatch)
         lines = [
             f"{self._describe(one)}: proposed; a second operator can approve it from"
             f" {moment(one.not_before)} UTC"
             for one in proposed.values()
         ]
+        lines += [f"the holder of {self.destination} is {_OTHER_HOLDER}"] if mismatch else []
         not_before = max(one.not_before for one in proposed.values())
         return Result(self._as_data(proposed, SellerPayoutState.PROPOSED), lines, not_before=not_before)
 
@@ -148,10 +169,16 @@ class ApproveSellerPayout(_SellerPayoutCommand):
     policy = Policy("seller payout approve", Approval.TWO_CALLS, second_call=_CHECKER)
 
     def execute(self, context: Context) -> Result:
+        mismatch = self._find_mismatch(context)
         paid = approve_seller_payout(
-            context.work, self.payee, by=context.operator, why=self.why, first_approver=context.first_approver
+            context.work,
+            self.payee,
+            by=context.operator,
+            why=self.why,
+            first_approver=context.first_approver,
+            mismatched_verdict=mismatch,
         )
-        self._record(context, "seller_payout_approved", paid)
+        self._record(context, "seller_payout_approved", paid, mismatch)
         lines = [
             f"{self._describe(one)} is submitted to the bank as withdrawal {id_.hex}"
             for id_, one in paid.items()
@@ -190,10 +217,11 @@ def propose_seller_payout(
 
     Raises:
         CommandFailed: the shop is not closing, no password has confirmed the destination, it is still
-            cooling off, or nothing is withdrawable.
+            cooling off, the seller is unverified, or nothing is withdrawable.
     """
     _lock(work, payee)
     _refuse_fresh_destination(work, payee, cooling_off)
+    _require_verified(work, payee, CommandFailed)
     standing = store.find_seller_payouts(work.connection, *payee.seller, lock=True)
     known = {}
     for draft_id, draft in standing.items():
@@ -226,7 +254,13 @@ def propose_seller_payout(
 
 
 def approve_seller_payout(
-    work: UnitOfWork, payee: Payee, *, by: str, why: str, first_approver: FirstApprover
+    work: UnitOfWork,
+    payee: Payee,
+    *,
+    by: str,
+    why: str,
+    first_approver: FirstApprover,
+    mismatched_verdict: UUID | None = None,
 ) -> dict[UUID, Proposed]:
     """
     Execute a seller's proposed payouts, up to the withdrawable balance, and return them.
@@ -234,21 +268,11 @@ def approve_seller_payout(
     Each then proceeds as an ordinary withdrawal, without a password check.
 
     Raises:
-        CommandFailed: nothing is proposed.
-        NotYet: the notice period has not ended, the seller is frozen, or the approver is the proposer.
+        CommandFailed: see `_lock_proposed`.
+        NotYet: the notice period has not ended, the seller is frozen or unverified, or the approver is the
+            proposer.
     """
-    _lock(work, payee)
-    proposed = {
-        payout_id: replace(one, proposed_by=maker)
-        for payout_id, one in store.find_seller_payouts(work.connection, *payee.seller, lock=True).items()
-        if (maker := first_approver(one.proposed_by)) is not None
-    }
-    if not proposed:
-        propose = command_line("seller payout propose", *payee.seller, destination=payee.destination_id)
-        raise CommandFailed(f"no payout to seller {payee.seller_id} is proposed: run `{propose}` first")
-    key = (*payee.seller, payee.destination_id)
-    if any(one.is_removed for one in find_destinations(work.connection, [key]).values()):
-        raise CommandFailed(f"destination {payee.destination_id} of seller {payee.seller_id} was removed")
+    proposed = _lock_proposed(work, payee, first_approver, mismatched_verdict)
     is_frozen = payee.seller in find_frozen(work.connection, [payee.seller])
     keys = {one.currency: SellerCurrency(*payee.seller, one.currency) for one in proposed.values()}
     locked = lock_available(work.connection, keys.values())
@@ -275,10 +299,41 @@ def approve_seller_payout(
         store.decide_seller_payout(
             work.connection, payout_id, SellerPayoutState.APPROVED, by=by, why=why, now=work.now, paid=one
         )
-        withdrawal = _write_withdrawal(work, payee, payout_id, one)
+        withdrawal = _write_withdrawal(work, payee, payout_id, one, mismatched_verdict)
         reserve(work, [withdrawal])
         accept(work, [withdrawal])
     return paid
+
+
+def _lock_proposed(
+    work: UnitOfWork, payee: Payee, first_approver: FirstApprover, mismatched_verdict: UUID | None
+) -> dict[UUID, Proposed]:
+    """Lock the open proposals; refuse a removed destination, or a mismatch that they did not show."""
+    _lock(work, payee)
+    proposed = {
+        payout_id: replace(one, proposed_by=maker)
+        for payout_id, one in store.find_seller_payouts(work.connection, *payee.seller, lock=True).items()
+        if (maker := first_approver(one.proposed_by)) is not None
+    }
+    if not proposed:
+        propose = command_line("seller payout propose", *payee.seller, destination=payee.destination_id)
+        raise CommandFailed(f"no payout to seller {payee.seller_id} is proposed: run `{propose}` first")
+    key = (*payee.seller, payee.destination_id)
+    if any(one.is_removed for one in find_destinations(work.connection, [key]).values()):
+        raise CommandFailed(f"destination {payee.destination_id} of seller {payee.seller_id} was removed")
+    _require_verified(work, payee, NotYet)
+    since = mismatched_verdict and verification_store.find_in_force_since(work.connection, *payee.seller)
+    if any(store.is_proposed_before(work.connection, payout_id, since) for payout_id in proposed):
+        raise CommandFailed(
+            f"the holder of {payee.destination_id} is {_OTHER_HOLDER}, by a verdict that is newer than the"
+            " proposal: reject the payout, and propose it again"
+        )
+    return proposed
+
+
+def _require_verified(work: UnitOfWork, payee: Payee, error: type[CommandFailed]) -> None:
+    if verification_store.find_unverified(work.connection, [payee.seller]):
+        raise error(f"seller {payee.seller_id} is not verified: run `holdfast seller verify` first")
 
 
 def reject_seller_payout(work: UnitOfWork, payee: Payee, *, by: str, why: str) -> dict[UUID, Proposed]:
@@ -349,7 +404,9 @@ def _write(work: UnitOfWork, payee: Payee, proposed: Proposed, *, why: str) -> U
     return payout_id
 
 
-def _write_withdrawal(work: UnitOfWork, payee: Payee, payout_id: UUID, paid: Proposed) -> Withdrawal:
+def _write_withdrawal(
+    work: UnitOfWork, payee: Payee, payout_id: UUID, paid: Proposed, mismatched_verdict: UUID | None
+) -> Withdrawal:
     """Insert an operator-initiated withdrawal; its id is the payout id, which no shop's id can equal."""
     withdrawal = Withdrawal(
         payout_id,
@@ -361,5 +418,5 @@ def _write_withdrawal(work: UnitOfWork, payee: Payee, payout_id: UUID, paid: Pro
         paid.currency,
         payee.destination_id,
     )
-    store.insert_by_operator(work.connection, withdrawal, now=work.now)
+    store.insert_by_operator(work.connection, withdrawal, mismatched_verdict=mismatched_verdict, now=work.now)
     return withdrawal

@@ -17,7 +17,7 @@ from ledger.states import SellerPayoutState, WithdrawalState
 from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING
-from workers.payout.withdrawals.decisions import Pend, Proposal, Proposed, Verdict
+from workers.payout.withdrawals.decisions import NAME_MISMATCH, Pend, Proposal, Proposed, Verdict
 from workers.payout.withdrawals.terms_store import deduct_holdbacks
 
 # The `over_limit` of a withdrawal whose seller's password was changed while it was pending. It is stored like
@@ -26,7 +26,7 @@ PASSWORD_CHANGED: Final = "password_changed"  # noqa: S105 - a cause, not a secr
 
 # For a withdrawal `w`: the reason for waiting that its shop receives.
 REPORTED_REASON: Final = (
-    f"CASE WHEN (w.pending_reason, w.over_limit) = ('over_limit', '{PASSWORD_CHANGED}')"
+    f"CASE WHEN w.pending_reason = 'over_limit' AND w.over_limit IN ('{PASSWORD_CHANGED}', '{NAME_MISMATCH}')"
     " THEN 'under_review' ELSE w.pending_reason END"
 )
 
@@ -59,6 +59,14 @@ class Withdrawal:
     amount_minor: int
     currency: str
     destination_id: str
+
+    @property
+    def seller(self) -> tuple[ShopId, SellerId]:
+        return self.shop_id, self.seller_id
+
+    @property
+    def destination(self) -> tuple[ShopId, SellerId, str]:
+        return self.shop_id, self.seller_id, self.destination_id
 
     def content_hash(self) -> bytes:
         """Return the hash that the shop's request would have; `sealed` is ignored."""
@@ -216,20 +224,24 @@ def mark_accepted(connection: Connection, payout_ids: Sequence[UUID], *, now: da
 def mark_pending(
     connection: Connection, waiting: Sequence[tuple[Withdrawal, Pend]], *, now: datetime
 ) -> None:
-    """Mark locked withdrawals as pending."""
+    """Mark locked withdrawals as pending; each that needs approval is stored like one over a limit."""
     connection.execute(
         text("""
             UPDATE withdrawals
             SET state = 'pending', pending_reason = given.reason, over_limit = given.over_limit,
-                pending_until = given.until, reserved_at = :now
+                pending_until = given.until, mismatched_verdict = given.verdict, reserved_at = :now
             FROM unnest(CAST(:ids AS uuid[]), CAST(:reasons AS text[]), CAST(:limits AS text[]),
-                        CAST(:untils AS timestamptz[])) AS given(payout_id, reason, over_limit, until)
+                        CAST(:untils AS timestamptz[]), CAST(:verdicts AS uuid[]))
+                AS given(payout_id, reason, over_limit, until, verdict)
             WHERE withdrawals.payout_id = given.payout_id
         """),
         {
             "ids": [withdrawal.payout_id for withdrawal, _ in waiting],
-            "reasons": [pend.reason.value for _, pend in waiting],
-            "limits": [pend.over_limit for _, pend in waiting],
+            "reasons": [
+                (Reason.OVER_LIMIT if pend.review_cause else pend.reason).value for _, pend in waiting
+            ],
+            "limits": [pend.review_cause for _, pend in waiting],
+            "verdicts": [pend.mismatched_verdict for _, pend in waiting],
             "untils": [pend.until for _, pend in waiting],
             "now": now,
         },
@@ -414,9 +426,15 @@ def lock_withdrawal(connection: Connection, payout_id: UUID) -> Row[Any] | None:
     return connection.execute(select(withdrawals).filter_by(payout_id=payout_id).with_for_update()).first()
 
 
-def insert_by_operator(connection: Connection, withdrawal: Withdrawal, *, now: datetime) -> None:
+def insert_by_operator(
+    connection: Connection, withdrawal: Withdrawal, *, mismatched_verdict: UUID | None, now: datetime
+) -> None:
     """Insert a withdrawal that an operator initiated, in the initial state `checking`."""
-    connection.execute(_insert(withdrawal, now).values(state=WithdrawalState.CHECKING.value))
+    connection.execute(
+        _insert(withdrawal, now).values(
+            state=WithdrawalState.CHECKING.value, mismatched_verdict=mismatched_verdict
+        )
+    )
 
 
 def write_imported(
@@ -471,6 +489,11 @@ def find_seller_payouts(
         )
         for row in connection.execute(query.with_for_update() if lock else query)
     }
+
+
+def is_proposed_before(connection: Connection, payout_id: UUID, moment: datetime | None) -> bool:
+    proposed_at = connection.scalar(select(seller_payouts.c.proposed_at).filter_by(payout_id=payout_id))
+    return moment is not None and proposed_at is not None and proposed_at < moment
 
 
 def insert_seller_payout(

@@ -16,6 +16,7 @@ from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, Table
 from infra.crypto.signatures import InvalidKey, Scheme, parse_ed25519_public, parse_hmac_secret
 from infra.keys.senders import SenderKind, TooManyKeys, add_sender_key, list_sender_keys
+from infra.postgres.deployment import SELLER_FEATURES
 from workers.shops.keys.store import end_sender_key
 from workers.shops.store import ensure_bank
 
@@ -28,6 +29,7 @@ class Scope(StrEnum):
 
     ORDERS = "orders"
     SELLERS = "sellers"
+    COMPLIANCE = "compliance"
 
 
 def _time_option(meaning: str) -> Option:
@@ -95,6 +97,8 @@ def _register(context: Context, command: "_AddKey | AddShopApiKey", scopes: list
     kind, sender_id = command.require_sender(context)
     scheme, material = command.read_key()
     is_bearer = isinstance(command, AddShopApiKey)
+    if Scope.COMPLIANCE in scopes:
+        context.require_finalized(SELLER_FEATURES, "would quarantine verdicts")
     try:
         key_id = add_sender_key(
             context.connection,
@@ -159,7 +163,7 @@ class AddShopKey(_AddKey, _OfShop):
     scope: Annotated[
         tuple[Scope, ...],
         Field(min_length=1),
-        Option(help="Let the key sign order events or seller events; repeatable."),
+        Option(help="Let the key sign order events, seller events or KYC verdicts; repeatable."),
     ]
 
     def execute(self, context: Context) -> Result:
@@ -179,7 +183,7 @@ class AddShopApiKey(_OfShop):
     scope: Annotated[
         tuple[Scope, ...],
         Field(min_length=1),
-        Option(help="Let the key send and read about orders, or about sellers; repeatable."),
+        Option(help="Let the key send and read about orders or sellers, or send KYC verdicts; repeatable."),
     ]
     ed25519: _PublicKeyOption = None
     not_before: _NotBeforeOption = None

@@ -31,6 +31,7 @@ from workers.shops.collection.commands import (
 from workers.shops.collection.store import lock_ownership
 from workers.shops.terms import store
 from workers.shops.terms.store import Terms
+from workers.shops.terms.verification import Requirement, set_requirement
 
 # The safest terms: the longest protection period, a bank credit before any release, no fee.
 _DEFAULT_TERMS: Final = Terms(MAX_PROTECTION_DAYS, Funding.CONFIRMED.value, 0)
@@ -55,7 +56,8 @@ class AddShop(Command):
         Approval.TWO_IN_PRODUCTION,
         area=Area.SETTINGS,
         uses=Resource.DATABASE | Resource.BROKER,
-        remark="; one to lower `--exposure`, `--tolerance` or `--refund-days`",
+        remark="; one to lower `--exposure`, `--tolerance` or `--refund-days`;"
+        " always two for `--verification off`",
     )
 
     shop: fields.ShopArgument
@@ -113,6 +115,10 @@ class AddShop(Command):
         Field(ge=0, le=_MAX_REFUND_DAYS),
         Option(help="Days after a release in which refunds are still accepted.", show_default="0"),
     ] = None
+    verification: Annotated[
+        Requirement | None,
+        Option(help="Pay only sellers whose identity is verified (required), or all.", show_default="off"),
+    ] = None
 
     @property
     def _limits(self) -> dict[str, int]:
@@ -151,6 +157,13 @@ class AddShop(Command):
         # Declare the queue first, so that a registered shop never misses an event.
         declare_shop_queue(str(session.settings.broker_url), self.shop)
 
+    def required_approval(self, context: Context) -> str | None:
+        if self.verification is Requirement.OFF:
+            lock_ownership(context.connection)
+            if store.lock_requires_verification(context.connection, self.shop):
+                return "turning verification off"
+        return super().required_approval(context)
+
     def only_restricts(self, context: Context) -> bool:
         connection = context.connection
         if not (self._limits or self.refund_days is not None) or self.encode().keys() - _LOWERING_OPTIONS:
@@ -180,6 +193,7 @@ class AddShop(Command):
             collection.register(context, is_new_shop=before is None)
         elif before is None:
             warning = self._check_unidentified(context)
+        verification = [set_requirement(context, self.shop, self.verification)] if self.verification else []
         changed = len(context.session.actions) > recorded
         what = "is registered" if before is None else "has new terms" if changed else "is unchanged"
         described = [f"{terms.protection_days} days", f"funding {terms.funding}", f"fee {terms.fee_bps} bps"]
@@ -188,6 +202,7 @@ class AddShop(Command):
         if terms.refund_days:
             described.append(f"refunds for {terms.refund_days} days after release")
         described += [f"{name} {money(minor, self._currency)}" for name, minor in self._limits.items()]
+        described += verification
         queue = shop_queue(self.shop)[0].name
         return Result(
             {"shop": self.shop, **terms.reported(), "queue": queue},

@@ -1,6 +1,7 @@
 """SQL for a shop's terms, exposure limits and underpayment tolerances."""
 
 from dataclasses import asdict, dataclass, fields
+from datetime import datetime
 
 from sqlalchemy import Connection, exists, func, select, update
 from sqlalchemy.dialects.postgresql import insert
@@ -78,3 +79,12 @@ def write_tolerance(connection: Connection, shop_id: ShopId, currency: str, tole
     new = insert(shop_tolerances).values(shop_id=shop_id, currency=currency, tolerance_minor=tolerance_minor)
     changes = {"tolerance_minor": new.excluded.tolerance_minor}
     connection.execute(new.on_conflict_do_update(index_elements=["shop_id", "currency"], set_=changes))
+
+
+def lock_requires_verification(connection: Connection, shop_id: ShopId) -> bool:
+    since = select(shops.c.verification_since).filter_by(shop_id=shop_id)
+    return connection.scalar(since.with_for_update()) is not None
+
+
+def write_verification_since(connection: Connection, shop_id: ShopId, since: datetime | None) -> None:
+    connection.execute(update(shops).filter_by(shop_id=shop_id).values(verification_since=since))

@@ -27,7 +27,7 @@ _PERSISTENT = 2
 _SHOP_ID = re.compile(r"[a-z0-9-]{1,64}")
 _EVENT_ID = re.compile(r"[ -~]{1,64}")
 _MAX_EVENT_BYTES = 64 * 1024
-_SECRET_FIELDS = frozenset({"password", "old_password", "new_password", "destination"})
+_SECRET_FIELDS = frozenset({"password", "old_password", "new_password", "destination", "holder_name"})
 _ANSWER_POLL_SECONDS = 0.02
 _IDLE_POLL_SECONDS = 0.2
 
@@ -268,7 +268,7 @@ def _digest(data: Mapping[str, object]) -> str:
     """Hash an event's content as Holdfast compares it: fields in any order, and times as instants."""
     content = json.loads(_json(dict(data)))
     for name, value in content.items():
-        if name.endswith("_at") and isinstance(value, str):
+        if name.endswith(("_at", "valid_until")) and isinstance(value, str):
             with suppress(ValueError, OverflowError):
                 content[name] = datetime.fromisoformat(value).astimezone(UTC).isoformat()
     return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()

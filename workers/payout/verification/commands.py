@@ -1,0 +1,153 @@
+"""Operator actions: verify a seller, and withdraw a seller's verification."""
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Annotated, Any, Final
+
+from pydantic import TypeAdapter, ValidationError
+from sqlalchemy import Row
+
+from accounting.actions import fields
+from accounting.actions.command import Command
+from accounting.actions.context import Context, Request
+from accounting.actions.errors import BadUsage, CommandFailed
+from accounting.actions.fields import Option
+from accounting.actions.policy import Approval, Area, Policy, Resource
+from accounting.actions.result import Result, moment
+from infra.postgres.deployment import SELLER_FEATURES
+from ledger.ids import new_id
+from ledger.states import Verification
+from schemas.seller_enrolled import HolderName
+from workers.payout.sellers.store import find_seller
+from workers.payout.verification import store
+from workers.payout.verification.handlers import lock_verdicts, record_verdicts
+from workers.payout.verification.names import decrypt_name
+
+_NAME: Final[TypeAdapter[str]] = TypeAdapter(HolderName)
+
+
+class _RecordVerdict(Command):
+    shop: fields.ShopArgument
+    seller: fields.SellerArgument
+    why: fields.RequiredReasonOption
+
+    def _begin(self, context: Context) -> None:
+        context.require_shop(self.shop)
+        context.require_finalized(SELLER_FEATURES, "would pay unverified sellers")
+
+    def _result(self, context: Context, what: str, *, changed: bool = True) -> Result:
+        is_required = store.find_verification(context.connection, self.shop, self.seller) is not None
+        return Result(
+            {"shop": self.shop, "seller": self.seller, "changed": changed},
+            f"seller {self.seller} of {self.shop} {what}",
+            warning=None
+            if is_required
+            else f"payouts ignore this until `holdfast shop add {self.shop} --verification required`",
+        )
+
+
+class VerifySeller(_RecordVerdict):
+    """
+    Record that a seller's identity is verified, so that they can be paid. Needs two operators.
+
+    It does not lift a freeze. Unless a name is given, the last verified name is kept. If there is none, the
+    first payout to each bank account needs manual review.
+    """
+
+    policy = Policy(
+        "seller verify", Approval.TWO, "verifying a seller", uses=Resource.DATABASE | Resource.VAULT
+    )
+
+    reference: Annotated[fields.ExternalId, Option(help="Your id for the case. It is logged: give no name.")]
+    valid_until: Annotated[
+        fields.Instant | None,
+        Option(metavar="TIME", help="When the verification expires (RFC 3339 or a date)."),
+    ] = None
+    name_file: Annotated[
+        fields.File | None,
+        Option(metavar="FILE", help="A text file with the verified name on one line, or - for stdin."),
+    ] = None
+
+    def check(self) -> None:
+        self._given_name()
+
+    def _given_name(self) -> str | None:
+        try:
+            return self.name_file and _NAME.validate_python(self.name_file.text.strip())
+        except ValidationError as error:
+            raise BadUsage(f"--name-file: {error.errors(include_input=False)[0]['msg']}") from None
+
+    def execute(self, context: Context) -> Result:
+        self._begin(context)
+        work, vault = context.work, context.session.vault
+        now = lock_verdicts(work)
+        if self.valid_until is not None and self.valid_until <= now:
+            raise CommandFailed("--valid-until has passed: give a later time")
+        earlier = store.list_verdicts(work.connection, self.shop, self.seller)
+        _refuse_later_verdicts(earlier, context.session.request, now=now)
+        last = next((one for one in reversed(earlier) if one.status == Verification.VERIFIED), None)
+        kept = last and decrypt_name(vault, last)
+        name, standing = (
+            self._given_name() or kept,
+            store.find_verdict(work.connection, self.shop, self.seller),
+        )
+        if standing is not None and (
+            standing["state"],
+            standing["reference"],
+            standing["valid_until"],
+            kept,
+        ) == (Verification.VERIFIED, self.reference, self.valid_until, name):
+            return self._result(context, "is verified already; nothing is changed", changed=False)
+        store.lift_revocation(work.connection, self.shop, self.seller, now=now)
+        verdict = store.Verdict(
+            new_id(), self.shop, self.seller, "verified", now, self.valid_until, self.reference, None
+        )
+        record_verdicts(work, vault, [(verdict, name)], now=now)
+        details = {
+            "before": standing["state"] if standing else Verification.UNVERIFIED,
+            "reference": self.reference,
+            "valid_until": self.valid_until,
+            "name": "none" if name is None else "unchanged" if name == kept else "new",
+        }
+        context.record("seller_verified", f"{self.shop}/{self.seller}", details)
+        until = f" until {moment(self.valid_until)} UTC" if self.valid_until else ""
+        return self._result(context, f"is verified{until}")
+
+
+def _refuse_later_verdicts(verdicts: Sequence[Row[Any]], request: Request | None, *, now: datetime) -> None:
+    """Refuse to be outranked, or to override a negative verdict that the proposal could not show."""
+    for one in verdicts:
+        if one.decided_at >= now:
+            raise CommandFailed(
+                f"a verdict dated {moment(one.decided_at)} UTC would outrank this one: try again after that"
+            )
+        if request and one.status == Verification.UNVERIFIED and one.recorded_at > request.proposed_at:
+            raise CommandFailed(
+                f"a verdict `unverified` was recorded at {moment(one.recorded_at)} UTC, after this was"
+                " proposed: check it, and propose again"
+            )
+
+
+class UnverifySeller(_RecordVerdict):
+    """
+    Withdraw a seller's verification, which stops their payouts.
+
+    No verdict from the shop or a provider overrides this. It stands until two operators verify the seller.
+    """
+
+    policy = Policy("seller unverify", Approval.ONE, area=Area.SENDERS)
+
+    def execute(self, context: Context) -> Result:
+        self._begin(context)
+        work = context.work
+        if find_seller(work.connection, self.shop, self.seller) is None:
+            raise CommandFailed(f"shop {self.shop} has no seller {self.seller}")
+        now = lock_verdicts(work)
+        standing = store.find_verdict(work.connection, self.shop, self.seller)
+        if standing and standing["by_operators"] and standing["state"] == Verification.UNVERIFIED:
+            return self._result(context, "is unverified already; nothing is changed", changed=False)
+        verdict = store.Verdict(new_id(), self.shop, self.seller, "unverified", now, None, None, None)
+        record_verdicts(work, None, [(verdict, None)], now=now)
+        before = standing["state"] if standing else Verification.UNVERIFIED
+        context.record("seller_unverified", f"{self.shop}/{self.seller}", {"before": before})
+        return self._result(context, "is unverified until two operators run `holdfast seller verify`")

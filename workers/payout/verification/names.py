@@ -1,0 +1,63 @@
+"""Sellers' verified names, encrypted at rest, and their comparison with the holders of their accounts."""
+
+import json
+from collections.abc import Iterable
+from typing import Any
+from uuid import UUID
+
+from sqlalchemy import Connection, Row
+
+from infra.crypto.destinations import destination_context, verified_name_context
+from infra.crypto.encryption import Vault
+from workers.payout.sellers.store import DestinationKey
+from workers.payout.verification import store
+from workers.payout.verification.decisions import is_same_name
+
+
+def encrypt_name(vault: Vault, verdict: store.Verdict, name: str) -> bytes:
+    context = verified_name_context(verdict.shop_id, verdict.seller_id, verdict.verdict_id)
+    return vault.encrypt(name.encode(), context)
+
+
+def decrypt_name(vault: Vault, verdict: Row[Any]) -> str | None:
+    """Return the name of a verdict's row; None if it was recorded without one, or the name was erased."""
+    if verdict.name_encrypted is None:
+        return None
+    context = verified_name_context(verdict.shop_id, verdict.seller_id, verdict.verdict_id)
+    return vault.decrypt(verdict.name_encrypted, context).decode()
+
+
+def find_mismatches(
+    connection: Connection, vault: Vault, destinations: Iterable[DestinationKey]
+) -> dict[DestinationKey, UUID]:
+    """
+    Return the destinations that are not in their seller's verified name, each with the id of that verdict.
+
+    A verdict without a name matches no destination. A destination is left out once operators have approved a
+    payout to it, for as long as the verified name stays the same.
+    """
+    keys = set(destinations)
+    mismatched: dict[DestinationKey, tuple[UUID, str]] = {}
+    for row in store.find_holders(connection, keys) if keys else ():
+        key, name = (row.shop_id, row.seller_id, row.destination_id), decrypt_name(vault, row) or ""
+        details = json.loads(vault.decrypt(row.details_encrypted, destination_context(*key)))
+        if not is_same_name(name, details["holder_name"]):
+            mismatched[key] = row.verdict_id, name
+    approved: set[DestinationKey] = set()
+    for row in store.find_approved_mismatches(connection, mismatched) if mismatched else ():
+        key = (row.shop_id, row.seller_id, row.destination_id)
+        verdict_id, name = mismatched[key]
+        if row.verdict_id == verdict_id or is_same_name(name, decrypt_name(vault, row) or ""):
+            approved.add(key)
+    return {key: verdict_id for key, (verdict_id, _) in mismatched.items() if key not in approved}
+
+
+def export_verdicts(
+    connection: Connection, vault: Vault, shop_id: str, seller_id: str
+) -> list[dict[str, Any]]:
+    """Return all of a seller's verdicts with their names, the earliest decision first."""
+    columns = ("status", "decided_at", "valid_until", "reference", "event_id", "recorded_at")
+    return [
+        {column: getattr(row, column) for column in columns} | {"holder_name": decrypt_name(vault, row)}
+        for row in store.list_verdicts(connection, shop_id, seller_id)
+    ]

@@ -1,0 +1,243 @@
+"""
+SQL for verdicts on sellers' identities, and for their verified names.
+
+Every verdict is kept. The view `seller_verifications` has the one that counts for each seller, so the order
+in which they were recorded makes no difference.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import asdict, dataclass
+from datetime import datetime
+from typing import Any, Final
+from uuid import UUID
+
+from sqlalchemy import Connection, Row, select, text, update
+
+from infra.postgres.arrays import text_array
+from infra.postgres.bulk import insert_rows
+from infra.postgres.tables import seller_verdicts, verified_names
+from ledger.states import Verification
+from workers.payout.sellers.store import DestinationKey
+
+SellerKey = tuple[str, str]  # shop id, seller id
+
+_GIVEN: Final = "unnest(CAST(:shops AS text[]), CAST(:sellers AS text[])) AS given(shop_id, seller_id)"
+_GIVEN_DESTINATIONS: Final = """
+    unnest(CAST(:shops AS text[]), CAST(:sellers AS text[]), CAST(:destinations AS text[]))
+        AS given(shop_id, seller_id, destination_id)"""
+_IS_GIVEN: Final = (
+    "(shop_id, seller_id, destination_id) = (given.shop_id, given.seller_id, given.destination_id)"
+)
+_NAME_OF_VERDICT: Final = """
+    LEFT JOIN LATERAL (
+        SELECT name_encrypted FROM verified_names
+        WHERE (shop_id, seller_id, verdict_id) = (given.shop_id, given.seller_id, v.verdict_id) LIMIT 1
+    ) AS n ON true"""
+
+
+def _state_sql(verdict: str, now: str) -> str:
+    return f"""CASE WHEN {verdict}.status IS DISTINCT FROM 'verified' THEN 'unverified'
+                    WHEN {verdict}.valid_until <= {now} THEN 'expired' ELSE 'verified' END"""
+
+
+def verification_state_sql(shop: str, seller: str, now: str = "statement_timestamp()") -> str:
+    """SQL for a seller's `Verification`, given qualified columns; NULL if the shop does not require one."""
+    return f"""(
+        SELECT coalesce((SELECT {_state_sql("verdict", now)} FROM seller_verifications AS verdict
+                         WHERE (verdict.shop_id, verdict.seller_id) = ({shop}, {seller})), 'unverified')
+        FROM shops AS requiring
+        WHERE requiring.shop_id = {shop} AND requiring.verification_since IS NOT NULL AND {seller} <> '')"""
+
+
+def is_unverified_sql(shop: str, seller: str) -> str:
+    """SQL for whether a seller must not be paid for lack of a valid verification; never NULL."""
+    return f"coalesce({verification_state_sql(shop, seller)} <> 'verified', false)"
+
+
+def _keys(sellers: Collection[SellerKey]) -> dict[str, object]:
+    return {
+        "shops": text_array([shop for shop, _ in sellers]),
+        "sellers": text_array([seller for _, seller in sellers]),
+    }
+
+
+def find_verifications(
+    connection: Connection, sellers: Iterable[SellerKey], *, at: datetime | None = None
+) -> dict[SellerKey, Verification]:
+    """Return the states of the sellers whose shops require verification; `at` is the time for expiry."""
+    keys = set(sellers)
+    if not keys:
+        return {}
+    now = "coalesce(CAST(:at AS timestamptz), statement_timestamp())"
+    rows = connection.execute(
+        text(
+            f"SELECT given.*, {verification_state_sql('given.shop_id', 'given.seller_id', now)} FROM {_GIVEN}"
+        ),
+        {**_keys(keys), "at": at},
+    )
+    return {(shop, seller): Verification(state) for shop, seller, state in rows if state is not None}
+
+
+def find_unverified(
+    connection: Connection, sellers: Iterable[SellerKey], *, at: datetime | None = None
+) -> set[SellerKey]:
+    """Return the sellers who must not be paid for lack of a valid verification."""
+    states = find_verifications(connection, sellers, at=at)
+    return {seller for seller, state in states.items() if state is not Verification.VERIFIED}
+
+
+def find_verification(connection: Connection, shop_id: str, seller_id: str) -> Verification | None:
+    """Return a seller's state; None if the shop does not require verification."""
+    return find_verifications(connection, [(shop_id, seller_id)]).get((shop_id, seller_id))
+
+
+def find_verdict(connection: Connection, shop_id: str, seller_id: str) -> dict[str, Any] | None:
+    """Return the verdict that counts for a seller, for display; None if there is none."""
+    row = connection.execute(
+        text(f"""
+            SELECT {_state_sql("v", "statement_timestamp()")} AS state, decided_at, valid_until, reference,
+                   event_id IS NULL AS by_operators
+            FROM seller_verifications AS v WHERE (shop_id, seller_id) = (:shop, :seller)
+        """),
+        {"shop": shop_id, "seller": seller_id},
+    ).one_or_none()
+    return None if row is None else row._asdict()
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """A verdict to record; `event_id` is None for one by operators."""
+
+    verdict_id: UUID
+    shop_id: str
+    seller_id: str
+    status: str
+    decided_at: datetime
+    valid_until: datetime | None
+    reference: str | None
+    event_id: str | None
+
+
+def insert_verdicts(connection: Connection, verdicts: Sequence[Verdict], *, now: datetime) -> None:
+    insert_rows(connection, seller_verdicts, [{**asdict(one), "recorded_at": now} for one in verdicts])
+
+
+def insert_names(connection: Connection, names: Sequence[tuple[Verdict, bytes]], *, now: datetime) -> None:
+    rows = [
+        {
+            **{column: getattr(verdict, column) for column in ("shop_id", "seller_id", "verdict_id")},
+            "name_encrypted": encrypted,
+            "recorded_at": now,
+        }
+        for verdict, encrypted in names
+    ]
+    insert_rows(connection, verified_names, rows)
+
+
+def lift_revocation(connection: Connection, shop_id: str, seller_id: str, *, now: datetime) -> None:
+    """End the precedence of an operator's `unverified` verdict over all others."""
+    connection.execute(
+        update(seller_verdicts)
+        .filter_by(shop_id=shop_id, seller_id=seller_id, status="unverified", event_id=None, lifted_at=None)
+        .values(lifted_at=now)
+    )
+
+
+def list_verdicts(connection: Connection, shop_id: str, seller_id: str) -> Sequence[Row[Any]]:
+    """Return all of a seller's verdicts with their encrypted names, the earliest decision first."""
+    v, n = seller_verdicts.c, verified_names.c
+    is_its_name = (n.shop_id == v.shop_id) & (n.seller_id == v.seller_id) & (n.verdict_id == v.verdict_id)
+    return connection.execute(
+        select(seller_verdicts, n.name_encrypted)
+        .outerjoin(verified_names, is_its_name)
+        .where(v.shop_id == shop_id, v.seller_id == seller_id)
+        .order_by(v.decided_at, v.verdict_id)
+    ).all()
+
+
+def find_holders(connection: Connection, keys: Collection[DestinationKey]) -> Sequence[Row[Any]]:
+    """Return destinations with their sellers' verified names, if their shops require verification."""
+    return connection.execute(
+        text(f"""
+            SELECT given.*, d.details_encrypted, v.verdict_id, n.name_encrypted
+            FROM {_GIVEN_DESTINATIONS}
+            JOIN shops AS s ON s.shop_id = given.shop_id AND s.verification_since IS NOT NULL
+            CROSS JOIN LATERAL (
+                SELECT details_encrypted FROM destinations WHERE {_IS_GIVEN} AND removed_at IS NULL LIMIT 1
+            ) AS d
+            CROSS JOIN LATERAL (
+                SELECT verdict_id, status FROM seller_verifications
+                WHERE (shop_id, seller_id) = (given.shop_id, given.seller_id) LIMIT 1) AS v
+            {_NAME_OF_VERDICT}
+            WHERE v.status = 'verified'
+        """),
+        _destination_keys(keys),
+    ).all()
+
+
+def find_approved_mismatches(connection: Connection, keys: Collection[DestinationKey]) -> Sequence[Row[Any]]:
+    """Return the verdicts despite whose names operators have approved a payout to these destinations."""
+    return connection.execute(
+        text(f"""
+            SELECT given.*, v.verdict_id, n.name_encrypted FROM {_GIVEN_DESTINATIONS}
+            CROSS JOIN LATERAL (
+                SELECT DISTINCT mismatched_verdict AS verdict_id FROM withdrawals
+                WHERE {_IS_GIVEN} AND reserved_at IS NOT NULL AND mismatched_verdict IS NOT NULL
+                  -- An approved withdrawal may still be cooling off.
+                  AND (state = 'accepted' OR state = 'pending' AND pending_reason = 'cooling_off')
+            ) AS v
+            {_NAME_OF_VERDICT}
+        """),
+        _destination_keys(keys),
+    ).all()
+
+
+def _destination_keys(keys: Collection[DestinationKey]) -> dict[str, object]:
+    return {**_keys([key[:2] for key in keys]), "destinations": text_array([key[2] for key in keys])}
+
+
+def find_in_force_since(connection: Connection, shop_id: str, seller_id: str) -> datetime | None:
+    """Return since when the seller's present verdict has applied; None if there is none."""
+    return connection.execute(
+        text("""
+            SELECT greatest(recorded_at, verification_since)
+            FROM seller_verifications JOIN shops USING (shop_id)
+            WHERE (shop_id, seller_id) = (:shop, :seller)
+        """),
+        {"shop": shop_id, "seller": seller_id},
+    ).scalar_one_or_none()
+
+
+def find_unsent_transfers(connection: Connection, sellers: Collection[SellerKey]) -> list[UUID]:
+    """Return the payout ids of the unsent transfers to those of these sellers who are verified."""
+    return list(
+        connection.scalars(
+            text(f"""
+                SELECT t.payout_id FROM {_GIVEN}
+                CROSS JOIN LATERAL (
+                    SELECT payout_id FROM withdrawals
+                    WHERE (shop_id, seller_id) = (given.shop_id, given.seller_id) AND reserved_at IS NOT NULL
+                    OFFSET 0) AS w
+                CROSS JOIN LATERAL (SELECT * FROM transfers WHERE payout_id = w.payout_id LIMIT 1) AS t
+                WHERE t.state = 'ready'
+                  AND {verification_state_sql("given.shop_id", "given.seller_id")} = 'verified'
+                ORDER BY t.payout_id
+            """),
+            _keys(sellers),
+        )
+    )
+
+
+def count_unverified(connection: Connection, shop_id: str) -> tuple[int, int]:
+    """Count a shop's sellers who have enrolled or had money: those who are not verified, and all."""
+    row = connection.execute(
+        text(f"""
+            SELECT count(*) FILTER (WHERE {_state_sql("v", "statement_timestamp()")} <> 'verified'), count(*)
+            FROM (SELECT seller_id FROM sellers WHERE shop_id = :shop
+                  UNION SELECT seller_id FROM balance_lines WHERE shop_id = :shop AND seller_id <> ''
+            ) AS known
+            LEFT JOIN seller_verifications AS v ON v.shop_id = :shop AND v.seller_id = known.seller_id
+        """),
+        {"shop": shop_id},
+    ).one()
+    return row[0], row[1]
