@@ -199,6 +199,9 @@ ACCOUNTS_OF: dict[PostingKind, tuple[AccountKind, AccountKind]] = {
 }
 
 
+# The kinds that bring an order's money to a seller's available balance.
+RELEASES = (PostingKind.RELEASED, PostingKind.PART_RELEASED)
+
 _NEEDS_SELLER = {
     kind: debit in SELLER_KINDS or credit in SELLER_KINDS for kind, (debit, credit) in ACCOUNTS_OF.items()
 }

@@ -12,7 +12,7 @@ from infra.postgres.advisory_locks import lock_names
 from infra.postgres.tables import withdrawal_terms
 from ledger.accounts import NO_SELLER
 from ledger.ids import SellerId, ShopId
-from ledger.postings import PostingKind
+from ledger.postings import RELEASES
 from workers.payout.withdrawals.terms import Conditions, Share, Terms, compute_holdback
 
 # The condition on `credit` lets the sum use `postings_of_seller_idx`.
@@ -21,7 +21,7 @@ _CONDITIONS: Final = text(f"""
                SELECT sum(p.amount_minor) FROM postings AS p
                WHERE (p.shop_id, p.seller_id, p.currency) = (t.shop_id, t.seller_id, t.currency)
                  AND p.credit = 'available'
-                 AND p.kind IN ('{PostingKind.RELEASED}', '{PostingKind.PART_RELEASED}')
+                 AND p.kind IN ({", ".join(f"'{kind}'" for kind in RELEASES)})
                  AND p.booked_at > CAST(:now AS timestamptz) - make_interval(
                      secs => t.holdback_days
                              * coalesce((SELECT protection_day_seconds FROM deployment), 86400))

@@ -148,7 +148,7 @@ def test_a_balance_has_its_holdback_and_next_release_whether_frozen_or_not(harne
     assert balance(seller_id=seller) == balance() == expected
     assert balance(seller_id=seller, as_of=_now(harness)) == {}
 
-    execute(harness, FreezeSeller(shop=shop, seller=seller, silent=True, reason="a suspicion"))
+    execute(harness, FreezeSeller(shop=shop, seller=seller, silent=True, reason="legal", why="a court order"))
     assert balance(seller_id=seller) == expected
     harness.execute("UPDATE withdrawal_terms SET holdback_minor = 50000 WHERE shop_id = :shop", shop=shop)
     assert balance(seller_id=seller)["held_back"] == 9_900
