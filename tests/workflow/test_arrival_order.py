@@ -259,7 +259,7 @@ def test_a_resolution_does_not_release_what_an_earlier_refund_asks_for(system):
     assert shop.count_received("hold.released") == 0
 
 
-def test_the_refund_period_is_judged_by_arrival(system):
+def test_the_refund_period_is_evaluated_at_arrival(system):
     shop, order = a_shop_with_released_money(system, "--refund-days", "8")
     ends_at = datetime.fromisoformat(shop.wait_for_event("hold.released").data["released_at"])
     ends_at += timedelta(seconds=8)

@@ -43,7 +43,7 @@ def lock_balances(
     Lock order, after the holds: platform balances, debts, withdrawable balances, each in key order.
     """
     refunds = [event for event in events if isinstance(event.data, RefundRequested)]
-    # The refund period is judged by the earliest possible arrival: a doubt protects the buyer.
+    # The earliest possible arrival counts against the refund period: a doubt protects the buyer.
     arrivals = {} if is_import else find_earliest_arrivals(work, refunds)
     keys: set[SellerCurrency] = set()
     for event in events:

@@ -397,7 +397,7 @@ def test_the_refund_period_is_fixed_at_the_hold_and_counts_from_the_release(harn
     assert refusal(refund(harness, shop, order, 1)) == ("refund.rejected", "not_refundable")
 
 
-def test_the_audit_judges_a_late_refund_by_its_arrival_too(harness, clock, monkeypatch):
+def test_the_audit_also_evaluates_a_late_refund_at_its_arrival(harness, clock, monkeypatch):
     shop = a_shop(harness, refund_days=1)
     order = released(harness, clock, shop)
     event = refund_requested(shop, order, {SELLER: 100})
