@@ -10,8 +10,10 @@ from sqlalchemy import Connection
 from starlette.responses import Response
 
 from accounting.journal.balances import read_seller_balances
+from accounting.journal.postings import SellerCurrency
 from holdfast.console.downloads import Download
 from holdfast.console.web import PageError, Visit, page
+from infra.postgres.engine import read_now
 from ledger.ids import SellerId, ShopId
 from ledger.states import ShopState
 from schemas.currencies import CURRENCY_DIGITS
@@ -20,6 +22,7 @@ from workers.payout.pauses.store import find_pauses
 from workers.payout.sellers.freeze_store import find_frozen_sellers
 from workers.payout.sellers.store import find_seller
 from workers.payout.verification.store import find_verdict, find_verification
+from workers.payout.withdrawals.terms_store import find_conditions
 from workers.query.activity import find_actions
 from workers.query.exports import Export
 from workers.query.lists import find_withdrawal_states
@@ -47,6 +50,8 @@ def show_seller(visit: Visit) -> Response:
         waiting = [(one.withdrawal, statuses[shop, one.withdrawal]) for one in latest]
         freeze = next(iter(find_frozen_sellers(connection, shop, seller)), None)
         is_paused = any(pause["shop"] in {None, shop} for pause in find_pauses(connection))
+        keys = [SellerCurrency(shop, seller, one.currency) for one in balances]
+        conditions = find_conditions(connection, keys, now=read_now(connection))
         has_holds = any(one.held for one in balances)
         return visit.render(
             "seller",
@@ -54,6 +59,7 @@ def show_seller(visit: Visit) -> Response:
             seller=seller,
             profile=profile,
             balances=balances,
+            conditions={key.currency: one for key, one in conditions.items()},
             freeze=freeze,
             verification=find_verification(connection, shop, seller),
             verdict=find_verdict(connection, shop, seller),

@@ -8,6 +8,7 @@ from tests.integration.console.office import text_of
 from tests.integration.console.test_lists_and_reports import download
 from tests.workflow_support.banks import REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.cards import CardShop, line
+from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     bank_credited,
     bank_debited,
@@ -20,6 +21,7 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from tests.workflow_support.harness import Harness
+from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
 
 # Stored names, and ids that only Holdfast reads.
 INTERNAL = re.compile(r"\b[a-zA-Z]+_[a-z_]+\b|[0-9a-f]{8}-[0-9a-f]{4}-|\b[Cc]laim|[Tt]old by")
@@ -167,6 +169,16 @@ def test_a_withdrawal_in_review_is_not_withdrawn(ada):
     statement = ada.read("/seller/statement?shop=lantern&id=s-1&from=2020-01-01")
     assert "Withdrawal In review w-90" in statement
     assert "Withdrawal Paid w-5" in statement
+
+
+def test_money_that_is_held_back_or_below_the_minimum_is_not_called_withdrawable(ada, paying):
+    shop = paying.a_shop()
+    seller = paying.a_seller(paying.platform(shop), available=5_000)
+    execute(paying, ChangeSellerLimits(shop=shop, minimum="20.00 CNY", holdback="40.00 CNY"))
+    page = ada.read(f"/seller?shop={shop}&id={seller}")
+    assert "Withdrawable 10.00 CNY Held back 40.00" in page
+    assert "10.00 CNY is below the minimum withdrawal of 20.00 CNY" in page
+    assert "waits for the seller to request it" not in page
 
 
 def test_a_suspended_shops_seller_cannot_request_a_withdrawal(ada, paying):

@@ -162,6 +162,6 @@ def _by_option(terms: Terms) -> dict[str, int | None]:
     return {
         "minimum": terms.minimum_minor,
         "holdback": terms.holdback_minor,
-        "holdback_bps": terms.share and terms.share.bps,
-        "holdback_days": terms.share and terms.share.days,
+        "holdback_bps": terms.share.bps if terms.share else None,
+        "holdback_days": terms.share.days if terms.share else None,
     }

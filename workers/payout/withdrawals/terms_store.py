@@ -96,8 +96,8 @@ def write_terms(
     values = {
         "minimum_minor": terms.minimum_minor,
         "holdback_minor": terms.holdback_minor,
-        "holdback_bps": terms.share and terms.share.bps,
-        "holdback_days": terms.share and terms.share.days,
+        "holdback_bps": terms.share.bps if terms.share else None,
+        "holdback_days": terms.share.days if terms.share else None,
     }
     connection.execute(
         insert(withdrawal_terms)
