@@ -11,6 +11,7 @@ from accounting.retention import personal_store as store
 def overwrite_payees(engine: Engine, *, before: datetime) -> int:
     """Overwrite the data of erased sellers whose last payout ended before a time; return how many sellers."""
     with engine.begin() as connection:
+        store.clear_expired_proposals(connection)
         payees = store.find_retained_payees(connection)
     count = 0
     for payee in payees:

@@ -16,6 +16,8 @@ from infra.crypto.destinations import ERASED_MASK
 ENTRY_TABLES: Final = {"bank_credits": "credit_id", "bank_debits": "debit_id"}
 _ROWS_AT_ONCE: Final = 2_000
 
+# For a seller `s`: erased, and not about to come back, for which the verified name is needed.
+_IS_GONE: Final = "s.erased_at IS NOT NULL AND coalesce(s.password_reset_until < clock_timestamp(), true)"
 # For a seller `s`. A freeze may be a legal hold, and money that came after the erasure needs its owner.
 _PAYEE_IS_DUE: Final = """
     NOT EXISTS (SELECT FROM seller_freezes AS f
@@ -37,17 +39,20 @@ _PAYEE_IS_DUE: Final = """
 def find_retained_payees(connection: Connection) -> list[tuple[str, str]]:
     """Return the shop and id of each seller, now or once erased, of whom an account or a name is stored."""
     rows = connection.execute(
-        text("""
+        text(f"""
             SELECT shop_id, seller_id FROM destinations
             WHERE erased_at IS NOT NULL AND details_encrypted <> ''
+            UNION
+            SELECT shop_id, seller_id FROM verified_names JOIN sellers AS s USING (shop_id, seller_id)
+            WHERE {_IS_GONE}
             ORDER BY shop_id, seller_id
         """)
     )
-    return list(dict.fromkeys((row.shop_id, row.seller_id) for row in rows))
+    return [(row.shop_id, row.seller_id) for row in rows]
 
 
 def overwrite_payee(connection: Connection, shop_id: str, seller_id: str, *, before: datetime) -> bool:
-    """Overwrite a seller's erased accounts, if the last payout to them ended before a time."""
+    """Overwrite a seller's erased accounts and names, if the last payout to those ended before a time."""
     values = {"shop": shop_id, "seller": seller_id, "before": before, "mask": ERASED_MASK}
     of_seller = "(shop_id, seller_id) = (:shop, :seller)"
     # An enrolment that brings the seller back takes this lock too.
@@ -61,7 +66,24 @@ def overwrite_payee(connection: Connection, shop_id: str, seller_id: str, *, bef
         """),
         values,
     )
+    connection.execute(
+        text(f"""
+            DELETE FROM verified_names
+            WHERE {of_seller} AND EXISTS (SELECT FROM sellers AS s WHERE {of_seller} AND {_IS_GONE})
+        """),
+        values,
+    )
     return True
+
+
+def clear_expired_proposals(connection: Connection) -> None:
+    """Delete the encrypted files, such as a seller's name, of proposals that can no longer be executed."""
+    connection.execute(
+        text("""
+            UPDATE proposals SET sealed = NULL
+            WHERE sealed IS NOT NULL AND expires_at < clock_timestamp() - interval '1 day'
+        """)
+    )
 
 
 def blank_entries(

@@ -62,6 +62,8 @@ OWNERS = {
 FOREIGN_WRITES = [
     # Retention overwrites personal data, with the database owner's login.
     "accounting/retention/personal_store.py writes destinations",
+    "accounting/retention/personal_store.py writes proposals",
+    "accounting/retention/personal_store.py writes verified_names",
     # Retention deletes what it has archived, with the database owner's login.
     "accounting/retention/store.py writes events",
     "accounting/retention/store.py writes inbox",

@@ -8,7 +8,7 @@ from typing import Any, Final
 from sqlalchemy import Connection, text
 
 from accounting.actions.errors import CommandFailed
-from infra.crypto.destinations import destination_context
+from infra.crypto.destinations import destination_context, verified_name_context
 from infra.crypto.encryption import DecryptionFailed, Vault
 from infra.postgres.tables import metadata
 from ledger.ids import SellerId, ShopId
@@ -50,6 +50,8 @@ SECTIONS: Final[Mapping[str, Section]] = {
     "limits": Section("withdrawal_limits", "currency"),
     "terms": Section("withdrawal_terms", "currency"),
     "links": Section("seller_links", "created_at", secret=("link_id",)),
+    "verdicts": Section("seller_verdicts", "decided_at, verdict_id"),
+    "verified_names": Section("verified_names", "recorded_at, verdict_id"),
     "holds": Section("holds", "held_at, hold_id"),
     "refunds": Section(
         "refund_parts",
@@ -110,4 +112,7 @@ def _decrypted(record: Record, vault: Vault, shop_id: ShopId, seller_id: SellerI
         context = destination_context(shop_id, seller_id, record["destination_id"])
         encrypted = bytes(record.pop("details_encrypted"))
         record["account"] = json.loads(vault.decrypt(encrypted, context)) if encrypted else None
+    if "name_encrypted" in record:
+        context = verified_name_context(shop_id, seller_id, record["verdict_id"])
+        record["holder_name"] = vault.decrypt(bytes(record.pop("name_encrypted")), context).decode()
     return record

@@ -1,12 +1,12 @@
 """Find the erasures of sellers that a database restore has undone."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from pathlib import Path
 
 from sqlalchemy import Connection
 
-from accounting.retention.erasure_list import find_lost, read_erasures
+from accounting.retention.erasure_list import find_lost
 from accounting.retention.personal_store import find_erasures
 from workers.recovery.data_loss_store import find_lost_actions
 
@@ -20,14 +20,9 @@ class LostErasure:
     erased_at: datetime
 
 
-def find_lost_erasures(connection: Connection, archive_folder: Path | None) -> list[LostErasure]:
-    """
-    Compare the database's erasures with retention's list, and with the newer ones in the broker's marks.
-
-    Raises:
-        CommandFailed: the list is unreadable.
-    """
-    listed = {} if archive_folder is None else read_erasures(archive_folder)
+def find_lost_erasures(connection: Connection, by_retention: Mapping[str, datetime]) -> list[LostErasure]:
+    """Compare the database's erasures with retention's list, and the newer ones in the broker's marks."""
+    listed = dict(by_retention)
     for action in find_lost_actions(connection):
         if action.action == "seller_erased":
             listed[action.subject] = max(action.at, listed.get(action.subject, action.at))

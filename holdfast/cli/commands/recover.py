@@ -4,15 +4,17 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from datetime import datetime
 from functools import partial
+from pathlib import Path
 from typing import Final
 
 import typer
 
-from accounting.actions.errors import FAILED
+from accounting.actions.errors import FAILED, CommandFailed
 from accounting.actions.policy import Resource
+from accounting.retention.erasure_list import read_erasures
 from holdfast.cli.commands.replay import replay
 from holdfast.cli.options import JsonOption
-from holdfast.cli.output import print_json, print_line, print_table
+from holdfast.cli.output import print_error, print_json, print_line, print_table
 from holdfast.cli.running import add_command
 from holdfast.environment import Environment
 from infra.postgres.states import LossState
@@ -56,7 +58,7 @@ def report(*, json: JsonOption = False) -> None:
         losses = find_losses(connection)
         since = min((loss.since for loss in losses if loss.since), default=None)
         last_heard = find_last_received(connection, since)
-        erasures = find_lost_erasures(connection, environment.settings.archive_folder)
+        erasures = find_lost_erasures(connection, _read_erasures(environment.settings.archive_folder))
     if json:
         print_json(
             {
@@ -72,6 +74,15 @@ def report(*, json: JsonOption = False) -> None:
         _print_erasures(erasures)
     if decisions:
         raise typer.Exit(FAILED)
+
+
+def _read_erasures(archive_folder: Path | None) -> dict[str, datetime]:
+    """Read retention's list of erasures; an unreadable one must not hold up a recovery."""
+    try:
+        return {} if archive_folder is None else read_erasures(archive_folder)
+    except CommandFailed as error:
+        print_error(f"warning: lost erasures may be missing from this report: {error}")
+        return {}
 
 
 def _print_text(

@@ -7,6 +7,7 @@ import threading
 from datetime import UTC, datetime
 
 import pytest
+import structlog
 
 from accounting.retention.personal_data import overwrite_payees
 from banks.iso20022.feed import JournalFeed
@@ -37,7 +38,9 @@ SELLER, REFERENCE = "s-erased", "ACME-424242"
 PAID = {"type": "iban", "iban": "DE75512108001245126199", "holder_name": "Zebedee Quillfeather"}
 UNPAID = {"type": "iban", "iban": "DE12500105170648489890", "holder_name": "Xanthippe Inkpot"}
 BUYER, BUYERS_IBAN = "Ottoline Vexworth", "DE91100000000123456789"
+VERIFIED = "Zebedee Ignatius Quillfeather"
 PLANTED = {
+    "verified name": VERIFIED,
     **{
         f"{name} {key}": one[key]
         for name, one in (("paid", PAID), ("unpaid", UNPAID))
@@ -51,6 +54,7 @@ PLANTED = {
 _CIPHERTEXTS = {
     "paid account": "SELECT encode(details_encrypted, 'hex') FROM destinations WHERE destination_id = 'd-1'",
     "other account": "SELECT encode(details_encrypted, 'hex') FROM destinations WHERE destination_id = 'd-2'",
+    "name": "SELECT encode(name_encrypted, 'hex') FROM verified_names",
     "password hash": "SELECT password_hash FROM sellers",
     "password MAC": "SELECT encode(password_witness, 'hex') FROM sellers",
     "payer": "SELECT encode(payer, 'hex') FROM connector.lines WHERE is_credit",
@@ -97,6 +101,8 @@ class Installation:
     def holdfast(self, *arguments, exit_code=0):
         self.log += "".join(self._capsys.readouterr())
         ran = self.run(self.url, *arguments)
+        # The command has silenced the log.
+        structlog.reset_defaults()
         assert ran.exit_code == exit_code, ran.err + ran.out
         self.log += ran.err if "export" in arguments else ran.err + ran.out
         return ran
@@ -116,13 +122,14 @@ class Installation:
     def search(self):
         """Return the secrets that each place shows, as text, in hexadecimal or in base64."""
         dump = pg_dump(self.url)
+        self.log += "".join(self._capsys.readouterr())
         places = {
             "dump": dump,
             "archives": b"".join(
                 gzip.decompress(path.read_bytes()) if path.suffix == ".gz" else path.read_bytes()
                 for path in self.archive.iterdir()
             ),
-            "logs": (self.log + "".join(self._capsys.readouterr())).encode(),
+            "logs": self.log.encode(),
             "folders": b"".join(path.read_bytes() for path in self.folder.rglob("*") if path.is_file()),
         }
         found = {
@@ -170,6 +177,7 @@ def sell_and_withdraw(at: Installation, clock, harness: Harness):
     enrolments = [
         platform.enrols(SELLER, destination=PAID),
         platform.enrols(SELLER, destination=UNPAID, destination_id="d-2"),
+        platform.verdict(SELLER, name=VERIFIED, decided_at="2020-01-01T00:00:00Z"),
     ]
     for number, enrolment in enumerate(enrolments):
         harness.send_seller_requests(enrolment)
@@ -211,6 +219,7 @@ def test_nothing_planted_is_left_and_the_history_still_verifies(
             *_CIPHERTEXTS,
             "sealed 0",
             "sealed 1",
+            "sealed 2",
             "paid mask",
             "unpaid mask",
             "buyer",
@@ -223,12 +232,13 @@ def test_nothing_planted_is_left_and_the_history_still_verifies(
         PAID["holder_name"],
         UNPAID["holder_name"],
     ]
+    assert [one["holder_name"] for one in exported["verified_names"]] == [VERIFIED]
     catch_up(harness)
     heads = tmp_path_factory.mktemp("heads") / "heads.jsonl"
     heads.write_text("\n".join(map(json.dumps, at.holdfast("chain", "heads", "--json").json)))
 
     execute(harness, EraseSeller(shop=shop, seller=SELLER, why="requested"))
-    retained = {"paid account", "paid mask", "paid holder_name", "payer", "buyer"}
+    retained = {"name", "paid account", "paid mask", "paid holder_name", "payer", "buyer"}
     # The payout is not 30 days old yet.
     overwrite_payees(harness.engine, before=harness.value("SELECT clock_timestamp() - interval '30 days'"))
     assert at.search()["dump"] == retained
@@ -242,8 +252,9 @@ def test_nothing_planted_is_left_and_the_history_still_verifies(
         at.retain()
     at.bank.apply_retention()
     assert at.search() == {}
-    assert "bank_file_read" in at.log
-    assert "passwords_checked" in at.log
+    assert [
+        one for one in ("passwords_checked", "bank_file_read", "bank_retention_applied") if one not in at.log
+    ] == []
 
     postings = harness.value("SELECT count(*) FROM postings")
     for name, content in files.items():
@@ -311,3 +322,6 @@ def test_the_recovery_report_lists_lost_erasures_until_they_are_repeated(
     installation.holdfast("seller", "erase", shop, listed, *_TWO)
     assert lost() == {marked}
     assert marked in installation.run(installation.url, "recover", "report").out
+    (archive / ".erasures.json").write_text("{")
+    assert "is damaged" in installation.run(installation.url, "recover", "report").err
+    assert lost() == {marked}

@@ -14,8 +14,10 @@ from tests.workflow_support.banks import PENDING, SETTLED, ScriptedBank
 from tests.workflow_support.books import balance
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import PASSWORD, fresh, order_data, order_paid
+from tests.workflow_support.links import add_link, enable_page
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.payout.erasure.commands import EraseSeller
+from workers.payout.links.store import find_live_link
 from workers.payout.passwords.commands import ResetPassword
 from workers.payout.sellers.commands import FreezeSeller, UnfreezeSeller
 
@@ -224,3 +226,41 @@ def test_a_freeze_after_the_erasure_suspends_retention(harness, platform):
     execute(harness, UnfreezeSeller(shop=platform.shop, seller=seller))
     retain(harness, days_later=31)
     assert stored_accounts(harness, seller) == []
+
+
+def test_a_name_goes_even_if_it_came_after_the_erasure_but_stays_for_who_comes_back(harness, platform):
+    seller, other = fresh("s"), fresh("s")
+
+    def names():
+        query = "SELECT DISTINCT seller_id FROM verified_names WHERE shop_id = :shop"
+        return {row.seller_id for row in harness.execute(query, shop=platform.shop)}
+
+    harness.send_seller_requests(platform.verdict(seller), platform.verdict(other))
+    erase(harness, platform, seller)
+    for _ in range(2):
+        assert names() == {seller, other}
+        retain(harness, days_later=0)
+        assert names() == {other}
+        harness.send_seller_requests(platform.verdict(seller))
+    come_back(harness, platform, seller)
+    retain(harness, days_later=31)
+    assert names() == {seller, other}
+
+
+def test_the_file_of_an_expired_proposal_is_deleted(harness):
+    harness.execute("""
+        INSERT INTO proposals (command, content, sealed, why, as_json, proposed_by, proposed_login, expires_at)
+        SELECT 'seller verify', '{}', 'a name', why, false, 'ada', session_user, now() + days * interval '1 day'
+        FROM (VALUES ('expired', -2), ('open', 2)) AS given(why, days)
+    """)
+    retain(harness, days_later=0)
+    assert harness.execute("SELECT why FROM proposals WHERE sealed IS NOT NULL") == [("open",)]
+
+
+def test_erasure_ends_links(harness, platform):
+    enable_page(harness, platform.shop)
+    seller, other = harness.a_seller(platform), harness.a_seller(platform)
+    tokens = [add_link(harness, platform.shop, one) for one in (seller, other)]
+    erase(harness, platform, seller)
+    with harness.engine.connect() as connection:
+        assert [find_live_link(connection, token) is None for token in tokens] == [True, False]
