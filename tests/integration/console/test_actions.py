@@ -129,6 +129,20 @@ def test_a_seller_is_frozen_by_one_unfrozen_by_two_and_unlocked(office, ben, sam
     assert "is locked after" not in text_of(sam.run(f"/actions/unlock?{seller}", why="verified"))
 
 
+def test_a_seller_without_open_business_is_erased_by_two(office, ben, sam):
+    refused = sam.submit("/actions/seller-erase?shop=lantern&seller=s-3", why="requested")
+    if 'name="token"' in refused.text:
+        refused = sam.submit("/confirm", token=value_of(refused, "token"))
+    assert "cannot be erased yet" in text_of(refused)
+    seller = office.harness.a_seller(office.harness.platform("lantern"))
+    page = f"/seller?shop=lantern&id={seller}"
+    assert "/actions/seller-erase" in sam.get(page).text
+    number = proposed(sam.run(f"/actions/seller-erase?shop=lantern&seller={seller}", why="requested"))
+    assert "was erased" not in sam.read(page)
+    ben.approve(number, office.ben.password)
+    assert "The seller was erased" in sam.read(page)
+
+
 def test_a_withdrawal_over_its_limit_is_approved_by_two_with_their_passwords(office, ada, ben):
     path = "/actions/approve-withdrawal?shop=lantern&withdrawal=w-90"
     proposed(ada.run(path, office.ada.password, why="known seller"))

@@ -1,14 +1,17 @@
 """An erased seller has no password and no account, and comes back only through a password reset."""
 
 from dataclasses import replace
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
+from sqlalchemy import text
 
 from accounting.actions.errors import CommandFailed
 from accounting.retention.personal_data import overwrite_payees
+from banks.iso20022.retention_store import erase_payers
 from infra.keys.opening import prove_encrypted
 from infra.keys.reencryption import count_under_other_keys
+from infra.postgres.roles import grant_roles, role_name
 from tests.workflow_support import cards
 from tests.workflow_support.banks import PENDING, SETTLED, ScriptedBank
 from tests.workflow_support.books import balance
@@ -249,9 +252,11 @@ def test_a_name_goes_even_if_it_came_after_the_erasure_but_stays_for_who_comes_b
 
 def test_the_file_of_an_expired_proposal_is_deleted(harness):
     harness.execute("""
-        INSERT INTO proposals (command, content, sealed, why, as_json, proposed_by, proposed_login, expires_at)
-        SELECT 'seller verify', '{}', 'a name', why, false, 'ada', session_user, now() + days * interval '1 day'
-        FROM (VALUES ('expired', -2), ('open', 2)) AS given(why, days)
+        INSERT INTO proposals
+            (command, content, sealed, why, as_json, proposed_by, proposed_login, expires_at)
+        SELECT 'seller verify', '{}', 'a name', why, false, 'ada', session_user,
+               now() + make_interval(days => n)
+        FROM (VALUES ('expired', -2), ('open', 2)) AS given(why, n)
     """)
     retain(harness, days_later=0)
     assert harness.execute("SELECT why FROM proposals WHERE sealed IS NOT NULL") == [("open",)]
@@ -264,3 +269,21 @@ def test_erasure_ends_links(harness, platform):
     erase(harness, platform, seller)
     with harness.engine.connect() as connection:
         assert [find_live_link(connection, token) is None for token in tokens] == [True, False]
+
+
+def test_the_roles_of_approvals_and_the_connector_suffice(harness, platform, monkeypatch):
+    enrolled, only_verified = a_paid_seller(harness, platform), fresh("s")
+    harness.send_seller_requests(platform.verdict(only_verified))
+    with harness.engine.begin() as connection:
+        grant_roles(connection)
+        connection.execute(text(f"SET LOCAL ROLE {role_name('bank')}"))
+        now = datetime.now(UTC)
+        assert erase_payers(connection, "haus", after=0, before=now, now=now) == 0
+    as_owner = EraseSeller.execute
+
+    def as_approvals(command, context):
+        context.connection.execute(text(f"SET LOCAL ROLE {role_name('approvals')}"))
+        return as_owner(command, context)
+
+    monkeypatch.setattr(EraseSeller, "execute", as_approvals)
+    assert [erase(harness, platform, one)["changed"] for one in (enrolled, only_verified)] == [True, True]
