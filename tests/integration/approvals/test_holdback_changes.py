@@ -1,4 +1,4 @@
-"""One operator can raise a holdback; every way to lower it takes two."""
+"""One operator can raise a holdback; lowering it in any way needs an approver."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""No way out of `available` takes the holdback, and no withdrawal is below the minimum."""
+"""No payout takes the holdback, and no withdrawal is below the minimum."""
 
 import math
 from datetime import timedelta
