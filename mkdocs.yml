@@ -46,6 +46,7 @@ nav:
       - HTTP API: http.md
       - Webhooks: webhooks.md
       - Card payments: guides/cards.md
+      - Scheduled payouts: scheduled-payouts.md
       - Message contract: contract.md
       - Connect a bank: guides/banks.md
       - Bank file formats: bank-files.md

@@ -17,6 +17,7 @@ from lifecycle import Credits, System, measure_lifecycles
 from measuring import MeasurementFailed
 from operation import measure_idle, measure_latency, measure_withdrawals
 from over_http import measure_http
+from payday import measure_paydays
 from report import Results, render, write_docs
 from sqlalchemy import text
 from statement import measure_statement
@@ -28,7 +29,7 @@ from infra.rabbitmq.pika_internals import server_properties
 
 _OF_ONE_INSTALLATION = ("idle", "latency", "withdrawals", "lifecycle", "http")
 _USUAL = (*_OF_ONE_INSTALLATION, "orm", "statement")
-_FULL = (*_USUAL, "suspense", "scaling", "frameworks", "console", "storage", "webhooks")
+_FULL = (*_USUAL, "suspense", "scaling", "frameworks", "console", "storage", "webhooks", "payday")
 _FEWEST_ORDERS = 1_000
 _BEGAN = time.monotonic()
 
@@ -43,13 +44,14 @@ def _parse() -> argparse.Namespace:
     add("--entries", type=int, default=20_000, help="entries of the statement (%(default)s)")
     add("--large", type=int, default=100_000, help="size of scaling, suspense and webhooks (%(default)s)")
     add("--orders", type=int, default=1_000_000, help="orders behind the console's pages (%(default)s)")
+    add("--payouts", type=int, default=10_000, help="scheduled payouts on the payday (%(default)s)")
     add("--write-docs", action="store_true", help="write the results to docs/performance.md and README.md")
     options = parser.parse_args()
     options.parts = {*(options.only or (_FULL if options.full else _USUAL)), *options.also}
     if options.write_docs and not options.parts >= {"lifecycle", "orm"}:
         parser.error("--write-docs needs the parts lifecycle and orm")
-    if min(options.seconds, options.entries, options.large // 10) < 1:
-        parser.error("--seconds and --entries must be at least 1, and --large at least 10")
+    if min(options.seconds, options.entries, options.large // 10, options.payouts // 10) < 1:
+        parser.error("--seconds and --entries must be at least 1, and --large and --payouts at least 10")
     if options.orders < _FEWEST_ORDERS:
         parser.error(f"--orders must be at least {_FEWEST_ORDERS}")
     return options
@@ -131,6 +133,9 @@ def _measure(options: argparse.Namespace, results: Results) -> None:
                     for orders in (options.large // 10, options.large)
                 )
             results.scaling.append((small, large))
+    if "payday" in parts:
+        _progress(f"paydays of {options.payouts // 10:,} and {options.payouts:,} scheduled payouts")
+        results.paydays = measure_paydays(sizes=(options.payouts // 10, options.payouts))
     if "storage" in parts:
         _progress(f"the storage of {options.large // 10:,} orders, before and after retention")
         results.storage = measure_storage(orders=options.large // 10)

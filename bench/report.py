@@ -14,6 +14,7 @@ from console_pages import TARGET_MS, PageTime
 from lifecycle import Credits, Lifecycles
 from operation import LATENCY_ORDERS_PER_SECOND, Idle, Latency, Withdrawals
 from over_http import OVER_HTTP, RoundTrips
+from payday import Payday
 from statement import Statement
 from storage import TABLES, Storage
 from webhook_backlog import WebhookBacklog
@@ -25,6 +26,7 @@ _SPEED_TARGETS = {1: 15, 100: 40}
 _SCALING_TARGET, _SUSPENSE_TARGET = 1.2, 1.3
 _HTTP_RATE_TARGET, _HTTP_ROUND_TRIP_TARGET = 0.5, 2
 _STORAGE_TARGET_BYTES = 3_200
+_PAYDAY_TARGET = 10
 
 
 @dataclass(slots=True)
@@ -41,6 +43,7 @@ class Results:
     latency: Latency | None = None
     round_trips: RoundTrips | None = None
     withdrawals: Withdrawals | None = None
+    paydays: list[Payday] = field(default_factory=list)
     idle: Idle | None = None
     storage: Storage | None = None
     webhooks: WebhookBacklog | None = None
@@ -65,7 +68,7 @@ def render(results: Results) -> str:
     sections = [
         headline(results),
         origin,
-        _table("Ratios", ("ratio", "measured", "target", ""), _ratios(results)),
+        _table("Ratios", ("ratio", "measured", "target", ""), [*_ratios(results), *_payday_ratios(results)]),
         _table(
             "Order lifecycle",
             (
@@ -121,10 +124,11 @@ def _table(title: str, headings: Sequence[str], rows: Iterable[Sequence[str]]) -
     return "\n".join(head + lines) if lines else ""
 
 
-def _ratios(results: Results) -> Iterator[Sequence[str]]:
-    def row(name: str, ratio: float, target: str, *, is_met: bool) -> Sequence[str]:
-        return name, f"{ratio:.2f}", target, "met" if is_met else "**missed**"
+def _ratio(name: str, ratio: float, target: str, *, is_met: bool) -> Sequence[str]:
+    return name, f"{ratio:.2f}", target, "met" if is_met else "**missed**"
 
+
+def _ratios(results: Results) -> Iterator[Sequence[str]]:
     for size, target in _SPEED_TARGETS.items():
         for credits_ in Credits:
             ours, baseline = results.find("Holdfast", size, credits_), results.find(ORM_BASELINE, 1, credits_)
@@ -132,24 +136,42 @@ def _ratios(results: Results) -> Iterator[Sequence[str]]:
                 events = "single events" if size == 1 else f"batches of {size}"
                 name = f"orders/s, {events}, credits {credits_} ÷ {ORM_BASELINE}"
                 ratio = ours.per_second / baseline.per_second
-                yield row(name, ratio, f"at least {target}", is_met=ratio >= target)
+                yield _ratio(name, ratio, f"at least {target}", is_met=ratio >= target)
     http, amqp = (results.find(system, 1, Credits.INTERLEAVED) for system in (OVER_HTTP, "Holdfast"))
     if http and amqp:
         name, ratio = "orders/s over HTTP ÷ single events over AMQP", http.per_second / amqp.per_second
-        yield row(name, ratio, f"at least {_HTTP_RATE_TARGET}", is_met=ratio >= _HTTP_RATE_TARGET)
+        yield _ratio(name, ratio, f"at least {_HTTP_RATE_TARGET}", is_met=ratio >= _HTTP_RATE_TARGET)
     if trips := results.round_trips:
         name, ratio = "a lone order's round trip over HTTP ÷ over AMQP", trips.http_ms / trips.amqp_ms
-        yield row(name, ratio, f"at most {_HTTP_ROUND_TRIP_TARGET}", is_met=ratio <= _HTTP_ROUND_TRIP_TARGET)
+        yield _ratio(
+            name, ratio, f"at most {_HTTP_ROUND_TRIP_TARGET}", is_met=ratio <= _HTTP_ROUND_TRIP_TARGET
+        )
     for small, large in results.scaling:
         name = f"CPU an order at {large.orders:,} ÷ at {small.orders:,} orders, credits {small.credits}"
         ratio = large.cpu_us() / small.cpu_us()
-        yield row(name, ratio, f"at most {_SCALING_TARGET}", is_met=ratio <= _SCALING_TARGET)
+        yield _ratio(name, ratio, f"at most {_SCALING_TARGET}", is_met=ratio <= _SCALING_TARGET)
     for crowded in results.statements[1:]:
         name = (
             f"a statement's time to `order.funded` with {crowded.unmatched:,} credits in suspense ÷ with none"
         )
         ratio = crowded.funded_seconds / results.statements[0].funded_seconds
-        yield row(name, ratio, f"at most {_SUSPENSE_TARGET}", is_met=ratio <= _SUSPENSE_TARGET)
+        yield _ratio(name, ratio, f"at most {_SUSPENSE_TARGET}", is_met=ratio <= _SUSPENSE_TARGET)
+
+
+def _payday_ratios(results: Results) -> Iterator[Sequence[str]]:
+    if results.paydays:
+        few, many = results.paydays
+        name, ratio = (
+            f"CPU a scheduled payout at {many.payouts:,} ÷ at {few.payouts:,}",
+            many.cpu_ms / few.cpu_ms,
+        )
+        yield _ratio(name, ratio, f"at most {_SCALING_TARGET}", is_met=ratio <= _SCALING_TARGET)
+        if results.withdrawals:
+            name, ratio = (
+                "scheduled payouts/s ÷ withdrawals with a password",
+                many.per_second / results.withdrawals.per_second,
+            )
+            yield _ratio(name, ratio, f"at least {_PAYDAY_TARGET}", is_met=ratio >= _PAYDAY_TARGET)
 
 
 def _lifecycle_row(one: Lifecycles) -> Sequence[str]:
@@ -200,6 +222,11 @@ def _other_rows(results: Results) -> Iterator[Sequence[str]]:
         yield (
             "CPU of the payout worker for a withdrawal",
             f"{paid.payout_cpu_ms:.1f} ms; an Argon2 hash alone takes {paid.hash_cpu_ms:.1f} ms",
+        )
+    for payday in results.paydays:
+        yield (
+            f"{payday.payouts:,} scheduled payouts, from falling due to `payout.settled`",
+            f"{payday.per_second:,.0f} a second; {payday.cpu_ms:.1f} ms of CPU each, with both servers",
         )
     if idle := results.idle:
         yield "idle: CPU of all processes and both servers", f"{idle.cpu_seconds_per_minute:.1f} s a minute"

@@ -61,6 +61,18 @@ CREATE FUNCTION public.approve_proposal(id bigint, because text, in_json boolean
             WHERE proposal_id = id;
         END $$;
 
+CREATE FUNCTION public.delete_old_seller_links(most integer) RETURNS bigint
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+        WITH deleted AS (
+            DELETE FROM seller_links WHERE link_id IN (
+                SELECT link_id FROM seller_links WHERE expires_at < now() - interval '90 days'
+                ORDER BY expires_at LIMIT most FOR UPDATE SKIP LOCKED)
+            RETURNING 1)
+        SELECT count(*) FROM deleted
+    $$;
+
 CREATE FUNCTION public.destroy_ended_sealing_keys() RETURNS SETOF text
     LANGUAGE sql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public'
@@ -667,7 +679,10 @@ CREATE TABLE public.archives (
     kid text NOT NULL,
     signature bytea NOT NULL,
     removed_at timestamp with time zone,
-    xact xid8 DEFAULT pg_current_xact_id()
+    xact xid8 DEFAULT pg_current_xact_id(),
+    deleted_at timestamp with time zone,
+    deletion_kid text,
+    deletion_signature bytea
 );
 
 CREATE TABLE public.asked_again (
@@ -1180,7 +1195,8 @@ CREATE TABLE public.destinations (
     details_encrypted bytea NOT NULL,
     masked text NOT NULL,
     added_at timestamp with time zone NOT NULL,
-    removed_at timestamp with time zone
+    removed_at timestamp with time zone,
+    erased_at timestamp with time zone
 );
 
 CREATE TABLE public.dispute_holds (
@@ -1243,6 +1259,186 @@ UNION ALL
     postings.amount_minor AS credit_minor,
     postings.booked_at
    FROM public.postings;
+
+CREATE TABLE public.holds (
+    hold_id uuid NOT NULL,
+    payment_id uuid NOT NULL,
+    shop_id text NOT NULL,
+    order_id text NOT NULL,
+    seller_id text NOT NULL,
+    amount_minor bigint NOT NULL,
+    refunded_minor bigint DEFAULT '0'::bigint NOT NULL,
+    fee_minor bigint DEFAULT '0'::bigint NOT NULL,
+    fee_bps integer NOT NULL,
+    currency text NOT NULL,
+    state text DEFAULT 'held'::text NOT NULL,
+    protection_days smallint NOT NULL,
+    day_seconds integer NOT NULL,
+    held_at timestamp with time zone NOT NULL,
+    release_at timestamp with time zone NOT NULL,
+    released_at timestamp with time zone,
+    rearmed_at timestamp with time zone,
+    taken_back_minor bigint DEFAULT '0'::bigint NOT NULL,
+    awaits_room boolean,
+    is_unbacked boolean,
+    funding text,
+    split_fee_minor bigint,
+    delivery_days smallint,
+    delivered_at timestamp with time zone,
+    refund_days smallint,
+    allowed_at timestamp with time zone,
+    was_blocked boolean,
+    CONSTRAINT holds_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint))),
+    CONSTRAINT holds_delivery_check CHECK ((((delivery_days >= 1) AND (delivery_days <= 90)) AND (delivered_at >= held_at))),
+    CONSTRAINT holds_fee_check CHECK (((fee_minor >= 0) AND (fee_minor <= (amount_minor - refunded_minor)))),
+    CONSTRAINT holds_never_early_check CHECK ((released_at >= release_at)),
+    CONSTRAINT holds_protection_days_check CHECK (((protection_days >= 3) AND (protection_days <= 7))),
+    CONSTRAINT holds_refunded_check CHECK (((refunded_minor >= 0) AND (refunded_minor <= amount_minor))),
+    CONSTRAINT holds_release_at_check CHECK ((release_at = (LEAST(delivered_at, (held_at + make_interval(secs => ((COALESCE((delivery_days)::integer, 0) * day_seconds))::double precision))) + make_interval(secs => ((protection_days * day_seconds))::double precision)))),
+    CONSTRAINT holds_released_at_check CHECK (((state = 'released'::text) = (released_at IS NOT NULL))),
+    CONSTRAINT holds_split_fee_check CHECK (((split_fee_minor >= 0) AND (split_fee_minor <= amount_minor))),
+    CONSTRAINT holds_state_check CHECK ((state = ANY (ARRAY['held'::text, 'frozen'::text, 'released'::text, 'refunded'::text, 'cancelled'::text])))
+);
+
+CREATE TABLE public.payments (
+    payment_id uuid NOT NULL,
+    shop_id text NOT NULL,
+    order_id text NOT NULL,
+    event_id text NOT NULL,
+    content_hash bytea NOT NULL,
+    state text NOT NULL,
+    reason text,
+    buyer_id text NOT NULL,
+    amount_minor bigint NOT NULL,
+    currency text NOT NULL,
+    bank_reference text NOT NULL,
+    splits json NOT NULL,
+    protection_days smallint NOT NULL,
+    paid_at timestamp with time zone NOT NULL,
+    received_at timestamp with time zone NOT NULL,
+    funded_at timestamp with time zone,
+    charged_back_at timestamp with time zone,
+    reference_key text,
+    missing_minor bigint DEFAULT '0'::bigint NOT NULL,
+    shared_minor bigint DEFAULT '0'::bigint NOT NULL,
+    short_minor bigint DEFAULT '0'::bigint NOT NULL,
+    cancelled_at timestamp with time zone,
+    provider text,
+    provider_reference text,
+    settled_by uuid,
+    card_rest_minor bigint,
+    CONSTRAINT payments_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint))),
+    CONSTRAINT payments_cancelled_check CHECK (((cancelled_at IS NULL) OR (funded_at IS NULL))),
+    CONSTRAINT payments_charged_back_check CHECK (((funded_at IS NULL) OR (charged_back_at IS NULL))),
+    CONSTRAINT payments_protection_days_check CHECK (((protection_days >= 3) AND (protection_days <= 7))),
+    CONSTRAINT payments_reason_check CHECK (((state = 'rejected'::text) = (reason IS NOT NULL))),
+    CONSTRAINT payments_state_check CHECK ((state = ANY (ARRAY['received'::text, 'rejected'::text])))
+);
+
+CREATE TABLE public.refunds (
+    refund_key uuid NOT NULL,
+    shop_id text NOT NULL,
+    origin text NOT NULL,
+    refund_id text NOT NULL,
+    order_id text NOT NULL,
+    payment_id uuid,
+    event_id text NOT NULL,
+    content_hash bytea NOT NULL,
+    state text NOT NULL,
+    reason text,
+    amount_minor bigint NOT NULL,
+    currency text,
+    end_to_end_id text,
+    requested_at timestamp with time zone NOT NULL,
+    ended_at timestamp with time zone,
+    touched_at timestamp with time zone NOT NULL,
+    attempt integer DEFAULT 0 NOT NULL,
+    refused_at timestamp with time zone,
+    never_seen_at timestamp with time zone,
+    doubted_at timestamp with time zone,
+    bank_said text,
+    sent_at timestamp with time zone,
+    open_minor bigint,
+    destination json,
+    cash_account text,
+    by_credits boolean DEFAULT false NOT NULL,
+    borne_minor bigint DEFAULT '0'::bigint NOT NULL,
+    CONSTRAINT refunds_accepted_check CHECK (((state = 'rejected'::text) OR ((payment_id IS NOT NULL) AND (currency IS NOT NULL) AND (end_to_end_id IS NOT NULL)))),
+    CONSTRAINT refunds_amount_check CHECK ((amount_minor >= 1)),
+    CONSTRAINT refunds_origin_check CHECK ((origin = ANY (ARRAY['refund'::text, 'dispute'::text]))),
+    CONSTRAINT refunds_reason_check CHECK (((state <> 'rejected'::text) OR (reason IS NOT NULL))),
+    CONSTRAINT refunds_state_check CHECK ((state = ANY (ARRAY['rejected'::text, 'waiting'::text, 'ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text, 'settled'::text, 'failed'::text, 'cancelled'::text])))
+);
+
+CREATE VIEW public.entry_needs AS
+ WITH credits AS NOT MATERIALIZED (
+         SELECT c.bank_id,
+            c.statement_line,
+            c.part_of,
+            GREATEST(c.received_at,
+                CASE
+                    WHEN ((c.surplus_minor > 0) OR ((c.payment_id IS NULL) AND (c.taken_back_at IS NULL) AND (c.booked_as IS NULL)) OR ((c.payment_id IS NOT NULL) AND (NOT (EXISTS ( SELECT
+                       FROM public.holds h
+                      WHERE (h.payment_id = c.payment_id)))))) THEN 'infinity'::timestamp with time zone
+                    ELSE NULL::timestamp with time zone
+                END, ( SELECT max(
+                        CASE
+                            WHEN (h.state = ANY (ARRAY['held'::text, 'frozen'::text])) THEN 'infinity'::timestamp with time zone
+                            ELSE (h.released_at + make_interval(secs => (((COALESCE((h.refund_days)::integer, 0))::bigint * h.day_seconds))::double precision))
+                        END) AS max
+                   FROM public.holds h
+                  WHERE (h.payment_id = c.payment_id)), ( SELECT max(
+                        CASE
+                            WHEN ((r.state = 'settled'::text) OR ((r.state = 'failed'::text) AND (r.open_minor = 0))) THEN (COALESCE(r.ended_at, r.touched_at) + '90 days'::interval)
+                            ELSE 'infinity'::timestamp with time zone
+                        END) AS max
+                   FROM (public.payments p
+                     JOIN public.refunds r ON (((r.shop_id = p.shop_id) AND (r.order_id = p.order_id))))
+                  WHERE ((p.payment_id = c.payment_id) AND (r.state <> ALL (ARRAY['rejected'::text, 'cancelled'::text])))), ( SELECT max(
+                        CASE
+                            WHEN (r.state = ANY (ARRAY['settled'::text, 'failed'::text, 'returned'::text])) THEN (COALESCE(r.ended_at, r.touched_at) + '90 days'::interval)
+                            ELSE 'infinity'::timestamp with time zone
+                        END) AS max
+                   FROM public.credit_returns r
+                  WHERE (r.credit_id = c.credit_id))) AS needed_until
+           FROM public.bank_credits c
+        ), debits AS NOT MATERIALIZED (
+         SELECT bank_debits.bank_id,
+            bank_debits.statement_line,
+            bank_debits.part_of,
+                CASE
+                    WHEN ((bank_debits.credit_id IS NULL) AND (bank_debits.booked_as IS NULL)) THEN 'infinity'::timestamp with time zone
+                    ELSE bank_debits.received_at
+                END AS needed_until
+           FROM public.bank_debits
+        )
+ SELECT credits.bank_id,
+    credits.statement_line,
+    true AS is_credit,
+    credits.needed_until
+   FROM credits
+  WHERE (credits.part_of IS NULL)
+UNION ALL
+ SELECT credits.bank_id,
+    credits.part_of AS statement_line,
+    true AS is_credit,
+    credits.needed_until
+   FROM credits
+  WHERE (credits.part_of IS NOT NULL)
+UNION ALL
+ SELECT debits.bank_id,
+    debits.statement_line,
+    false AS is_credit,
+    debits.needed_until
+   FROM debits
+  WHERE (debits.part_of IS NULL)
+UNION ALL
+ SELECT debits.bank_id,
+    debits.part_of AS statement_line,
+    false AS is_credit,
+    debits.needed_until
+   FROM debits
+  WHERE (debits.part_of IS NOT NULL);
 
 CREATE TABLE public.events (
     event_id uuid NOT NULL,
@@ -1314,46 +1510,6 @@ CREATE TABLE public.holdfast_keys (
     created_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     not_after timestamp with time zone,
     CONSTRAINT holdfast_keys_use_check CHECK ((use = ANY (ARRAY['sig'::text, 'enc'::text])))
-);
-
-CREATE TABLE public.holds (
-    hold_id uuid NOT NULL,
-    payment_id uuid NOT NULL,
-    shop_id text NOT NULL,
-    order_id text NOT NULL,
-    seller_id text NOT NULL,
-    amount_minor bigint NOT NULL,
-    refunded_minor bigint DEFAULT '0'::bigint NOT NULL,
-    fee_minor bigint DEFAULT '0'::bigint NOT NULL,
-    fee_bps integer NOT NULL,
-    currency text NOT NULL,
-    state text DEFAULT 'held'::text NOT NULL,
-    protection_days smallint NOT NULL,
-    day_seconds integer NOT NULL,
-    held_at timestamp with time zone NOT NULL,
-    release_at timestamp with time zone NOT NULL,
-    released_at timestamp with time zone,
-    rearmed_at timestamp with time zone,
-    taken_back_minor bigint DEFAULT '0'::bigint NOT NULL,
-    awaits_room boolean,
-    is_unbacked boolean,
-    funding text,
-    split_fee_minor bigint,
-    delivery_days smallint,
-    delivered_at timestamp with time zone,
-    refund_days smallint,
-    allowed_at timestamp with time zone,
-    was_blocked boolean,
-    CONSTRAINT holds_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint))),
-    CONSTRAINT holds_delivery_check CHECK ((((delivery_days >= 1) AND (delivery_days <= 90)) AND (delivered_at >= held_at))),
-    CONSTRAINT holds_fee_check CHECK (((fee_minor >= 0) AND (fee_minor <= (amount_minor - refunded_minor)))),
-    CONSTRAINT holds_never_early_check CHECK ((released_at >= release_at)),
-    CONSTRAINT holds_protection_days_check CHECK (((protection_days >= 3) AND (protection_days <= 7))),
-    CONSTRAINT holds_refunded_check CHECK (((refunded_minor >= 0) AND (refunded_minor <= amount_minor))),
-    CONSTRAINT holds_release_at_check CHECK ((release_at = (LEAST(delivered_at, (held_at + make_interval(secs => ((COALESCE((delivery_days)::integer, 0) * day_seconds))::double precision))) + make_interval(secs => ((protection_days * day_seconds))::double precision)))),
-    CONSTRAINT holds_released_at_check CHECK (((state = 'released'::text) = (released_at IS NOT NULL))),
-    CONSTRAINT holds_split_fee_check CHECK (((split_fee_minor >= 0) AND (split_fee_minor <= amount_minor))),
-    CONSTRAINT holds_state_check CHECK ((state = ANY (ARRAY['held'::text, 'frozen'::text, 'released'::text, 'refunded'::text, 'cancelled'::text])))
 );
 
 CREATE TABLE public.inbox (
@@ -1453,8 +1609,9 @@ CREATE TABLE public.password_attempts (
     counted_at timestamp with time zone,
     decided_at timestamp with time zone,
     is_replayed boolean DEFAULT false NOT NULL,
+    signed_on date,
     CONSTRAINT password_attempts_payout_check CHECK (((purpose = 'withdrawal'::text) = (payout_id IS NOT NULL))),
-    CONSTRAINT password_attempts_purpose_check CHECK ((purpose = ANY (ARRAY['enrolment'::text, 'password_change'::text, 'withdrawal'::text, 'destination_removal'::text]))),
+    CONSTRAINT password_attempts_purpose_check CHECK ((purpose = ANY (ARRAY['enrolment'::text, 'password_change'::text, 'withdrawal'::text, 'destination_removal'::text, 'schedule'::text]))),
     CONSTRAINT password_attempts_sealed_check CHECK (((state = ANY (ARRAY['waiting'::text, 'counted'::text])) = (sealed IS NOT NULL))),
     CONSTRAINT password_attempts_state_check CHECK ((state = ANY (ARRAY['waiting'::text, 'counted'::text, 'accepted'::text, 'refused'::text])))
 );
@@ -1476,46 +1633,34 @@ CREATE TABLE public.password_resets (
     CONSTRAINT password_resets_two_names_check CHECK ((lower(TRIM(BOTH FROM decided_by)) <> lower(TRIM(BOTH FROM proposed_by))))
 );
 
-CREATE TABLE public.payments (
-    payment_id uuid NOT NULL,
-    shop_id text NOT NULL,
-    order_id text NOT NULL,
-    event_id text NOT NULL,
-    content_hash bytea NOT NULL,
-    state text NOT NULL,
-    reason text,
-    buyer_id text NOT NULL,
-    amount_minor bigint NOT NULL,
-    currency text NOT NULL,
-    bank_reference text NOT NULL,
-    splits json NOT NULL,
-    protection_days smallint NOT NULL,
-    paid_at timestamp with time zone NOT NULL,
-    received_at timestamp with time zone NOT NULL,
-    funded_at timestamp with time zone,
-    charged_back_at timestamp with time zone,
-    reference_key text,
-    missing_minor bigint DEFAULT '0'::bigint NOT NULL,
-    shared_minor bigint DEFAULT '0'::bigint NOT NULL,
-    short_minor bigint DEFAULT '0'::bigint NOT NULL,
-    cancelled_at timestamp with time zone,
-    provider text,
-    provider_reference text,
-    settled_by uuid,
-    card_rest_minor bigint,
-    CONSTRAINT payments_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint))),
-    CONSTRAINT payments_cancelled_check CHECK (((cancelled_at IS NULL) OR (funded_at IS NULL))),
-    CONSTRAINT payments_charged_back_check CHECK (((funded_at IS NULL) OR (charged_back_at IS NULL))),
-    CONSTRAINT payments_protection_days_check CHECK (((protection_days >= 3) AND (protection_days <= 7))),
-    CONSTRAINT payments_reason_check CHECK (((state = 'rejected'::text) = (reason IS NOT NULL))),
-    CONSTRAINT payments_state_check CHECK ((state = ANY (ARRAY['received'::text, 'rejected'::text])))
-);
-
 CREATE TABLE public.payout_pauses (
     shop_id text NOT NULL,
     paused_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     paused_by text NOT NULL,
     reason text NOT NULL
+);
+
+CREATE TABLE public.payout_schedules (
+    shop_id text NOT NULL,
+    seller_id text NOT NULL,
+    schedule_id text NOT NULL,
+    destination_id text,
+    currency text,
+    frequency text,
+    day smallint,
+    attempt_id uuid,
+    set_at timestamp with time zone,
+    next_due date,
+    last_payout_id uuid,
+    ended_at timestamp with time zone,
+    end_reason text,
+    CONSTRAINT payout_schedules_day_check CHECK ((((frequency = 'daily'::text) = (day IS NULL)) AND (frequency = ANY (ARRAY['daily'::text, 'weekly'::text, 'monthly'::text])) AND ((day >= 1) AND (day <=
+CASE frequency
+    WHEN 'weekly'::text THEN 7
+    ELSE 31
+END)))),
+    CONSTRAINT payout_schedules_ended_check CHECK (((ended_at IS NULL) = (end_reason IS NULL))),
+    CONSTRAINT payout_schedules_terms_check CHECK (((num_nulls(destination_id, currency, frequency, attempt_id, set_at, next_due) = 0) OR ((set_at IS NULL) AND (ended_at IS NOT NULL))))
 );
 
 CREATE TABLE public.shop_payouts (
@@ -1559,6 +1704,9 @@ CREATE TABLE public.withdrawals (
     over_limit text,
     pending_until timestamp with time zone,
     adopted_at timestamp with time zone,
+    mismatched_verdict uuid,
+    schedule_id text,
+    is_replayed boolean DEFAULT false NOT NULL,
     CONSTRAINT withdrawals_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint))),
     CONSTRAINT withdrawals_pending_check CHECK (((state <> 'pending'::text) OR ((pending_reason IS NOT NULL) AND (reserved_at IS NOT NULL)))),
     CONSTRAINT withdrawals_reason_check CHECK (((state = 'rejected'::text) = (reason IS NOT NULL))),
@@ -1735,41 +1883,6 @@ CREATE TABLE public.refund_parts (
     CONSTRAINT refund_parts_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint)))
 );
 
-CREATE TABLE public.refunds (
-    refund_key uuid NOT NULL,
-    shop_id text NOT NULL,
-    origin text NOT NULL,
-    refund_id text NOT NULL,
-    order_id text NOT NULL,
-    payment_id uuid,
-    event_id text NOT NULL,
-    content_hash bytea NOT NULL,
-    state text NOT NULL,
-    reason text,
-    amount_minor bigint NOT NULL,
-    currency text,
-    end_to_end_id text,
-    requested_at timestamp with time zone NOT NULL,
-    ended_at timestamp with time zone,
-    touched_at timestamp with time zone NOT NULL,
-    attempt integer DEFAULT 0 NOT NULL,
-    refused_at timestamp with time zone,
-    never_seen_at timestamp with time zone,
-    doubted_at timestamp with time zone,
-    bank_said text,
-    sent_at timestamp with time zone,
-    open_minor bigint,
-    destination json,
-    cash_account text,
-    by_credits boolean DEFAULT false NOT NULL,
-    borne_minor bigint DEFAULT '0'::bigint NOT NULL,
-    CONSTRAINT refunds_accepted_check CHECK (((state = 'rejected'::text) OR ((payment_id IS NOT NULL) AND (currency IS NOT NULL) AND (end_to_end_id IS NOT NULL)))),
-    CONSTRAINT refunds_amount_check CHECK ((amount_minor >= 1)),
-    CONSTRAINT refunds_origin_check CHECK ((origin = ANY (ARRAY['refund'::text, 'dispute'::text]))),
-    CONSTRAINT refunds_reason_check CHECK (((state <> 'rejected'::text) OR (reason IS NOT NULL))),
-    CONSTRAINT refunds_state_check CHECK ((state = ANY (ARRAY['rejected'::text, 'waiting'::text, 'ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text, 'settled'::text, 'failed'::text, 'cancelled'::text])))
-);
-
 CREATE TABLE public.replays (
     replay_id bigint NOT NULL,
     since timestamp with time zone NOT NULL,
@@ -1841,6 +1954,20 @@ CREATE TABLE public.seller_freezes (
     CONSTRAINT seller_freezes_reason_check CHECK ((reason = ANY (ARRAY['review'::text, 'legal'::text, 'request'::text])))
 );
 
+CREATE TABLE public.seller_links (
+    link_id text NOT NULL,
+    shop_id text NOT NULL,
+    seller_id text NOT NULL,
+    event_id text NOT NULL,
+    key_id uuid,
+    return_url text NOT NULL,
+    locale text,
+    created_at timestamp with time zone NOT NULL,
+    expires_at timestamp with time zone NOT NULL,
+    ended_at timestamp with time zone,
+    drained_at timestamp with time zone
+);
+
 CREATE TABLE public.seller_payouts (
     payout_id uuid NOT NULL,
     shop_id text NOT NULL,
@@ -1861,6 +1988,33 @@ CREATE TABLE public.seller_payouts (
     CONSTRAINT seller_payouts_state_check CHECK ((state = ANY (ARRAY['proposed'::text, 'approved'::text, 'replaced'::text, 'rejected'::text])))
 );
 
+CREATE TABLE public.seller_verdicts (
+    shop_id text NOT NULL,
+    seller_id text NOT NULL,
+    verdict_id uuid NOT NULL,
+    status text NOT NULL,
+    decided_at timestamp with time zone NOT NULL,
+    valid_until timestamp with time zone,
+    reference text,
+    event_id text,
+    recorded_at timestamp with time zone NOT NULL,
+    lifted_at timestamp with time zone,
+    CONSTRAINT seller_verdicts_status_check CHECK ((status = ANY (ARRAY['verified'::text, 'unverified'::text])))
+);
+
+CREATE VIEW public.seller_verifications AS
+ SELECT DISTINCT ON (seller_verdicts.shop_id, seller_verdicts.seller_id) seller_verdicts.shop_id,
+    seller_verdicts.seller_id,
+    seller_verdicts.verdict_id,
+    seller_verdicts.status,
+    seller_verdicts.decided_at,
+    seller_verdicts.valid_until,
+    seller_verdicts.reference,
+    seller_verdicts.event_id,
+    seller_verdicts.recorded_at
+   FROM public.seller_verdicts
+  ORDER BY seller_verdicts.shop_id, seller_verdicts.seller_id, ((seller_verdicts.status = 'unverified'::text) AND (seller_verdicts.event_id IS NULL) AND (seller_verdicts.lifted_at IS NULL)) DESC, seller_verdicts.decided_at DESC, (seller_verdicts.status = 'unverified'::text) DESC, seller_verdicts.valid_until, seller_verdicts.verdict_id;
+
 CREATE TABLE public.sellers (
     shop_id text NOT NULL,
     seller_id text NOT NULL,
@@ -1873,6 +2027,7 @@ CREATE TABLE public.sellers (
     password_reset_until timestamp with time zone,
     money_waited boolean DEFAULT false NOT NULL,
     password_witness bytea,
+    erased_at timestamp with time zone,
     CONSTRAINT sellers_failed_attempts_check CHECK ((failed_attempts >= 0))
 );
 
@@ -1961,6 +2116,9 @@ CREATE TABLE public.shops (
     period_starts text DEFAULT 'payment'::text NOT NULL,
     delivery_days smallint DEFAULT '30'::smallint NOT NULL,
     refund_days smallint DEFAULT '0'::smallint NOT NULL,
+    page_name text,
+    verification_since timestamp with time zone,
+    scheduled_payouts boolean DEFAULT false NOT NULL,
     CONSTRAINT shops_delivery_days_check CHECK (((delivery_days >= 1) AND (delivery_days <= 90))),
     CONSTRAINT shops_fee_bps_check CHECK (((fee_bps >= 0) AND (fee_bps <= 10000))),
     CONSTRAINT shops_funding_check CHECK ((funding = ANY (ARRAY['confirmed'::text, 'announced'::text]))),
@@ -2054,6 +2212,24 @@ CREATE TABLE public.transfers (
     made_good_minor bigint DEFAULT '0'::bigint NOT NULL,
     difference_borne_by text,
     CONSTRAINT transfers_state_check CHECK ((state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text, 'settled'::text, 'failed'::text, 'returned'::text])))
+);
+
+CREATE VIEW public.unverified_transfers AS
+ SELECT t.end_to_end_id
+   FROM ((public.transfers t
+     JOIN public.withdrawals w ON ((w.payout_id = t.payout_id)))
+     JOIN public.shops s ON (((s.shop_id = w.shop_id) AND (s.verification_since IS NOT NULL))))
+  WHERE ((t.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text])) AND (NOT (EXISTS ( SELECT
+           FROM public.seller_verifications v
+          WHERE (((v.shop_id = w.shop_id) AND (v.seller_id = w.seller_id)) AND (v.status = 'verified'::text) AND COALESCE((v.valid_until > statement_timestamp()), true))
+         OFFSET 0))));
+
+CREATE TABLE public.verified_names (
+    shop_id text NOT NULL,
+    seller_id text NOT NULL,
+    verdict_id uuid NOT NULL,
+    name_encrypted bytea NOT NULL,
+    recorded_at timestamp with time zone NOT NULL
 );
 
 CREATE TABLE public.webhook_deliveries (
@@ -2350,6 +2526,9 @@ ALTER TABLE ONLY public.payments
 ALTER TABLE ONLY public.payout_pauses
     ADD CONSTRAINT payout_pauses_pkey PRIMARY KEY (shop_id);
 
+ALTER TABLE ONLY public.payout_schedules
+    ADD CONSTRAINT payout_schedules_pkey PRIMARY KEY (shop_id, seller_id, schedule_id);
+
 ALTER TABLE ONLY public.pending_events
     ADD CONSTRAINT pending_events_pkey PRIMARY KEY (source, event_id);
 
@@ -2413,8 +2592,14 @@ ALTER TABLE ONLY public.seal
 ALTER TABLE ONLY public.seller_freezes
     ADD CONSTRAINT seller_freezes_pkey PRIMARY KEY (freeze_id);
 
+ALTER TABLE ONLY public.seller_links
+    ADD CONSTRAINT seller_links_pkey PRIMARY KEY (link_id);
+
 ALTER TABLE ONLY public.seller_payouts
     ADD CONSTRAINT seller_payouts_pkey PRIMARY KEY (payout_id);
+
+ALTER TABLE ONLY public.seller_verdicts
+    ADD CONSTRAINT seller_verdicts_pkey PRIMARY KEY (shop_id, seller_id, verdict_id);
 
 ALTER TABLE ONLY public.sellers
     ADD CONSTRAINT sellers_pkey PRIMARY KEY (shop_id, seller_id);
@@ -2463,6 +2648,9 @@ ALTER TABLE ONLY public.transfers
 
 ALTER TABLE ONLY public.transfers
     ADD CONSTRAINT transfers_pkey PRIMARY KEY (payout_id);
+
+ALTER TABLE ONLY public.verified_names
+    ADD CONSTRAINT verified_names_pkey PRIMARY KEY (shop_id, seller_id, verdict_id);
 
 ALTER TABLE ONLY public.webhook_deliveries
     ADD CONSTRAINT webhook_deliveries_pkey PRIMARY KEY (shop_id, event_id);
@@ -2688,6 +2876,10 @@ CREATE INDEX payments_short_idx ON public.payments USING btree (shop_id) WHERE (
 
 CREATE INDEX payments_unkeyed_reference_idx ON public.payments USING btree (translate(bank_reference, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text)) WHERE ((state = 'received'::text) AND (reference_key IS NULL));
 
+CREATE UNIQUE INDEX payout_schedules_active_key ON public.payout_schedules USING btree (shop_id, seller_id, currency) WHERE (ended_at IS NULL);
+
+CREATE INDEX payout_schedules_due_idx ON public.payout_schedules USING btree (next_due) WHERE (ended_at IS NULL);
+
 CREATE INDEX pending_events_subjects_idx ON public.pending_events USING gin (subjects);
 
 CREATE INDEX postings_booked_at_idx ON public.postings USING brin (booked_at) WITH (autosummarize='on');
@@ -2719,6 +2911,12 @@ CREATE UNIQUE INDEX replays_open_key ON public.replays USING btree ((true)) WHER
 CREATE INDEX safeguard_changes_xact_idx ON public.safeguard_changes USING btree (xact);
 
 CREATE UNIQUE INDEX seller_freezes_standing_key ON public.seller_freezes USING btree (shop_id, seller_id) WHERE (ended_at IS NULL);
+
+CREATE INDEX seller_links_expires_at_idx ON public.seller_links USING btree (expires_at);
+
+CREATE INDEX seller_links_of_seller_idx ON public.seller_links USING btree (shop_id, seller_id, expires_at);
+
+CREATE INDEX seller_links_undrained_idx ON public.seller_links USING btree (expires_at) WHERE (drained_at IS NULL);
 
 CREATE UNIQUE INDEX seller_payouts_proposed_key ON public.seller_payouts USING btree (shop_id, seller_id, currency) WHERE (state = 'proposed'::text);
 
@@ -2758,6 +2956,8 @@ CREATE INDEX withdrawals_of_shop_idx ON public.withdrawals USING btree (shop_id,
 
 CREATE INDEX withdrawals_pending_idx ON public.withdrawals USING btree (pending_until) WHERE (state = 'pending'::text);
 
+CREATE INDEX withdrawals_undecided_runs_idx ON public.withdrawals USING btree (shop_id, seller_id) WHERE ((state = 'checking'::text) AND (schedule_id IS NOT NULL));
+
 CREATE TRIGGER bank_accounts_logged AFTER INSERT OR DELETE OR UPDATE ON public.bank_accounts FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{bank_id,account_key}', '{}');
 
 CREATE TRIGGER bank_statements_logged AFTER INSERT OR DELETE OR UPDATE ON public.bank_statements FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{bank_id,account_key,statement_id}', '{closed_at}');
@@ -2776,7 +2976,7 @@ CREATE TRIGGER collection_accounts_logged AFTER INSERT OR DELETE OR UPDATE ON pu
 
 CREATE TRIGGER deployment_logged AFTER INSERT OR DELETE OR UPDATE ON public.deployment FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{deployment_id}', '{oldest_code}');
 
-CREATE TRIGGER destinations_logged AFTER INSERT OR DELETE OR UPDATE ON public.destinations FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,seller_id,destination_id}', '{details_encrypted}');
+CREATE TRIGGER destinations_logged AFTER INSERT OR DELETE OR UPDATE ON public.destinations FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,seller_id,destination_id}', '{details_encrypted,masked}');
 
 CREATE TRIGGER ended_instructions_logged AFTER INSERT OR DELETE OR UPDATE ON public.ended_instructions FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{end_to_end_id}', '{asked_at}');
 
@@ -2807,6 +3007,8 @@ CREATE CONSTRAINT TRIGGER safeguard_changes_link AFTER INSERT ON public.safeguar
 CREATE TRIGGER seller_freezes_logged AFTER INSERT OR DELETE OR UPDATE ON public.seller_freezes FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{freeze_id}', '{}');
 
 CREATE TRIGGER seller_payouts_logged AFTER INSERT OR DELETE OR UPDATE ON public.seller_payouts FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{payout_id}', '{}');
+
+CREATE TRIGGER seller_verdicts_logged AFTER INSERT OR DELETE OR UPDATE ON public.seller_verdicts FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,seller_id,verdict_id}', '{}');
 
 CREATE TRIGGER sellers_logged AFTER INSERT OR DELETE OR UPDATE ON public.sellers FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,seller_id}', '{password_hash,password_witness,failed_attempts,locked_until,locked_by_failures}');
 

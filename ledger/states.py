@@ -137,6 +137,18 @@ class Purpose(StrEnum):
     PASSWORD_CHANGE = "password_change"  # noqa: S105 - a purpose, not a secret
     WITHDRAWAL = "withdrawal"
     DESTINATION_REMOVAL = "destination_removal"
+    SCHEDULE = "schedule"
+
+
+class ScheduleEnd(StrEnum):
+    """Why a payout schedule ended; part of the public contract."""
+
+    CANCELLED = "cancelled"
+    REPLACED = "replaced"  # by a newer one in the same currency
+    PASSWORD_CHANGED = "password_changed"  # noqa: S105 - also after an operator's reset
+    DESTINATION_REMOVED = "destination_removed"
+    PAYOUT_FAILED = "payout_failed"  # or was returned
+    SELLER_ERASED = "seller_erased"
 
 
 class ReplayState(StrEnum):

@@ -18,6 +18,14 @@ _SEALED: Final = "eyJhbGciOiJFQ0RILUVTIiwiZW5jIjoiQTI1NkdDTSJ9..aXY.Y2lwaGVydGV4
 _HOLD_ID: Final = "019d3f6a-1d2e-8a54-9a3b-5be0c0c9f2aa"
 _MONEY: Final = {"amount": 1250, "currency": "EUR"}
 _OF_HOLD: Final = {"hold_id": _HOLD_ID, "order_id": "o-1", "seller_id": "s-1"}
+_OF_SCHEDULE: Final = {"schedule_id": "sch-1", "seller_id": "s-1"}
+_SCHEDULE: Final = {
+    **_OF_SCHEDULE,
+    "destination_id": "d-1",
+    "currency": "EUR",
+    "interval": "weekly",
+    "day": 1,
+}
 _PAYOUT: Final = {
     "withdrawal_id": "w-1",
     "seller_id": "s-1",
@@ -66,6 +74,8 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "locale": "de",
     },
     "seller.verification_changed": {**_VERDICT, "sealed": _SEALED},
+    "seller.schedule_set": {**_SCHEDULE, "sealed": _SEALED},
+    "seller.schedule_cancelled": _OF_SCHEDULE,
     "withdrawal.requested": {
         "withdrawal_id": "w-1",
         "seller_id": "s-1",
@@ -274,6 +284,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "currency": "EUR",
         "not_before": "2026-12-07T08:00:00Z",
     },
+    "seller.schedule_ended": {**_OF_SCHEDULE, "reason": "password_changed"},
     "shop.closing": {"shop_id": "acme"},
     "payout.submitted": _PAYOUT,
     "payout.settled": _PAYOUT,
@@ -393,6 +404,12 @@ SEALED_EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "event_id": "e-10",
         **_VERDICT,
         "holder_name": "Seller One",
+    },
+    "seller.schedule_set": {
+        "shop_id": "acme",
+        "event_id": "e-12",
+        **_SCHEDULE,
+        "password": "correct horse battery",
     },
     "withdrawal.requested": {
         "shop_id": "acme",

@@ -34,6 +34,7 @@ from schemas.seller_destination_removed import SellerDestinationRemoved
 from schemas.seller_enrolled import SellerEnrolled
 from schemas.seller_link_requested import SellerLinkRequested
 from schemas.seller_password_changed import SellerPasswordChanged
+from schemas.seller_schedules import SellerScheduleCancelled, SellerScheduleSet
 from schemas.seller_verification_changed import SellerVerificationChanged
 from schemas.withdrawal_requested import WithdrawalRequested
 
@@ -64,6 +65,8 @@ INBOUND = by_type(
     SellerDestinationRemoved,
     SellerLinkRequested,
     SellerVerificationChanged,
+    SellerScheduleSet,
+    SellerScheduleCancelled,
     WithdrawalRequested,
     DisputeOpened,
     DisputeResolved,

@@ -15,6 +15,7 @@ from schemas.questions import MAX_STATEMENT_DAYS
 from schemas.seller_destination_removed import SealedDestinationRemoval
 from schemas.seller_enrolled import SealedEnrolment
 from schemas.seller_password_changed import SealedPasswordChange
+from schemas.seller_schedules import SealedSchedule
 from schemas.seller_verification_changed import SealedVerification
 from schemas.withdrawal_requested import SealedWithdrawal
 
@@ -28,6 +29,7 @@ SEALED: Final[dict[str, type[BaseModel]]] = {
     "seller.password_changed": SealedPasswordChange,
     "seller.destination_removed": SealedDestinationRemoval,
     "seller.verification_changed": SealedVerification,
+    "seller.schedule_set": SealedSchedule,
     "withdrawal.requested": SealedWithdrawal,
 }
 
@@ -73,7 +75,17 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
         "`sealed` is required if `status` is `verified`; otherwise it and `valid_until` are ignored.",
         _SEALED,
     ),
-    "withdrawal.requested": (_SEALED, _CURRENCY),
+    "seller.schedule_set": (
+        _SEALED,
+        "`day` is absent for `daily`, 1 (Monday) to 7 for `weekly`, and 1 to 31 for `monthly`.",
+        "`currency` is an ISO 4217 code of a currency that has a minor unit.",
+    ),
+    "seller.schedule_cancelled": (),
+    "withdrawal.requested": (
+        "`sealed` is required. Only the runs that Holdfast sends for a schedule have `schedule_id` instead.",
+        _SEALED,
+        _CURRENCY,
+    ),
     "dispute.opened": (
         f"`reason` {_ONE_LINE}.",
         "Each seller in `seller_ids` appears once and belongs to the order. The default is all of them.",

@@ -241,6 +241,15 @@ class SellerPayoutProposed(OutgoingData):
     not_before: Moment
 
 
+class SellerScheduleEnded(OutgoingData):
+    """The schedule has no further runs. One that is already accepted or pending continues."""
+
+    TYPE: ClassVar[str] = "seller.schedule_ended"
+    schedule_id: str
+    seller_id: str
+    reason: str
+
+
 class ShopClosing(OutgoingData):
     """New orders are rejected with `shop_suspended`; withdrawals and everything else continue."""
 
@@ -255,6 +264,8 @@ class WithdrawalAccepted(_Answer):
     seller_id: str | None = None
     amount: int | None = None
     currency: str | None = None
+    # Present for a run of a payout schedule.
+    schedule_id: str | None = None
 
 
 class WithdrawalPending(WithdrawalAccepted):
@@ -473,6 +484,7 @@ OUTGOING: dict[str, type[OutgoingData]] = {
         SellerUnfrozen,
         SellerErased,
         SellerPayoutProposed,
+        SellerScheduleEnded,
         ShopClosing,
         WithdrawalAccepted,
         WithdrawalPending,

@@ -28,6 +28,8 @@ class Reason(StrEnum):
     TOO_MANY = "too_many"
     NO_LINK = "no_link"
     PAGE_DISABLED = "page_disabled"
+    SCHEDULES_DISABLED = "schedules_disabled"
+    UNKNOWN_SCHEDULE = "unknown_schedule"
 
 
 class QuarantineReason(StrEnum):

@@ -1,10 +1,17 @@
-"""`withdrawal.requested`: a seller takes money out, with the withdrawal password."""
+"""`withdrawal.requested`: a seller takes money out, with the withdrawal password or on a schedule."""
 
-from typing import ClassVar
+import re
+from typing import Annotated, ClassVar, Final, Self
+
+from pydantic import BeforeValidator, ConfigDict, model_validator
+from pydantic_core import PydanticCustomError
 
 from schemas.event_data import EventData, Strict
-from schemas.fields import AmountMinor, CurrencyCode, ExternalId, OwnerId, Password, SealedToken
+from schemas.fields import AmountMinor, CurrencyCode, ExternalId, OwnerId, Password, SealedToken, given
 from schemas.handling import Handling, ReplayKind
+
+# Anyone can compute the id of a future run. No other withdrawal may use it up.
+_RUN_ID: Final = re.compile(r"schedule-[0-9]{8}-[0-9a-f]{32}")
 
 
 class WithdrawalRequested(EventData):
@@ -21,13 +28,33 @@ class WithdrawalRequested(EventData):
         blocks=(),
         replay=ReplayKind.WITHDRAWAL,
     )
+    model_config = ConfigDict(
+        json_schema_extra={"oneOf": [{"required": ["sealed"]}, {"required": ["schedule_id"]}]}
+    )
 
     withdrawal_id: ExternalId
     seller_id: ExternalId
     amount: AmountMinor
     currency: CurrencyCode
     destination_id: ExternalId
-    sealed: SealedToken
+    sealed: Annotated[SealedToken | None, BeforeValidator(given)] = None
+    # For a run of a payout schedule, in place of `sealed`.
+    schedule_id: Annotated[ExternalId | None, BeforeValidator(given)] = None
+
+    @property
+    def needs_link(self) -> bool:
+        return self.schedule_id is None
+
+    @model_validator(mode="after")
+    def _has_one_authorisation(self) -> Self:
+        if self.schedule_id is not None:
+            if self.sealed is not None:
+                raise PydanticCustomError("schedule", "schedule_id: give either this or sealed, not both")
+        elif self.sealed is None:
+            raise PydanticCustomError("sealed", "sealed: Field required")
+        elif _RUN_ID.fullmatch(self.withdrawal_id):
+            raise PydanticCustomError("run_id", "withdrawal_id: this form is reserved for scheduled payouts")
+        return self
 
 
 class SealedWithdrawal(Strict):

@@ -53,6 +53,13 @@ class ResumeWithdrawal(Command):
     payout_ids: Ids
 
 
+class DecideRuns(Command):
+    """Decide scheduled payouts, which need no password check."""
+
+    NAME: ClassVar[str] = "decide_runs"
+    payout_ids: Ids
+
+
 class SubmitTransfer(Command):
     NAME: ClassVar[str] = "submit_transfer"
     payout_ids: Ids
@@ -121,6 +128,7 @@ COMMANDS: dict[str, type[Command]] = {
         ApplySettlements,
         CheckPassword,
         ResumeWithdrawal,
+        DecideRuns,
         SubmitTransfer,
         CheckTransfer,
         SettleClawbacks,

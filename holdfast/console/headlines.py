@@ -15,7 +15,7 @@ from workers.query.timeline import WAITS, History
 
 # Where a withdrawal's money is, by its state.
 _WITHDRAWN: Final[Mapping[str, str]] = {
-    "checking": "is still in the balance of {seller} while the password is checked",
+    "checking": "is still in the balance of {seller} while the request is checked",
     "pending": "is reserved for {seller}",
     "accepted": "is reserved for {seller} and about to go to the bank",
     "unknown": "was sent to the bank for {seller}",

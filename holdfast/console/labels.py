@@ -16,7 +16,7 @@ LABELS: Final[Mapping[str, Mapping[str, str]]] = {
     "hold": {"frozen": "disputed", "refunded": "no longer held"},
     "transfer": _TRANSFER,
     "payout": _TRANSFER,
-    "withdrawal": _TRANSFER | {"checking": "checking the password", "accepted": _TRANSFER["ready"]},
+    "withdrawal": _TRANSFER | {"checking": "being checked", "accepted": _TRANSFER["ready"]},
     "refund": _TRANSFER
     | {
         "waiting": "awaiting funds",

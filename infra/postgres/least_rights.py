@@ -60,6 +60,7 @@ _REFUND_STATE: Final = _all_but(
 )
 
 _PART_STATE: Final = ("open_minor",)
+_SCHEDULE_END: Final = ("ended_at", "end_reason")
 
 _RETURN_STATE: Final = _all_but(
     *("credit_returns", "return_id", "credit_id", "refund_key", "refund_attempt", "amount_minor", "currency"),
@@ -131,9 +132,11 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
             "u": _all_but(
                 *("withdrawals", "payout_id", "shop_id", "withdrawal_id", "event_id", "content_hash"),
                 *("seller_id", "amount_minor", "currency", "destination_id", "requested_at", "adopted_at"),
+                *("schedule_id", "is_replayed"),
             ),
         },
         "destinations": {"u": ("removed_at",)},
+        "payout_schedules": {"u": ("next_due", "last_payout_id", *_SCHEDULE_END)},
         "password_attempts": {"u": ("state", "counted_at", "decided_at", "sealed")},
         "sellers": {"u": _all_but("sellers", "shop_id", "seller_id", "enrolled_at")},
         "transfers": {"u": _all_but("transfers", "payout_id", "end_to_end_id", "created_at")},
@@ -169,6 +172,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "safeguard_changes": {"i": ("table_name", "row_key", "after")},
         "settlements": {"u": _SETTLEMENT_MATCH},
         "settlement_lines": {"u": ("order_reference", "is_for_shop", "kind")},
+        "payout_schedules": {"u": _SCHEDULE_END},
         "holdfast_keys": {"r": _PUBLIC_KEYS, "u": ("not_after",)},
         "seller_links": {"u": ("ended_at",)},
         **_FOR_OPERATORS,

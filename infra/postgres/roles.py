@@ -109,6 +109,7 @@ _WRITTEN_FOR_OPERATORS: Final = {
     "destinations": "riu",
     "shop_payouts": "riu",
     "seller_payouts": "riu",
+    "payout_schedules": "ru",
     "seller_freezes": "riu",
     "seller_verdicts": "riu",
     "verified_names": "riu",
@@ -232,6 +233,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "seller_links": "ri",
         "destinations": "riu",
         "password_attempts": "riu",
+        "payout_schedules": "riu",
         "withdrawals": "riu",
         "withdrawal_limits": "r",
         "withdrawal_terms": "r",
@@ -282,6 +284,8 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
     "sellers": {
         **dict.fromkeys(("alembic_version", "deployment", "seal", "shops", "inbox", "events"), "r"),
         **dict.fromkeys(("seller_links", "withdrawal_terms", "withdrawal_limits", "available_balances"), "r"),
+        # For the scheduler, which sends nothing during a recovery.
+        **dict.fromkeys(("payout_schedules", "payout_pauses", "replays"), "r"),
         **_BOOKS,
     },
     "relay": {

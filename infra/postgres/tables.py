@@ -203,6 +203,8 @@ shops = Table(
     Column("page_name", Text, nullable=True),
     # Since when only verified sellers are paid.
     _moment("verification_since", nullable=True),
+    # Whether its sellers may set payout schedules, and whether those run.
+    Column("scheduled_payouts", Boolean, nullable=False, server_default=text("false")),
     CheckConstraint("period_starts IN ('payment', 'delivery')", name="period_starts"),
     CheckConstraint("delivery_days BETWEEN 1 AND 90", name="delivery_days"),
     CheckConstraint("refund_days BETWEEN 0 AND 3650", name="refund_days"),
@@ -1392,6 +1394,50 @@ sellers = Table(
     CheckConstraint("failed_attempts >= 0", name="failed_attempts"),
 )
 
+# Sellers' payout schedules. A row without `set_at` is an id that was cancelled before any schedule had it.
+payout_schedules = Table(
+    "payout_schedules",
+    metadata,
+    Column("shop_id", Text, primary_key=True),
+    Column("seller_id", Text, primary_key=True),
+    Column("schedule_id", Text, primary_key=True),
+    Column("destination_id", Text, nullable=True),
+    Column("currency", Text, nullable=True),
+    # The event's `interval`, which is a keyword in SQL.
+    Column("frequency", Text, nullable=True),
+    Column("day", SmallInteger, nullable=True),
+    # The accepted password attempt that allows every run.
+    Column("attempt_id", Uuid, nullable=True),
+    _moment("set_at", nullable=True),
+    # The first due date after the latest run, and that run.
+    Column("next_due", Date, nullable=True),
+    Column("last_payout_id", Uuid, nullable=True),
+    _moment("ended_at", nullable=True),
+    Column("end_reason", Text, nullable=True),
+    CheckConstraint(
+        "num_nulls(destination_id, currency, frequency, attempt_id, set_at, next_due) = 0"
+        " OR (set_at IS NULL AND ended_at IS NOT NULL)",
+        name="terms",
+    ),
+    CheckConstraint(
+        "(frequency = 'daily') = (day IS NULL) AND frequency IN ('daily', 'weekly', 'monthly')"
+        " AND day BETWEEN 1 AND CASE frequency WHEN 'weekly' THEN 7 ELSE 31 END",
+        name="day",
+    ),
+    CheckConstraint("(ended_at IS NULL) = (end_reason IS NULL)", name="ended"),
+    # A seller has one active schedule per currency.
+    Index(
+        "payout_schedules_active_key",
+        "shop_id",
+        "seller_id",
+        "currency",
+        unique=True,
+        postgresql_where=text("ended_at IS NULL"),
+    ),
+    # For the scheduler.
+    Index("payout_schedules_due_idx", "next_due", postgresql_where=text("ended_at IS NULL")),
+)
+
 # Current and past freezes of sellers' payouts; an active freeze has no end time.
 seller_freezes = Table(
     "seller_freezes",
@@ -1520,8 +1566,11 @@ password_attempts = Table(
     _moment("decided_at", nullable=True),
     # The request was republished by a replay after data loss.
     Column("is_replayed", Boolean, nullable=False, server_default=text("false")),
+    # For a schedule: the UTC day of the request's signature, from which the schedule is due.
+    Column("signed_on", Date, nullable=True),
     CheckConstraint(
-        "purpose IN ('enrolment', 'password_change', 'withdrawal', 'destination_removal')", name="purpose"
+        "purpose IN ('enrolment', 'password_change', 'withdrawal', 'destination_removal', 'schedule')",
+        name="purpose",
     ),
     CheckConstraint("(purpose = 'withdrawal') = (payout_id IS NOT NULL)", name="payout"),
     CheckConstraint(_is_one_of("state", AttemptState), name="state"),
@@ -1562,6 +1611,9 @@ withdrawals = Table(
     _moment("adopted_at", nullable=True),
     # The verdict whose name is not that of the destination's holder; such a withdrawal needs approval.
     Column("mismatched_verdict", Uuid, nullable=True),
+    # For a run of a payout schedule: the seller's schedule, and whether a replay republished the run.
+    Column("schedule_id", Text, nullable=True),
+    Column("is_replayed", Boolean, nullable=False, server_default=text("false")),
     CheckConstraint(_is_one_of("state", WithdrawalState), name="state"),
     CheckConstraint("(state = 'rejected') = (reason IS NOT NULL)", name="reason"),
     CheckConstraint("amount_minor BETWEEN 1 AND 1000000000000000", name="amount"),
@@ -1585,6 +1637,13 @@ withdrawals = Table(
     ),
     # Pending withdrawals: for the overdue scan and the operators' list.
     Index("withdrawals_pending_idx", "pending_until", postgresql_where=text("state = 'pending'")),
+    # Runs that wait for earlier events: for the overdue scan, the scheduler and later withdrawals.
+    Index(
+        "withdrawals_undecided_runs_idx",
+        "shop_id",
+        "seller_id",
+        postgresql_where=text("state = 'checking' AND schedule_id IS NOT NULL"),
+    ),
 )
 
 # Limits on withdrawals without review: for a shop as a whole, for each of its sellers, or for one seller.

@@ -30,6 +30,7 @@ from tests.crash.order_scenarios import (
 from tests.crash.webhook_scenarios import a_shop_gets_webhooks
 from tests.crash.withdrawal_scenarios import (
     a_payout_comes_back,
+    a_schedule_runs,
     a_seller_withdraws,
     a_withdrawal_has_cooled_off,
 )
@@ -91,6 +92,7 @@ SCENARIOS = (
     # Reporting is among the first things that a process does, so a slow machine needs a scenario with time.
     # A bank is asked again only where its first answer was booked, so not beside the deaths of sending.
     Scenario(a_withdrawal_has_cooled_off, ("resume_withdrawals", "report_disputes", "ask_transfer")),
+    Scenario(a_schedule_runs, ("decide_runs",)),
     Scenario(
         a_payout_comes_back,
         ("ask_for_returns", "read_returns", "book_returns", "book_lines"),

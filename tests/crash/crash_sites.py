@@ -110,10 +110,11 @@ class Site:
         with self.engine.begin() as connection:
             ensure_day_length(connection, self.day_seconds)
             ensure_own_keys(connection, vault)
-            insert_shop(connection, shop_id, Terms(3, "confirmed", FEE_BPS))
+            insert_shop(connection, shop_id, Terms(3, "confirmed", FEE_BPS, scheduled_payouts=True))
             ensure_bank(connection, "sim")
             for kind, sender, public, scopes in (
                 ("shop", shop_id, key.public, ["orders", "sellers"]),
+                ("shop", shop_id, Ed25519Key().public, ["agent"]),
                 ("bank", "sim", self.bank.key.public, []),
             ):
                 add_sender_key(

@@ -1,9 +1,10 @@
-"""Crash scenarios for withdrawals: payout, cooling-off and returned payout."""
+"""Crash scenarios for withdrawals: payout, scheduled payout, cooling-off and returned payout."""
 
 from tests.crash.crash_sites import RICH, Begin, Site
 from tests.crash.outcomes import heard, paid_once
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import fresh
+from tests.workflow_support.schedules import a_run, set_schedule
 
 
 def a_seller_withdraws(site: Site, begin: Begin) -> None:
@@ -27,6 +28,21 @@ def a_seller_withdraws(site: Site, begin: Begin) -> None:
     site.wait_until_idle()
     assert site.balance(seller) == {"available": RICH - 4_000}
     paid_once(site, right, settled)
+
+
+def a_schedule_runs(site: Site, begin: Begin) -> None:
+    """Two schedulers send one run: it is paid once, without a password attempt."""
+    shop, seller, destination = site.shop, site.a_rich_seller(), fresh("d")
+    begin()
+    shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller, destination_id=destination))
+    set_schedule(shop, seller, destination)
+    run = a_run(shop.id, seller, 4_000, destination_id=destination).envelope
+    for _ in range(2):
+        shop.send_event(run.type, run.data)
+    settled = shop.wait_for_event("payout.settled", withdrawal_id=run.data["withdrawal_id"])
+    site.wait_until_idle()
+    assert site.balance(seller) == {"available": RICH - 4_000}
+    paid_once(site, run.data["withdrawal_id"], settled)
 
 
 def a_withdrawal_has_cooled_off(site: Site, begin: Begin) -> None:

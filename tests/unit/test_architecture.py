@@ -43,6 +43,7 @@ OWNERS = {
     "workers/payout/passwords/": "password_attempts password_resets sellers",
     "workers/payout/pauses/": "payout_pauses",
     "workers/payout/refunds/": "credit_returns refund_parts refunds",
+    "workers/payout/schedules/": "payout_schedules",
     "workers/payout/sellers/": "destinations seller_freezes",
     "workers/payout/transfers/": "bank_cursors ended_instructions shop_payouts transfers",
     "workers/payout/verification/": "seller_verdicts verified_names",

@@ -294,6 +294,18 @@ def test_python_in_the_clients_readme_runs(system, shop):
     assert printed.split()[-1] in {"withdrawal.accepted", "withdrawal.pending"}
 
 
+def test_python_in_the_page_on_scheduled_payouts_runs(system, shop):
+    system.holdfast("shop", "add", shop.id, "--scheduled-payouts")
+    page_key = generate_key(shop.folder / "page.key")
+    system.holdfast("shop", "page", "enable", shop.id, "--name", "Acme", "--ed25519", page_key)
+    seller = {"seller_id": "s-1", "destination_id": "d-1"}
+    shop.client().request(
+        "seller.enrolled", seller, secrets={"password": "correct horse", "destination": ACCOUNT}
+    )
+    [example] = python_blocks(CHECKOUT / "docs" / "scheduled-payouts.md")
+    assert run_program(system, shop, python_blocks(README)[0] + example).split()[-1] == "seller.accepted"
+
+
 def test_python_in_the_shops_guide_runs(system, shop):
     blocks = python_blocks(CHECKOUT / "docs" / "guides" / "shops.md")
     assert len(blocks[0].splitlines()) < 10

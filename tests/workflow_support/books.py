@@ -196,6 +196,10 @@ _CHECKS = {
             SELECT count(*) FROM withdrawals AS w LEFT JOIN password_attempts AS a USING (payout_id)
             WHERE w.payout_id = p.cause_id
               AND (a.state = 'accepted' OR w.adopted_at IS NOT NULL
+                   OR EXISTS (
+                       SELECT FROM payout_schedules AS s JOIN password_attempts AS given USING (attempt_id)
+                       WHERE (s.shop_id, s.seller_id, s.schedule_id, s.destination_id, given.state)
+                           = (w.shop_id, w.seller_id, w.schedule_id, w.destination_id, 'accepted'))
                    -- Two operators paid it for a shop that is gone.
                    OR EXISTS (SELECT FROM seller_payouts AS s WHERE s.payout_id = w.payout_id))
               AND (w.state IN ('accepted', 'pending') OR w.pending_reason IS NOT NULL)

@@ -241,6 +241,21 @@ class SellersPlatform:
             **event,
         )
 
+    def sets_schedule(
+        self, seller, schedule_id="sch-1", *, interval="daily", day=None, password=PASSWORD, **event
+    ):
+        terms = {"schedule_id": schedule_id, "seller_id": seller, "interval": interval}
+        terms |= {
+            "destination_id": event.pop("destination_id", "d-1"),
+            "currency": event.pop("currency", "CNY"),
+        }
+        terms |= {} if day is None else {"day": day}
+        return self._asks("seller.schedule_set", terms, {"password": password}, **event)
+
+    def cancels_schedule(self, seller, schedule_id="sch-1", **event):
+        data = {"schedule_id": schedule_id, "seller_id": seller}
+        return an_event(f"/shops/{self.shop}", "seller.schedule_cancelled", data, **event)
+
     def withdraws(
         self,
         seller: str,

@@ -52,12 +52,13 @@ from workers.payout.bank import Bank
 from workers.payout.passwords import handlers as password_handlers
 from workers.payout.refunds import credit_returns as credit_return_handlers
 from workers.payout.refunds import handlers as refund_handlers
+from workers.payout.schedules.handlers import decide_runs
 from workers.payout.sellers import handlers as seller_handlers
 from workers.payout.transfers import bank_reports
 from workers.payout.transfers import handlers as transfer_handlers
 from workers.payout.transfers.life_cycle import TransferTools
 from workers.payout.withdrawals import handlers as withdrawal_handlers
-from workers.payout.worker import requests_by_purpose
+from workers.payout.worker import requests_by_purpose, withdrawal_requests
 from workers.relay.deferred_work import resume_commands
 from workers.relay.reconciler import sweep
 
@@ -141,6 +142,9 @@ class Harness:
                 self.transactions, c, tools=self.password_tools
             ),
             "resume_withdrawal": lambda c: withdrawal_handlers.resume_withdrawals(self.transactions, c),
+            "decide_runs": lambda c: decide_runs(
+                self.transactions, c, requests=withdrawal_requests(self.password_tools)
+            ),
             "submit_transfer": lambda c: transfer_handlers.submit_transfers(
                 self.transactions, c, tools=self.transfer_tools
             ),

@@ -1,9 +1,11 @@
 """Make sellers' requests and refunds wait for the events that reached the broker before them."""
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
-from typing import Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 from uuid import UUID
+
+from sqlalchemy import Row
 
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.commands import Command
@@ -12,10 +14,10 @@ from infra.rabbitmq.topology import PAYOUT_BANK, PAYOUT_PASSWORD
 from ledger.states import Purpose
 from schemas.handling import Asset
 from schemas.inbound import queues_that_reduce
-from workers.messages import CheckPassword, ResumeWithdrawal, SubmitRefund, SubmitTransfer
+from workers.messages import CheckPassword, DecideRuns, ResumeWithdrawal, SubmitRefund, SubmitTransfer
 from workers.ordering.decisions import Prerequisite, balance_subject, order_subject, seller_subject
 from workers.ordering.handlers import CommandDeferrer, defer_commands
-from workers.ordering.store import find_charged_back_sellers
+from workers.ordering.store import find_charged_back_sellers, find_pending_subjects
 from workers.payout import earlier_events_store as store
 
 _BEFORE_WITHDRAWALS: Final = queues_that_reduce(Asset.BALANCE, Asset.CREDENTIALS)
@@ -85,7 +87,8 @@ def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]
     Defer stored password attempts that must wait, and return their ids.
 
     Besides the cases of `defer_new_attempts`, an attempt may wait for a running replay or for its seller's
-    undecided enrolment. A withdrawal also waits for its seller's unchecked changes and outstanding clawbacks.
+    undecided enrolment. A withdrawal also waits for its seller's unchecked changes, outstanding clawbacks
+    and earlier scheduled payout.
     """
     attempts = store.find_waiting_attempts(work.connection, attempt_ids)
     deferred = defer_new_attempts(work, attempts)
@@ -96,6 +99,7 @@ def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]
     unknown = {one.attempt_id: (one.shop_id, one.seller_id) for one in ready if one.needs_enrolment}
     later = sorted(
         {one.attempt_id for one in ready if one.waits_for_replay}
+        | {one.attempt_id for one in _keep_in_turn(work, [one for one in ready if one.follows_run])}
         | _find_unsettled(work, withdrawals)
         | store.find_open_attempts(work.connection, unknown, [Purpose.ENROLMENT])
     )
@@ -110,6 +114,22 @@ def defer_resumptions(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]
     due = store.find_due_withdrawals(work.connection, payout_ids, now=work.now)
     payouts = {one.payout_id: _Payout(one.shop_id, one.seller_id, one.since) for one in due}
     return _await_sellers(work, payouts, ResumeWithdrawal)
+
+
+def defer_runs(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:
+    """
+    Defer scheduled payouts until the events that arrived before them are booked.
+
+    These include the seller's own withdrawals. They compete for the same money, and a replay gives it to
+    the one that arrived first.
+    """
+    runs = store.find_undecided_runs(work.connection, payout_ids)
+    payouts = {one.payout_id: _Payout(one.shop_id, one.seller_id, _arrival(one)) for one in runs}
+    deferred = _await_sellers(work, payouts, DecideRuns)
+    following = [one for one in runs if one.follows_withdrawal and one.payout_id not in deferred]
+    later = [one.payout_id for one in _keep_in_turn(work, following)]
+    work.command_for_each(PAYOUT_BANK, later, lambda ids: DecideRuns(payout_ids=ids), delay_ms=_LOOK_AGAIN_MS)
+    return deferred.union(later)
 
 
 def defer_approved_transfers(work: UnitOfWork, payout_ids: Iterable[UUID]) -> tuple[set[UUID], set[UUID]]:
@@ -157,6 +177,22 @@ def defer_refunds(work: UnitOfWork, refund_keys: Iterable[UUID]) -> set[UUID]:
     )
 
 
+def _keep_in_turn(work: UnitOfWork, following: Sequence[Row[Any]]) -> list[Row[Any]]:
+    """
+    Return those of the withdrawals that wait for the seller's earlier one.
+
+    A replayed one does not while a refund is pending. That refund may wait for the end of the replay, and
+    the earlier withdrawal for the refund, so none of the three would ever proceed.
+    """
+    balances = {balance_subject(one.shop_id, one.seller_id) for one in following if one.is_replayed}
+    blocked = find_pending_subjects(work.connection, balances) if balances else ()
+    return [
+        one
+        for one in following
+        if not (one.is_replayed and balance_subject(one.shop_id, one.seller_id) in blocked)
+    ]
+
+
 def _arrival(request: Request) -> datetime:
     """Return when a request arrived; a replay has already awaited all that arrived before a replayed one."""
     return NEVER if request.is_replayed else request.requested_at
@@ -186,9 +222,11 @@ def _defer_payouts(
 
 
 def _await_sellers(
-    work: UnitOfWork, payouts: Mapping[UUID, _Payout], command: type[ResumeWithdrawal | SubmitTransfer]
+    work: UnitOfWork,
+    payouts: Mapping[UUID, _Payout],
+    command: type[ResumeWithdrawal | SubmitTransfer | DecideRuns],
 ) -> set[UUID]:
-    """Defer reserved payouts until earlier events, with their password checks and clawbacks, are booked."""
+    """Defer payouts until earlier events, with their password checks and clawbacks, are booked."""
     deferred = _defer_payouts(work, payouts, queue=PAYOUT_BANK, command=command)
     ready = {id_: (one.shop_id, one.seller_id) for id_, one in payouts.items() if id_ not in deferred}
     later = sorted(_find_unsettled(work, ready))

@@ -19,7 +19,12 @@ def find_waiting_attempts(connection: Connection, attempt_ids: Collection[UUID])
                    {waits_for_replay("a")} AS waits_for_replay,
                    purpose <> 'enrolment' AND NOT EXISTS (
                        SELECT FROM sellers AS s WHERE (s.shop_id, s.seller_id) = (a.shop_id, a.seller_id)
-                   ) AS needs_enrolment
+                   ) AS needs_enrolment,
+                   purpose = 'withdrawal' AND EXISTS (
+                       SELECT FROM withdrawals AS w
+                       WHERE (w.shop_id, w.seller_id) = (a.shop_id, a.seller_id) AND w.state = 'checking'
+                         AND w.schedule_id IS NOT NULL AND w.requested_at <= a.requested_at
+                   ) AS follows_run
             FROM password_attempts AS a WHERE attempt_id = ANY(CAST(:ids AS uuid[])) AND state = 'waiting'
         """),
         {"ids": uuid_array(attempt_ids)},
@@ -36,6 +41,23 @@ def find_due_withdrawals(
               AND coalesce(pending_until, requested_at) <= :now
         """),
         {"ids": uuid_array(payout_ids), "now": now},
+    ).all()
+
+
+def find_undecided_runs(connection: Connection, payout_ids: Iterable[UUID]) -> Sequence[Row[Any]]:
+    return connection.execute(
+        text(f"""
+            SELECT payout_id, shop_id, seller_id, requested_at, is_replayed, EXISTS (
+                       SELECT FROM password_attempts AS a
+                       WHERE (a.shop_id, a.seller_id) = (w.shop_id, w.seller_id) AND a.purpose = 'withdrawal'
+                         AND a.state IN ('waiting', 'counted') AND a.requested_at < w.requested_at
+                         AND NOT {waits_for_replay("a")}
+                   ) AS follows_withdrawal
+            FROM unnest(CAST(:ids AS uuid[])) AS given(id)
+            CROSS JOIN LATERAL (SELECT * FROM withdrawals WHERE payout_id = given.id LIMIT 1) AS w
+            WHERE state = 'checking'
+        """),
+        {"ids": uuid_array(payout_ids)},
     ).all()
 
 

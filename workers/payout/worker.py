@@ -4,6 +4,7 @@ import sys
 import threading
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from typing import cast
 
 from infra.crypto.encryption import Vault
 from infra.crypto.passwords import Passwords
@@ -14,6 +15,7 @@ from workers.payout.passwords.checked import Requests
 from workers.payout.passwords.handlers import PasswordTools, check_passwords
 from workers.payout.refunds.credit_returns import check_credit_returns, send_credits_back
 from workers.payout.refunds.handlers import check_refunds, submit_refunds
+from workers.payout.schedules.handlers import decide_runs
 from workers.payout.sellers.handlers import receive_seller_events
 from workers.payout.sellers.processing import SellerRequests
 from workers.payout.transfers.bank_reports import book_lines, collect_returns
@@ -39,6 +41,7 @@ def declare_actors(process: WorkerProcess) -> None:
     process.declare(receive_seller_events, transactions, opener=opener, vault=process.vault)
     process.declare(check_passwords, transactions, tools=password_tools)
     process.declare(resume_withdrawals, transactions)
+    process.declare(decide_runs, transactions, requests=withdrawal_requests(password_tools))
     process.declare(submit_transfers, transactions, tools=transfer_tools)
     process.declare(check_transfers, transactions, tools=transfer_tools)
     process.declare(collect_returns, transactions, tools=transfer_tools)
@@ -93,7 +96,13 @@ def requests_by_purpose(vault: Vault, *, cooling_off_seconds: int) -> dict[Purpo
         Purpose.ENROLMENT: of_sellers,
         Purpose.PASSWORD_CHANGE: of_sellers,
         Purpose.DESTINATION_REMOVAL: of_sellers,
+        Purpose.SCHEDULE: of_sellers,
     }
+
+
+def withdrawal_requests(tools: PasswordTools) -> WithdrawalRequests:
+    """Return the handler of withdrawals, so that scheduled ones follow the same rules."""
+    return cast(WithdrawalRequests, tools.requests[Purpose.WITHDRAWAL])
 
 
 def _loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[threading.Thread]:

@@ -59,7 +59,9 @@ _OWN: Final[Mapping[str, str]] = {
     "not_verified": "the seller was not verified",
     "over_limit": "over a withdrawal limit",
     "paid_again": "the buyer paid the money in again",
+    "schedules_disabled": "the shop no longer offered scheduled payouts",
     "under_review": "operators rejected it in review",
+    "unknown_schedule": "its schedule had ended",
 }
 _CODE: Final = re.compile(r"[A-Z]{2}[A-Z0-9]{2}")
 _NAME: Final = re.compile(r"[a-z]+(_[a-z]+)+")

@@ -202,7 +202,7 @@ def _reason_column(table: str, row: Row) -> str | None:
 
 
 def _in_words(name: str, value: object) -> object:
-    if name in {"kind", "state", "source"}:
+    if name in {"kind", "state", "source", "end_reason"}:
         return _WORDS.get(str(value)) or str(value).replace("_", " ")
     return explain(value) if name == "bank_said" and isinstance(value, str) else value
 
@@ -330,6 +330,10 @@ _CHANGES: dict[str, tuple[tuple[str, str], ...]] = {
         ("reserved_at", "money reserved"),
         ("decided_at", "withdrawal {state}"),
         ("adopted_at", "imported after a database restore"),
+    ),
+    "payout_schedules": (
+        ("set_at", "{interval} schedule {schedule_id} set with the seller's password"),
+        ("ended_at", "schedule {schedule_id} ended: {end_reason}"),
     ),
     "withdrawal_reviews": (
         ("proposed_at", "{proposed_by} proposed to {verdict}"),

@@ -27,6 +27,11 @@ _WITHDRAWALS: Final = """
                                  = (w.shop_id, w.seller_id, w.destination_id)
     WHERE w.shop_id = :shop AND w.withdrawal_id = :withdrawal
 """
+_SCHEDULES: Final = """
+    SELECT s.schedule_id, s.frequency AS interval, s.day, s.attempt_id, s.set_at, s.ended_at, s.end_reason
+    FROM withdrawals AS w JOIN payout_schedules AS s USING (shop_id, seller_id, schedule_id)
+    WHERE w.payout_id = ANY(CAST(:payouts AS uuid[]))
+"""
 _ATTEMPTS: Final = """
     SELECT attempt_id, state, requested_at, counted_at, decided_at
     FROM password_attempts WHERE attempt_id = ANY(CAST(:attempts AS uuid[]))
@@ -86,6 +91,7 @@ def trace_withdrawal(connection: Connection, shop_id: ShopId, withdrawal_id: str
     withdrawals = read(_WITHDRAWALS)
     keys["payouts"] = payout_ids = values_of(withdrawals, "payout_id")
     keys["attempts"] = [derive_id("password_attempt", payout_id) for payout_id in payout_ids]
+    schedules = read(_SCHEDULES)
     transfers = read(_TRANSFERS)
     keys["short"] = [row["end_to_end_id"] for row in transfers if row["returned_minor"] is not None]
     further = values_of(read(_FURTHER_RETURNS), "credit_id") if keys["short"] else []
@@ -99,6 +105,7 @@ def trace_withdrawal(connection: Connection, shop_id: ShopId, withdrawal_id: str
         states={
             "withdrawals": withdrawals,
             "password_attempts": read(_ATTEMPTS),
+            **({"payout_schedules": schedules} if schedules else {}),
             "withdrawal_reviews": read(_REVIEWS),
             "lapsed_proposals": _find_lapsed(connection, f"{shop_id}/{withdrawal_id}", "withdrawal_reviewed"),
             "transfers": transfers,

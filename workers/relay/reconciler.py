@@ -40,6 +40,7 @@ from workers.messages import (
     CheckRefund,
     CheckTransfer,
     CollectReturns,
+    DecideRuns,
     HoldFunds,
     MatchCredits,
     ReleaseHold,
@@ -76,6 +77,7 @@ begin_at_zero(
         "resting_attempts",
         "resting_transfers",
         "cooled_off_withdrawals",
+        "undecided_runs",
         "resting_refunds",
         "unjudged_lines",
     ),
@@ -114,6 +116,7 @@ def sweep(transactions: Transactions, *, grace_seconds: float, queue_depth: Queu
         if quiet[PAYOUT_BANK]:
             found["resting_transfers"] = _resume_transfers(work, grace_seconds)
             found["cooled_off_withdrawals"] = _resume_cooled_off(work, grace_seconds)
+            found["undecided_runs"] = _resume_runs(work, grace_seconds)
             found["resting_refunds"] = _resume_refunds(work, grace_seconds) + _resume_returns(
                 work, grace_seconds
             )
@@ -233,6 +236,13 @@ def _resume_cooled_off(work: UnitOfWork, grace_seconds: float) -> int:
     )
     ids = leave_out_deferred(work.connection, ResumeWithdrawal.NAME, ids)
     work.command_for_each(PAYOUT_BANK, ids, lambda chunk: ResumeWithdrawal(payout_ids=chunk))
+    return len(ids)
+
+
+def _resume_runs(work: UnitOfWork, grace_seconds: float) -> int:
+    ids = store.find_stuck_runs(work.connection, grace_seconds=grace_seconds, limit=_LIMIT)
+    ids = leave_out_deferred(work.connection, DecideRuns.NAME, ids)
+    work.command_for_each(PAYOUT_BANK, ids, lambda chunk: DecideRuns(payout_ids=chunk))
     return len(ids)
 
 

@@ -105,6 +105,21 @@ def find_stuck_attempts(connection: Connection, *, grace_seconds: float, limit: 
     ]
 
 
+def find_stuck_runs(connection: Connection, *, grace_seconds: float, limit: int) -> list[UUID]:
+    """Return scheduled payouts that have been undecided for a while."""
+    return list(
+        connection.scalars(
+            text("""
+                SELECT payout_id FROM withdrawals
+                WHERE state = 'checking' AND schedule_id IS NOT NULL
+                  AND requested_at < statement_timestamp() - make_interval(secs => :grace)
+                ORDER BY requested_at LIMIT :limit
+            """),
+            {"grace": grace_seconds, "limit": limit},
+        )
+    )
+
+
 def find_cooled_off(connection: Connection, *, now: datetime, grace_seconds: float, limit: int) -> list[UUID]:
     """
     Return withdrawals overdue to resume: the cooling-off is over, or the seller is no longer frozen.

@@ -52,8 +52,9 @@ _PASSWORDS_ARE_DECIDED = f"""
     FROM password_attempts WHERE state IN ('waiting', 'counted')
     UNION ALL
     SELECT w.shop_id || '/' || w.withdrawal_id,
-           NOT EXISTS (SELECT FROM password_attempts AS a
-                       WHERE a.payout_id = w.payout_id AND a.state IN ('waiting', 'counted'))
+           CASE WHEN w.schedule_id IS NOT NULL THEN w.requested_at < transaction_timestamp() - {BOUND}
+                ELSE NOT EXISTS (SELECT FROM password_attempts AS a
+                                 WHERE a.payout_id = w.payout_id AND a.state IN ('waiting', 'counted')) END
     FROM withdrawals AS w WHERE w.state = 'checking'
 """
 

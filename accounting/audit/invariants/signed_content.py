@@ -28,6 +28,11 @@ def _instant(name: str, column: str) -> str:
     """
 
 
+def _if_given(field: str) -> str:
+    """Return SQL to append to the field before it; a field whose column is null adds nothing."""
+    return f" || coalesce(',' || {field}, '')"
+
+
 def _content_hash(type_: str, *fields: str) -> str:
     return _HASH.format(type=type_, fields=" || ',' || ".join(fields))
 
@@ -73,7 +78,13 @@ _WITHDRAWAL: Final = (
     _text("seller_id", "seller_id"),
     _number("amount", "amount_minor"),
     _text("currency", "currency"),
-    _text("destination_id", "destination_id"),
+    _text("destination_id", "destination_id") + _if_given(_text("schedule_id", "schedule_id")),
+)
+# For a row of `payout_schedules`.
+SCHEDULE_HASH: Final = _content_hash(
+    "seller.schedule_set",
+    *(_text(name, name) for name in ("schedule_id", "seller_id", "destination_id", "currency")),
+    _text("interval", "frequency") + _if_given(_number("day", "day")),
 )
 
 # Applies only since messages have been stored: earlier releases hashed differently.

@@ -13,8 +13,8 @@ _WITHDRAWALS_HAD_ONE_PASSWORD = f"""
                reserved.amount_minor IS DISTINCT FROM w.amount_minor
                OR (reserved.shop_id, reserved.seller_id, reserved.currency)
                   IS DISTINCT FROM (w.shop_id, w.seller_id, w.currency)
-               -- Imported withdrawals and payouts for closed shops have their own checks.
-               OR (w.adopted_at IS NULL AND s.payout_id IS NULL
+               -- Imported and scheduled withdrawals, and payouts for closed shops, have their own checks.
+               OR (w.adopted_at IS NULL AND s.payout_id IS NULL AND w.schedule_id IS NULL
                    AND (coalesce(checked.accepted, 0) <> 1 OR checked.others <> 0))
            ELSE reserved.posting_id IS NOT NULL
            END AS broken

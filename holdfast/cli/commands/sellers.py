@@ -30,6 +30,8 @@ from workers.escrow.clawbacks.store import find_clawbacks, find_owed
 from workers.payout.erasure.commands import EraseSeller
 from workers.payout.passwords.commands import ResetPassword, UnlockSeller
 from workers.payout.passwords.reset_store import find_proposals
+from workers.payout.schedules.decisions import Schedule
+from workers.payout.schedules.store import list_schedules
 from workers.payout.sellers.commands import FreezeSeller, RemoveDestination, UnfreezeSeller
 from workers.payout.sellers.freeze_store import find_frozen_sellers
 from workers.payout.sellers.store import find_seller
@@ -117,7 +119,7 @@ def list_sellers(
 
 @app.command("show")
 def show_seller(shop: ShopArgument, seller: SellerArgument, *, json: JsonOption = False) -> None:
-    """Show a seller's balances, debts, failed password attempts, lockout and masked bank accounts."""
+    """Show a seller's balances, debts, failed password attempts, lockout, masked accounts and schedules."""
     with Environment(Resource.DATABASE).reading() as connection:
         if not is_shop(connection, shop):
             raise unknown("shop", shop)
@@ -132,10 +134,20 @@ def show_seller(shop: ShopArgument, seller: SellerArgument, *, json: JsonOption 
         found["verification"] = find_verification(connection, shop, seller)
         found["verdict"] = find_verdict(connection, shop, seller)
         found["claims"] = find_clawbacks(connection, shop, seller, standing_only=True, limit=_CLAWBACKS_SHOWN)
+        schedules = list_schedules(connection, shop, seller)
     if json:
-        print_json(found)
+        print_json(found | ({"schedules": list(map(_schedule_as_json, schedules))} if schedules else {}))
     else:
         _print_seller(found, balances)
+        for one in schedules:
+            state = f"ended ({one.end_reason})" if one.end_reason else "active"
+            terms = f"{one.currency} to {one.destination_id}, {one.recurrence}"
+            print_line(f"schedule {one.schedule_id}: {terms}; {state}")
+
+
+def _schedule_as_json(schedule: Schedule) -> dict[str, object]:
+    names = ("schedule_id", "destination_id", "currency", "set_at", "ended_at", "end_reason")
+    return {name: getattr(schedule, name) for name in names} | asdict(schedule.recurrence)
 
 
 def _print_seller(found: dict[str, Any], balances: list[SellerBalance]) -> None:

@@ -19,6 +19,7 @@ from ledger.states import ShopState
 from schemas.currencies import CURRENCY_DIGITS
 from workers.escrow.clawbacks.store import find_clawbacks
 from workers.payout.pauses.store import find_pauses
+from workers.payout.schedules.store import list_schedules
 from workers.payout.sellers.freeze_store import find_frozen_sellers
 from workers.payout.sellers.store import find_seller
 from workers.payout.verification.store import find_verdict, find_verification
@@ -63,6 +64,7 @@ def show_seller(visit: Visit) -> Response:
             freeze=freeze,
             verification=find_verification(connection, shop, seller),
             verdict=find_verdict(connection, shop, seller),
+            schedules=list_schedules(connection, shop, seller)[:_SHOWN],
             is_paused=is_paused,
             is_suspended=find_state(connection, shop) == ShopState.SUSPENDED,
             states=find_withdrawal_states(connection, shop, [one.withdrawal for one in withdrawals]),

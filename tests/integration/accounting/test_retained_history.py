@@ -34,7 +34,8 @@ from tests.workflow_support.events import (
     statement_data,
 )
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness, database_engine
-from tests.workflow_support.links import enable_page, link_requested
+from tests.workflow_support.links import link_requested
+from tests.workflow_support.schedules import allow_schedules
 from tests.workflow_support.stepped_clock import stepped_clock
 from workers.query.handlers import QueryTools, answer_questions
 from workers.query.snapshots import Snapshots
@@ -49,7 +50,7 @@ _SETTINGS = {
 _EFFECTS = (
     *("postings", "payments", "holds", "bank_credits", "bank_debits", "bank_statements", "disputes"),
     *("refunds", "withdrawals", "transfers", "sellers", "destinations", "password_attempts", "settlements"),
-    *("settlement_lines", "available_balances", "recorded_messages"),
+    *("settlement_lines", "available_balances", "recorded_messages", "payout_schedules"),
 )
 
 
@@ -116,11 +117,13 @@ def _live_through_every_type(shop, clock):
     )
     clock.step(4 * DAY_SECONDS)
     shop.harness.fire_timers()
-    enable_page(shop.harness, platform.shop)
+    allow_schedules(shop.harness, platform.shop)
     shop.send(
         link_requested(platform.shop, "s-1"),
         platform.withdraws("s-1", 1_000, withdrawal_id="w-1"),
         platform.withdraws("s-1", 1_000, withdrawal_id="w-refused", password=WRONG_PASSWORD),
+        platform.sets_schedule("s-1"),
+        platform.cancels_schedule("s-1"),
         platform.removes_destination("s-1", "d-2"),
         platform.verdict("s-1"),
         platform.changes_password("s-1", old=PASSWORD, new="another long password"),

@@ -39,6 +39,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import DAY_SECONDS, Harness
 from tests.workflow_support.links import add_link, enable_page
+from tests.workflow_support.schedules import a_run, allow_schedules
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.payment.statement_entries.commands import RepayDebt, SplitCredit
 from workers.payment.statement_entries.store import close_statements
@@ -241,6 +242,16 @@ def _money_of_the_shops_own(engine: Engine, shop: str) -> None:
     harness.close()
 
 
+def _schedules(harness: Harness) -> None:
+    """One that ran and was replaced, and its successor."""
+    platform = harness.platform(harness.a_shop())
+    allow_schedules(harness, platform.shop)
+    seller = harness.a_seller(platform, available=1_000)
+    harness.send_seller_requests(platform.sets_schedule(seller))
+    harness.seller_withdraws(a_run(platform.shop, seller, 1_000))
+    harness.send_seller_requests(platform.sets_schedule(seller, "sch-2", interval="monthly", day=31))
+
+
 def _a_shop_that_closed(harness: Harness) -> None:
     platform = harness.platform(harness.a_shop())
     payee = Payee(platform.shop, harness.a_seller(platform, available=1_000), "d-1")
@@ -333,6 +344,7 @@ def history(engine: Engine) -> Iterator[Engine]:
     _what_a_restore_had_forgotten(engine, shop)
     _a_shop_that_closed(harness)
     _a_shop_that_verifies(harness)
+    _schedules(harness)
     _a_settlement_that_waits(harness)
     _a_day_on_record(harness)
     harness.execute("""

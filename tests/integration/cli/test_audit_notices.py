@@ -99,6 +99,8 @@ _SABOTAGE = {
     "one_posting_per_effect": _LET_ME + "UPDATE postings SET posting_id = gen_random_uuid()",
     "effects_come_from_events": "UPDATE inbox SET content_hash = 'other' WHERE type = 'order.paid'",
     "withdrawals_had_one_password": "DELETE FROM password_attempts WHERE state = 'accepted'",
+    "schedules_had_a_password": "UPDATE payout_schedules SET day = 1 WHERE day = 31",
+    "runs_had_a_schedule": "UPDATE payout_schedules SET destination_id = 'mine'",
     "cancelled_money_is_back": """
         UPDATE withdrawals SET state = 'rejected', reason = 'over_limit' WHERE state = 'pending'
     """,

@@ -92,6 +92,7 @@ _MONEY_ROWS = {
         f"payout_id = {_A_UUID}, withdrawal_id = 'mine'",
     ),
     "transfers": ("state = 'submitted'", "state = 'ready'", f"payout_id = {_A_UUID}, end_to_end_id = 'mine'"),
+    "payout_schedules": ("ended_at IS NULL", "destination_id = 'mine'", "seller_id = 'mine'"),
     "receivables": ("owed_minor > 0", "owed_minor = 1", "seller_id = 'mine'"),
     "available_balances": ("available_minor > 1", "available_minor = 1", "seller_id = 'mine'"),
     "postings": ("kind = 'held'", "currency = 'XTS'", f"posting_id = {_A_UUID}"),

@@ -70,6 +70,7 @@ class History:
         }
         self.platform = SellersPlatform(self.shop, public_jwk)
         self.orders, self.passwords, self.bursts = [], {}, []
+        self.schedules = {}
         # By event id: what the event is, for reports.
         self.labels = {}
 
@@ -200,6 +201,11 @@ class History:
             self.add(self.platform.changes_password(seller, old=password, new=password + "!"))
         elif self.chance(0.3):
             self.add(self.platform.removes_destination(seller, "d-1", password=password))
+        elif seller in self.schedules:
+            self.add(self.platform.cancels_schedule(seller, self.schedules.pop(seller)))
+        else:
+            self.schedules[seller] = fresh("sch")
+            self.add(self.platform.sets_schedule(seller, self.schedules[seller], password=password))
 
     def judge_seller(self, seller):
         """Add verdicts whose dates are in no order, and may be equal."""

@@ -85,8 +85,8 @@ def begin(queues, histories):
                 INSERT INTO providers (provider, shop_id, format) VALUES (:shop, :shop, 'generic'))
             INSERT INTO shops
                 (shop_id, protection_days, funding, fee_bps, refund_days, period_starts, delivery_days,
-                 verification_since)
-            VALUES (:shop, 3, :funding, :fee, :refund_days, :starts, 1, :verification_since)
+                 verification_since, scheduled_payouts)
+            VALUES (:shop, 3, :funding, :fee, :refund_days, :starts, 1, :verification_since, true)
             """,
             **history.terms,
         )

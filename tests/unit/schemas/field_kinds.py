@@ -294,6 +294,16 @@ TABLE: dict[str, dict[str, Kind]] = {
         "valid_until": TIME,
         "sealed": SEALED_TEXT,
     },
+    "seller.schedule_set": {
+        "schedule_id": ID,
+        "seller_id": ID,
+        "destination_id": ID,
+        "currency": CURRENCY,
+        "interval": Kind(accepted=("weekly", "monthly"), refused=(*NOT_TEXT, "", "Weekly", "yearly")),
+        "day": Kind(accepted=(1, 31), refused=(*_NO_WHOLE_NUMBERS, 0, -1, 32)),
+        "sealed": SEALED_TEXT,
+    },
+    "seller.schedule_cancelled": {"schedule_id": ID, "seller_id": ID},
     "withdrawal.requested": {
         "withdrawal_id": ID,
         "seller_id": ID,
@@ -301,6 +311,7 @@ TABLE: dict[str, dict[str, Kind]] = {
         "currency": CURRENCY,
         "destination_id": ID,
         "sealed": SEALED_TEXT,
+        "schedule_id": ID,
     },
     "dispute.opened": {"dispute_id": ID, "order_id": ID, "reason": EXPLANATION, "seller_ids": SELLERS},
     "dispute.resolved": {

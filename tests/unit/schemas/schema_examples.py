@@ -97,6 +97,16 @@ VALID_DATA: dict[str, dict[str, Any]] = {
         "valid_until": "2028-11-23T08:00:00Z",
         "sealed": SEALED,
     },
+    "seller.schedule_set": {
+        "schedule_id": "sch-1",
+        "seller_id": "s-1",
+        "destination_id": "d-1",
+        "currency": "EUR",
+        "interval": "monthly",
+        "day": 1,
+        "sealed": SEALED,
+    },
+    "seller.schedule_cancelled": {"schedule_id": "sch-1", "seller_id": "s-1"},
     "withdrawal.requested": {
         "withdrawal_id": "w-1",
         "seller_id": "s-1",

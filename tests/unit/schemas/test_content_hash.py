@@ -26,6 +26,8 @@ PINNED: dict[str, str] = {
     "seller.destination_removed": "fe1b0cb794bbdfe43bccb4ba86a7771cc38c5733e06c71667b79e173a6193118",
     "seller.link_requested": "3ff0fb46da6531c87025a04edc24e3ac66f024d2ee08f96f5878255edb691ae5",
     "seller.verification_changed": "cd228a693904042a41034a5bdb200c715bb790c93030a01e57050538536c9f65",
+    "seller.schedule_set": "c86e6b72467a5237bfb93f6e5c672f566c826ac7d64ad1dadd74bc0d85cfc2cb",
+    "seller.schedule_cancelled": "95ec74768c8b86c3a3918981f29fda8fa44b9472fbe3660b1c730e0a16bb102e",
     "withdrawal.requested": "a1e3f1e6f67d630f31de9d587a3fb7617928358da58ab0125a69b0f224f181be",
     "dispute.opened": "735b174dd5ea21881a2cafa4e33d7b00d1e4ddc92ac309c54164216910606d88",
     "dispute.resolved": "d9a6e8ddb7c3e47f2b7ec1601bc8e82fca099a79e7258988009d02853b816923",

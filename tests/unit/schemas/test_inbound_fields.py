@@ -29,6 +29,10 @@ OPTIONAL = {
 }
 # Optional only together; the example of `order.paid` has neither.
 CARD = {"provider": "acme-stripe", "provider_reference": "pi_1"}
+NOT_IN_EXAMPLES = {
+    *(("order.paid", field) for field in ("splits.0.fee", *CARD)),
+    ("withdrawal.requested", "schedule_id"),
+}
 FIELDS = [(type_, path) for type_, rows in TABLE.items() for path in rows]
 
 
@@ -41,6 +45,8 @@ def _with_fitting_sum(type_: str, path: str, data: dict[str, Any]) -> dict[str, 
         return data | {"splits": splits, "amount": sum(split["amount"] for split in splits)}
     if type_ == "order.paid" and path in CARD:
         return CARD | data
+    if (type_, path) == ("withdrawal.requested", "schedule_id"):
+        return {name: value for name, value in data.items() if name != "sealed"}
     if path in {"lines.0.gross", "lines.0.fee", "lines.0.net"}:
         minor = data["lines"][0][path.removeprefix("lines.0.")]
         fee = {"gross": 0, "fee": minor, "net": -minor}
@@ -103,6 +109,23 @@ def test_a_splits_fee_is_optional_and_at_most_its_amount():
     assert checked.detail == "splits.0: fee: it exceeds the split's amount"
 
 
+@pytest.mark.parametrize(
+    ("type_", "changes", "detail"),
+    [
+        ("seller.schedule_set", {"interval": "daily"}, "day: leave it out of a daily schedule"),
+        ("seller.schedule_set", {"interval": "weekly", "day": 8}, "day: Input should be from 1 (Monday)"),
+        ("withdrawal.requested", {"schedule_id": "sch-1"}, "schedule_id: give either this or sealed"),
+        (
+            "withdrawal.requested",
+            {"withdrawal_id": "schedule-20270104-" + "a" * 32},
+            "withdrawal_id: this form",
+        ),
+    ],
+)
+def test_fields_that_contradict_a_schedule_are_refused(type_, changes, detail):
+    assert parse_and_validate(type_, valid_data(type_) | changes).detail.startswith(detail)
+
+
 @pytest.mark.parametrize("name", CARD)
 def test_a_provider_and_its_reference_are_given_together(name):
     checked = parse_and_validate("order.paid", valid_data("order.paid") | {name: CARD[name]})
@@ -126,7 +149,7 @@ def test_a_line_whose_amounts_contradict_it_is_refused(changes, cause):
 
 @pytest.mark.parametrize(
     ("type_", "path"),
-    [one for one in FIELDS if one[0] != "order.paid" or one[1] not in {"splits.0.fee", *CARD}],
+    [one for one in FIELDS if one not in NOT_IN_EXAMPLES],
 )
 def test_a_missing_field_is_refused_by_name_unless_it_is_optional(type_: str, path: str) -> None:
     data = valid_data(type_)

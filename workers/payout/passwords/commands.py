@@ -15,10 +15,12 @@ from accounting.actions.result import Result
 from infra.postgres.engine import read_now
 from ledger.ids import SellerId
 from ledger.names import is_same_person
+from ledger.states import ScheduleEnd
 from schemas.reasons import Reason
 from schemas.seller_enrolled import SellerEnrolled
 from schemas.seller_password_changed import SellerPasswordChanged
 from workers.payout.passwords import reset_store as store
+from workers.payout.schedules.ending import end_schedules
 from workers.payout.sellers.store import find_seller
 from workers.payout.withdrawals.facts import read_seller_facts
 from workers.payout.withdrawals.processing import send_to_review
@@ -62,9 +64,9 @@ class ResetPassword(Command):
     First verify the seller's identity outside Holdfast. The shop requests the reset by sending
     seller.enrolled with the new password; that event is rejected, and its id goes into --event.
 
-    After the second operator's approval the old password is invalid, and pending withdrawals go to manual
-    review. The shop then sends seller.enrolled again, which sets the password and starts a cooling-off period
-    for withdrawals. An erased seller comes back the same way.
+    After the second operator's approval the old password is invalid, payout schedules end, and pending
+    withdrawals go to manual review. The shop then sends seller.enrolled again, which sets the password and
+    starts a cooling-off period for withdrawals. An erased seller comes back the same way.
     """
 
     policy = Policy(
@@ -129,6 +131,8 @@ class ResetPassword(Command):
         text += f" until {until:%Y-%m-%d %H:%M:%S} UTC"
         if waiting := send_to_review(context.work, (self.shop, self.seller)):
             text += f"; {waiting} of its withdrawals now wait for review (`holdfast withdrawal list`)"
+        if end_schedules(context.work, (self.shop, self.seller), ScheduleEnd.PASSWORD_CHANGED):
+            text += "; its scheduled payouts have ended"
         return self._result("open", text)
 
     def _find_proposal(

@@ -26,6 +26,7 @@ from ledger.states import Purpose
 from schemas.seller_destination_removed import SealedDestinationRemoval
 from schemas.seller_enrolled import SealedEnrolment
 from schemas.seller_password_changed import SealedPasswordChange
+from schemas.seller_schedules import SealedSchedule
 from schemas.withdrawal_requested import SealedWithdrawal
 from workers.messages import CheckPassword
 from workers.payout.earlier_events import defer_attempts
@@ -54,6 +55,7 @@ _CONTENT: dict[Purpose, type[SealedContent]] = {
     Purpose.PASSWORD_CHANGE: SealedPasswordChange,
     Purpose.WITHDRAWAL: SealedWithdrawal,
     Purpose.DESTINATION_REMOVAL: SealedDestinationRemoval,
+    Purpose.SCHEDULE: SealedSchedule,
 }
 
 
@@ -184,7 +186,7 @@ def _check(turn: Turn, tools: PasswordTools) -> Checked | None:
     except SealedProblem as problem:
         return Checked(turn, ok=False, content=None, problem=str(problem))
     match content:
-        case SealedEnrolment() | SealedWithdrawal() | SealedDestinationRemoval():
+        case SealedEnrolment() | SealedWithdrawal() | SealedDestinationRemoval() | SealedSchedule():
             password = content.password.get_secret_value()
         case SealedPasswordChange():
             password = content.old_password.get_secret_value()

@@ -17,15 +17,25 @@ from schemas.seller_enrolled import (
     SellerEnrolled,
 )
 from schemas.seller_password_changed import SealedPasswordChange, SellerPasswordChanged
+from schemas.seller_schedules import SealedSchedule, SellerScheduleSet
 from schemas.withdrawal_requested import SealedWithdrawal, WithdrawalRequested
 
-SealedRequest = SellerEnrolled | SellerPasswordChanged | SellerDestinationRemoved | WithdrawalRequested
-SealedContent = SealedEnrolment | SealedPasswordChange | SealedDestinationRemoval | SealedWithdrawal
+SealedRequest = (
+    SellerEnrolled
+    | SellerPasswordChanged
+    | SellerDestinationRemoved
+    | SellerScheduleSet
+    | WithdrawalRequested
+)
+SealedContent = (
+    SealedEnrolment | SealedPasswordChange | SealedDestinationRemoval | SealedSchedule | SealedWithdrawal
+)
 
 _CONTENT: dict[type[SealedRequest], type[SealedContent]] = {
     SellerEnrolled: SealedEnrolment,
     SellerPasswordChanged: SealedPasswordChange,
     SellerDestinationRemoved: SealedDestinationRemoval,
+    SellerScheduleSet: SealedSchedule,
     WithdrawalRequested: SealedWithdrawal,
 }
 
@@ -41,7 +51,7 @@ def check_sealed(
 ) -> str | None:
     """Return what is wrong with the sealed part of a request, None if nothing is."""
     try:
-        content = open_sealed(opener(), request.sealed, _CONTENT[type(request)])
+        content = open_sealed(opener(), request.sealed or "", _CONTENT[type(request)])
     except SealedProblem as problem:
         return str(problem)
     outside = {"shop_id": shop_id, "event_id": event_id, **request.model_dump(exclude={"sealed"})}

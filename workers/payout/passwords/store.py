@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import date, datetime
 from uuid import UUID
 
 from sqlalchemy import Connection, text
@@ -85,6 +85,7 @@ class NewAttempt:
     state: str
     requested_at: datetime
     is_replayed: bool
+    signed_on: date | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Receive enrolments, password changes and destination removals; reject them or queue a password check."""
+"""Receive sellers' requests other than withdrawals; answer them, or queue a password check."""
 
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -11,12 +11,13 @@ from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import PAYOUT_SELLER
 from ledger.ids import SellerId, derive_id, key_id
 from ledger.states import AttemptState, Purpose
-from schemas.outgoing import SellerRejected
+from schemas.outgoing import SellerAccepted, SellerRejected
 from schemas.reasons import Reason
 from schemas.seller_destination_removed import SellerDestinationRemoved
 from schemas.seller_enrolled import SellerEnrolled
 from schemas.seller_link_requested import SellerLinkRequested
 from schemas.seller_password_changed import SellerPasswordChanged
+from schemas.seller_schedules import SellerScheduleCancelled, SellerScheduleSet
 from schemas.seller_verification_changed import SellerVerificationChanged
 from schemas.told import OutgoingData
 from workers.ordering.handlers import Deferral
@@ -25,6 +26,8 @@ from workers.payout.passwords import store as password_store
 from workers.payout.passwords.decisions import decide_request
 from workers.payout.passwords.requests import await_password, find_locked
 from workers.payout.passwords.sealed_requests import check_sealed
+from workers.payout.schedules import requests as schedules
+from workers.payout.schedules.decisions import ScheduleKey
 from workers.payout.sellers import store
 from workers.payout.verification.handlers import book_verdicts
 from workers.refusals import Refused
@@ -32,11 +35,13 @@ from workers.runtime.actors import batch_actor
 from workers.runtime.intake import take_in
 from workers.runtime.rounds import in_rounds
 
-_SellerRequest = SellerEnrolled | SellerPasswordChanged | SellerDestinationRemoved
+_SellerRequest = SellerEnrolled | SellerPasswordChanged | SellerDestinationRemoved | SellerScheduleSet
+_SellerEvent = _SellerRequest | SellerLinkRequested | SellerScheduleCancelled
 _PURPOSES = {
     SellerEnrolled.TYPE: Purpose.ENROLMENT,
     SellerPasswordChanged.TYPE: Purpose.PASSWORD_CHANGE,
     SellerDestinationRemoved.TYPE: Purpose.DESTINATION_REMOVAL,
+    SellerScheduleSet.TYPE: Purpose.SCHEDULE,
 }
 
 
@@ -57,11 +62,33 @@ def receive_seller_events(
                 work, admitted, answer_ids=partial(map, _seller_answer), rejection=_seller_rejection
             )
             create_links(work, fresh, answer_id=_seller_answer, rejection=_seller_rejection)
+            _book_cancellations(work, fresh)
             _book_seller_requests(
                 work, [one for one in fresh if isinstance(one.data, _SellerRequest)], opener
             )
             deferrals += deferred
     return deferrals
+
+
+def _book_cancellations(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
+    """Cancel schedules, even for a suspended shop or a locked seller: that only stops money."""
+    cancellations = [
+        (event, ScheduleKey(event.shop_id, SellerId(data.seller_id), data.schedule_id))
+        for event in events
+        if isinstance(data := event.data, SellerScheduleCancelled)
+    ]
+    if not cancellations:
+        return
+    known = schedules.cancel_schedules(work, [key for _, key in cancellations])
+    unknown = schedules.NOTHING_TO_CANCEL
+    for event, key in cancellations:
+        work.emit(
+            _seller_answer(event),
+            event.shop_id,
+            SellerAccepted(seller_id=key.seller_id, event_id=event.envelope.id)
+            if key in known
+            else _seller_rejection(event, unknown.reason, unknown.detail),
+        )
 
 
 def _seller_request(event: InboundEvent) -> _SellerRequest:
@@ -76,7 +103,7 @@ def _seller_answer(event: InboundEvent) -> UUID:
 
 def _seller_rejection(event: InboundEvent, reason: Reason, detail: str) -> OutgoingData:
     data = event.data
-    seller_id = data.seller_id if isinstance(data, _SellerRequest | SellerLinkRequested) else event.subject_id
+    seller_id = data.seller_id if isinstance(data, _SellerEvent) else event.subject_id
     return SellerRejected(seller_id=seller_id, event_id=event.envelope.id, reason=reason, detail=detail)
 
 
@@ -103,6 +130,9 @@ def _book_seller_requests(
             erased=seller is not None and seller.is_barred(_PURPOSES[request.TYPE], work.now),
             sealed_problem=check_sealed(opener, request, shop_id=event.shop_id, event_id=event.envelope.id),
         )
+        is_schedule = isinstance(request, SellerScheduleSet)
+        if is_schedule and not isinstance(decision, Refused):
+            decision = schedules.refuse_unless_offered(work, event.shop_id) or decision
         if isinstance(decision, Refused):
             work.emit(
                 _seller_answer(event),
@@ -124,6 +154,7 @@ def _book_seller_requests(
                 state=AttemptState.WAITING.value,
                 requested_at=work.now,
                 is_replayed=event.is_replayed,
+                signed_on=schedules.signing_day(work, event) if is_schedule else None,
             )
         )
     await_password(work, attempts)

@@ -1,5 +1,5 @@
 """
-Apply an enrolment, a password change or a destination removal after its password check.
+Apply an enrolment, a password change, a destination removal or a schedule after its password check.
 
 A first enrolment sets the password; every other request must present it.
 """
@@ -13,14 +13,17 @@ from infra.crypto.encryption import Vault
 from infra.crypto.witnesses import witness_password
 from infra.postgres.deployment import is_contracted
 from ledger.ids import SellerId, ShopId
-from ledger.states import Purpose
+from ledger.states import Purpose, ScheduleEnd
 from schemas.outgoing import SellerAccepted, SellerRejected
 from schemas.reasons import Reason
 from schemas.seller_destination_removed import SealedDestinationRemoval
 from schemas.seller_enrolled import SealedEnrolment
+from schemas.seller_schedules import SealedSchedule
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.checked import Checked
 from workers.payout.passwords.decisions import Proceed
+from workers.payout.schedules.ending import end_schedules
+from workers.payout.schedules.requests import set_schedule
 from workers.payout.sellers import store
 from workers.payout.sellers.decisions import DESTINATION_DETAILS, find_destination_problem
 from workers.refusals import UNKNOWN_DESTINATION, UNKNOWN_SELLER, Refused
@@ -71,6 +74,12 @@ class SellerRequests:
         if isinstance(result.content, SealedDestinationRemoval):
             self._decide_removal(work, attempt, result.content.destination_id)
             return True
+        if isinstance(result.content, SealedSchedule):
+            if (refused := set_schedule(work, attempt, result.content)) is None:
+                _accept(work, attempt)
+            else:
+                _refuse(work, attempt, refused)
+            return True
         return self._decide_enrolment_or_change(work, result)
 
     def _decide_enrolment_or_change(self, work: UnitOfWork, result: Checked) -> bool:
@@ -106,6 +115,7 @@ class SellerRequests:
                 now=work.now,
             )
             self._on_password_change(work, attempt.seller_key)
+            end_schedules(work, attempt.seller_key, ScheduleEnd.PASSWORD_CHANGED)
         _accept(work, attempt)
         return True
 

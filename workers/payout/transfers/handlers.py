@@ -15,13 +15,14 @@ from infra.observability.metrics import PAYOUTS, begin_at_zero
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.ids import derive_id
 from ledger.postings import Posting, PostingKind, moves_cash
-from ledger.states import EndVerdict, TransferState
+from ledger.states import EndVerdict, ScheduleEnd, TransferState
 from schemas.outgoing import OUTGOING
 from schemas.reasons import Reason
 from workers.messages import CheckTransfer, SubmitTransfer
 from workers.payout.earlier_events import defer_approved_transfers, defer_for_verdicts
 from workers.payout.instructions import BankStatus, TransferAnswer, TransferInstruction
 from workers.payout.pauses.store import may_have_lost_data
+from workers.payout.schedules.ending import end_schedules_of_payouts
 from workers.payout.transfers import life_cycle, store
 from workers.payout.transfers.decisions import Source, own_kind
 from workers.payout.transfers.life_cycle import RESULTS, Booked, LifeCycle, TransferTools, book_answers
@@ -175,6 +176,14 @@ def _follow(work: UnitOfWork, booked: Sequence[Booked[store.Transfer]]) -> None:
         debit_late_payouts(work, paid_late)
     if back:
         repay_from_payouts(work, back)
+        end_schedules_of_payouts(
+            work,
+            {one.row.payout_id: _why_schedule_ends(one.row) for one in booked if one.change.state in _BACK},
+        )
+
+
+def _why_schedule_ends(transfer: store.Transfer) -> ScheduleEnd:
+    return ScheduleEnd.DESTINATION_REMOVED if transfer.is_destination_removed else ScheduleEnd.PAYOUT_FAILED
 
 
 def _repays(transfer: store.Transfer) -> UUID:

@@ -27,6 +27,7 @@ from workers.payout.passwords.decisions import Proceed, decide_request
 from workers.payout.passwords.requests import await_password, find_locked
 from workers.payout.passwords.sealed_requests import check_sealed
 from workers.payout.pauses.store import find_frozen
+from workers.payout.schedules.handlers import is_run, receive_runs
 from workers.payout.sellers import store as seller_store
 from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import AwaitReview, Reserve, WaitUntil, decide_resumption
@@ -55,7 +56,8 @@ def receive_withdrawals(
     """Book `withdrawal.requested` events, which then await their password check; return the deferred ones."""
     deferrals: list[Deferral] = []
     with transactions.begin("receive_withdrawals") as work:
-        for round_ in in_rounds(events, _withdrawal_keys):
+        deferrals += receive_runs(work, list(filter(is_run, events)))
+        for round_ in in_rounds([event for event in events if not is_run(event)], _withdrawal_keys):
             admitted, deferred = require_links(work, round_, rejection=_withdrawal_rejection)
             deferred += _await_destinations(work, admitted)
             fresh = take_in(
@@ -221,7 +223,7 @@ def _withdrawal_attempt(
         answer_id=_withdrawal_answer(event),
         payout_id=row.payout_id,
         destination_id=row.destination_id,
-        sealed=_withdrawal(event).sealed,
+        sealed=_withdrawal(event).sealed or "",
         state=AttemptState.WAITING.value,
         requested_at=work.now,
         is_replayed=event.is_replayed,

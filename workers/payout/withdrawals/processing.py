@@ -20,6 +20,7 @@ from accounting.journal.unit_of_work import UnitOfWork, milliseconds_until
 from infra.crypto.encryption import Vault
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.postings import Posting, PostingKind
+from ledger.states import ScheduleEnd
 from schemas.outgoing import WithdrawalAccepted, WithdrawalPending, WithdrawalRejected
 from schemas.reasons import Reason
 from workers.messages import ResumeWithdrawal, SubmitTransfer
@@ -27,6 +28,7 @@ from workers.ordering.replay_store import find_release_limit
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.checked import Checked
 from workers.payout.pauses.store import find_frozen, may_have_lost_data
+from workers.payout.schedules.ending import end_schedules
 from workers.payout.sellers import store as seller_store
 from workers.payout.transfers import store as transfer_store
 from workers.payout.transfers.handlers import fail_unsent_transfers
@@ -91,26 +93,46 @@ class WithdrawalRequests:
             cooling_off_seconds=self._cooling_off_seconds,
             vault=self._vault,
         )
-        accepted: list[store.Withdrawal] = []
-        waiting: list[tuple[store.Withdrawal, Pend]] = []
-        for payout_id, result in by_payout.items():
-            withdrawal = locked[payout_id]
-            decision = decisions.get(payout_id, Refused(Reason.INVALID_DATA, result.problem))
-            match decision:
-                case Refused():
-                    reject(work, withdrawal, decision)
-                case Reserve():
-                    accepted.append(withdrawal)
-                case Pend():
-                    waiting.append((withdrawal, decision))
         for ok in (True, False):
             attempts = [r.turn.attempt.attempt_id for r in by_payout.values() if r.ok is ok]
             if attempts:
                 password_store.mark_decided(work.connection, attempts, accepted=ok, now=work.now)
-        reserve(work, [*accepted, *(withdrawal for withdrawal, _ in waiting)])
-        accept(work, accepted)
-        pend(work, waiting)
+        unreadable = {id_: Refused(Reason.INVALID_DATA, result.problem) for id_, result in by_payout.items()}
+        _apply(work, [(locked[id_], decisions.get(id_, unreadable[id_])) for id_ in by_payout])
         return {result.turn.attempt.attempt_id for result in results}
+
+    def decide_authorised(
+        self,
+        work: UnitOfWork,
+        withdrawals: Sequence[store.Withdrawal],
+        sellers: Collection[password_store.SellerKey],
+    ) -> None:
+        """Decide locked withdrawals that a schedule authorises, at most one for each locked seller."""
+        decisions = decide_withdrawals(
+            work,
+            withdrawals,
+            right={one.payout_id for one in withdrawals},
+            known_sellers=sellers,
+            cooling_off_seconds=self._cooling_off_seconds,
+            vault=self._vault,
+        )
+        _apply(work, [(one, decisions[one.payout_id]) for one in withdrawals])
+
+
+def _apply(work: UnitOfWork, decisions: Iterable[tuple[store.Withdrawal, Reserve | Pend | Refused]]) -> None:
+    accepted: list[store.Withdrawal] = []
+    waiting: list[tuple[store.Withdrawal, Pend]] = []
+    for withdrawal, decision in decisions:
+        match decision:
+            case Refused():
+                reject(work, withdrawal, decision)
+            case Reserve():
+                accepted.append(withdrawal)
+            case Pend():
+                waiting.append((withdrawal, decision))
+    reserve(work, [*accepted, *(withdrawal for withdrawal, _ in waiting)])
+    accept(work, accepted)
+    pend(work, waiting)
 
 
 def decide_withdrawals(
@@ -270,13 +292,20 @@ class Removal:
 
 def remove_destination(work: UnitOfWork, key: seller_store.DestinationKey) -> Removal:
     """
-    Remove an existing destination; the seller's row must be locked.
+    Remove an existing destination and end its schedules; the seller's row must be locked.
 
     Pending withdrawals are rejected and accepted ones that are still unsent fail. After a database restore
     the rows do not show which earlier withdrawals were sent, so these are not given back here: each transfer
     fails later, once the bank confirms that it never received it.
     """
     seller_store.mark_destination_removed(work.connection, key, now=work.now)
+    removal = _stop_withdrawals(work, key)
+    # After the transfers, which is the order in which a bank's answer locks them.
+    end_schedules(work, key[:2], ScheduleEnd.DESTINATION_REMOVED, destination_id=key[2])
+    return removal
+
+
+def _stop_withdrawals(work: UnitOfWork, key: seller_store.DestinationKey) -> Removal:
     open_ids = store.find_open_to_destination(work.connection, key)
     if may_have_lost_data(work.connection):
         return Removal([], open_ids)
@@ -350,13 +379,14 @@ def _answer_id(withdrawal: store.Withdrawal) -> UUID:
     return withdrawal_answer_id(withdrawal.shop_id, withdrawal.withdrawal_id)
 
 
-def _facts(withdrawal: store.Withdrawal) -> dict[str, str | int]:
+def _facts(withdrawal: store.Withdrawal) -> dict[str, str | int | None]:
     return {
         "withdrawal_id": withdrawal.withdrawal_id,
         "event_id": withdrawal.event_id,
         "seller_id": withdrawal.seller_id,
         "amount": withdrawal.amount_minor,
         "currency": withdrawal.currency,
+        "schedule_id": withdrawal.schedule_id,
     }
 
 

@@ -47,6 +47,8 @@ class NewWithdrawal:
     state: WithdrawalState
     reason: str | None
     requested_at: datetime
+    schedule_id: str | None = None
+    is_replayed: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +61,7 @@ class Withdrawal:
     amount_minor: int
     currency: str
     destination_id: str
+    schedule_id: str | None = None
 
     @property
     def seller(self) -> tuple[ShopId, SellerId]:
@@ -76,7 +79,7 @@ class Withdrawal:
             amount=self.amount_minor,
             currency=self.currency,
             destination_id=self.destination_id,
-            sealed="",
+            schedule_id=self.schedule_id,
         ).content_hash()
 
 
@@ -132,13 +135,13 @@ def find_request(
 
 
 def lock_withdrawals(connection: Connection, payout_ids: Iterable[UUID]) -> dict[UUID, Withdrawal]:
-    """Lock withdrawals whose password is being checked, in id order."""
+    """Lock withdrawals that are not decided yet, in id order."""
     return {
         row.payout_id: Withdrawal(*row)
         for row in connection.execute(
             text("""
                 SELECT payout_id, shop_id, withdrawal_id, event_id, seller_id, amount_minor, currency,
-                       destination_id
+                       destination_id, schedule_id
                 FROM withdrawals
                 WHERE payout_id = ANY(CAST(:ids AS uuid[])) AND state = 'checking'
                 ORDER BY payout_id FOR UPDATE
@@ -332,7 +335,7 @@ class PendingWithdrawal:
 # A decided review no longer counts as a proposal.
 _PENDING = f"""
     SELECT w.payout_id, w.shop_id, w.withdrawal_id, w.event_id, w.seller_id, w.amount_minor, w.currency,
-           w.destination_id, {REPORTED_REASON} AS pending_reason, w.pending_until, r.verdict,
+           w.destination_id, w.schedule_id, {REPORTED_REASON} AS pending_reason, w.pending_until, r.verdict,
            r.proposed_by, {AWAITS_UNFREEZING} AS awaits_unfreezing
     FROM withdrawals AS w
     LEFT JOIN withdrawal_reviews AS r ON r.payout_id = w.payout_id AND r.decided_at IS NULL

@@ -220,7 +220,7 @@ _IS_THAT: Final = "i.source IN (g.source, split_part(g.source, '#', 1)) AND i.ev
 
 def find_not_taken_in(connection: Connection, keys: Sequence[tuple[str, str]]) -> set[tuple[str, str]]:
     """
-    Return events, by source and id, that have not arrived or whose password is still to be checked.
+    Return events, by source and id, that have not arrived or still await their password check or decision.
 
     A lost withdrawal that its shop resent first is not awaited, because it waits for the replay.
     """
@@ -234,6 +234,9 @@ def find_not_taken_in(connection: Connection, keys: Sequence[tuple[str, str]]) -
                        SELECT FROM password_attempts AS a
                        WHERE '/shops/' || a.shop_id = split_part(g.source, '#', 1) AND a.event_id = g.id
                          AND a.state IN ('waiting', 'counted') AND NOT {waits_for_replay("a")})
+                   OR (g.source, g.id) IN (
+                       SELECT '/shops/' || shop_id || '#sellers', event_id FROM withdrawals
+                       WHERE state = 'checking' AND schedule_id IS NOT NULL AND is_replayed)
             """),
             {"sources": [source for source, _ in keys], "ids": [id_ for _, id_ in keys]},
         )

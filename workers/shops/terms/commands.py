@@ -12,7 +12,7 @@ from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from accounting.amounts import common_currency, money
-from infra.postgres.deployment import ORDER_LIFECYCLE
+from infra.postgres.deployment import ORDER_LIFECYCLE, SELLER_FEATURES
 from infra.rabbitmq.declaring import declare_shop_queue
 from infra.rabbitmq.topology import shop_queue
 from infra.settings import Environment
@@ -20,6 +20,7 @@ from ledger.protection_period import PeriodStart
 from schemas.fields import MAX_PROTECTION_DAYS, MIN_PROTECTION_DAYS
 from workers.escrow.holds.decisions import Funding
 from workers.escrow.holds.store import mark_unbacked
+from workers.payout.links.store import find_shops_with_page
 from workers.shops.collection.commands import (
     AccountOption,
     AddCollection,
@@ -39,7 +40,9 @@ _MAX_FEE_BPS: Final = 10_000
 _MAX_DELIVERY_DAYS: Final = 90
 _MAX_REFUND_DAYS: Final = 3_650
 # Any one operator may give these options, if they lower the limits.
-_LOWERING_OPTIONS: Final = frozenset({"shop", "exposure", "tolerance", "currency", "refund_days"})
+_LOWERING_OPTIONS: Final = frozenset(
+    {"shop", "exposure", "tolerance", "currency", "refund_days", "scheduled_payouts"}
+)
 
 
 class AddShop(Command):
@@ -56,7 +59,7 @@ class AddShop(Command):
         Approval.TWO_IN_PRODUCTION,
         area=Area.SETTINGS,
         uses=Resource.DATABASE | Resource.BROKER,
-        remark="; one to lower `--exposure`, `--tolerance` or `--refund-days`;"
+        remark="; one to lower `--exposure`, `--tolerance` or `--refund-days`, or to stop scheduled payouts;"
         " always two for `--verification off`",
     )
 
@@ -119,6 +122,10 @@ class AddShop(Command):
         Requirement | None,
         Option(help="Pay only sellers whose identity is verified (required), or all.", show_default="off"),
     ] = None
+    scheduled_payouts: Annotated[
+        bool | None,
+        Option(help="Let sellers set daily, weekly or monthly payouts.", show_default="no"),
+    ] = None
 
     @property
     def _limits(self) -> dict[str, int]:
@@ -166,7 +173,8 @@ class AddShop(Command):
 
     def only_restricts(self, context: Context) -> bool:
         connection = context.connection
-        if not (self._limits or self.refund_days is not None) or self.encode().keys() - _LOWERING_OPTIONS:
+        may_lower = self._limits or self.refund_days is not None or self.scheduled_payouts is False
+        if not may_lower or self.scheduled_payouts or self.encode().keys() - _LOWERING_OPTIONS:
             return False
         lock_ownership(connection)
         terms = store.lock_terms(connection, self.shop)
@@ -194,6 +202,10 @@ class AddShop(Command):
         elif before is None:
             warning = self._check_unidentified(context)
         verification = [set_requirement(context, self.shop, self.verification)] if self.verification else []
+        if self.scheduled_payouts and not find_shops_with_page(context.connection, [self.shop]):
+            enable = f"holdfast shop page enable {self.shop} --name NAME"
+            no_key = f"schedules are rejected until `{enable}` registers the key that signs their runs"
+            warning = no_key if warning is None else f"{warning}; {no_key}"
         changed = len(context.session.actions) > recorded
         what = "is registered" if before is None else "has new terms" if changed else "is unchanged"
         described = [f"{terms.protection_days} days", f"funding {terms.funding}", f"fee {terms.fee_bps} bps"]
@@ -201,6 +213,8 @@ class AddShop(Command):
             described.append(f"period from delivery, at the latest after {terms.delivery_days} days")
         if terms.refund_days:
             described.append(f"refunds for {terms.refund_days} days after release")
+        if terms.scheduled_payouts:
+            described.append("scheduled payouts")
         described += [f"{name} {money(minor, self._currency)}" for name, minor in self._limits.items()]
         described += verification
         queue = shop_queue(self.shop)[0].name
@@ -220,7 +234,10 @@ class AddShop(Command):
             known.period_starts if self.period_starts is None else self.period_starts.value,
             known.delivery_days if self.delivery_days is None else self.delivery_days,
             known.refund_days if self.refund_days is None else self.refund_days,
+            known.scheduled_payouts if self.scheduled_payouts is None else self.scheduled_payouts,
         )
+        if terms.scheduled_payouts and not known.scheduled_payouts:
+            context.require_finalized(SELLER_FEATURES, "would not know payout schedules")
         if terms.optional() and terms.optional() != known.optional():
             context.require_finalized(ORDER_LIFECYCLE, "would ignore the terms for deliveries and refunds")
         if before is None:

@@ -21,17 +21,20 @@ class Terms:
     period_starts: str = PeriodStart.PAYMENT.value
     delivery_days: int = 30
     refund_days: int = 0
+    scheduled_payouts: bool = False
 
     def optional(self) -> dict[str, object]:
         """Return the delivery and refund-after-release terms; empty if all have their default values."""
-        if self == Terms(self.protection_days, self.funding, self.fee_bps):
+        if self == Terms(
+            self.protection_days, self.funding, self.fee_bps, scheduled_payouts=self.scheduled_payouts
+        ):
             return {}
         return {name: getattr(self, name) for name in ("period_starts", "delivery_days", "refund_days")}
 
     def reported(self) -> dict[str, object]:
         """Return the terms as commands print and record them."""
         basic = {"protection_days": self.protection_days, "funding": self.funding, "fee_bps": self.fee_bps}
-        return basic | self.optional()
+        return basic | self.optional() | ({"scheduled_payouts": True} if self.scheduled_payouts else {})
 
 
 def lock_terms(connection: Connection, shop_id: ShopId) -> Terms | None:

@@ -1,0 +1,101 @@
+"""A payday: the schedules of many sellers fall due at once."""
+
+import json
+import os
+import signal
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any
+
+from installed import Holdfast, running_holdfast
+from lifecycle import await_releases
+from measuring import MeasurementFailed, Stopwatch
+from sqlalchemy import text
+
+from banks.publishing import BankEvent, sign_events
+from clients import CURRENCY, SHOP, credit_of, make_order
+from infra.crypto.sealed import seal
+from infra.files import read_json_object
+
+_PASSWORD = "a seller's pass phrase"  # noqa: S105 - of invented sellers
+_ACCOUNT = {"type": "iban", "iban": "DE89370400440532013000", "holder_name": "A Seller"}
+# Preparing a seller takes two hashes. The payday itself takes none.
+_CHEAP_HASHES = {"HOLDFAST_ARGON2_MEMORY_KIB": "8", "HOLDFAST_ARGON2_ITERATIONS": "1"}
+_AT_ONCE = 1_000
+_PAID = "SELECT sum(amount_minor) FROM withdrawals WHERE seller_id = ANY(:sellers) AND state = 'accepted'"
+
+
+@dataclass(frozen=True, slots=True)
+class Payday:
+    """From the scheduler's first look to the last `payout.settled`; CPU of all processes and servers."""
+
+    payouts: int
+    per_second: float
+    cpu_ms: float
+
+
+def measure_paydays(*, sizes: Sequence[int]) -> list[Payday]:
+    """Measure one payday of each size, each with new sellers, in one installation."""
+    with running_holdfast(**_CHEAP_HASHES) as holdfast:
+        command = holdfast.installation.run_command
+        command("shop", "page", "enable", SHOP, "--name", "Bench")
+        command("shop", "add", SHOP, "--scheduled-payouts")
+        return [_measure(holdfast, [f"p{day}-{n}" for n in range(size)]) for day, size in enumerate(sizes)]
+
+
+def _measure(holdfast: Holdfast, sellers: Sequence[str]) -> Payday:
+    system = holdfast.system
+    scheduler = read_json_object(holdfast.installation.folders.state)["processes"]["sellers.1"]["pid"]
+    # A new schedule runs at once. The scheduler sleeps until all are set, and then looks without delay.
+    os.kill(scheduler, signal.SIGSTOP)
+    try:
+        released_minor = sum(
+            _prepare(holdfast, sellers[start : start + _AT_ONCE])
+            for start in range(0, len(sellers), _AT_ONCE)
+        )
+        system.catch_up()
+        system.answers.clear()
+        stopwatch = Stopwatch(system.pids)
+    finally:
+        os.kill(scheduler, signal.SIGCONT)
+    system.answers.wait_for("payout.settled", len(sellers))
+    seconds, cpu = stopwatch.seconds(), stopwatch.cpu_seconds()
+    with holdfast.owner.connect() as connection:
+        paid_minor = connection.scalar(text(_PAID), {"sellers": list(sellers)})
+    if paid_minor != released_minor:
+        raise MeasurementFailed(f"the schedules paid {paid_minor} of {released_minor} minor units")
+    del cpu["clients"]
+    return Payday(len(sellers), len(sellers) / seconds, sum(cpu.values()) / len(sellers) * 1000)
+
+
+def _prepare(holdfast: Holdfast, sellers: Sequence[str]) -> int:
+    """Enrol sellers, release an order to each and set their schedules; return the released sum."""
+    system = holdfast.system
+    account = {"destination_id": "d-1"}
+    _request(holdfast, "seller.enrolled", sellers, account, {"destination": _ACCOUNT})
+    orders = [make_order(seller) for seller in sellers]
+    system.shop.publish("order.paid", orders, batch_size=100)
+    system.bank.publish("bank.credited", [credit_of(order) for order in orders], batch_size=100)
+    await_releases(system.answers, orders)
+    terms = {"schedule_id": "sch-1", "currency": CURRENCY, "interval": "daily"}
+    _request(holdfast, "seller.schedule_set", sellers, account | terms, {})
+    return sum(order["amount"] for order in orders)
+
+
+def _request(
+    holdfast: Holdfast, type_: str, sellers: Sequence[str], fields: dict[str, Any], secrets: dict[str, Any]
+) -> None:
+    """Send each seller's request with its password, and wait until all are accepted."""
+    shop, answers, now = holdfast.system.shop, holdfast.system.answers, datetime.now(UTC)
+    keys = json.loads(holdfast.installation.run_command("keys", "public", "--json"))["keys"]
+    jwk = next(key for key in keys if key["use"] == "enc")
+    messages = []
+    for seller in sellers:
+        event_id, data = f"{type_}-{seller}", {"seller_id": seller, **fields}
+        inside = {**data, **secrets, "password": _PASSWORD, "shop_id": SHOP, "event_id": event_id}
+        event = BankEvent(event_id, type_, now.isoformat(), data | {"sealed": seal(inside, jwk)})
+        messages.append(sign_events([event], shop.source, shop.key, now))
+    answers.clear()
+    shop.send(messages)
+    answers.wait_for("seller.accepted", len(sellers))

@@ -1,0 +1,217 @@
+"""What the scheduler sends as days pass, and what the payout worker then pays."""
+
+import random
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from tests.integration.workers.payout.withdrawals.withdrawal_support import money, set_limits
+from tests.workflow_support.events import an_event
+from tests.workflow_support.harness import database_engine
+from tests.workflow_support.schedules import allow_schedules, signed_at
+from tests.workflow_support.stepped_clock import stepped_clock
+from workers.payout.schedules.planning import RESEND_AFTER, Planner
+
+MONDAY = datetime(2027, 1, 4, 6, tzinfo=UTC)
+
+
+@pytest.fixture(scope="module")
+def clock(database_url):
+    with stepped_clock(database_url) as clock:
+        yield clock
+
+
+@pytest.fixture(scope="module")
+def engine(database_url, clock):
+    clock.set(MONDAY - timedelta(days=30))
+    with database_engine(database_url) as engine:
+        yield engine
+
+
+class Market:
+    """A shop and its scheduler. Days count from a Monday."""
+
+    def __init__(self, harness, clock):
+        self.harness, self.clock, self.planner = harness, clock, Planner()
+        self.on(-10)
+        self.platform = harness.platform(harness.a_shop())
+        self.shop = self.platform.shop
+        allow_schedules(harness, self.shop)
+
+    def on(self, day):
+        self.now = MONDAY + timedelta(days=day)
+        self.clock.set(self.now)
+        return self
+
+    def terms(self, *, minimum=None, holdback=None):
+        self.harness.execute(
+            "INSERT INTO withdrawal_terms (shop_id, seller_id, currency, minimum_minor, holdback_minor)"
+            " VALUES (:shop, '', 'CNY', :minimum, :holdback)",
+            shop=self.shop,
+            minimum=minimum,
+            holdback=holdback,
+        )
+
+    def seller(self, available=0):
+        return self.harness.a_seller(self.platform, available=available)
+
+    def schedule(self, seller, interval="weekly", day=1):
+        event = self.platform.sets_schedule(seller, interval=interval, day=day)
+        [answer] = self.harness.send_seller_requests(signed_at(event, self.now))
+        assert answer.type == "seller.accepted"
+        return seller
+
+    def release(self, seller, amount):
+        self.harness.released_order(self.shop, splits={seller: amount})
+
+    def restart(self):
+        self.planner = Planner()
+        return self
+
+    def plan(self):
+        with self.harness.engine.connect() as connection:
+            runs = self.planner.plan(connection, [self.shop], now=self.now)
+        self.planner.confirm(runs, now=self.now)
+        data = (run.request.model_dump(exclude_none=True) for run in runs)
+        return [
+            signed_at(an_event(f"/shops/{self.shop}", "withdrawal.requested", one), self.now) for one in data
+        ]
+
+    def pay(self, events=None):
+        """Return each answer as (state, due date, amount)."""
+        emitted = self.harness.seller_withdraws(*(self.plan() if events is None else events))
+        return [
+            (one.type.removeprefix("withdrawal."), one.data["withdrawal_id"][13:17], one.data["amount"])
+            for one in emitted
+            if one.type.startswith("withdrawal.")
+        ]
+
+
+@pytest.fixture
+def market(harness, clock):
+    return Market(harness, clock)
+
+
+def test_the_example_of_the_manual(market):
+    market.terms(minimum=1_000, holdback=2_000)
+    seller = market.seller(12_000)
+    market.on(-3).schedule(seller)
+    assert market.pay() == []
+    assert market.on(0).pay() == [("accepted", "0104", 10_000)]
+    market.on(3).release(seller, 500)
+    assert market.pay() == market.on(7).pay() == []
+    market.on(9).release(seller, 6_000)
+    assert market.pay() == market.restart().pay() == []
+    assert market.on(15).restart().pay() == [("accepted", "0118", 6_500)]
+    assert money(market.harness, market.platform, seller) == (2_000, 16_500)
+
+
+def test_a_schedule_set_on_its_due_day_runs_once_that_day_as_soon_as_there_is_money(market):
+    seller = market.seller()
+    market.on(0).schedule(seller)
+    assert market.pay() == []
+    market.release(seller, 700)
+    assert market.pay() == [("accepted", "0104", 700)]
+    market.release(seller, 300)
+    assert market.restart().pay() == []
+
+
+def test_missed_months_give_one_payout_with_the_last_day_of_a_short_month(market):
+    seller = market.seller(700)
+    market.on(0).schedule(seller, "monthly", 31)
+    assert market.on(60).pay() == [("accepted", "0228", 700)]
+    assert market.restart().pay() == []
+
+
+def test_a_run_that_waited_in_the_queue_keeps_its_date_and_amount(market):
+    seller = market.seller(700)
+    market.on(0).schedule(seller, "daily", None)
+    [first] = market.plan()
+    market.release(seller, 300)
+    assert market.plan() == []
+    market.now += RESEND_AFTER
+    [again] = market.plan()
+    assert again.data == first.data
+    [next_day] = market.on(1).plan()
+    assert sorted(market.on(2).pay([first, again, next_day])) == [
+        ("accepted", "0104", 700),
+        ("rejected", "0105", 1_000),
+    ]
+    assert market.pay() == [("accepted", "0106", 300)]
+
+
+def test_a_run_is_skipped_while_the_previous_one_is_pending(market):
+    seller = market.seller(700)
+    market.on(0).schedule(seller)
+    events = market.plan()
+    set_limits(market.harness, market.shop, seller, per_withdrawal=500)
+    assert market.pay(events) == [("pending", "0104", 700)]
+    market.on(1).release(seller, 300)
+    assert market.on(7).pay() == market.on(8).pay() == []
+
+
+def test_an_unverified_seller_is_skipped_and_keeps_the_payday(market):
+    seller = market.seller(700)
+    market.on(0).schedule(seller)
+    market.harness.execute(
+        "UPDATE shops SET verification_since = clock_timestamp() WHERE shop_id = :s", s=market.shop
+    )
+    assert market.plan() == []
+    market.harness.send_seller_requests(market.platform.verdict(seller, "verified", name="Ada Seller"))
+    assert market.pay() == [("accepted", "0104", 700)]
+
+
+def test_runs_stay_within_the_limits_and_those_that_a_limit_kept_back_follow(market):
+    sellers = [market.seller(1_000) for _ in range(3)]
+    set_limits(market.harness, market.shop, scope="sellers", per_withdrawal=600)
+    set_limits(market.harness, market.shop, scope="shop", per_day=1_200)
+    for seller in sellers:
+        market.on(0).schedule(seller)
+    sent = market.plan()
+    assert market.plan() == []
+    market.harness.book_withdrawals(*sent)
+    assert market.restart().plan() == []
+    assert market.pay([]) == [("accepted", "0104", 600)] * 2
+    assert market.pay() == []
+    assert market.on(1).pay() == [("accepted", "0104", 600)]
+
+
+@pytest.mark.parametrize(
+    ("stop", "resume"),
+    [
+        ("UPDATE shops SET state = 'suspended'", "UPDATE shops SET state = 'active'"),
+        ("UPDATE shops SET scheduled_payouts = false", "UPDATE shops SET scheduled_payouts = true"),
+        (
+            """INSERT INTO forgotten (forgotten_id, forgotten_until, server, state)
+               VALUES (gen_random_uuid(), now(), '{}', 'open')""",
+            "DELETE FROM forgotten",
+        ),
+    ],
+    ids=["suspended", "disabled", "data loss"],
+)
+def test_nothing_is_sent_while_it_could_not_be_paid(market, stop, resume):
+    seller = market.seller(700)
+    market.on(0).schedule(seller)
+    market.harness.execute(stop)
+    assert market.plan() == []
+    market.harness.execute(resume)
+    assert market.pay() == [("accepted", "0104", 700)]
+
+
+def test_with_restarts_and_two_schedulers_each_monday_pays_what_arithmetic_says(market):
+    chance = random.Random(51)  # noqa: S311 - repeatable
+    market.terms(minimum=1_000, holdback=500)
+    seller = market.seller()
+    market.on(-1).schedule(seller)
+    available, outcomes = 0, set()
+    for day in range(43):
+        market.on(day)
+        if chance.random() < 0.25:
+            available += (amount := chance.randint(100, 900))
+            market.release(seller, amount)
+        due = available - 500 if day % 7 == 0 and available - 500 >= 1_000 else 0
+        events = market.plan() + (market.restart().plan() if chance.random() < 0.5 else [])
+        assert market.pay(events) == ([("accepted", f"{market.now:%m%d}", due)] if due else []), day
+        available -= due
+        outcomes |= {bool(due)} if day % 7 == 0 else set()
+    assert outcomes == {True, False}

@@ -1,0 +1,403 @@
+"""Setting and ending schedules, and the runs that the payout worker accepts."""
+
+from datetime import UTC, datetime, timedelta
+from itertools import permutations
+
+import pytest
+from msgspec.structs import replace
+
+from accounting.actions.errors import CommandFailed
+from accounting.audit.run import run_audit
+from infra.messaging.outbox import CommandRow
+from infra.postgres.deployment import ensure_day_length
+from infra.rabbitmq.topology import PAYMENT_BANK, PAYOUT_SELLER
+from schemas.outgoing import FreezeReason
+from tests.integration.workers.payout.withdrawals.withdrawal_support import (
+    ACCEPTED,
+    COOLING_OFF,
+    NEW_PASSWORD,
+    OVER_LIMIT,
+    change_password,
+    money,
+    payout_of,
+    set_limits,
+    withdrawal_answers,
+)
+from tests.workflow_support.banks import REJECTED, SETTLED, ScriptedBank
+from tests.workflow_support.commands import execute
+from tests.workflow_support.events import (
+    PASSWORD,
+    WRONG_PASSWORD,
+    bank_debited,
+    debit_data,
+    fresh,
+    register_signers,
+)
+from tests.workflow_support.harness import DAY_SECONDS
+from tests.workflow_support.links import by_agent
+from tests.workflow_support.races import side_by_side
+from tests.workflow_support.schedules import a_run, allow_schedules
+from workers.payout.passwords.commands import ResetPassword
+from workers.payout.sellers.commands import freeze_seller
+from workers.query.withdrawal_history import trace_withdrawal
+from workers.recovery.replay.store import ask_for_replay, find_not_taken_in, give_up_replay
+from workers.relay.reconciler import sweep
+from workers.shops.terms.commands import AddShop
+
+ENDED = ("withdrawal.rejected", "unknown_schedule")
+INVALID = ("withdrawal.rejected", "invalid_data")
+DAY = timedelta(days=1)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _audit_passes(engine):
+    with engine.begin() as connection:
+        ensure_day_length(connection, DAY_SECONDS)
+    yield
+    with engine.begin() as connection:
+        register_signers(connection)
+    with engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
+        failed = {one.check.name: one.examples for one in run_audit(connection) if one.violations}
+    # No relay extends the chain here.
+    assert failed.keys() <= {"postings_are_chained_in_time"}, failed
+
+
+@pytest.fixture
+def platform(harness):
+    platform = harness.platform(harness.a_shop())
+    allow_schedules(harness, platform.shop)
+    return platform
+
+
+@pytest.fixture
+def seller(harness, platform):
+    """A seller with 100.00 and a daily schedule."""
+    seller = harness.a_seller(platform, available=10_000)
+    assert answers(harness.send_seller_requests(platform.sets_schedule(seller))) == [None]
+    harness.emitted.clear()
+    return seller
+
+
+def today():
+    return datetime.now(UTC).date()
+
+
+def answers(emitted):
+    return [one.data.get("reason") for one in emitted if one.type in {"seller.accepted", "seller.rejected"}]
+
+
+def endings(emitted):
+    return [(one.data["schedule_id"], one.data["reason"]) for one in emitted if one.type.endswith("_ended")]
+
+
+def runs(harness, platform, seller, amount=10_000, **changes):
+    return withdrawal_answers(harness.seller_withdraws(a_run(platform.shop, seller, amount, **changes)))
+
+
+def test_a_run_of_the_page_is_paid_without_link_or_password(harness, platform, seller):
+    run = by_agent(a_run(platform.shop, seller, 10_000, event_id=fresh("schedule")))
+    accepted, submitted = harness.seller_withdraws(run)
+    assert (accepted.type, accepted.data["schedule_id"]) == ("withdrawal.accepted", "sch-1")
+    assert (submitted.type, submitted.data["amount"]) == ("payout.submitted", 10_000)
+    assert money(harness, platform, seller) == (0, 10_000)
+
+
+@pytest.mark.parametrize("wrong", [4, 5])
+def test_a_run_leaves_the_count_of_wrong_passwords_and_a_lockout_alone(harness, platform, seller, wrong):
+    for _ in range(wrong):
+        harness.send_seller_requests(platform.sets_schedule(seller, "guess", password=WRONG_PASSWORD))
+    assert answers(harness.emitted) == ["wrong_password"] * wrong
+    assert runs(harness, platform, seller) == [ACCEPTED]
+    lockout = "SELECT failed_attempts, locked_until IS NOT NULL FROM sellers WHERE seller_id = :s"
+    assert harness.execute(lockout, s=seller) == [(wrong, wrong == 5)]
+
+
+@pytest.mark.parametrize(
+    "sealed",
+    [{"schedule_id": "x"}, {"destination_id": "x"}, {"currency": "EUR"}, {"interval": "monthly"}, {"day": 2}],
+)
+def test_the_password_is_valid_only_for_the_terms_sealed_with_it(harness, platform, seller, sealed):
+    event = platform.sets_schedule(seller, "sch-2", interval="weekly", day=1, sealed=sealed)
+    [answer] = harness.send_seller_requests(event)
+    assert answer.data["detail"] == f"sealed.{next(iter(sealed))}: differs from the unencrypted field"
+
+
+@pytest.mark.parametrize("has", ["page", "option"])
+def test_a_schedule_that_would_not_run_is_rejected(harness, platform, has):
+    seller = harness.a_seller(platform)
+    harness.execute(
+        "UPDATE shops SET scheduled_payouts = false WHERE shop_id = :s"
+        if has == "page"
+        else "UPDATE sender_keys SET revoked_at = now() WHERE sender_id = :s",
+        s=platform.shop,
+    )
+    assert answers(harness.send_seller_requests(platform.sets_schedule(seller))) == ["schedules_disabled"]
+
+
+def test_a_schedule_id_is_used_once(harness, platform, seller):
+    def sets(*arguments, **terms):
+        return harness.send_seller_requests(platform.sets_schedule(seller, *arguments, **terms))
+
+    assert [one.type for one in sets()] == ["seller.accepted"]
+    assert answers(sets(interval="weekly", day=1)) == ["conflicting_duplicate"]
+    assert answers(sets("sch-2", destination_id="d-9")) == ["unknown_destination"]
+    assert endings(sets("euro", currency="EUR")) == []
+    assert endings(sets("sch-2")) == [("sch-1", "replaced")]
+    assert answers(sets()) == ["conflicting_duplicate"]
+    assert runs(harness, platform, seller) == [ENDED]
+    assert runs(harness, platform, seller, schedule_id="sch-2") == [ACCEPTED]
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    [
+        lambda: {"due": today() + DAY},
+        lambda: {"due": today() - DAY},
+        lambda: {"withdrawal_id": "w-mine"},
+        lambda: {"destination_id": "d-2"},
+        lambda: {"currency": "EUR"},
+    ],
+    ids=["early", "before the schedule", "id", "destination", "currency"],
+)
+def test_a_run_that_the_schedule_does_not_allow_pays_and_blocks_nothing(harness, platform, seller, wrong):
+    harness.send_seller_requests(platform.enrols(seller, destination_id="d-2"))
+    assert runs(harness, platform, seller, **wrong()) == [INVALID]
+    assert harness.execute("SELECT FROM withdrawals WHERE seller_id = :s", s=seller) == []
+    assert runs(harness, platform, seller) == [ACCEPTED]
+
+
+def test_a_schedule_pays_no_other_seller_and_on_no_other_day(harness, platform, seller):
+    other = harness.a_seller(platform, available=500)
+    assert runs(harness, platform, other, 500) == [ENDED]
+    tomorrow = (today() + DAY).isoweekday()
+    harness.send_seller_requests(platform.sets_schedule(other, interval="weekly", day=tomorrow))
+    for due in (today(), today() + DAY, today() - 6 * DAY):
+        assert runs(harness, platform, other, 500, due=due) == [INVALID]
+
+
+def test_another_request_cannot_use_up_the_id_of_a_run(harness, platform, seller):
+    run = a_run(platform.shop, seller, 10_000)
+    other, id_ = harness.a_seller(platform, available=500), run.data.withdrawal_id
+    squatters = (
+        platform.withdraws(other, 500, withdrawal_id=id_, event_id=id_),
+        a_run(platform.shop, other, 500, withdrawal_id=id_),
+    )
+    assert sorted(withdrawal_answers(harness.seller_withdraws(*squatters))) == [INVALID, ENDED]
+    assert withdrawal_answers(harness.seller_withdraws(run)) == [ACCEPTED]
+
+
+@pytest.mark.parametrize("same_event_id", [True, False])
+@pytest.mark.parametrize("how", ["in one batch", "in turn", "at once"])
+def test_two_schedulers_with_different_amounts_give_one_payout(harness, platform, seller, how, same_event_id):
+    event_id = fresh("e") if same_event_id else None
+    both = [a_run(platform.shop, seller, amount, event_id=event_id) for amount in (4_000, 5_000)]
+    if how == "at once":
+        side_by_side(*(lambda one=one: harness.book_withdrawals(one) for one in both))
+        harness.run()
+    else:
+        for batch in [both] if how == "in one batch" else zip(both):
+            harness.seller_withdraws(*batch)
+    assert withdrawal_answers(harness.emitted) == [ACCEPTED]
+    [paid] = [one.amount_minor for one in harness.bank.submitted]
+    assert paid == 4_000 or (how, paid) == ("at once", 5_000)
+    assert money(harness, platform, seller) == (10_000 - paid, paid)
+
+
+def _reset_password(harness, platform, seller):
+    request = platform.enrols(seller, password=NEW_PASSWORD)
+    harness.send_seller_requests(request)
+    reset = ResetPassword(shop=platform.shop, seller=seller, event=request.envelope.id, why="forgotten")
+    for operator in ("ada", "ben"):
+        execute(harness, reset, operator=operator, approver=None)
+
+
+ENDS = {
+    "cancelled": lambda platform, seller: platform.cancels_schedule(seller),
+    "replaced": lambda platform, seller: platform.sets_schedule(seller, "sch-2"),
+    "password_changed": lambda platform, seller: platform.changes_password(
+        seller, old=PASSWORD, new=NEW_PASSWORD
+    ),
+    "destination_removed": lambda platform, seller: platform.removes_destination(seller, "d-1"),
+}
+
+
+@pytest.mark.parametrize("reason", ENDS)
+def test_an_ending_that_arrived_earlier_stops_a_run_that_is_processed_first(
+    harness, platform, seller, reason
+):
+    with harness.backlog(PAYOUT_SELLER):
+        assert runs(harness, platform, seller) == []
+        harness.book_seller_requests(ENDS[reason](platform, seller))
+    # A run that finds a password check under way looks again a moment later.
+    harness.fire_timers()
+    assert endings(harness.emitted) == [("sch-1", reason)]
+    assert withdrawal_answers(harness.emitted) == [ENDED]
+    assert money(harness, platform, seller) == (10_000, 0)
+
+
+def test_a_password_reset_ends_the_schedule(harness, platform, seller):
+    _reset_password(harness, platform, seller)
+    assert set(endings(harness.emitted)) == {("sch-1", "password_changed")}
+    assert runs(harness, platform, seller) == [ENDED]
+
+
+def test_only_its_own_destination_ends_a_schedule(harness, platform, seller):
+    harness.send_seller_requests(platform.enrols(seller, destination_id="d-2"))
+    assert endings(harness.send_seller_requests(platform.removes_destination(seller, "d-2"))) == []
+
+
+@pytest.mark.parametrize("order", list(permutations(["set", "check", "cancel"])))
+def test_a_cancelled_schedule_never_runs_whichever_is_processed_first(harness, platform, order):
+    seller = harness.a_seller(platform, available=10_000)
+    steps = {
+        "set": lambda: harness.book_seller_requests(platform.sets_schedule(seller)),
+        "check": harness.run,
+        "cancel": lambda: harness.book_seller_requests(platform.cancels_schedule(seller)),
+    }
+    for step in (*order, "check"):
+        steps[step]()
+    in_time = order == ("set", "check", "cancel")
+    assert answers(harness.emitted) == (
+        [None] * 2 if in_time else ["unknown_schedule", "conflicting_duplicate"]
+    )
+    assert runs(harness, platform, seller) == [ENDED]
+
+
+def test_a_cancellation_ends_one_schedule_once_even_for_a_suspended_shop(harness, platform, seller):
+    other = harness.a_seller(platform)
+    harness.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :s", s=platform.shop)
+    assert runs(harness, platform, seller) == [("withdrawal.rejected", "shop_suspended")]
+    emitted = harness.send_seller_requests(*map(platform.cancels_schedule, (other, seller, seller)))
+    assert sorted(map(str, answers(emitted))) == ["None", "None", "unknown_schedule"]
+    assert endings(emitted) == [("sch-1", "cancelled")]
+
+
+@pytest.mark.parametrize("script", [REJECTED, SETTLED], ids=["failed", "returned"])
+def test_a_run_that_comes_back_ends_its_schedule_and_another_payout_does_not(make_harness, script):
+    harness = make_harness(ScriptedBank(submit=[script]))
+    platform = harness.platform(harness.a_shop())
+    allow_schedules(harness, platform.shop)
+    seller = harness.a_seller(platform, available=10_000)
+    harness.send_seller_requests(platform.sets_schedule(seller))
+    for event, ended in (
+        (platform.withdraws(seller, 1), []),
+        (a_run(platform.shop, seller, 9), ["payout_failed"]),
+    ):
+        harness.seller_withdraws(event)
+        if script is SETTLED:
+            harness.bank.sends_back(harness.bank.submitted[-1].end_to_end_id)
+            harness.collect_returns()
+        assert [reason for _, reason in endings(harness.emitted)] == ended
+    assert money(harness, platform, seller) == (10_000, 0)
+
+
+def test_an_earlier_chargeback_rejects_a_run_instead_of_changing_its_amount(harness, platform, seller):
+    order = harness.released_order(platform.shop, splits={seller: 3_000})
+    with harness.backlog(PAYMENT_BANK):
+        assert runs(harness, platform, seller, 13_000) == []
+        harness.send_bank_events(bank_debited(debit_data(order)))
+    assert withdrawal_answers(harness.emitted) == [("withdrawal.rejected", "insufficient_funds")]
+    assert money(harness, platform, seller) == (10_000, 0)
+
+
+def test_cooling_off_freezes_and_limits_apply_to_a_run(harness, platform):
+    cooling, frozen, limited = sellers = [harness.a_seller(platform, available=10_000) for _ in range(3)]
+    change_password(harness, platform, cooling)
+    with harness.transactions.begin("freeze_seller") as work:
+        freeze_seller(work, platform.shop, frozen, reason=FreezeReason.REVIEW, is_silent=False)
+    set_limits(harness, platform.shop, limited, per_withdrawal=100)
+    for seller in sellers:
+        password = NEW_PASSWORD if seller == cooling else PASSWORD
+        harness.send_seller_requests(platform.sets_schedule(seller, password=password))
+    assert [runs(harness, platform, seller) for seller in sellers] == [
+        [COOLING_OFF],
+        [("withdrawal.pending", "under_review")],
+        [OVER_LIMIT],
+    ]
+    assert harness.bank.submitted == []
+
+
+@pytest.mark.parametrize("second_is_replayed", [False, True])
+@pytest.mark.parametrize("run_is_first", [True, False])
+def test_a_run_and_a_withdrawal_get_the_money_in_their_order_of_arrival(
+    harness, platform, seller, run_is_first, second_is_replayed
+):
+    events = [platform.withdraws(seller, 4_000), a_run(platform.shop, seller, 10_000)]
+    first, second = reversed(events) if run_is_first else events
+    harness.book_withdrawals(first)
+    harness.book_withdrawals(replace(second, is_replayed=second_is_replayed))
+    harness.commands.reverse()
+    harness.run()
+    harness.fire_timers()
+    assert money(harness, platform, seller) == ((0, 10_000) if run_is_first else (6_000, 4_000))
+
+
+def test_a_command_cannot_pass_a_password_withdrawal_off_as_a_run(harness, platform, seller):
+    harness.book_withdrawals(platform.withdraws(seller, 4_000, password=WRONG_PASSWORD))
+    harness.handle(
+        CommandRow("payout.bank", "decide_runs", f'{{"payout_ids": ["{payout_of(harness, seller)}"]}}')
+    )
+    harness.run()
+    assert withdrawal_answers(harness.emitted) == [("withdrawal.rejected", "wrong_password")]
+
+
+def test_a_lost_command_is_sent_again_and_a_repeated_one_pays_once(harness, platform, seller):
+    harness.book_withdrawals(a_run(platform.shop, seller, 4_000))
+    lost = harness.commands.pop()
+    assert sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)["undecided_runs"] == 1
+    harness.run()
+    harness.handle(lost, lost)
+    assert money(harness, platform, seller) == (6_000, 4_000)
+
+
+def test_a_new_run_does_not_take_the_id_of_a_lost_one(harness, platform, seller):
+    event_id = fresh("e")
+    new = a_run(platform.shop, seller, 3_000, event_id=event_id)
+    lost = replace(a_run(platform.shop, seller, 10_000, event_id=event_id), is_replayed=True)
+    with harness.transactions.begin("replay") as work:
+        assert ask_for_replay(work.connection, since=work.now, asked_by="ada", why="restored")
+    try:
+        assert harness.seller_withdraws(new) == []
+        harness.book_withdrawals(lost)
+        with harness.engine.connect() as connection:
+            assert find_not_taken_in(connection, [lost.key]) == {lost.key}
+        harness.execute("DELETE FROM pending_events")
+        harness.run()
+    finally:
+        with harness.engine.begin() as connection:
+            give_up_replay(connection)
+    harness.seller_withdraws(new)
+    assert withdrawal_answers(harness.emitted) == [ACCEPTED]
+    assert money(harness, platform, seller) == (0, 10_000)
+
+
+def test_the_trace_of_a_run_shows_its_schedule(harness, platform, seller):
+    run = a_run(platform.shop, seller, 10_000)
+    harness.seller_withdraws(run)
+    harness.send_seller_requests(platform.cancels_schedule(seller))
+    with harness.engine.connect() as connection:
+        history = trace_withdrawal(connection, platform.shop, run.data.withdrawal_id, outbox=False)
+    steps = [entry.what for entry in history.timeline()]
+    assert steps[:2] == [
+        "daily schedule sch-1 set with the seller's password",
+        "withdrawal.requested arrived",
+    ]
+    assert steps[-1] == "schedule sch-1 ended: cancelled"
+
+
+def test_the_option_of_the_shop(harness, platform, seller):
+    def add(**options):
+        return execute(harness, AddShop(shop=platform.shop, **options))
+
+    harness.execute("UPDATE deployment SET oldest_code = '0084'")
+    assert "scheduled_payouts" not in add(scheduled_payouts=False).data
+    assert runs(harness, platform, seller) == [("withdrawal.rejected", "schedules_disabled")]
+    with pytest.raises(CommandFailed, match="migrate --finalize"):
+        add(scheduled_payouts=True)
+    harness.execute("UPDATE deployment SET oldest_code = '9999'")
+    assert add(scheduled_payouts=True).warning is None
+    assert add(fee_bps=0).data["scheduled_payouts"] is True
+    assert runs(harness, platform, seller) == [ACCEPTED]
+    assert (
+        "shop page enable" in execute(harness, AddShop(shop=harness.a_shop(), scheduled_payouts=True)).warning
+    )

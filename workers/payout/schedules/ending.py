@@ -1,0 +1,61 @@
+"""End schedules inside the transaction that makes it necessary, and notify their shops."""
+
+from collections.abc import Iterable, Mapping
+from uuid import UUID
+
+from accounting.journal.unit_of_work import UnitOfWork
+from ledger.ids import SellerId, ShopId
+from ledger.states import ScheduleEnd
+from schemas.outgoing import SellerScheduleEnded
+from workers.payout.schedules import store
+from workers.payout.schedules.decisions import ScheduleKey, ended_event_id
+
+
+def end_schedules(
+    work: UnitOfWork,
+    seller: tuple[str, str],
+    reason: ScheduleEnd,
+    *,
+    destination_id: str | None = None,
+    currency: str | None = None,
+) -> int:
+    """
+    End the active schedules of a (shop, seller), or those of one destination or currency; return how many.
+
+    The seller's row must be locked, so that no schedule is set and no run is decided meanwhile.
+    """
+    active = store.find_active(work.connection, ShopId(seller[0]), SellerId(seller[1]))
+    keys = [
+        one.key
+        for one in active
+        if destination_id in {None, one.destination_id} and currency in {None, one.currency}
+    ]
+    return end_by_key(work, dict.fromkeys(keys, reason))
+
+
+def end_schedules_of_payouts(work: UnitOfWork, reasons: Mapping[UUID, ScheduleEnd]) -> None:
+    """End the schedules whose runs these failed or returned payouts are; ignore other payouts."""
+    of_runs = store.find_schedules_of_runs(work.connection, reasons)
+    end_by_key(work, {key: reasons[payout_id] for payout_id, key in of_runs.items()})
+
+
+def end_by_key(work: UnitOfWork, reasons: Mapping[ScheduleKey, ScheduleEnd]) -> int:
+    """End those of the schedules that are still active; return how many. The first reason stays."""
+    if not reasons:
+        return 0
+    locked = store.find_schedules(work.connection, reasons, lock=True)
+    active = [key for key, schedule in locked.items() if schedule.ended_at is None]
+    for reason in {reasons[key] for key in active}:
+        _end(work, (key for key in active if reasons[key] is reason), reason)
+    return len(active)
+
+
+def _end(work: UnitOfWork, keys: Iterable[ScheduleKey], reason: ScheduleEnd) -> None:
+    ended = list(keys)
+    store.mark_ended(work.connection, ended, reason, now=work.now)
+    for key in ended:
+        work.emit(
+            ended_event_id(key),
+            key.shop_id,
+            SellerScheduleEnded(schedule_id=key.schedule_id, seller_id=key.seller_id, reason=reason.value),
+        )
