@@ -47,6 +47,7 @@ nav:
       - Webhooks: webhooks.md
       - Card payments: guides/cards.md
       - Scheduled payouts: scheduled-payouts.md
+      - Verify sellers: guides/verification.md
       - Message contract: contract.md
       - Connect a bank: guides/banks.md
       - Bank file formats: bank-files.md

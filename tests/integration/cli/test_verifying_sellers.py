@@ -1,0 +1,66 @@
+"""Verification on the command line, under operators' own logins."""
+
+from tests.integration.cli.command_runs import a_public_key
+from tests.integration.workers.payout.verification.verification_support import accept_only
+
+WHY = ("--why", "ticket 1")
+BOB = ("--second-operator", "bob")
+
+
+def propose(set_up, logins, *arguments, stdin=""):
+    """Submit a command as ada, and return the proposal that it becomes."""
+    with logins.engine.connect() as connection:
+        before = connection.exec_driver_sql("SELECT coalesce(max(proposal_id), 0) FROM proposals").scalar()
+    assert set_up(*arguments, stdin=stdin).exit_code != 0, "one operator is not enough"
+    return set_up("proposal", "show", str(before + 1), "--json").json
+
+
+def test_two_operators_verify_and_one_withdraws_it(set_up, harness, platform, logins):
+    seller = harness.a_seller(platform, available=10_000)
+    one = (platform.shop, seller)
+    assert "stops 1 of 1 sellers" in set_up("shop", "add", platform.shop, "--verification", "required").out
+    assert "unverified: there is no verdict" in set_up("seller", "show", *one).out
+    verify = ("seller", "verify", *one, "--reference", "case-1", "--name-file", "-", *WHY)
+    assert "SELLER, Ada" not in str(propose(set_up, logins, *verify, stdin="SELLER, Ada\n"))
+    assert set_up(*verify, "--valid-until", "2020-01-01", *BOB, stdin="SELLER, Ada\n").exit_code == 1
+    assert set_up(*verify, "--valid-until", "2999-01-01", *BOB, stdin="SELLER, Ada\n").exit_code == 0
+    assert "valid until 2999-01-01 00:00:00 UTC, reference case-1" in set_up("seller", "show", *one).out
+
+    submissions = accept_only(harness, platform.withdraws(seller, 100, withdrawal_id="w"))
+    assert set_up("seller", "unverify", *one, *WHY).exit_code == 0
+    assert set_up("seller", "show", *one, "--json").json["verification"] == "unverified"
+    harness.handle(*submissions)
+    trace = ("trace", "--shop", platform.shop, "--withdrawal", "w")
+    assert "the seller is not verified" in set_up(*trace).out
+
+    propose(set_up, logins, "shop", "add", platform.shop, "--verification", "off")
+    assert set_up("seller", "verify", *one, "--reference", "case-2", *WHY, *BOB).exit_code == 0
+    harness.relay()
+    assert set_up(*trace, "--json").json["state"] == "settled"
+
+
+def test_reviewers_see_that_the_holder_is_another(set_up, harness, platform):
+    seller = harness.a_seller(platform, available=10_000)
+    set_up("shop", "add", platform.shop, "--verification", "required")
+    harness.send_seller_requests(platform.verdict(seller, name="Eve Stranger"))
+    harness.seller_withdraws(platform.withdraws(seller, 100, withdrawal_id="w"))
+    assert "review (name_mismatch)" in set_up("withdrawal", "list", "--shop", platform.shop).out
+    traced = set_up("trace", "--shop", platform.shop, "--withdrawal", "w").out
+    assert ("not in the seller's verified name" in traced, "Stranger" in traced) == (True, False)
+
+
+def test_nothing_is_enabled_while_the_previous_release_may_run(set_up, harness, platform):
+    seller = harness.a_seller(platform)
+    finalized = harness.value("SELECT oldest_code FROM deployment")
+    harness.execute("UPDATE deployment SET oldest_code = '0084'")
+    try:
+        for command in (
+            ("shop", "add", platform.shop, "--verification", "required"),
+            ("shop", "key", "add", platform.shop, "--scope", "compliance", "--ed25519", a_public_key()),
+            ("seller", "unverify", platform.shop, seller, *WHY),
+            ("seller", "verify", platform.shop, seller, "--reference", "r", *WHY, *BOB),
+        ):
+            ran = set_up(*command)
+            assert (ran.exit_code, "migrate --finalize" in ran.err) == (1, True), command
+    finally:
+        harness.execute("UPDATE deployment SET oldest_code = :code", code=finalized)
