@@ -38,7 +38,7 @@ class SellerVerificationChanged(EventData):
     @model_validator(mode="after")
     def _verified_has_a_name(self) -> Self:
         if self.status == "verified" and self.sealed is None:
-            raise PydanticCustomError("missing", "sealed: Field required if status is verified")
+            raise PydanticCustomError("missing", "sealed: Field required")
         return self
 
 

@@ -1,10 +1,17 @@
 """Verification on the command line, under operators' own logins."""
 
+import pytest
+
 from tests.integration.cli.command_runs import a_public_key
 from tests.integration.workers.payout.verification.verification_support import accept_only
 
 WHY = ("--why", "ticket 1")
 BOB = ("--second-operator", "bob")
+
+
+@pytest.fixture(autouse=True)
+def _topology(set_up):
+    assert set_up("topology", "apply").exit_code == 0
 
 
 def propose(set_up, logins, *arguments, stdin=""):

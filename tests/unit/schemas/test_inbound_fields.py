@@ -17,6 +17,7 @@ OPTIONAL = {
     ("order.paid", "protection_days"),
     ("dispute.opened", "seller_ids"),
     ("order.delivered", "seller_ids"),
+    ("seller.verification_changed", "valid_until"),
     ("bank.statement_closed", "sequence"),
     ("provider.settled", "lines.0.reference"),
     *(("balance.requested", field) for field in ("seller_id", "currency", "as_of", "cursor")),
@@ -278,6 +279,7 @@ def test_every_type_says_who_may_send_it_and_what_refuses_it() -> None:
         scope = {"order": "orders", "dispute": "orders", "refund": "orders"}.get(
             type_.split(".")[0], "sellers"
         )
+        scope = "compliance" if type_ == "seller.verification_changed" else scope
         assert (None if type_ in banks else scope) == model.SCOPE
         refused = {"order.delivered": "delivery", "order.cancelled": "cancellation"}.get(
             type_, type_.split(".")[0]

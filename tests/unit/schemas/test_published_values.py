@@ -3,7 +3,7 @@
 import pytest
 
 from ledger.movements import MovementKind
-from ledger.states import HoldState, TransferState, WithdrawalState
+from ledger.states import HoldState, TransferState, Verification, WithdrawalState
 from ledger.waiting import OrderState, Why, WithdrawalFacts, judge_withdrawal
 from schemas.outgoing import OUTGOING, FreezeReason
 from workers.escrow.clawbacks.booking import _REPORTED_CAUSES
@@ -21,6 +21,7 @@ SOURCES = {
     ("order.status_reported", "holds.why"): Why,
     ("withdrawal.status_reported", "state"): _WITHDRAWAL_STATES,
     ("statement.reported", "movements.kind"): MovementKind,
+    ("balance.reported", "balances.verification"): Verification,
     ("seller.debited", "cause"): _REPORTED_CAUSES.values(),
     ("seller.frozen", "reason"): FreezeReason,
     ("seller.unfrozen", "reason"): FreezeReason,

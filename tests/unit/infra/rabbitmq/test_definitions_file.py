@@ -51,7 +51,8 @@ def test_between_them_shops_and_banks_may_write_every_event_and_neither_the_othe
 
     orders, sellers = access.shop_user("a", {"orders"}), access.shop_user("a", {"sellers"})
     kinds = [may(orders), may(sellers), may(access.bank_user("b"))]
-    assert set.union(*kinds) == set(INBOUND)
+    verdicts = may(access.shop_user("a", {"compliance"}))
+    assert set(INBOUND) - set.union(*kinds) == verdicts == {"seller.verification_changed"}
     assert kinds[0] & kinds[1] == {"events.requested"}, "which any key will do for"
     assert not (kinds[0] | kinds[1]) & kinds[2]
 
