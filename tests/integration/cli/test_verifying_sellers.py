@@ -40,7 +40,6 @@ def test_two_operators_verify_and_one_withdraws_it(set_up, harness, platform, lo
     trace = ("trace", "--shop", platform.shop, "--withdrawal", "w")
     assert "the seller is not verified" in set_up(*trace).out
 
-    propose(set_up, logins, "shop", "add", platform.shop, "--verification", "off")
     assert set_up("seller", "verify", *one, "--reference", "case-2", *WHY, *BOB).exit_code == 0
     harness.relay()
     assert set_up(*trace, "--json").json["state"] == "settled"

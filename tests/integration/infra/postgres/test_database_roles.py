@@ -157,6 +157,7 @@ _READERS_OF_SECRETS = {
     ("webhook_secrets", "secret_id"): {"webhooks"} | _STAFF,
     ("sellers", "password_hash"): {"payout"} | _STAFF,
     ("destinations", "details_encrypted"): {"payout"} | _STAFF,
+    ("verified_names", "name_encrypted"): {"payout"} | _STAFF,
     # An operator's own input, encrypted for the `approvals` process.
     ("proposals", "sealed"): _STAFF | {"viewer"},
 }
