@@ -338,6 +338,8 @@ if [ "$purpose" = console ] && ! command -v chromium >/dev/null; then
     if ! can_install; then fail "chromium is missing; install it, as root: apt-get install chromium fonts-liberation"; fi
     packages+=(chromium fonts-liberation)
 fi
+# The seller page is tested in Chinese too.
+if [ "$purpose" = console ] && can_install && [ -z "$(fc-list :lang=zh-cn 2>/dev/null)" ]; then packages+=(fonts-noto-cjk); fi
 # The console is tested behind the most common reverse proxy.
 system_nginx=''
 if [ "$purpose" = console ] && ! PATH=$PATH:/usr/sbin command -v nginx >/dev/null; then

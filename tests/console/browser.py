@@ -24,21 +24,22 @@ expect.set_options(timeout=30_000)
 
 @contextmanager
 def chromium():
-    """Yield a function that opens a console's address in a browser profile of its own."""
+    """Yield a function that opens a site in a browser profile of its own."""
     program = shutil.which("chromium")
     assert program, "chromium is not on PATH: run `make test-console`"
     complaints = []
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program, args=[*OFFLINE, "--disable-gpu"])
 
-        def open_tab(url, **options):
-            tab = browser.new_context(base_url=url, viewport=SIZES["desktop"], **options).new_page()
+        def open_tab(url, path="/", viewport=SIZES["desktop"], **options):
+            tab = browser.new_context(base_url=url, viewport=viewport, **options).new_page()
             tab.on(
                 "console",
                 lambda line: "Content Security Policy" in line.text and complaints.append(line.text),
             )
-            tab.on("request", lambda one: one.url.startswith(url) or complaints.append(one.url))
-            tab.goto("/")
+            tab.on("request", lambda one: one.url.startswith((url, "blob:")) or complaints.append(one.url))
+            if path is not None:
+                tab.goto(path)
             return tab
 
         yield open_tab

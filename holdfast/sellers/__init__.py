@@ -1,0 +1,11 @@
+"""
+The seller page: the `sellers` process.
+
+The browser runs the scripts in `static/`, which seal passwords and accounts. This server shows a seller with
+a live link their own data, and signs their requests as ordinary inbound events. It has no business rule,
+writes nothing to the database, and cannot open what the browser has sealed.
+"""
+
+from infra.stop_signals import exit_if_stopped_while_importing
+
+exit_if_stopped_while_importing()

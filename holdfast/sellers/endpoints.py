@@ -1,0 +1,115 @@
+"""Admits each request by its link, and then reads for that seller or sends their request."""
+
+import asyncio
+import re
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timedelta
+from http import HTTPStatus
+from typing import Final, TypeVar
+
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from sqlalchemy import Connection, Engine
+from starlette.requests import Request
+from starlette.responses import Response
+
+from holdfast.gateway import messages
+from holdfast.gateway.limits import InProgress, RateLimit
+from holdfast.gateway.problems import unauthorized
+from holdfast.gateway.responses import json_response
+from holdfast.gateway.routes import JSON_TYPE
+from holdfast.gateway.sending import DATABASE_SECONDS, Sender
+from holdfast.sellers import requests, store
+from holdfast.sellers.views import Visit
+from infra.crypto.bearer_keys import BearerKey
+from infra.postgres.polling import poll
+from infra.rabbitmq.publisher import Publisher
+from infra.settings import Settings
+from workers.payout.links.store import LiveLink, find_live_link
+
+Result = TypeVar("Result")
+
+READS_PER_MINUTE: Final = 600
+SENDS_PER_MINUTE: Final = 60
+_AUTHORIZATION: Final = re.compile(r"Bearer ([!-~]{1,256})")
+_MAX_BODY_BYTES: Final = 8 * 1024
+_READING_THREADS: Final = 3
+_LIMIT_MEMORY_SECONDS: Final = 600
+
+
+class _SellerRate:
+    """Each seller's rate limit. It starts afresh at intervals, so that past visitors take no memory."""
+
+    def __init__(self, per_minute: int) -> None:
+        self._per_minute = per_minute
+        self._limit = RateLimit(per_minute, "requests")
+        self._since = time.monotonic()
+
+    def count(self, link: LiveLink) -> None:
+        if time.monotonic() - self._since > _LIMIT_MEMORY_SECONDS:
+            self._limit, self._since = RateLimit(self._per_minute, "requests"), time.monotonic()
+        self._limit.count(f"{link.shop_id}/{link.seller_id}")
+
+
+class SellerPage:
+    """The state of one `sellers` process; all of it can be lost at any moment. Methods raise `Problem`."""
+
+    def __init__(
+        self, settings: Settings, engine: Engine, publisher: Publisher, key: Ed25519PrivateKey
+    ) -> None:
+        self._cooling_off = timedelta(seconds=settings.cooling_off)
+        self._engine = engine
+        self._key = key
+        self._sender = Sender(settings, engine, publisher, requests.FIELDS)
+        self._read_rate = _SellerRate(READS_PER_MINUTE)
+        self._send_rate = _SellerRate(SENDS_PER_MINUTE)
+        self._in_progress = InProgress()
+        # Links have a thread of their own, so that a long statement delays no withdrawal.
+        self._link_thread = ThreadPoolExecutor(1, "links")
+        self._reading_threads = ThreadPoolExecutor(_READING_THREADS, "views")
+
+    async def get(self, view: Callable[[Visit], Response], request: Request) -> Response:
+        """Show a view of the link's seller, from one snapshot of the primary."""
+        link, now = await self._admit(request)
+        self._read_rate.count(link)
+
+        def read() -> Response:
+            with store.snapshot(self._engine) as connection:
+                return view(Visit(connection, link, request.query_params, now, self._cooling_off))
+
+        with self._in_progress.one(link.shop_id):
+            return await _in_thread(self._reading_threads, read)
+
+    async def post_request(self, request: Request) -> Response:
+        """Sign and publish a request of the link's seller. Sending it again gets the same answer."""
+        messages.read_media_type(request, JSON_TYPE)
+        # Read first, because the link may end while a slow client sends the body.
+        body = await messages.read_body(request, _MAX_BODY_BYTES)
+        link, now = await self._admit(request)
+        self._send_rate.count(link)
+        event = requests.read_request(body, link.seller_id)
+        signer = BearerKey(link.shop_id, self._key)
+        with self._in_progress.one(link.shop_id):
+            submission = messages.sign_event(signer, event.type, event.id, event.data, now)
+            [progress] = await self._sender.wait(*await self._sender.submit(submission))
+        if not progress.answers:
+            return Response(status_code=HTTPStatus.ACCEPTED)
+        return json_response(requests.describe_answer(event.type, progress.answers[0]))
+
+    async def _admit(self, request: Request) -> tuple[LiveLink, datetime]:
+        """Return the request's link and the database's time. Nothing is cached, so a link ends at once."""
+        if given := _AUTHORIZATION.fullmatch(request.headers.get("authorization", "")):
+
+            def read(connection: Connection) -> tuple[LiveLink | None, datetime]:
+                return find_live_link(connection, given[1]), store.read_clock(connection)
+
+            link, now = await _in_thread(self._link_thread, lambda: poll(self._engine, read))
+            if link is not None:
+                return link, now
+        raise unauthorized("the link is unknown or has expired")
+
+
+async def _in_thread(threads: ThreadPoolExecutor, read: Callable[[], Result]) -> Result:
+    async with asyncio.timeout(DATABASE_SECONDS):
+        return await asyncio.get_running_loop().run_in_executor(threads, read)

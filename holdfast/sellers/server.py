@@ -1,0 +1,37 @@
+"""The `sellers` process."""
+
+from typing import Final
+
+import structlog
+from starlette.types import ASGIApp
+
+from holdfast.gateway.process import Resources, Service, run
+from holdfast.sellers.app import create_app
+from holdfast.sellers.endpoints import SellerPage
+from holdfast.web_protection import check_exposure
+from holdfast.web_server import Listener
+from infra.crypto.page_keys import read_page_key
+from infra.settings import Settings, SettingsError
+
+log = structlog.get_logger(__name__)
+
+_NAME: Final = "sellers"
+
+
+def main() -> int:
+    """Serve until SIGTERM or SIGINT; the exit code is 2 for a wrong configuration."""
+    return run(_NAME, _configure)
+
+
+def _configure(settings: Settings) -> Service:
+    tls = settings.sellers_tls_certificate, settings.sellers_tls_key
+    listener = Listener(_NAME, settings.sellers_address, settings.sellers_port, *tls)
+    exposure = check_exposure(listener, settings.sellers_proxies, settings.sellers_url)
+    if settings.sellers_signing_key is None:
+        raise SettingsError("HOLDFAST_SELLERS_SIGNING_KEY: is not set (`holdfast init` generates one)")
+    key = read_page_key(settings.sellers_signing_key.get_secret_value())
+
+    def create(given: Resources) -> ASGIApp:
+        return create_app(SellerPage(settings, given.engine, given.publisher, key), exposure)
+
+    return Service(listener, create, lambda url: log.info("sellers_listening", url=url))

@@ -1,0 +1,126 @@
+// Forms and their fields. Password fields have no `name`, so that no browser could submit one by itself.
+
+import { accountName, h, icon, notice } from "./parts.js";
+import { CallFailed } from "./session.js";
+import { t } from "./words.js";
+
+const PASSWORD_LENGTH = { min: 8, max: 128 };
+
+/** Why a form was not accepted; it is shown at `field`, or else above the button. */
+export class Refusal extends Error {
+  constructor(message, field = null) {
+    super(message);
+    this.field = field;
+  }
+}
+
+let fields = 0;
+
+/** A labelled input or select; `beside` is shown inside its frame. */
+export function field(label, control, { help, beside } = {}) {
+  const id = (control.id = `field-${++fields}`);
+  const error = h("p.error", { id: `${id}-error`, role: "alert" });
+  const helper = h("p.hint", { id: `${id}-help` }, help);
+  control.setAttribute("aria-describedby", `${error.id} ${helper.id}`);
+  const setError = (message) => {
+    error.textContent = message;
+    control.setAttribute("aria-invalid", String(Boolean(message)));
+  };
+  control.addEventListener("input", () => setError(""));
+  const element = h("div.field", {}, h("label", { for: id }, label), h("div.control", {}, control, beside), error, helper);
+  return { element, control, helper, setError };
+}
+
+export const textField = (label, attributes = {}, options = {}) =>
+  field(label, h("input", { type: "text", autocomplete: "off", spellcheck: "false", ...attributes }), options);
+
+/** `choices` are pairs of value and label. */
+export function selectField(label, choices, chosen, options) {
+  const items = choices.map(([value, text]) => Object.assign(h("option", { selected: value === chosen }, text), { value }));
+  return field(label, h("select", {}, items), options);
+}
+
+export function passwordField(label, { isNew = false, help } = {}) {
+  const input = h("input", {
+    type: "password",
+    autocomplete: isNew ? "new-password" : "current-password",
+    autocapitalize: "none",
+    autocorrect: "off",
+    spellcheck: "false",
+  });
+  const reveal = h("button.reveal", { type: "button", "aria-label": t("password.show"), "aria-pressed": "false" }, icon("eye"));
+  reveal.addEventListener("click", () => {
+    input.type = input.type === "password" ? "text" : "password";
+    reveal.setAttribute("aria-pressed", String(input.type === "text"));
+  });
+  const made = field(label, input, { help, beside: reveal });
+  made.read = () => {
+    const length = [...input.value.normalize("NFC")].length;
+    if (!length) throw new Refusal(t("password.missing"), made);
+    if (length < PASSWORD_LENGTH.min || length > PASSWORD_LENGTH.max) throw new Refusal(t("password.length", PASSWORD_LENGTH), made);
+    return input.value;
+  };
+  return made;
+}
+
+/** A new password, typed twice. */
+export function newPasswordFields() {
+  const first = passwordField(t("password.new"), { isNew: true, help: t("password.new_help", PASSWORD_LENGTH) });
+  const again = passwordField(t("password.again"), { isNew: true });
+  const read = () => {
+    const password = first.read();
+    if (again.control.value.normalize("NFC") !== password.normalize("NFC")) throw new Refusal(t("password.differs"), again);
+    return password;
+  };
+  return { elements: [first.element, again.element], read };
+}
+
+/** Radio buttons; `kind` is "segments" or "options", and `choices` are pairs of value and label. */
+export function radios(legend, kind, choices, chosen) {
+  const name = `field-${++fields}`;
+  const choice = ([value, label]) => h("label", {}, h("input", { type: "radio", name, value, checked: value === chosen }), h("span", {}, label));
+  const element = h("fieldset", {}, h("legend", {}, legend), h(`div.${kind}`, {}, choices.map(choice)));
+  return { element, read: () => element.querySelector(":checked").value };
+}
+
+/** A choice among the seller's accounts; by default the one added last. */
+export function accountChoice({ accounts }, wanted) {
+  const chosen = accounts.find((one) => one.id === wanted) ?? accounts.at(-1);
+  return radios(t("withdraw.to"), "options", accounts.map((one) => [one.id, accountName(one.masked)]), chosen.id);
+}
+
+/** Tells password managers whose password this is, since all shops share the page's address. */
+export const passwordOwner = ({ shop, seller_id }) =>
+  h("input", { type: "text", autocomplete: "username", value: `${seller_id} (${shop.id})`, hidden: true, readonly: true });
+
+export function describeFailure(error) {
+  if (!(error instanceof CallFailed)) console.error(error);
+  return t(error.status === 429 ? "refusal.too_many" : "failure.text");
+}
+
+/** A form that runs `submit` once at a time, and shows the `Refusal` that it throws. */
+export function form(content, label, submit, kind = "primary") {
+  const outcome = h("div.outcome", { role: "alert" });
+  const button = h(`button.button.${kind}`, { type: "submit" }, label);
+  let marked = null;
+  async function onsubmit(event) {
+    event.preventDefault();
+    if (button.hasAttribute("aria-disabled")) return;
+    button.setAttribute("aria-disabled", "true");
+    outcome.replaceChildren();
+    marked?.setError("");
+    try {
+      // After a success the button stays busy until the next screen replaces it.
+      await submit();
+    } catch (error) {
+      button.removeAttribute("aria-disabled");
+      if (error.status === 401) return dispatchEvent(new Event("hashchange"));
+      marked = error instanceof Refusal ? error.field : null;
+      if (!marked) return outcome.append(notice("bad", error instanceof Refusal ? error.message : describeFailure(error)));
+      marked.setError(error.message);
+      marked.element.closest("details")?.setAttribute("open", "");
+      marked.control.focus();
+    }
+  }
+  return h("form", { novalidate: true, onsubmit }, content, outcome, button);
+}

@@ -1,0 +1,131 @@
+// Starts the page, and shows the screen that the address names inside the common frame.
+//
+// A screen is an async function of the overview and the address's parameters. It returns `title` and `body`,
+// with either `tab` or `back`, and `refreshSeconds` if its figures change. Or it returns `redirect`.
+
+import { describeFailure } from "./forms.js";
+import { go, href, takeMessage } from "./navigation.js";
+import { emblem, h, hint, icon } from "./parts.js";
+import { addAccount, enrol, removeAccount, showAccounts } from "./screens/accounts.js";
+import { showBalance } from "./screens/balance.js";
+import { showPayout, showPayouts } from "./screens/payouts.js";
+import { editSchedule, showSchedule } from "./screens/schedule.js";
+import { changePassword, showSettings } from "./screens/settings.js";
+import { showStatement } from "./screens/statement.js";
+import { confirmWithdrawal, startWithdrawal } from "./screens/withdraw.js";
+import { keep, kept, read, takeToken } from "./session.js";
+import { chooseLanguage, t } from "./words.js";
+
+const SCREENS = new Map([
+  ["/", showBalance],
+  ["/withdraw", startWithdrawal],
+  ["/withdraw/confirm", confirmWithdrawal],
+  ["/payouts", showPayouts],
+  ["/payout", showPayout],
+  ["/statement", showStatement],
+  ["/settings", showSettings],
+  ["/enrol", enrol],
+  ["/accounts", showAccounts],
+  ["/accounts/add", addAccount],
+  ["/accounts/remove", removeAccount],
+  ["/password", changePassword],
+  ["/schedule", showSchedule],
+  ["/schedule/edit", editSchedule],
+]);
+const TABS = [
+  ["/", "wallet", "balance.title"],
+  ["/payouts", "out", "payouts.title"],
+  ["/statement", "list", "statement.title"],
+  ["/settings", "sliders", "settings.title"],
+];
+
+let turn = 0;
+let message = null;
+let refreshTimer, expiryTimer;
+
+function returnLink(selector, shop, label) {
+  // The next person at this device must not find the seller's page behind the Back button.
+  const onclick = () => keep("token", null);
+  return /^https?:\/\//i.test(shop.return_url) && h(selector, { href: shop.return_url, rel: "noreferrer", onclick }, label);
+}
+
+function header(shop) {
+  const name = h("p.shop", {}, h("span.monogram", { "aria-hidden": "true" }, [...shop.name][0]), h("bdi", {}, shop.name));
+  return h("header", {}, name, returnLink("a.leave", shop, t("common.done")));
+}
+
+function tabs(current) {
+  const tab = ([path, name, key]) => h("a", { href: href(path), "aria-current": path === current && "page" }, icon(name), t(key));
+  return h("nav.tabs", { "aria-label": t("common.menu") }, TABS.map(tab));
+}
+
+function content({ title, back, body }) {
+  const backLink = back && h("a.back", { href: back, "aria-label": t("common.back") }, icon("back"));
+  return h("main", {}, h("div.heading", {}, backLink, h("h1", { tabindex: "-1" }, title)), message?.cloneNode(true), body);
+}
+
+function show(title, ...elements) {
+  document.title = title;
+  document.body.replaceChildren(...elements.filter((one) => one));
+  scrollTo(0, 0);
+  document.querySelector("h1").focus({ preventScroll: true });
+}
+
+/** Update the figures of the current screen without moving the reader. */
+function update(screen) {
+  const old = document.querySelector("main");
+  if (old.querySelector("[data-paged], [aria-disabled]")) return;
+  const fresh = content(screen);
+  if (fresh.textContent === old.textContent) return;
+  const focused = old.contains(document.activeElement) && document.activeElement.getAttribute("href");
+  old.replaceWith(fresh);
+  [...fresh.querySelectorAll("a")].find((one) => one.getAttribute("href") === focused)?.focus({ preventScroll: true });
+}
+
+async function showFailure(error, mine) {
+  const link = kept("link");
+  await chooseLanguage(link?.locale);
+  if (mine !== turn) return;
+  const hasEnded = error.status === 401;
+  const title = t(hasEnded ? "expired.title" : "failure.title");
+  const action = hasEnded
+    ? link && returnLink("a.button.primary", link.shop, t("expired.back", { shop: link.shop.name }))
+    : h("button.button.primary", { type: "button", onclick: () => render() }, t("common.retry"));
+  const text = hint(hasEnded ? t("expired.text") : describeFailure(error));
+  show(title, h("main.stop", {}, emblem(hasEnded ? "clock" : "alert"), h("h1", { tabindex: "-1" }, title), text, action));
+}
+
+function refreshIn(seconds) {
+  const refresh = () => (document.hidden ? refreshIn(1) : render(seconds));
+  refreshTimer = setTimeout(refresh, seconds * 1000);
+}
+
+/** Show the address's screen. With `refreshSeconds` it is already shown, and only brought up to date. */
+async function render(refreshSeconds = 0) {
+  const mine = ++turn;
+  clearTimeout(refreshTimer);
+  takeToken();
+  if (!refreshSeconds) message = takeMessage();
+  const [path, query] = location.hash.slice(1).split("?");
+  try {
+    const overview = await read("overview");
+    await chooseLanguage(overview.locale);
+    const screen = await (SCREENS.get(path) ?? showBalance)(overview, Object.fromEntries(new URLSearchParams(query)));
+    if (mine !== turn) return;
+    keep("link", { shop: overview.shop, locale: overview.locale });
+    clearTimeout(expiryTimer);
+    expiryTimer = setTimeout(() => render(), overview.seconds_left * 1000 + 500);
+    if (screen.redirect) return go(screen.redirect, screen.message);
+    if (refreshSeconds) update(screen);
+    else show(`${screen.title} · ${overview.shop.name}`, header(overview.shop), screen.tab && tabs(screen.tab), content(screen));
+    if (screen.refreshSeconds) refreshIn(screen.refreshSeconds);
+  } catch (error) {
+    if (mine !== turn) return;
+    if (refreshSeconds && error.status !== 401) refreshIn(refreshSeconds);
+    else await showFailure(error, mine);
+  }
+}
+
+addEventListener("hashchange", () => render());
+addEventListener("pageshow", (event) => event.persisted && render());
+render();

@@ -1,0 +1,77 @@
+// The first screen: what can be withdrawn, what is held, and when it becomes free.
+
+import { href } from "../navigation.js";
+import { button, chooseBalance, currencySwitch, emblem, empty, h, hint, list, notice, pagedRows, row, section } from "../parts.js";
+import { findObstacle, mustEnrol, verificationNotice } from "../requests.js";
+import { read } from "../session.js";
+import { moment, money, t } from "../words.js";
+import { scheduleRow } from "./schedule.js";
+
+const SOON_MS = 60_000;
+
+function describeWait(hold) {
+  const date = moment(hold.release_at);
+  if (hold.waits_for === "payment" && !hold.is_due) return t("hold.from_if_paid", { date });
+  if (hold.waits_for) return t(`hold.${hold.waits_for}`);
+  if (hold.is_due) return t("hold.now");
+  return t(hold.awaits_delivery ? "hold.after_delivery" : "hold.from", { date });
+}
+
+function holdRow(hold, balance) {
+  return row({
+    title: t("common.order", { id: hold.order_id }),
+    detail: describeWait(hold),
+    value: money(hold.amount, balance),
+    note: hold.fee > 0 && t("hold.after_fee", { amount: money(hold.amount - hold.fee, balance) }),
+  });
+}
+
+function hero(overview, balance, canAct) {
+  const withdraw = balance.withdrawable > 0 && button(t("withdraw.title"), href("/withdraw"), "inverse");
+  const action = mustEnrol(overview) ? button(t("enrol.title"), href("/enrol"), "inverse") : withdraw;
+  const figure = (name, minor) => h("div", {}, h("dt", {}, name), h("dd", {}, money(minor, balance)));
+  const available = money(balance.withdrawable, balance);
+  return h(
+    "div.hero",
+    {},
+    h("p", {}, t("balance.available")),
+    h(available.length > 13 ? "p.amount.long" : "p.amount", {}, available),
+    h("dl", {}, figure(t("balance.held"), balance.held), figure(t("balance.in_payout"), balance.in_payout)),
+    canAct && action,
+  );
+}
+
+function details(overview, balance) {
+  const amount = (key, minor) =>
+    minor > 0 && row({ title: t(`balance.${key}`), detail: t(`balance.${key}_help`, { shop: overview.shop.name }), value: money(minor, balance) });
+  const rows = [amount("held_back", balance.held_back), amount("owed", balance.owed), scheduleRow(overview, balance)];
+  return rows.some((one) => one) && list(rows);
+}
+
+export async function showBalance(overview, parameters) {
+  const balance = chooseBalance(overview, parameters);
+  const obstacle = await findObstacle(overview);
+  const screen = { title: t("balance.title"), tab: "/", refreshSeconds: 15 };
+  const notices = [obstacle ?? verificationNotice(overview), overview.password?.is_reset && notice("info", t("enrol.reset"))];
+  if (!balance) {
+    const setUp = !obstacle && mustEnrol(overview) && button(t("enrol.title"), href("/enrol"));
+    return { ...screen, body: [notices, empty("wallet", t("balance.none"), t("balance.none_help")), setUp] };
+  }
+  const readHolds = (after) => read("holds", { currency: balance.currency, after });
+  const holds = await readHolds();
+  const isSoon = (hold) => Math.abs(new Date(hold.release_at) - Date.now()) < SOON_MS || (hold.is_due && !hold.waits_for);
+  const held = holds.items.length
+    ? [hint(t("balance.held_help")), list(pagedRows(holds, (hold) => holdRow(hold, balance), readHolds))]
+    : list(row({ lead: emblem("check", "good"), title: t("balance.nothing_held") }));
+  return {
+    ...screen,
+    refreshSeconds: holds.items.some(isSoon) ? 2 : screen.refreshSeconds,
+    body: [
+      currencySwitch(overview, balance, "/"),
+      notices,
+      hero(overview, balance, !obstacle),
+      details(overview, balance),
+      section(t("balance.held"), held),
+    ],
+  };
+}

@@ -1,0 +1,107 @@
+// Automatic payouts: one schedule for each currency.
+
+import { accountChoice, form, passwordField, passwordOwner, radios, selectField } from "../forms.js";
+import { go, href } from "../navigation.js";
+import { accountName, button, chooseBalance, currencySwitch, emblem, empty, facts, h, notice, row } from "../parts.js";
+import { findMissingStep, mustEnrol, requireAccepted, send, verificationNotice } from "../requests.js";
+import { newId } from "../session.js";
+import { formatDate, money, t } from "../words.js";
+
+const LAST_DAY = 31;
+// 1 January 2024 was a Monday, which is day 1.
+const weekday = (number) => formatDate(Date.UTC(2024, 0, number), { weekday: "long", timeZone: "UTC" });
+const payday = (date) => formatDate(date, { weekday: "short", year: "numeric", month: "short", day: "numeric", timeZone: "UTC" });
+
+const latestOf = ({ schedules }, balance) => schedules.find((one) => one.currency === balance?.currency);
+
+function activeOf(overview, balance) {
+  const latest = latestOf(overview, balance);
+  return latest?.end_reason ? undefined : latest;
+}
+
+function describe({ interval, day }) {
+  if (interval === "daily") return t("schedule.every_day");
+  if (interval === "weekly") return t("schedule.every_week", { weekday: weekday(day) });
+  return day === LAST_DAY ? t("schedule.every_month_end") : t("schedule.every_month", { day });
+}
+
+/** The way to the schedule, if the seller has or may have one. */
+export function scheduleRow(overview, balance) {
+  const active = activeOf(overview, balance);
+  if (!balance || mustEnrol(overview) || !(active || overview.may_schedule)) return null;
+  const detail = active ? describe(active) : t("schedule.off");
+  return row({ lead: emblem("repeat", active && "good"), title: t("schedule.title"), detail, address: href("/schedule") });
+}
+
+const rules = (balance) =>
+  h("p.hint.footnote", {}, t(balance.minimum ? "schedule.rules_with_minimum" : "schedule.rules", { minimum: money(balance.minimum, balance) }));
+
+function showActive(overview, balance, active) {
+  async function stop() {
+    const request = { type: "seller.schedule_cancelled", id: newId(), data: { schedule_id: active.id } };
+    await requireAccepted(await send(request, overview), overview);
+    go(href("/schedule"), notice("good", t("schedule.stopped")));
+  }
+  const account = overview.accounts.find((one) => one.id === active.destination_id);
+  return [
+    verificationNotice(overview),
+    h("div.summary", {}, emblem("repeat", "good"), h("p.headline", {}, describe(active))),
+    facts([t("schedule.next"), payday(active.next_payday)], [t("withdraw.to"), accountName(account?.masked)]),
+    rules(balance),
+    overview.may_schedule && button(t("schedule.change"), href("/schedule/edit"), "secondary"),
+    form([], t("schedule.stop"), stop, "quiet"),
+  ];
+}
+
+export async function showSchedule(overview, parameters) {
+  const balance = chooseBalance(overview, parameters);
+  if (!balance) return { redirect: href("/settings") };
+  const active = activeOf(overview, balance);
+  const ended = latestOf(overview, balance)?.end_reason;
+  const off = () => [
+    ended && !["cancelled", "replaced"].includes(ended) && notice("wait", t(`schedule.ended.${ended}`)),
+    empty("repeat", t("schedule.none"), overview.may_schedule ? t("schedule.none_help") : t("refusal.schedules_disabled", { shop: overview.shop.name })),
+    overview.may_schedule && button(t("schedule.set_up"), href("/schedule/edit")),
+  ];
+  const body = [currencySwitch(overview, balance, "/schedule"), active ? showActive(overview, balance, active) : off()];
+  return { title: t("schedule.title"), back: href("/settings"), body };
+}
+
+function recurrenceFields(active) {
+  const intervals = ["daily", "weekly", "monthly"].map((one) => [one, t(`schedule.${one}`)]);
+  const interval = radios(t("schedule.interval"), "segments", intervals, active?.interval ?? "weekly");
+  const dayField = (name, length, label) => {
+    const choices = Array.from({ length }, (_, index) => [String(index + 1), label(index + 1)]);
+    return selectField(t(`schedule.${name}_day`), choices, String(active?.interval === name ? active.day : 1));
+  };
+  const days = {
+    weekly: dayField("weekly", 7, weekday),
+    monthly: dayField("monthly", LAST_DAY, (day) => (day === LAST_DAY ? t("schedule.last_day") : t("schedule.day", { day }))),
+  };
+  const showDay = () => Object.entries(days).forEach(([name, field]) => (field.element.hidden = name !== interval.read()));
+  interval.element.addEventListener("change", showDay);
+  showDay();
+  const read = () => ({ interval: interval.read(), day: days[interval.read()] && Number(days[interval.read()].control.value) });
+  return { elements: [interval.element, days.weekly.element, days.monthly.element], read };
+}
+
+export async function editSchedule(overview, parameters) {
+  const balance = chooseBalance(overview, parameters);
+  if (!balance || !overview.may_schedule) return { redirect: href("/schedule") };
+  const screen = { title: t("schedule.title"), back: href("/schedule") };
+  const missing = await findMissingStep(overview, { needsAccount: true });
+  if (missing) return { ...screen, body: missing };
+  const active = activeOf(overview, balance);
+  const recurrence = recurrenceFields(active);
+  const account = accountChoice(overview, active?.destination_id);
+  const password = passwordField(t("password.label"), { help: t("schedule.password_help", { currency: balance.currency }) });
+  async function submit() {
+    const id = newId();
+    const data = { destination_id: account.read(), currency: balance.currency, ...recurrence.read() };
+    const answer = await send({ type: "seller.schedule_set", id, data, secret: { schedule_id: id, password: password.read() } }, overview);
+    await requireAccepted(answer, overview, { fields: { password }, currency: balance.currency });
+    go(href("/schedule"), notice("good", t("schedule.saved")));
+  }
+  const content = [recurrence.elements, account.element, passwordOwner(overview), password.element];
+  return { ...screen, body: [form(content, t("schedule.save"), submit), rules(balance)] };
+}

@@ -1,0 +1,41 @@
+// The settings menu, and the change of password.
+
+import { form, newPasswordFields, passwordField, passwordOwner } from "../forms.js";
+import { go, href } from "../navigation.js";
+import { accountName, chooseBalance, emblem, h, list, notice, row } from "../parts.js";
+import { findMissingStep, mustEnrol, requireAccepted, send } from "../requests.js";
+import { newId } from "../session.js";
+import { formatDate, t } from "../words.js";
+import { scheduleRow } from "./schedule.js";
+
+export async function showSettings(overview, parameters) {
+  const entry = (name, title, detail, path) => row({ lead: emblem(name), title, detail, address: href(path) });
+  const accounts = overview.accounts.map((one) => accountName(one.masked)).join(" · ") || t("accounts.none");
+  const rows = mustEnrol(overview)
+    ? entry("bank", t("enrol.title"), t("enrol.needed"), "/enrol")
+    : [
+        entry("bank", t("accounts.title"), accounts, "/accounts"),
+        scheduleRow(overview, chooseBalance(overview, parameters)),
+        entry("lock", t("password.change"), t("password.purpose"), "/password"),
+      ];
+  const time = formatDate(Date.now() + overview.seconds_left * 1000, { timeStyle: "short" });
+  const footnote = h("p.hint.footnote", {}, t("settings.link", { seller: overview.seller_id, time }));
+  return { title: t("settings.title"), tab: "/settings", body: [list(rows), footnote] };
+}
+
+export async function changePassword(overview) {
+  const screen = { title: t("password.change"), back: href("/settings") };
+  const missing = await findMissingStep(overview);
+  if (missing) return { ...screen, body: missing };
+  const password = passwordField(t("password.current"), { help: t("password.forgotten", { shop: overview.shop.name }) });
+  const next = newPasswordFields();
+  async function change() {
+    const secret = { old_password: password.read(), new_password: next.read() };
+    const answer = await send({ type: "seller.password_changed", id: newId(), secret }, overview);
+    await requireAccepted(answer, overview, { fields: { password } });
+    go(href("/settings"), notice("good", t("password.changed")));
+  }
+  const hasSchedule = overview.schedules.some((one) => !one.end_reason);
+  const effects = notice("info", t(hasSchedule ? "password.effects_on_schedule" : "password.effects"));
+  return { ...screen, body: form([passwordOwner(overview), password.element, next.elements, effects], t("password.change"), change) };
+}

@@ -1,0 +1,76 @@
+// The statement of a month or a year, in the time zone of the seller's device.
+
+import { describeFailure, selectField } from "../forms.js";
+import { href } from "../navigation.js";
+import { chooseBalance, currencySwitch, empty, h, hint, icon, list, notice, pagedRows, row } from "../parts.js";
+import { read, readFile } from "../session.js";
+import { day, formatDate, money, signedMoney, t } from "../words.js";
+
+const MONTHS = 24;
+const YEARS = 10;
+
+export function movementRow(movement, unit) {
+  const kind = t(`movement.${movement.kind}`);
+  const order = movement.order_id && t("common.order", { id: movement.order_id });
+  return row({
+    title: order || kind,
+    detail: order ? `${day(movement.at)} · ${kind}` : day(movement.at),
+    value: h(movement.amount > 0 ? "span.gain" : "span", {}, signedMoney(movement.amount, unit)),
+    address: movement.withdrawal_id && href("/payout", { id: movement.withdrawal_id }),
+  });
+}
+
+function listPeriods() {
+  const now = new Date();
+  const months = Array.from({ length: MONTHS }, (_, ago) => {
+    const [from, to] = [0, 1].map((later) => new Date(now.getFullYear(), now.getMonth() - ago + later));
+    const name = `${from.getFullYear()}-${String(from.getMonth() + 1).padStart(2, "0")}`;
+    return { name, label: formatDate(from, { year: "numeric", month: "long" }), from, to };
+  });
+  const years = Array.from({ length: YEARS }, (_, ago) => {
+    const year = now.getFullYear() - ago;
+    return { name: String(year), label: t("statement.year", { year }), from: new Date(year, 0), to: new Date(year + 1, 0) };
+  });
+  return [...months, ...years];
+}
+
+function download(query, name) {
+  const outcome = h("div.outcome", { role: "alert" });
+  async function onclick() {
+    outcome.replaceChildren();
+    try {
+      const file = URL.createObjectURL(await readFile("statement.csv", query));
+      h("a", { href: file, download: name }).click();
+      setTimeout(() => URL.revokeObjectURL(file), 60_000);
+    } catch (error) {
+      outcome.append(notice("bad", error.status === 413 ? t("statement.too_long") : describeFailure(error)));
+    }
+  }
+  return [h("button.button.secondary", { type: "button", onclick }, icon("download"), t("statement.download")), outcome];
+}
+
+export async function showStatement(overview, parameters) {
+  const screen = { title: t("statement.title"), tab: "/statement" };
+  const balance = chooseBalance(overview, parameters);
+  if (!balance) return { ...screen, body: empty("list", t("statement.none"), t("balance.none_help")) };
+  const periods = listPeriods();
+  const period = periods.find((one) => one.name === parameters.period) ?? periods[0];
+  const query = { currency: balance.currency, from: period.from.toISOString(), to: period.to.toISOString() };
+  const readLines = (after) => read("statement", { ...query, after });
+  const page = await readLines();
+  const choice = selectField(t("statement.period"), periods.map((one) => [one.name, one.label]), period.name);
+  choice.control.addEventListener("change", () => (location.hash = href("/statement", { period: choice.control.value })));
+  const total = (title, minor) => row({ title, value: money(minor, balance), isTotal: true });
+  const body = [
+    currencySwitch(overview, balance, "/statement"),
+    choice.element,
+    list(
+      total(t("statement.opening"), page.opening),
+      page.items.length ? pagedRows(page, (one) => movementRow(one, balance), readLines) : row({ title: hint(t("statement.none")) }),
+      total(t("statement.closing"), page.closing),
+    ),
+    download(query, `statement-${balance.currency}-${period.name}.csv`),
+    h("p.hint.footnote", {}, t("statement.help")),
+  ];
+  return { ...screen, body };
+}

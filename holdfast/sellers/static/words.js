@@ -1,0 +1,56 @@
+// The wording of the chosen language, and amounts and dates in its format.
+
+import { decimalText } from "./parsing.js";
+
+const LANGUAGES = document.documentElement.dataset.languages.split(" ");
+const languageOf = (tag) => tag.split("-")[0].toLowerCase();
+
+let catalogue = null;
+let language = null;
+export let locale = "en";
+
+function isFormattable(tag) {
+  try {
+    return Intl.NumberFormat.supportedLocalesOf(tag).length > 0;
+  } catch {
+    return false;
+  }
+}
+
+/** Use the link's locale; without one, the browser's. English stands in for a language with no catalogue. */
+export async function chooseLanguage(wanted) {
+  const tags = wanted ? [wanted] : navigator.languages;
+  const chosen = tags.map(languageOf).find((one) => LANGUAGES.includes(one)) ?? "en";
+  if (chosen !== language) {
+    const response = await fetch(`/static/locales/${chosen}.json`);
+    catalogue = await response.json();
+    language = chosen;
+  }
+  const own = catalogue["language.tag"];
+  // A region, as in de-CH, refines the formats, unless it would change the catalogue's script.
+  const script = (tag) => new Intl.Locale(tag).maximize().script;
+  const fits = (tag) => tag.includes("-") && languageOf(tag) === chosen && isFormattable(tag) && script(tag) === script(own);
+  locale = [...tags, ...navigator.languages].find(fits) ?? own;
+  document.documentElement.lang = own;
+}
+
+export const hasText = (key) => Object.hasOwn(catalogue, key);
+
+/** Return a text of the catalogue, with each {name} filled in. */
+export const t = (key, values = {}) => catalogue[key].replace(/\{(\w+)\}/g, (_, name) => values[name]);
+
+const fixed = (digits) => ({ minimumFractionDigits: digits, maximumFractionDigits: digits });
+
+export function money(minor, { currency, digits }, options = {}) {
+  const format = new Intl.NumberFormat(locale, { style: "currency", currency, ...fixed(digits), ...options });
+  return format.format(decimalText(minor, digits));
+}
+
+export const signedMoney = (minor, unit) => money(minor, unit, { signDisplay: "exceptZero" }).replace("-", "−");
+export const plainAmount = (minor, { digits }) => new Intl.NumberFormat(locale, fixed(digits)).format(decimalText(minor, digits));
+export const decimalMark = () => new Intl.NumberFormat(locale).format(0.5).includes(",") ? "," : ".";
+
+export const formatDate = (at, options) => new Intl.DateTimeFormat(locale, options).format(new Date(at));
+const DAY = { year: "numeric", month: "short", day: "numeric" };
+export const day = (at) => formatDate(at, DAY);
+export const moment = (at) => formatDate(at, { ...DAY, hour: "numeric", minute: "2-digit" });

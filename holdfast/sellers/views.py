@@ -1,0 +1,300 @@
+"""
+What the page shows a seller, as JSON; amounts are minor units.
+
+Statuses are read as shops get them, never as operators do, and then narrowed to what concerns a seller. No
+response depends on a freeze, and none has text that an operator or a bank wrote.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from http import HTTPStatus
+from itertools import count, islice
+from typing import Any, Final
+
+from sqlalchemy import Connection, Row, RowMapping
+from starlette.responses import Response
+
+from accounting.journal.balances import read_seller_balances
+from accounting.journal.postings import SellerCurrency
+from holdfast.gateway.problems import Problem, invalid
+from holdfast.gateway.responses import json_response
+from holdfast.sellers import store
+from holdfast.sellers.requests import disclosed
+from infra.crypto.own_keys import KeyUse
+from infra.documents import as_csv_text
+from infra.keys.own import find_own_public_keys
+from ledger.money import fee_minor, hold_rate_bps
+from ledger.waiting import Why
+from schemas.currencies import CURRENCY_DIGITS
+from schemas.fields import parse_rfc3339
+from schemas.reasons import Reason
+from workers.payout.links.store import LiveLink
+from workers.payout.passwords.decisions import is_locked, may_enrol_again, name_lock
+from workers.payout.schedules.store import find_scheduling_shops, list_schedules
+from workers.payout.sellers.store import list_destinations
+from workers.payout.verification.store import find_verification
+from workers.payout.withdrawals.decisions import cooling_off_until
+from workers.payout.withdrawals.terms_store import find_conditions
+from workers.query.paging import PAGE_SIZE
+from workers.query.seller_profile import export_statement, read_statement_page
+from workers.query.status import WithdrawalStatus, find_order_statuses, find_withdrawal_statuses
+
+Document = dict[str, object]
+
+MAX_CSV_LINES: Final = 50_000
+_BEGINNING: Final = datetime(2000, 1, 1, tzinfo=UTC)
+_TICK: Final = timedelta(microseconds=1)
+
+# What a hold waits for besides its date. The shop's dealings with its provider and its limits are its own.
+HOLD_WAITS: Final[Mapping[Why | None, str | None]] = {
+    None: None,
+    Why.PERIOD: None,
+    # A freeze stops payouts, and not releases.
+    Why.SELLER_FROZEN: None,
+    Why.NO_CREDIT: "payment",
+    Why.OTHER_AMOUNT: "payment",
+    Why.PROVIDER_FEE: "payment",
+    Why.PROVIDER_DEDUCTION: "payment",
+    Why.EXPOSURE: "payment",
+    Why.BANK_DEBIT: "checks",
+    Why.PEOPLE: "checks",
+    Why.CHARGED_BACK: "reversed",
+    Why.DISPUTED: "dispute",
+}
+PAYOUT_STATES: Final[Mapping[str, str]] = {
+    "checking": "checking",
+    "pending": "review",
+    "rejected": "rejected",
+    "accepted": "processing",
+    "unknown": "processing",
+    "submitted": "sent",
+    "settled": "paid",
+    "failed": "failed",
+    "returned": "returned",
+}
+# The causes of a failed transfer that a seller can act on. Others, such as suspected fraud, are not shown.
+BANK_PROBLEMS: Final[Mapping[str, str]] = {
+    **dict.fromkeys(("AC01", "AC03", "RC01"), "number"),
+    **dict.fromkeys(("AC04", "AC07"), "closed"),
+    **dict.fromkeys(("AC06", "AG01", "AM03", "CNOR"), "refused"),
+    **dict.fromkeys(("BE01", "BE04", "RR03", "name_mismatch"), "holder"),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Visit:
+    """A request with a live link, and a snapshot to answer it from."""
+
+    connection: Connection
+    link: LiveLink
+    query: Mapping[str, str]
+    now: datetime
+    cooling_off: timedelta
+
+    def currency(self) -> str:
+        currency = self.query.get("currency", "")
+        if currency not in CURRENCY_DIGITS:
+            raise invalid("currency: must be a code such as EUR")
+        return currency
+
+    def period(self) -> dict[str, datetime]:
+        try:
+            start, end = (parse_rfc3339(self.query.get(name, "")) for name in ("from", "to"))
+        except ValueError:
+            raise invalid("from, to: must be RFC 3339 times") from None
+        if end < start:
+            raise invalid("to: must not be before from")
+        return {"start": start, "end": end}
+
+
+def show_overview(visit: Visit) -> Response:
+    """Show who the seller is, and all that the forms need."""
+    link, enrolment = visit.link, store.find_enrolment(visit.connection, visit.link)
+    keys = find_own_public_keys(visit.connection)["keys"]
+    return json_response(
+        {
+            "shop": {"id": link.shop_id, "name": link.shop_name, "return_url": link.return_url},
+            "seller_id": link.seller_id,
+            "locale": link.locale,
+            "seconds_left": (link.expires_at - visit.now).total_seconds(),
+            "sealing_key": next(key for key in keys if key["use"] == KeyUse.SEAL),
+            "password": None if enrolment is None else _describe_password(enrolment, visit.now),
+            "accounts": [] if enrolment is None else list(_describe_accounts(visit, enrolment)),
+            "verification": find_verification(visit.connection, link.shop_id, link.seller_id),
+            "balances": list(_describe_balances(visit)),
+            "may_schedule": bool(find_scheduling_shops(visit.connection, [link.shop_id])),
+            "schedules": list(_describe_schedules(visit)),
+        }
+    )
+
+
+def _describe_password(enrolment: Row[Any], now: datetime) -> Document:
+    for_good, failures = enrolment.locked_by_failures, enrolment.failed_attempts
+    locked = is_locked(locked_until=enrolment.locked_until, locked_by_failures=for_good, now=now)
+    return {
+        "is_locked": locked,
+        "locked_until": enrolment.locked_until if locked and not for_good else None,
+        "attempts_left": next(more for more in count(1) if name_lock(failures + more)),
+        "is_erased": enrolment.erased_at is not None,
+        "is_reset": may_enrol_again(password_reset_until=enrolment.password_reset_until, now=now),
+    }
+
+
+def _describe_accounts(visit: Visit, enrolment: Row[Any]) -> Iterator[Document]:
+    for account in list_destinations(visit.connection, visit.link.shop_id, visit.link.seller_id):
+        until = cooling_off_until(
+            enrolled_at=enrolment.enrolled_at,
+            password_changed_at=enrolment.password_changed_at,
+            destination_added_at=account["added_at"],
+            money_waited=enrolment.money_waited,
+            cooling_off=visit.cooling_off,
+        )
+        yield {
+            "id": account["destination_id"],
+            "masked": account["destination"],
+            "added_at": account["added_at"],
+            "cooling_until": until if until is not None and visit.now < until else None,
+        }
+
+
+def _describe_balances(visit: Visit) -> Iterator[Document]:
+    shop, seller = visit.link.shop_id, visit.link.seller_id
+    balances = {
+        SellerCurrency(shop, seller, one.currency): one
+        for one in read_seller_balances(visit.connection, shop, {seller})
+    }
+    conditions = find_conditions(visit.connection, list(balances), now=visit.now)
+    for key, one in balances.items():
+        yield {
+            "currency": one.currency,
+            "digits": CURRENCY_DIGITS[one.currency],
+            "withdrawable": conditions[key].withdrawable(one.available),
+            "held_back": conditions[key].held_back(one.available),
+            "minimum": conditions[key].minimum_minor,
+            "held": one.held,
+            "in_payout": one.in_payout,
+            "owed": one.owed,
+        }
+
+
+def _describe_schedules(visit: Visit) -> Iterator[Document]:
+    """Yield each currency's active schedule, or else its latest."""
+    schedules = list_schedules(visit.connection, visit.link.shop_id, visit.link.seller_id)
+    for one in {one.currency: one for one in reversed(schedules)}.values():
+        yield {
+            "id": one.schedule_id,
+            "currency": one.currency,
+            "destination_id": one.destination_id,
+            "interval": one.recurrence.interval,
+            "day": one.recurrence.day,
+            "next_payday": one.next_payday(visit.now.date()),
+            "end_reason": one.end_reason,
+        }
+
+
+def show_holds(visit: Visit) -> Response:
+    """Show a page of what is held, and when each part becomes free."""
+    page = store.find_holds(visit.connection, visit.link, visit.currency(), visit.query.get("after"))
+    orders = find_order_statuses(
+        visit.connection, [(visit.link.shop_id, one["order_id"]) for one in page.items]
+    )
+    whys = {hold.hold_id: hold.why for order in orders.values() for hold in order.holds}
+    items = [
+        {
+            "order_id": one["order_id"],
+            "amount": left,
+            "fee": fee_minor(
+                left, hold_rate_bps(one["fee_bps"], one["split_fee_minor"], one["amount_minor"])
+            ),
+            "release_at": one["release_at"],
+            "is_due": one["release_at"] <= visit.now,
+            "awaits_delivery": one["awaits_delivery"],
+            "waits_for": HOLD_WAITS[whys[one["hold_id"]]],
+        }
+        for one in page.items
+        for left in [one["amount_minor"] - one["refunded_minor"]]
+    ]
+    return json_response({"items": items, "next": page.next})
+
+
+def show_payouts(visit: Visit) -> Response:
+    page = store.find_payouts(visit.connection, visit.link, visit.query.get("after"))
+    return json_response({"items": _describe_payouts(visit, page.items), "next": page.next})
+
+
+def show_payout(visit: Visit) -> Response:
+    """Show a withdrawal, with the movements between the previous payout and this one."""
+    row = store.find_withdrawal(visit.connection, visit.link, visit.query.get("id", ""))
+    if row is None:
+        raise Problem(HTTPStatus.NOT_FOUND, "the seller has no such withdrawal")
+    [payout] = _describe_payouts(visit, [row])
+    if row["reserved_at"] is None:
+        return json_response({"payout": payout, "sources": None})
+    previous = store.find_previous_payout(visit.connection, visit.link, row)
+    start = _BEGINNING if previous is None else previous["reserved_at"] + _TICK
+    sources = _describe_movements(visit, row["currency"], start=start, end=row["reserved_at"])
+    return json_response(
+        {"payout": payout, "sources": sources, "previous_id": previous and previous["withdrawal_id"]}
+    )
+
+
+def _describe_payouts(visit: Visit, rows: Sequence[RowMapping]) -> list[Document]:
+    keys = [(visit.link.shop_id, row["withdrawal_id"]) for row in rows]
+    statuses = find_withdrawal_statuses(visit.connection, keys)
+    return [_describe_payout(row, statuses[key]) for row, key in zip(rows, keys, strict=True)]
+
+
+def _describe_payout(row: RowMapping, status: WithdrawalStatus) -> Document:
+    state = PAYOUT_STATES[status.state]
+    if state != "rejected" and status.why in {Reason.COOLING_OFF, Reason.NOT_VERIFIED}:
+        state = status.why
+    return {
+        "id": row["withdrawal_id"],
+        "amount": status.amount_minor,
+        "currency": status.currency,
+        "digits": CURRENCY_DIGITS[status.currency],
+        "account": row["masked"],
+        "requested_at": row["requested_at"],
+        "is_scheduled": row["schedule_id"] is not None,
+        "state": state,
+        "until": status.until,
+        "reason": disclosed(status.why) if state == "rejected" else None,
+        "bank_problem": BANK_PROBLEMS.get((status.bank_reason or "").partition(" ")[0]),
+    }
+
+
+def show_statement(visit: Visit) -> Response:
+    return json_response(_describe_movements(visit, visit.currency(), **visit.period()))
+
+
+def _describe_movements(visit: Visit, currency: str, *, start: datetime, end: datetime) -> Document:
+    whose = (visit.link.shop_id, visit.link.seller_id, currency)
+    page = read_statement_page(
+        visit.connection, *whose, start=start, end=end, after=visit.query.get("after"), size=PAGE_SIZE
+    )
+    return {
+        "opening": page.period.opening_minor,
+        "closing": page.period.closing_minor,
+        "items": [
+            {
+                "at": one.at,
+                "kind": one.kind,
+                "amount": one.amount_minor,
+                "order_id": one.order_id,
+                "withdrawal_id": one.withdrawal_id,
+            }
+            for one, _ in page.lines
+        ],
+        "next": page.next,
+    }
+
+
+def download_statement(visit: Visit) -> Response:
+    whose = (visit.link.shop_id, visit.link.seller_id, visit.currency())
+    export = export_statement(visit.connection, *whose, **visit.period())
+    rows = list(islice(export.in_major_units(), MAX_CSV_LINES + 1))
+    if len(rows) > MAX_CSV_LINES:
+        detail = f"the statement has more than {MAX_CSV_LINES} lines; choose a shorter period"
+        raise Problem(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, detail)
+    return Response(as_csv_text(export.columns, rows), media_type="text/csv")

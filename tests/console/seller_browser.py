@@ -1,0 +1,79 @@
+"""A seller's phone. With SELLER_SCREENSHOTS set to a folder, `check` also saves each screen there."""
+
+import os
+import re
+from pathlib import Path
+
+from playwright.sync_api import expect
+
+from holdfast.sellers.app import read_catalogues
+from tests.console.browser import AXE, VIOLATIONS
+
+CATALOGUES = read_catalogues()
+PHONE = {"width": 390, "height": 844}
+NARROW = {"width": 320, "height": 640}
+# The colours do not depend on the language, so one language is checked in both schemes.
+SCHEMES = {"en": ("dark", "light"), "de": ("light",), "zh": ("dark",)}
+
+
+class Phone:
+    """A tab on the seller page, driven by the words of one catalogue."""
+
+    def __init__(self, open_tab, url, token, language="en", **options):
+        self.language = language
+        self.requests, self.errors = [], []
+        options = {"timezone_id": "Europe/Berlin", "locale": "en-US", **options}
+        self.tab = open_tab(url, path=None, viewport=PHONE, has_touch=True, device_scale_factor=2, **options)
+        self.tab.on("request", lambda one: self.requests.append(one))  # noqa: PLW0108 - takes no built-in
+        self.tab.on("pageerror", lambda error: self.errors.append(error.stack))
+        self.tab.goto(f"/#{token}")
+
+    def words(self, key):
+        """Return a pattern for a catalogue's text, whatever is filled in."""
+        parts = re.split(r"\{\w+\}", CATALOGUES[self.language][key])
+        return re.compile(f"^{'.+'.join(map(re.escape, parts))}$")
+
+    def sees(self, key):
+        expect(self.tab.locator("main").get_by_text(self.words(key)).first).to_be_visible()
+
+    def control(self, key, role="button"):
+        return self.tab.get_by_role(role, name=self.words(key)).first
+
+    def follow(self, key):
+        self.control(key, "link").click()
+
+    def field(self, key):
+        return self.tab.get_by_label(self.words(key))
+
+    def open(self, path, title):
+        """Go to a screen by its address, and wait until it has replaced the one before."""
+        self.tab.evaluate("document.querySelector('main').dataset.old = ''")
+        self.tab.evaluate("path => { location.hash = path }", path)
+        expect(self.tab.locator("main:not([data-old]) h1")).to_have_text(self.words(title))
+
+    def check(self, name):
+        """Check the screen with axe-core, and that it fits the narrowest phones."""
+        tab = self.tab
+        if not tab.evaluate("'axe' in window"):
+            tab.evaluate(AXE.read_text(encoding="utf-8"))
+        self.save(name)
+        for scheme in SCHEMES[self.language]:
+            tab.emulate_media(color_scheme=scheme)
+            assert tab.evaluate(VIOLATIONS) == [], (name, scheme)
+        assert not re.search(r"undefined|null|NaN|false|[{}]", tab.locator("body").inner_text()), name
+        tab.set_viewport_size(NARROW)
+        assert tab.evaluate("document.documentElement.scrollWidth") <= NARROW["width"], name
+        tab.set_viewport_size(PHONE)
+        assert self.errors == []
+
+    def save(self, name):
+        if folder := os.environ.get("SELLER_SCREENSHOTS"):
+            # As high as the screen, so that the menu is at its end.
+            height = max(PHONE["height"], self.tab.evaluate("document.documentElement.scrollHeight"))
+            self.tab.set_viewport_size(PHONE | {"height": height})
+            for scheme in SCHEMES[self.language]:
+                self.tab.emulate_media(color_scheme=scheme)
+                self.tab.screenshot(
+                    path=Path(folder) / f"{self.language}-{scheme}-{name}.png", caret="initial"
+                )
+            self.tab.set_viewport_size(PHONE)

@@ -1,0 +1,214 @@
+"""Every screen of the seller page in each language, and what the script does without the workers."""
+
+import re
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.console.seller_browser import CATALOGUES, PHONE, Phone
+from tests.integration.sellers.market import SECOND_ACCOUNT, Bank, Market
+from tests.workflow_support.banks import PENDING, REJECTED
+from tests.workflow_support.events import WRONG_PASSWORD, dispute_opened, fresh
+from tests.workflow_support.harness import Harness, database_engine
+from tests.workflow_support.seller_page import serving_page
+
+PAID = "page-5f1c0a7be2d94c6f8a3b7d10e4c29a56"
+
+
+@pytest.fixture(scope="module")
+def market(database_url):
+    with database_engine(database_url) as engine:
+        market = Market(Harness(engine, bank=Bank()))
+        fill(market)
+        yield market
+        market.harness.close()
+
+
+def fill(market):
+    market.enrol("ada")
+    market.limit("ada", 100_000)
+    market.set_terms("ada", minimum=1_000, holdback=5_000)
+    market.sell("ada", 48_000, "A-10231")
+    market.withdraw("ada", 40_000)
+    for number, amount in enumerate((12_900, 64_000, 8_950)):
+        market.sell("ada", amount, f"A-1024{number}")
+    market.withdraw("ada", 75_000, withdrawal_id=PAID)
+    market.sell("ada", 310_000, "A-10255")
+    market.withdraw("ada", 20_000, withdrawal_id="failed", bank=REJECTED)
+    market.withdraw("ada", 25_000, withdrawal_id="sent", bank=PENDING)
+    market.withdraw("ada", 120_000, withdrawal_id="review")
+    market.enrol("ada", destination_id="d-2", destination=SECOND_ACCOUNT)
+    market.withdraw("ada", 15_000, withdrawal_id="cooling", destination_id="d-2")
+    market.hold("ada", 18_900, "A-10261", left="26 hours")
+    market.hold("ada", 7_450, "A-10266", left="3 days 2 hours")
+    market.hold("ada", 32_000, "A-10270", left="6 days 5 hours", is_paid=False)
+    disputed = market.hold("ada", 4_990, "A-10263", left="2 days")
+    market.harness.send_buyer_requests(dispute_opened(market.shop, disputed, dispute_id=fresh("d")))
+    market.hold("new", 8_900, "A-10271", left="5 days")
+    market.sell(market.enrol("locked"), 10**13)
+    market.sell("locked", 25_000, currency="JPY")
+    market.hold("locked", 10**12, "<b>" + "W" * 61)
+    for _ in range(5):
+        market.withdraw("locked", 100, password=WRONG_PASSWORD)
+
+
+@pytest.fixture(scope="module")
+def url(database_url, broker_url):
+    with serving_page(database_url, broker_url) as url:
+        yield url
+
+
+SCREENS = {
+    "02-payouts": ("/payouts", "payouts.title", "state.cooling_off"),
+    "03-payout-paid": (f"/payout?id={PAID}", "payout.title", "payout.carried"),
+    "04-payout-failed": ("/payout?id=failed", "payout.title", "state.failed"),
+    "05-payout-waiting": ("/payout?id=cooling", "payout.title", "state.cooling_off_help"),
+    "06-statement": ("/statement", "statement.title", "statement.closing"),
+    "07-settings": ("/settings", "settings.title", "settings.link"),
+    "08-accounts": ("/accounts", "accounts.title", "accounts.cooling"),
+    "09-account-add": ("/accounts/add", "accounts.add", "accounts.add_effects"),
+    "10-account-remove": ("/accounts/remove?id=d-2", "accounts.remove_title", "accounts.remove_effects"),
+    "11-password": ("/password", "password.change", "password.forgotten"),
+    "14-withdraw": ("/withdraw", "withdraw.title", "withdraw.range"),
+}
+AMOUNTS = {"en": "€1,234.50", "de": "1.234,50\xa0€", "zh": "€1,234.50"}
+
+
+@pytest.mark.parametrize("language", CATALOGUES)
+def test_every_screen_is_accessible_and_fits_a_phone(open_tab, url, market, language):
+    phone = Phone(open_tab, url, market.link("ada", locale=language), language)
+    phone.sees("hold.dispute")
+    phone.check("01-balance")
+    for name, (path, title, text) in SCREENS.items():
+        phone.open(path, title)
+        phone.sees(text)
+        phone.check(name)
+    for typed, refusal in (
+        ("x", "withdraw.bad_amount"),
+        ("9999", "refusal.insufficient_funds"),
+        ("9", "refusal.below_minimum"),
+    ):
+        phone.field("withdraw.amount").fill(typed)
+        phone.control("common.continue").click()
+        phone.sees(refusal)
+    phone.check("15-below-minimum")
+    phone.field("withdraw.amount").fill("1234,5")
+    phone.control("common.continue").click()
+    phone.sees("withdraw.cooling_off")
+    assert phone.tab.locator(".summary .amount").text_content() == AMOUNTS[language]
+    phone.check("16-confirm")
+    check_other_sellers(phone, market, language)
+
+
+def check_other_sellers(phone, market, language):
+    """Follow further links in the same tab."""
+    phone.open(market.link("new", locale=language), "balance.title")
+    phone.check("20-first-visit")
+    phone.open("/enrol", "enrol.title")
+    phone.check("21-enrol")
+    phone.field("account.holder").fill("Ada Seller")
+    phone.tab.get_by_role("textbox", name="IBAN").fill("DE89 3704 0044 0532 0130 01")
+    phone.tab.locator("summary").click()
+    phone.control("enrol.submit").click()
+    phone.sees("account.bad_iban")
+    phone.check("22-enrol-mistake")
+    phone.open(market.link("nobody", locale=language), "balance.title")
+    phone.sees("balance.none")
+    phone.check("23-no-sales")
+    phone.open(market.link("locked", locale=language), "balance.title")
+    phone.sees("refusal.locked")
+    expect(phone.tab.get_by_text("<b>WWW")).to_be_visible()
+    phone.check("24-locked-and-large")
+    market.harness.execute(
+        "UPDATE seller_links SET created_at = created_at - interval '29 minutes 59 seconds',"
+        " expires_at = expires_at - interval '29 minutes 59 seconds' WHERE seller_id = 'locked'"
+    )
+    phone.tab.reload()
+    phone.sees("expired.title")
+    assert "€" not in phone.tab.content()
+    phone.check("25-expired")
+
+
+@pytest.mark.parametrize(
+    ("link", "browser", "language", "amount"),
+    [
+        ({}, "de-DE", "de", "89,00 €"),
+        ({"locale": "fr-FR"}, "de-DE", "en", "€89.00"),
+        ({"locale": "de-AT"}, "en-US", "de", "€ 89,00"),
+    ],
+)
+def test_the_link_chooses_the_language_and_otherwise_the_browser(
+    open_tab, url, market, *, link, browser, language, amount
+):
+    phone = Phone(open_tab, url, market.link("new", **link), language, locale=browser)
+    phone.sees("balance.available")
+    expect(phone.tab.locator(".hero dd").first).to_have_text(amount)
+
+
+def test_a_statement_is_downloaded(open_tab, url, market):
+    phone = Phone(open_tab, url, market.link("ada"))
+    phone.follow("statement.title")
+    with phone.tab.expect_download() as download:
+        phone.control("statement.download").click()
+    assert re.fullmatch(r"statement-EUR-\d{4}-\d\d\.csv", download.value.suggested_filename)
+    assert ",released,A-10231,,456.00,456.00,EUR," in download.value.path().read_text()
+
+
+def test_a_long_list_continues(open_tab, url, market):
+    for number in range(21):
+        market.hold("busy", 100, f"B-{number}", is_paid=False)
+    phone = Phone(open_tab, url, market.link("busy"))
+    phone.control("common.more").click()
+    expect(phone.tab.get_by_text("Order B-")).to_have_count(21)
+
+
+def test_without_its_script_the_page_has_nowhere_to_type_a_password(open_tab, url, market):
+    tab = open_tab(url, path=None, viewport=PHONE)
+    tab.route("**/seal.js", lambda route: route.abort())
+    tab.goto(f"/#{market.link('ada')}")
+    expect(tab.get_by_text(CATALOGUES["de"]["unstarted.title"])).to_be_visible()
+    expect(tab.locator("form, input")).to_have_count(0)
+
+
+def test_a_browser_that_cannot_seal_is_told_so_and_gets_no_form(open_tab, url, market):
+    phone = Phone(open_tab, url, market.link("ada"))
+    phone.sees("balance.available")
+    phone.tab.evaluate("() => { crypto.subtle.generateKey = () => Promise.reject(new Error()) }")
+    phone.open("/password", "password.change")
+    phone.sees("failure.old_browser")
+    expect(phone.tab.locator("input")).to_have_count(0)
+
+
+# What is typed, the currency's decimals, and its minor units for an English and a German reader.
+TYPED = [
+    *((text, 2, 123_450, 123_450) for text in ("1234.5", "1234,50", "1,234.50", "1.234,50", "1 234,50")),
+    *((text, 2, 123_450, 123_450) for text in ("1\u202f234,5", "1\u2019234.50", " € 1234.5", "1234,50 eur")),
+    *((text, 2, 1_200, 1_200) for text in ("12", "12.", "12,-", "012", "\uff11\uff12", "12元")),
+    *(
+        (text, 2, None, None)
+        for text in ("", "0", "0,00", "-5", "1e3", "5 mio", "10 USD", "1,2,3", "1 2", ".")
+    ),
+    *((text, 2, None, None) for text in ("0.005", "0,005", "1234.567", "12,34.50", "10000000000000.01")),
+    ("1,234", 2, 123_400, None),
+    ("1.234", 2, None, 123_400),
+    ("1.234.567", 2, 123_456_700, 123_456_700),
+    ("1,23,456.00", 2, 12_345_600, 12_345_600),
+    (",5", 2, 50, 50),
+    ("0.29", 2, 29, 29),
+    ("9999999999999.99", 2, 10**15 - 1, 10**15 - 1),
+    ("1,500", 0, 1_500, None),
+    ("1.5", 0, None, None),
+    ("1.234", 3, 1_234, 1_234_000),
+]
+
+
+def test_amounts_are_read_as_people_type_them(open_tab, url):
+    read = open_tab(url).evaluate(
+        """async cases => {
+            const { parseAmount } = await import("/static/parsing.js");
+            return cases.map(([text, digits]) => [text, digits,
+                ...[".", ","].map(mark => parseAmount(text, { currency: "EUR", digits }, mark))]);
+        }""",
+        [list(one) for one in TYPED],
+    )
+    assert list(map(tuple, read)) == TYPED

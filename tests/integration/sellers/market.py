@@ -1,0 +1,83 @@
+"""A shop with a seller page, and short ways to give its sellers a history in euros."""
+
+from infra.postgres.revisions import head_revision
+from tests.workflow_support.banks import SETTLED, ScriptedBank
+from tests.workflow_support.events import bank_credited, credit_data, fresh, order_data, order_paid
+from tests.workflow_support.links import add_link, enable_page
+
+SECOND_ACCOUNT = {"type": "iban", "iban": "NL91ABNA0417164300", "holder_name": "Ada Seller"}
+
+
+def finalize(harness):
+    harness.execute(
+        "INSERT INTO deployment (deployment_id, protection_day_seconds, oldest_code) VALUES (1, 86400, :head)"
+        " ON CONFLICT DO NOTHING",
+        head=head_revision(),
+    )
+
+
+class Bank(ScriptedBank):
+    """Gives every transfer the current `answer`."""
+
+    answer = SETTLED
+
+    def submit(self, instruction):
+        self.submitted.append(instruction)
+        return self.answer
+
+
+class Market:
+    """The harness must have a `Bank`. The shop's fee is 5%."""
+
+    def __init__(self, harness):
+        self.harness = harness
+        self.shop = harness.a_shop(protection_days=7, fee_bps=500)
+        self.platform = harness.platform(self.shop)
+        harness.execute("UPDATE shops SET page_name = 'Acme Market' WHERE shop_id = :shop", shop=self.shop)
+        enable_page(harness, self.shop)
+
+    def enrol(self, seller, **more):
+        self.harness.send_seller_requests(self.platform.enrols(seller, **more))
+        return seller
+
+    def link(self, seller, **changes):
+        return add_link(self.harness, self.shop, seller, **changes)
+
+    def sell(self, seller, amount, order_id=None, *, currency="EUR"):
+        """Release an order; the seller gets 95% of `amount`."""
+        return self.harness.released_order(
+            self.shop, splits={seller: amount}, currency=currency, order_id=order_id or fresh("o")
+        )
+
+    def hold(self, seller, amount, order_id=None, *, left="2 days", is_paid=True):
+        order = order_data(splits={seller: amount}, currency="EUR", order_id=order_id or fresh("o"))
+        self.harness.send_orders(order_paid(self.shop, order))
+        if is_paid:
+            self.harness.send_bank_events(bank_credited(credit_data(order)))
+        self.harness.pass_protection(self.shop, order["order_id"], but_for=left)
+        return order
+
+    def withdraw(self, seller, amount, *, bank=SETTLED, withdrawal_id=None, **more):
+        withdrawal_id = withdrawal_id or fresh("w")
+        self.harness.bank.answer = bank
+        request = self.platform.withdraws(seller, amount, currency="EUR", withdrawal_id=withdrawal_id, **more)
+        self.harness.seller_withdraws(request)
+        return withdrawal_id
+
+    def limit(self, seller, per_withdrawal):
+        self.harness.execute(
+            "INSERT INTO withdrawal_limits (shop_id, scope, seller_id, currency, per_withdrawal_minor)"
+            " VALUES (:shop, 'seller', :seller, 'EUR', :most)",
+            shop=self.shop,
+            seller=seller,
+            most=per_withdrawal,
+        )
+
+    def set_terms(self, seller, *, minimum, holdback):
+        self.harness.execute(
+            "INSERT INTO withdrawal_terms VALUES (:shop, :seller, 'EUR', :minimum, :holdback)",
+            shop=self.shop,
+            seller=seller,
+            minimum=minimum,
+            holdback=holdback,
+        )

@@ -1,0 +1,87 @@
+"""The catalogues are complete against each other, the scripts, and every code that the server can send."""
+
+import re
+from typing import get_args
+
+import pytest
+
+from holdfast.sellers.app import STATIC, read_catalogues
+from holdfast.sellers.requests import FIELDS, disclosed
+from holdfast.sellers.views import BANK_PROBLEMS, HOLD_WAITS, PAYOUT_STATES
+from ledger.movements import MovementKind
+from ledger.states import ScheduleEnd
+from ledger.waiting import Why
+from schemas.answers import WithdrawalStatusReported
+from schemas.inbound import INBOUND
+from schemas.reasons import Reason
+
+CATALOGUES = read_catalogues()
+ENGLISH = CATALOGUES["en"]
+SOURCES = "\n".join(file.read_text() for file in [*STATIC.rglob("*.js"), *STATIC.parent.glob("templates/*")])
+# Answers to a shop's own requests. Every other reason, also a new one, needs words for sellers.
+NEVER_FOR_SELLERS = {
+    *(Reason.UNKNOWN_ORDER, Reason.NOT_REFUNDABLE, Reason.ALREADY_RESOLVED),
+    *(Reason.UNKNOWN_WITHDRAWAL, Reason.PAGE_DISABLED),
+}
+
+
+def placeholders(text):
+    return sorted(re.findall(r"\{(\w*)\}", text))
+
+
+def test_there_are_three_languages():
+    assert list(CATALOGUES) == ["en", "de", "zh"]
+
+
+@pytest.mark.parametrize("language", CATALOGUES)
+def test_each_catalogue_has_every_text_with_the_same_placeholders(language):
+    catalogue = CATALOGUES[language]
+    assert {key: placeholders(text) for key, text in catalogue.items() if text.strip()} == {
+        key: placeholders(text) for key, text in ENGLISH.items()
+    }
+    if language != "en":
+        assert [
+            key for key, text in catalogue.items() if text == ENGLISH[key] and key != "common.sentences"
+        ] == []
+
+
+def test_every_reason_that_a_seller_can_get_has_words():
+    wanted = {f"refusal.{disclosed(reason)}" for reason in set(Reason) - NEVER_FOR_SELLERS}
+    assert wanted - ENGLISH.keys() == set()
+    of_the_payout_worker = "\n".join(
+        file.read_text()
+        for subject in ("passwords", "sellers", "withdrawals", "schedules")
+        for file in (STATIC.parents[2] / "workers" / "payout" / subject).glob("*.py")
+    )
+    assert [one for one in NEVER_FOR_SELLERS if f"Reason.{one.name}" in of_the_payout_worker] == []
+
+
+def test_every_state_and_movement_has_words():
+    assert HOLD_WAITS.keys() == {None, *Why}
+    assert PAYOUT_STATES.keys() == set(get_args(WithdrawalStatusReported.model_fields["state"].annotation))
+    states = {*PAYOUT_STATES.values(), "cooling_off", "not_verified"}
+    wanted = {
+        *(f"hold.{one}" for one in HOLD_WAITS.values() if one),
+        *(f"state.{one}{ending}" for one in states for ending in ("", "_help")),
+        *(f"bank.{one}" for one in BANK_PROBLEMS.values()),
+        *(f"movement.{one}" for one in MovementKind),
+        *(
+            f"schedule.ended.{one}"
+            for one in set(ScheduleEnd) - {ScheduleEnd.CANCELLED, ScheduleEnd.REPLACED}
+        ),
+    }
+    assert wanted - ENGLISH.keys() == set()
+    tones = re.search(r"const TONES = \{(.*?)\}", SOURCES, re.DOTALL)[1]
+    assert set(re.findall(r"(\w+):", tones)) == states
+
+
+def test_the_scripts_and_the_catalogue_have_the_same_keys():
+    groups = "|".join({key.partition(".")[0] for key in ENGLISH})
+    named = set(re.findall(rf"""["']((?:{groups})\.[\w.]+)["']""", SOURCES)) - {"statement.csv"}
+    assert named - ENGLISH.keys() == set()
+    built = [re.sub(r"\$\{.*?\}", r"\\w+", one) for one in re.findall(rf"`((?:{groups})\.[^`]+)`", SOURCES)]
+    assert [key for key in ENGLISH.keys() - named if not re.fullmatch("|".join(built), key)] == []
+
+
+def test_the_page_sends_exactly_the_events_that_its_key_may_sign():
+    assert FIELDS.keys() == {type_ for type_, model in INBOUND.items() if model.AGENT}
