@@ -19,7 +19,15 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from holdfast.gateway.endpoints import Gateway
 from holdfast.gateway.openapi import openapi_document
 from holdfast.gateway.problems import Problem, invalid, unavailable
-from holdfast.gateway.routes import EVENTS_PATH, JSON_TYPE, KEYS_PATH, OPENAPI_PATH, POSTED, QUERIED
+from holdfast.gateway.routes import (
+    EVENTS_PATH,
+    JSON_TYPE,
+    KEYS_PATH,
+    LINKS_PATH,
+    OPENAPI_PATH,
+    POSTED,
+    QUERIED,
+)
 from holdfast.web_server import Network, is_proxy
 from infra.observability.metrics import API_REQUEST_SECONDS, API_REQUESTS, begin_at_zero
 from workers.runtime.errors import ReplicaLagging
@@ -30,7 +38,7 @@ log = structlog.get_logger(__name__)
 Endpoint = Callable[[Request], Awaitable[Response]]
 
 _STATUSES: Final = ("200", "202", "400", "401", "403", "413", "415", "422", "429", "500", "503")
-begin_at_zero(API_REQUESTS, [*POSTED, *QUERIED, EVENTS_PATH, KEYS_PATH], _STATUSES)
+begin_at_zero(API_REQUESTS, [*POSTED, *QUERIED, EVENTS_PATH, KEYS_PATH, LINKS_PATH], _STATUSES)
 
 
 def create_app(gateway: Gateway, proxies: Sequence[Network]) -> ASGIApp:
@@ -46,6 +54,7 @@ def create_app(gateway: Gateway, proxies: Sequence[Network]) -> ASGIApp:
         *(_route(path, partial(gateway.post_event, model), "POST") for path, model in POSTED.items()),
         *(_route(path, partial(gateway.get_answer, model), "GET") for path, model in QUERIED.items()),
         _route(EVENTS_PATH, events, "GET", "POST"),
+        _route(LINKS_PATH, gateway.post_link, "POST"),
         _route(KEYS_PATH, gateway.get_keys, "GET"),
         _route(OPENAPI_PATH, get_document, "GET"),
     ]

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
 from typing import Final, TypeVar
+from uuid import uuid4
 
 from pydantic import ValidationError
 from sqlalchemy import Engine
@@ -13,15 +14,15 @@ from sqlalchemy.exc import DataError
 from starlette.requests import Request
 from starlette.responses import Response
 
-from holdfast.gateway import feed, messages
+from holdfast.gateway import feed, links, messages
 from holdfast.gateway.access import Access, read_bearer_key
 from holdfast.gateway.answers import Progress, Sent
 from holdfast.gateway.batching import Batcher
 from holdfast.gateway.limits import InProgress, RateLimit, SignedBodies
 from holdfast.gateway.messages import Submission
-from holdfast.gateway.problems import invalid, unauthorized
+from holdfast.gateway.problems import invalid, unauthorized, unavailable
 from holdfast.gateway.responses import cloud_event, json_response, rejection, respond
-from holdfast.gateway.routes import JSON_TYPE, POSTED
+from holdfast.gateway.routes import IDEMPOTENCY_HEADER, JSON_TYPE, POSTED
 from holdfast.gateway.sending import DATABASE_SECONDS, Sender
 from infra.failpoints import failpoint
 from infra.keys.own import find_own_public_keys
@@ -46,6 +47,7 @@ from schemas.event_data import ANY_SCOPE, EventData
 from schemas.inbound import InvalidData, describe_invalid, validate_data
 from schemas.questions import Question
 from schemas.reasons import Reason
+from schemas.seller_link_requested import SellerLinkRequested
 from workers.query.answers import Asked, answer
 from workers.query.decisions import BAD_CURSOR
 from workers.query.snapshots import Snapshots
@@ -66,6 +68,7 @@ class Gateway:
     ) -> None:
         self._engine = engine
         self._snapshots = snapshots
+        self._page_url = settings.sellers_url
         self._access = Access(engine, settings)
         self._sender = Sender(settings, engine, publisher, _SCOPES)
         self._request_rate = RateLimit(settings.api_requests_per_minute, "requests")
@@ -94,6 +97,28 @@ class Gateway:
         self._request_rate.count(bearer.shop_id)
         with self._in_progress.one(bearer.shop_id):
             return await self._await_answers(*await submit(), is_batch=False)
+
+    async def post_link(self, request: Request) -> Response:
+        """Request a link to the seller page, and return its URL."""
+        bearer, scope = read_bearer_key(request.headers.getlist("authorization")), SellerLinkRequested.SCOPE
+        async with asyncio.timeout(DATABASE_SECONDS):
+            await self._access.admit_bearer(bearer, scope or "")
+        self._request_rate.count(bearer.shop_id)
+        with self._in_progress.one(bearer.shop_id):
+            messages.read_media_type(request, JSON_TYPE)
+            # A second link does no harm, so the key is optional.
+            has_key = IDEMPOTENCY_HEADER in request.headers
+            event_id = messages.read_event_id(request) if has_key else str(uuid4())
+            token = links.derive_token(bearer, event_id)
+            data = links.add_link_id(await messages.read_body(request, MAX_EVENT_BYTES), token)
+            async with asyncio.timeout(DATABASE_SECONDS):
+                now = await self._access.admit_bearer(bearer, scope or "")
+            submission = messages.sign_event(bearer, SellerLinkRequested.TYPE, event_id, data, now)
+            if self._page_url is None:
+                raise unavailable("an operator has to set HOLDFAST_SELLERS_URL for the `api` process")
+            sent, known = await self._sender.submit(submission)
+            progress = await self._sender.wait(sent, known)
+            return links.respond_with_link(sent, progress, page_url=self._page_url, token=token, now=now)
 
     async def post_signed(self, request: Request) -> Response:
         """Pass on a message that the shop has signed itself, and return its answers."""

@@ -13,6 +13,7 @@ from holdfast.gateway.routes import (
     IDEMPOTENCY_HEADER,
     JSON_TYPE,
     KEYS_PATH,
+    LINKS_PATH,
     OPENAPI_PATH,
     POSTED,
     QUERIED,
@@ -41,6 +42,7 @@ from schemas.json_schemas import (
 from schemas.order_updates import OrderDelivered
 from schemas.outgoing import OUTGOING
 from schemas.reasons import Reason
+from schemas.seller_link_requested import SellerLinkRequested
 
 _SCHEMAS: Final = "#/components/schemas/"
 _SENT: Final = [model.TYPE for model in POSTED.values()]
@@ -81,6 +83,7 @@ def openapi_document() -> dict[str, Any]:
     paths = {path: {"post": _posted(model)} for path, model in POSTED.items()}
     paths |= {path: {"get": _queried(path, model)} for path, model in QUERIED.items()}
     paths[EVENTS_PATH] = {"get": _feed(), "post": _signed()}
+    paths[LINKS_PATH] = {"post": _link()}
     paths[KEYS_PATH] = {"get": _public("get_keys", "Holdfast's public keys, as a JWK Set", _ref("KeySet"))}
     paths[OPENAPI_PATH] = {"get": _public("get_openapi", "This document", {"type": "object"})}
     return {
@@ -176,6 +179,31 @@ def _posted(model: type[EventData]) -> JsonSchema:
         "parameters": [key],
         "requestBody": {"required": True, **_content(JSON_TYPE, _ref(_name(type_)), EXAMPLES[type_])},
         "responses": responses,
+    }
+
+
+def _link() -> JsonSchema:
+    example = {name: value for name, value in EXAMPLES[SellerLinkRequested.TYPE].items() if name != "link_id"}
+    link = {"url": "https://payouts.example.com/#TOKEN", "expires_at": "2026-11-23T08:30:00Z"}
+    key = _header(IDEMPOTENCY_HEADER, "With it, a repeat gets the same link.", EXTERNAL_ID_PATTERN, "link-1")
+    return {
+        "operationId": "create_seller_link",
+        "tags": ["requests"],
+        "summary": "Create a link to the seller page",
+        "description": "Redirect the seller to `url` within 30 minutes. The key needs the scope sellers.",
+        "parameters": [key | {"required": False}],
+        "requestBody": {"required": True, **_content(JSON_TYPE, _ref("SellerLinkRequest"), example)},
+        "responses": _responses_to_a_post("The link. Keep it out of logs.", _ref("SellerLink"), link),
+    }
+
+
+def _link_request() -> JsonSchema:
+    event = data_schema(SellerLinkRequested.TYPE)[0]
+    return {
+        "type": "object",
+        "properties": {name: field for name, field in event["properties"].items() if name != "link_id"},
+        "required": [name for name in event["required"] if name != "link_id"],
+        "additionalProperties": False,
     }
 
 
@@ -315,6 +343,8 @@ def _other_schemas() -> dict[str, JsonSchema]:
         ),
         "Key": _object(dict.fromkeys(("kty", "crv", "x", "use", "kid"), _TEXT)),
         "KeySet": _object({"keys": {"type": "array", "items": _ref("Key")}}),
+        "SellerLinkRequest": _link_request(),
+        "SellerLink": _object({"url": _TEXT, "expires_at": INSTANT_SCHEMA}),
         "NotAnswered": _object({"detail": _TEXT}),
         "Problem": _object(
             {"type": _TEXT, "title": _TEXT, "status": {"type": "integer"}, "detail": _TEXT},

@@ -15,6 +15,7 @@ from schemas.questions import (
 
 EVENTS_PATH: Final = "/v1/events"
 KEYS_PATH: Final = "/v1/keys"
+LINKS_PATH: Final = "/v1/seller-links"
 OPENAPI_PATH: Final = "/v1/openapi.json"
 IDEMPOTENCY_HEADER: Final = "Idempotency-Key"
 JSON_TYPE: Final = "application/json"

@@ -23,7 +23,9 @@ DIRECT = {"PATH": f"{PROGRAMS}{os.pathsep}{os.environ['PATH']}", "NO_PROXY": "*"
 
 @pytest.fixture(scope="module")
 def api(system, tmp_path_factory):
-    with running_api(system, tmp_path_factory.mktemp("api"), api_wait_seconds=2) as running:
+    with running_api(
+        system, tmp_path_factory.mktemp("api"), api_wait_seconds=2, sellers_url="https://pay.example.com"
+    ) as running:
         yield running
 
 

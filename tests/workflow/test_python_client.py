@@ -29,8 +29,11 @@ from holdfast_client import (
 from infra.rabbitmq.access import shop_user
 from tests.chaos.cables import Cable
 from tests.workflow_support.broker_gate import Gate
+from tests.workflow_support.canaries import plant
+from tests.workflow_support.harness import database_engine
 from tests.workflow_support.outsider import PATIENCE_SECONDS
 from tests.workflow_support.system import CHECKOUT
+from workers.payout.links.store import find_live_link
 
 README = CHECKOUT / "clients" / "python" / "README.md"
 ACCOUNT = {"type": "iban", "iban": "DE89370400440532013000", "holder_name": "Seller One"}
@@ -312,3 +315,29 @@ def test_python_in_the_shops_guide_runs(system, shop):
     assert blocks[0] in README.read_text()
     printed = run_program(system, shop, "".join(blocks))
     assert {"order.held", "seller.accepted"} <= {line.split()[0] for line in printed.splitlines()}
+
+
+def test_a_seller_link_opens_the_page_and_its_token_is_stored_nowhere(system, shop):
+    client, places = (
+        shop.client(),
+        {"page_url": "https://pay.example.com/", "return_url": "https://a.example"},
+    )
+    with pytest.raises(Rejected, match="page_disabled"):
+        client.create_seller_link("s-1", **places)
+    public_key = generate_key(shop.folder / "page.key")
+    system.holdfast("shop", "page", "enable", shop.id, "--name", "Acme", "--ed25519", public_key)
+    link = client.create_seller_link("s-1", locale="zh", **places)
+    token = plant(link.url.removeprefix("https://pay.example.com/#"))
+    with (
+        database_engine(system.environment["HOLDFAST_DATABASE_URL"]) as engine,
+        engine.connect() as connection,
+    ):
+        live = find_live_link(connection, token)
+    assert (live.shop_name, live.seller_id, live.locale, live.expires_at) == (
+        "Acme",
+        "s-1",
+        "zh",
+        link.expires_at,
+    )
+    assert token not in repr(link)
+    assert not any(token.encode() in path.read_bytes() for path in shop.folder.glob("events.sqlite3*"))

@@ -192,6 +192,7 @@ def test_every_metric_that_an_alert_reads_comes_from_a_scraped_job() -> None:
         "Relay": ["holdfast-relay"],
         "Exporter": ["holdfast-exporter"],
         "HTTP API": ["holdfast-api"],
+        "Seller page": ["holdfast-sellers"],
         "Bank connector": ["holdfast-bank"],
         "RabbitMQ": ["rabbitmq", "rabbitmq-queues"],
     }

@@ -10,7 +10,7 @@ from holdfast_client.errors import (
     Rejected,
     Unavailable,
 )
-from holdfast_client.events import Event
+from holdfast_client.events import Event, SellerLink
 from holdfast_client.keys import SigningKey, generate_key
 from holdfast_client.store import EventStore, SqliteStore
 
@@ -24,6 +24,7 @@ __all__ = [
     "NoAnswer",
     "Refused",
     "Rejected",
+    "SellerLink",
     "SigningKey",
     "SqliteStore",
     "Unavailable",

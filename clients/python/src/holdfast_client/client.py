@@ -10,6 +10,7 @@ import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
+from secrets import token_urlsafe
 from typing import Self
 
 import pika
@@ -17,7 +18,7 @@ from pika.adapters.blocking_connection import BlockingChannel
 
 from holdfast_client.broker import Broker
 from holdfast_client.errors import BadSignature, NoAnswer, Rejected, Unavailable
-from holdfast_client.events import Event
+from holdfast_client.events import Event, SellerLink
 from holdfast_client.keys import HoldfastKeys, SigningKey, StrPath
 from holdfast_client.store import EventStore, SqliteStore
 
@@ -105,6 +106,27 @@ class Client:
         # Publish nothing if the answer could not be read.
         self._receive(self._deadline())
         return self.wait(self.publish(type_, data, secrets=secrets, event_id=event_id))
+
+    def create_seller_link(
+        self, seller_id: str, *, page_url: str, return_url: str, locale: str | None = None
+    ) -> SellerLink:
+        """
+        Return a link that opens the seller page for one seller, for 30 minutes; raises as `request` does.
+
+        Only the hash of the link's token is sent or stored. After an error, call this again for a new link.
+
+        Args:
+            seller_id: the seller, whom your own login has authenticated.
+            page_url: the page's address, such as `https://payouts.example.com`.
+            return_url: where the page sends the seller back to.
+            locale: the seller's language, such as `de`; by default English.
+        """
+        token = token_urlsafe(32)
+        link_id = hashlib.sha256(token.encode()).hexdigest()
+        data = {"link_id": link_id, "seller_id": seller_id, "return_url": return_url}
+        answer = self.request("seller.link_requested", data | ({} if locale is None else {"locale": locale}))
+        expires_at = datetime.fromisoformat(answer.data["expires_at"])
+        return SellerLink(f"{page_url.rstrip('/')}/#{token}", expires_at)
 
     def publish(
         self,

@@ -1,6 +1,7 @@
 """Events from Holdfast."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from datetime import datetime
 from typing import Any
 
 # They carry the request's `event_id`, but report the bank's result long after the answer.
@@ -34,3 +35,11 @@ class Event:
         # The answer to a retry under a new id keeps the first attempt's id in `event_id`.
         answered: str | None = self.data.get("asked_again_by") or self.data.get("event_id")
         return answered
+
+
+@dataclass(frozen=True, slots=True)
+class SellerLink:
+    """A link to the seller page. Whoever has `url` sees the seller's money, so `repr` leaves it out."""
+
+    url: str = field(repr=False)
+    expires_at: datetime

@@ -329,7 +329,8 @@ def test_a_role_may_do_what_its_process_does(
     as_role(process, statement)
 
 
-def test_the_api_can_write_nothing(granted_url):
+@pytest.mark.parametrize("process", ["api", "sellers"])
+def test_the_web_servers_can_write_nothing(granted_url, process):
     writable = """
         SELECT relname FROM pg_class
         WHERE relnamespace = to_regnamespace(current_schema()) AND relkind IN ('r', 'v')
@@ -337,7 +338,7 @@ def test_the_api_can_write_nothing(granted_url):
                OR has_table_privilege(%(role)s, oid, 'DELETE, TRUNCATE'))
     """
     with psycopg.connect(granted_url) as connection:
-        assert connection.execute(writable, {"role": role_name("api")}).fetchall() == []
+        assert connection.execute(writable, {"role": role_name(process)}).fetchall() == []
         assert connection.execute(writable, {"role": role_name("query")}).fetchall() != []
 
 

@@ -195,6 +195,17 @@ groups:
           summary: 'The HTTP API fails {{ $value | humanizePercentage }} of its requests'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-http-api-fails'
 
+      # The page has few requests, so one failure must not be enough.
+      - alert: HoldfastSellerPageFails
+        expr: |-
+          sum(rate(holdfast_seller_page_requests_total{status=~"5.."}[5m]))
+          / sum(rate(holdfast_seller_page_requests_total[5m])) > 0.05
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The seller page fails {{ $value | humanizePercentage }} of its requests'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-seller-page-fails'
+
       # A batch of hundreds takes milliseconds; SQL statements time out after 30 seconds.
       - alert: HoldfastBatchesSlow
         expr: histogram_quantile(0.95, sum by (actor, le) (rate(holdfast_batch_seconds_bucket[15m]))) > 15

@@ -316,6 +316,36 @@ tests:
         alertname: HoldfastApiFails
         exp_alerts: []
 
+  - name: HoldfastSellerPageFails fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_seller_page_requests_total{route="/",status="200"}'
+        values: '0+90x20'
+      - series: 'holdfast_seller_page_requests_total{route="/",status="503"}'
+        values: '0+10x20'
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: HoldfastSellerPageFails
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: 'The seller page fails 10% of its requests'
+              runbook_url: 'https://docs.example.com/runbook.html#the-seller-page-fails'
+
+  - name: HoldfastSellerPageFails stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_seller_page_requests_total{route="/",status="422"}'
+        values: '0+99x20'
+      - series: 'holdfast_seller_page_requests_total{route="/",status="503"}'
+        values: '0+1x20'
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: HoldfastSellerPageFails
+        exp_alerts: []
+
   - name: HoldfastExporterBlind fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
