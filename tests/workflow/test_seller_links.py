@@ -166,7 +166,7 @@ def test_a_link_is_judged_by_arrival_at_the_broker(system, shop):
         sql(system, "UPDATE seller_links SET expires_at = clock_timestamp() WHERE link_id = %s", link_id)
     assert answer_to(shop, in_time) == ("seller.accepted", None)
     passed = """
-        SELECT FROM queue_progress, seller_links
+        SELECT 1 FROM queue_progress, seller_links
         WHERE queue = 'payout.seller' AND link_id = %s AND processed_until >= expires_at
     """
     wait_until(lambda: sql(system, passed, link_id), what="the watermark has passed the expiry")
@@ -184,10 +184,10 @@ def test_a_disabled_page_can_do_nothing_and_enabling_it_again_revives_no_link(sy
     def is_quarantined():
         sent.append(enrolment(shop, "s-1"))
         shop.amqp.publish(sent[-1])
-        return sql(system, "SELECT FROM recorded_messages WHERE body = ANY(%s)", [one.body for one in sent])
+        return sql(system, "SELECT 1 FROM recorded_messages WHERE body = ANY(%s)", [one.body for one in sent])
 
     wait_until(is_quarantined, what="the key is refused", pause=0.3)
     assert quarantined(system, shop, enrolment(shop, "s-1")) == {"bad_signature"}
     system.holdfast("shop", "page", "enable", shop.id, "--name", "Acme", "--ed25519", shop.page_key.public)
     assert send(shop, enrolment(shop, "s-1")) == ("seller.rejected", "no_link")
-    assert sql(system, "SELECT FROM sellers WHERE shop_id = %s", shop.id) == []
+    assert sql(system, "SELECT 1 FROM sellers WHERE shop_id = %s", shop.id) == []

@@ -17,9 +17,17 @@ from infra.postgres.references import comparable_sql
 from ledger.ids import new_id
 from schemas.disputes import RefundRequested
 from schemas.envelope import SIGNATURE_HEADER
+from schemas.seller_link_requested import SellerLinkRequested
 from workers.ordering.decisions import AGENT_QUEUES, AWAITED_QUEUES
 
 EventKey = tuple[str, str]
+
+# For a row of `pending_events`. A request of the seller page whose link is missing waits until an open replay
+# ends. It blocks nothing meanwhile, or a replayed withdrawal of its seller, and with it the replay, would
+# wait for it. New withdrawals wait for the replay in any case.
+_BLOCKS_NOW: Final = f"""NOT (
+    queue = '{SellerLinkRequested.HANDLING.queue}' AND awaits IS NOT NULL AND NOT has_failed
+    AND EXISTS (SELECT FROM replays WHERE state <> 'finished'))"""
 
 # Bounds the search for chargebacks without their clawback, which normally follows within a second.
 _CLAWBACK_DAYS: Final = 30
@@ -128,9 +136,9 @@ def find_pending_subjects(connection: Connection, subjects: Collection[str]) -> 
         return set()
     return set(
         connection.scalars(
-            text("""
+            text(f"""
                 SELECT subject FROM unnest(CAST(:subjects AS text[])) AS given(subject)
-                WHERE EXISTS (SELECT FROM pending_events WHERE subjects @> ARRAY[subject])
+                WHERE EXISTS (SELECT FROM pending_events WHERE subjects @> ARRAY[subject] AND {_BLOCKS_NOW})
             """),
             {"subjects": list(subjects)},
         )
@@ -352,7 +360,7 @@ def take_ready_commands(
 ) -> list[DeferredCommand]:
     """Delete and return the deferred commands that are ready, oldest first."""
     rows = connection.execute(
-        text("""
+        text(f"""
             DELETE FROM deferred_commands WHERE deferred_id IN (
                 SELECT deferred_id FROM deferred_commands AS c
                 WHERE c.awaits <@ ARRAY(
@@ -360,7 +368,8 @@ def take_ready_commands(
                             AS watermark(queue, processed_until)
                         WHERE processed_until >= c.since)
                   AND NOT EXISTS (SELECT FROM pending_events
-                                  WHERE c.subject IS NOT NULL AND subjects @> ARRAY[c.subject])
+                                  WHERE c.subject IS NOT NULL AND subjects @> ARRAY[c.subject]
+                                    AND {_BLOCKS_NOW})
                 ORDER BY since LIMIT :limit FOR UPDATE SKIP LOCKED
             )
             RETURNING queue, command, ids, awaits, since, subject, deferred_at

@@ -19,6 +19,7 @@ from workers.payout.links import store
 from workers.payout.sellers.handlers import receive_seller_events
 from workers.payout.withdrawals.handlers import receive_withdrawals
 from workers.recovery.replay.store import ask_for_replay, give_up_replay
+from workers.relay.deferred_work import resume_commands
 
 ACCEPTED = [("seller.accepted", None)]
 NO_LINK = [("seller.rejected", "no_link")]
@@ -44,6 +45,12 @@ def enrolment(platform, seller):
 def withdrawal(platform, seller, amount, **more):
     ids = {"event_id": fresh("page"), "withdrawal_id": fresh("page")}
     return by_agent(platform.withdraws(seller, amount, **ids | more))
+
+
+def deferrals_of(harness, event):
+    return receive_seller_events(
+        harness.transactions, [event], opener=harness.keys.opener, vault=harness.vault
+    )
 
 
 def now(harness):
@@ -195,7 +202,7 @@ def test_a_request_waits_for_a_link_that_is_being_retried(harness, platform, sho
     link, request = link_requested(shop, "s-1"), enrolment(platform, "s-1")
     with harness.engine.begin() as connection:
         record_failure(connection, [link])
-    assert len(receive_seller_events(harness.transactions, [request], opener=harness.keys.opener)) == 1
+    assert len(deferrals_of(harness, request)) == 1
     harness.send_seller_requests(link)
     with harness.engine.begin() as connection:
         delete_processed_events(connection)
@@ -244,6 +251,35 @@ def test_a_replay_admits_requests_only_for_links_that_were_not_drained_at_the_re
             answers(harness.send_seller_requests(replace(enrolment(platform, seller), is_replayed=True)))
             == expected
         )
+
+
+@pytest.mark.parametrize(
+    "is_replay_open", [True, False], ids=["during the replay", "before it was asked for"]
+)
+def test_a_request_that_waits_for_a_lost_link_does_not_block_the_replay(
+    harness, platform, shop, is_replay_open
+):
+    seller, restored_to = harness.a_seller(platform, available=5_000), now(harness)
+    change = by_agent(
+        platform.changes_password(seller, old=PASSWORD, new="a new password", event_id=fresh("page"))
+    )
+    if is_replay_open:
+        begin_replay(harness, restored_to)
+    with harness.backlog(PAYOUT_SELLER):
+        assert deferrals_of(harness, change)
+    harness.seller_withdraws(replace(platform.withdraws(seller, 2_000), is_replayed=True))
+    if not is_replay_open:
+        assert money(harness, platform, seller) == (5_000, 0)
+        begin_replay(harness, restored_to)
+        resume_commands(harness.transactions)
+        harness.run()
+    assert money(harness, platform, seller) == (3_000, 2_000)
+
+    # Afterwards the change comes before the seller's new withdrawals again.
+    with harness.engine.begin() as connection:
+        give_up_replay(connection)
+    assert harness.seller_withdraws(platform.withdraws(seller, 1_000)) == []
+    harness.send_seller_requests(change)
 
 
 def _end(harness, shop):
