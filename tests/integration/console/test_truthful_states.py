@@ -21,6 +21,7 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from tests.workflow_support.harness import Harness
+from tests.workflow_support.schedules import a_run, allow_schedules
 from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
 
 # Stored names, and ids that only Holdfast reads.
@@ -179,6 +180,21 @@ def test_money_that_is_held_back_or_below_the_minimum_is_not_called_withdrawable
     assert "Withdrawable 10.00 CNY Held back 40.00" in page
     assert "10.00 CNY is below the minimum withdrawal of 20.00 CNY" in page
     assert "waits for the seller to request it" not in page
+
+
+def test_a_sellers_schedule_is_shown_with_the_seller_and_with_its_run(ada, paying):
+    platform = paying.platform(shop := paying.a_shop())
+    allow_schedules(paying, shop)
+    seller = paying.a_seller(platform, available=5_000)
+    paying.send_seller_requests(platform.sets_schedule(seller))
+    paying.seller_withdraws(run := a_run(shop, seller, 2_000))
+    assert "Scheduled payouts Allowed" in ada.read(f"/shop?id={shop}")
+    assert "or for their next scheduled payout" in ada.read(f"/seller?shop={shop}&id={seller}")
+    paying.send_seller_requests(platform.cancels_schedule(seller))
+    page = ada.read(f"/seller?shop={shop}&id={seller}")
+    assert "Schedule sch-1 CNY to d-1, daily; ended" in page
+    assert "next scheduled payout" not in page
+    assert "Schedule sch-1, daily" in ada.read(f"/withdrawal?shop={shop}&id={run.data.withdrawal_id}")
 
 
 def test_a_suspended_shops_seller_cannot_request_a_withdrawal(ada, paying):
