@@ -1,5 +1,6 @@
-"""The `sellers` process."""
+"""The `sellers` process: the seller page, and the scheduler of payouts."""
 
+import threading
 from typing import Final
 
 import structlog
@@ -8,6 +9,7 @@ from starlette.types import ASGIApp
 from holdfast.gateway.process import Resources, Service, run
 from holdfast.sellers.app import create_app
 from holdfast.sellers.endpoints import SellerPage
+from holdfast.sellers.scheduler import run_scheduler
 from holdfast.web_protection import check_exposure
 from holdfast.web_server import Listener
 from infra.crypto.page_keys import read_page_key
@@ -32,6 +34,8 @@ def _configure(settings: Settings) -> Service:
     key = read_page_key(settings.sellers_signing_key.get_secret_value())
 
     def create(given: Resources) -> ASGIApp:
+        arguments = (given.engine, given.publisher, key, given.stopping)
+        threading.Thread(target=run_scheduler, args=arguments, name="scheduler", daemon=True).start()
         return create_app(SellerPage(settings, given.engine, given.publisher, key), exposure)
 
     return Service(listener, create, lambda url: log.info("sellers_listening", url=url))

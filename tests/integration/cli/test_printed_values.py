@@ -9,6 +9,7 @@ from tests.integration.cli.test_daily_records import a_day_passes, relay_looks
 from tests.integration.cli.test_safeguarding import an_account
 from tests.workflow_support.days import yesterday
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid, refund_requested
+from tests.workflow_support.schedules import allow_schedules
 
 
 def line_with(text, printed):
@@ -72,6 +73,17 @@ def test_no_cell_of_the_evidence_is_a_formula(set_up, harness, tmp_path):
     ran = set_up("safeguarding", "--evidence", str(tmp_path), "--day", str(yesterday()), "--json")
     rows = csv.DictReader(StringIO(Path(ran.json["text"]).with_suffix(".csv").read_text()))
     assert {row["account"] for row in rows if row["currency"] == "NOK"} == {"", "'=1+1"}
+
+
+def test_seller_show_lists_schedules(set_up, harness):
+    platform = harness.platform(harness.a_shop())
+    allow_schedules(harness, platform.shop)
+    seller = harness.a_seller(platform)
+    assert "schedules" not in set_up("seller", "show", platform.shop, seller, "--json").json
+    harness.send_seller_requests(platform.sets_schedule(seller, interval="weekly", day=5))
+    [shown] = set_up("seller", "show", platform.shop, seller, "--json").json["schedules"]
+    assert (shown["interval"], shown["day"], shown["end_reason"]) == ("weekly", 5, None)
+    assert "CNY to d-1, weekly on Friday; active" in set_up("seller", "show", platform.shop, seller).out
 
 
 def test_seller_show_knows_a_seller_with_money_who_never_enrolled(set_up, harness):
