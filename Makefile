@@ -23,7 +23,7 @@ crashes := $(filter-out %/test_failovers.py %/test_lagging_standby.py %/test_led
 
 tests_of_dir = $(if $(DIR),$(wildcard tests/unit/$(DIR) tests/integration/$(DIR)))
 
-.PHONY: help demo demo-bank test test-crashes test-guides test-install test-console test-deploy test-image test-cluster one quick model chaos check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract schema diagrams dependencies
+.PHONY: help demo demo-bank test test-crashes test-guides test-install test-console test-lowest test-deploy test-image test-cluster one quick model chaos check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract schema diagrams dependencies
 
 help: ## this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -59,6 +59,9 @@ test-install: ## install the wheel and the git URL into clean environments, and 
 test-console: ## drive the web console in Chromium, and check every screen with axe-core (< 90 seconds)
 	@$(set_up) console
 	$(bin)/pytest tests/console
+
+test-lowest: ## manual: run the unit tests with the lowest allowed version of each dependency
+	./tools/lowest.sh
 
 test-deploy: ## manual: check the Compose and Kubernetes files with docker-compose, etcd, kube-apiserver and kubectl
 	@$(set_up) pages

@@ -1,6 +1,7 @@
 """A command's resources: only the settings that it needs, the database, the broker, the vault."""
 
 import base64
+import os
 import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -12,7 +13,7 @@ from sqlalchemy import Connection, Engine
 from accounting.actions.policy import Resource
 from holdfast.failures import database_failures
 from infra.postgres.engine import create_database_engine
-from infra.settings import ENCRYPTION_KEY_BYTES, Settings, SettingsError, load_settings
+from infra.settings import ENCRYPTION_KEY_BYTES, Settings, SettingsError, load_settings, variable_of
 
 if TYPE_CHECKING:
     from infra.crypto.encryption import Vault
@@ -30,6 +31,11 @@ _UNUSED: dict[Resource, dict[str, str]] = {
 
 # Where `make up` writes the settings of its local installation.
 _LOCAL_SETTINGS: Final = Path(".local") / "env"
+
+
+def is_set(setting: str) -> bool:
+    """Whether this shell gives a secret setting, in its variable or in a file."""
+    return any(os.environ.get(variable_of(setting) + suffix) for suffix in ("", "_FILE"))
 
 
 def hint_at_local_settings(error: SettingsError) -> str:

@@ -26,6 +26,7 @@ from accounting.actions.result import Result
 from holdfast.approvals import store
 from holdfast.approvals.catalogue import all_commands
 from holdfast.approvals.describe import describe_effect, describe_request
+from holdfast.approvals.request_files import encrypt_files
 from holdfast.approvals.store import Login, Proposal
 from holdfast.failures import command_failures, database_failures
 from infra.keys.vault import open_vault
@@ -78,6 +79,8 @@ class Operator:
         """`engine` connects with the operator's own login; `settings` must cover `resources`."""
         self._engine = engine
         self.settings = settings
+        self.has_encryption_key = True
+        """Whether to encrypt a request's files with the key in `settings`, or to Holdfast's public key."""
 
     @cached_property
     def login(self) -> Login:
@@ -98,7 +101,8 @@ class Operator:
     def resources(self, command: BaseCommand) -> Resource:
         """Return the resources that this process needs to submit the command."""
         if self.is_identified(command) and command.policy.is_queued:
-            return Resource.DATABASE | (Resource.VAULT if command.files else Resource.NOTHING)
+            uses_vault = command.files and self.has_encryption_key
+            return Resource.DATABASE | (Resource.VAULT if uses_vault else Resource.NOTHING)
         return command.policy.uses
 
     def submit(
@@ -142,9 +146,10 @@ class Operator:
 
     def _queue(self, command: BaseCommand, *, as_json: bool) -> int:
         name, sealed = command.policy.name, None
-        if files := command.files:
-            sealed = open_vault(self.settings).encrypt(json.dumps(files).encode(), store.seal_context(name))
         with self._connect() as connection:
+            if files := command.files:
+                vault = open_vault(self.settings) if self.has_encryption_key else None
+                sealed = encrypt_files(connection, vault, name, files)
             return store.insert_request(
                 connection, name, command.encode(), sealed=sealed, why=command.why, as_json=as_json
             )

@@ -59,6 +59,7 @@ EFFECTS: Final[Mapping[str, str]] = {
     "shop key add": "add the shop's key",
     "shop page enable": "enable the shop's seller page",
     "shop limits": "change the shop's limits",
+    "shop onboard": "register the shop and its key",
     "shop payout approve": "pay the shop",
     "shop payout end": "record the payout's outcome",
     "shop payout propose": "pay the shop",

@@ -8,12 +8,11 @@ approval gets a dry run that is rolled back: its actions are the preview that th
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Final
 
 import structlog
-from pydantic import TypeAdapter
 from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import SQLAlchemyError
 
@@ -26,11 +25,11 @@ from accounting.actions.result import Result
 from accounting.actions.store import Action
 from holdfast.approvals import store
 from holdfast.approvals.catalogue import all_commands
+from holdfast.approvals.request_files import UnreadableFiles, decrypt_files
 from holdfast.approvals.store import Proposal
 from holdfast.command_names import current_name
 from holdfast.failures import command_failures, one_line
 from holdfast.rendering import render
-from infra.crypto.encryption import DecryptionFailed
 from infra.keys.vault import open_vault
 from infra.postgres.states import ProposalState
 from infra.settings import Settings
@@ -42,7 +41,6 @@ log = structlog.get_logger(__name__)
 # Placeholders for the approver: during a dry run, and in a team of one.
 _PENDING_APPROVER: Final = "(whoever approves)"
 _SINGLE_OPERATOR: Final = "(nobody else: a team of one)"
-_FILES: Final = TypeAdapter(dict[str, str])
 
 
 class _Overtaken(Exception):
@@ -283,20 +281,17 @@ class Executor:
 
     def _find_same(self, connection: Connection, proposal: Proposal) -> int | None:
         files = self._files_of(proposal)
-        same = store.find_same(connection, proposal)
-        return next((one.proposal_id for one in same if self._files_of(one) == files), None)
+        for one in store.find_same(connection, proposal):
+            # A proposal whose key has been retired must not block its replacement.
+            with suppress(UnreadableFiles):
+                if self._files_of(one) == files:
+                    return one.proposal_id
+        return None
 
     def _files_of(self, proposal: Proposal) -> Mapping[str, str]:
         if proposal.sealed is None:
             return {}
-        try:
-            opened = self._vault.decrypt(proposal.sealed, store.seal_context(proposal.command))
-        except DecryptionFailed:
-            raise CommandFailed(
-                "the request's files are encrypted under a key that `approvals` does not have: run"
-                " the command again"
-            ) from None
-        return _FILES.validate_json(opened)
+        return decrypt_files(self._engine, self._vault, proposal.command, bytes(proposal.sealed))
 
 
 def _lacks_role(policy: Policy, actor: Actor) -> CommandFailed:

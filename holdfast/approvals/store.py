@@ -103,11 +103,6 @@ def find_rules(connection: Connection) -> Rules:
     return Rules(row.production, row.alone)
 
 
-def seal_context(command: str) -> str:
-    """Return the encryption context that binds a request's encrypted files to its command."""
-    return f"instruction {command}"
-
-
 def insert_request(
     connection: Connection, command: str, content: Content, *, sealed: bytes | None, why: str, as_json: bool
 ) -> int:

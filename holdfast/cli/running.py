@@ -29,7 +29,7 @@ from holdfast.cli.options import (
     read_text_file,
 )
 from holdfast.cli.output import Printed, print_error, print_json, print_line
-from holdfast.environment import Environment
+from holdfast.environment import Environment, is_set
 from holdfast.rendering import render
 from infra.documents import printable
 from infra.postgres.states import ProposalState
@@ -110,6 +110,7 @@ def submitting(command: BaseCommand) -> Iterator[Operator]:
     with ExitStack() as stack:
         try:
             me = stack.enter_context(connected())
+            me.has_encryption_key = is_set("encryption_key")
             resources = me.resources(command)
         except (CommandFailed, SettingsError):
             # Report all missing settings at once, and before an outage.

@@ -84,6 +84,7 @@ CONDITIONAL: Final = {
     "seller limits": "withdrawal_limits_changed",
     "shop add": "shop_added",
     "shop limits": "withdrawal_limits_changed",
+    "shop onboard": "shop_added",
     "suspense assign": "credit_assigned",
 }
 # These always need an approver, whatever the rest of their command does.

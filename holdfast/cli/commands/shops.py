@@ -14,6 +14,7 @@ from accounting.amounts import money
 from holdfast.cli.broker_passwords import DEFAULT_VHOST, PasswordFileOption, VhostOption, read_password
 from holdfast.cli.commands import api_keys
 from holdfast.cli.commands.lists import list_shops
+from holdfast.cli.commands.onboarding import onboard
 from holdfast.cli.commands.shop_payouts import destination_app, payout_app
 from holdfast.cli.commands.webhooks import app as webhook_app
 from holdfast.cli.options import (
@@ -28,6 +29,7 @@ from infra.rabbitmq.access import shop_user, user_definitions
 from infra.settings import read_schema
 from ledger.ids import ShopId
 from workers.escrow.holds.exposure_store import ShopCurrency, find_exposed
+from workers.onboarding.commands import OnboardShop
 from workers.payment.settlements.commands import BookDeposit
 from workers.payout.withdrawals.limit_commands import ChangeShopLimits
 from workers.query.shops import find_exposure, find_open_disputes, find_proposed_payouts, find_unbacked_holds
@@ -53,6 +55,7 @@ app.add_typer(payout_app, name="payout")
 app.add_typer(collection_app, name="collection")
 app.add_typer(webhook_app, name="webhook")
 app.add_typer(page_app, name="page")
+add_command(app, "onboard", OnboardShop, runner=onboard)
 add_command(app, "add", AddShop)
 app.command("list")(list_shops)
 add_command(app, "suspend", SuspendShop)

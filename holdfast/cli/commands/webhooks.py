@@ -36,6 +36,11 @@ _TEST_SECONDS: Final = 2 * REQUEST_SECONDS + 5
 _POLL_SECONDS: Final = 0.1
 
 
+def generate_secret() -> str:
+    """Return a new signing secret in the format of Standard Webhooks."""
+    return "whsec_" + base64.b64encode(secrets.token_bytes(_SECRET_BYTES)).decode()
+
+
 def _read(shop: ShopId) -> dict[str, Any] | None:
     with Environment(Resource.DATABASE).reading() as connection:
         if not is_shop(connection, shop):
@@ -66,7 +71,7 @@ def _set(command: SetWebhook, *, operator: str | None, second_operator: str | No
         needs_secret = current is None or current["discard"]
     if not needs_secret:
         return run(command, operator=operator, second_operator=second_operator, json=json)
-    secret = "whsec_" + base64.b64encode(secrets.token_bytes(_SECRET_BYTES)).decode()
+    secret = generate_secret()
     command = command.model_copy(
         update={"secret_file": InputFile("(generated)", secret), "rotate_secret": False}
     )

@@ -426,6 +426,13 @@ def a_shops_key(world):
     return world.shop, "--scope", "orders", "--ed25519", a_public_key()
 
 
+@case("shop onboard")
+def a_new_shop_with_a_key(world):
+    assert world.staff.run(world.staff.ada, "topology", "apply").exit_code == 0
+    out = world.staff.folder / f"{world.shop}.json"
+    return fresh("shop"), "--reference-prefix", a_code(), "--ed25519", a_public_key(), "--out", out
+
+
 @case("shop page enable")
 def a_shops_page(world):
     return world.shop, "--name", "Acme Market", "--ed25519", a_public_key()

@@ -17,7 +17,7 @@ def environment():
 
 
 @pytest.fixture(scope="module")
-def staff(database_url, environment):
+def staff(database_url, environment, tmp_path_factory):
     shared = {
         "HOLDFAST_BROKER_URL": "amqp://unused:unused@127.0.0.1:1/",
         "HOLDFAST_BANK_URL": "http://127.0.0.1:9",
@@ -33,4 +33,4 @@ def staff(database_url, environment):
         # Each test makes its own shop, so the books start empty.
         patch.setattr(console_office, "fill", lambda _engine: None)
         with console_office.open_office(database_url, os.environ["HOLDFAST_BROKER_URL"]) as office:
-            yield Staff(office)
+            yield Staff(office, tmp_path_factory.mktemp("staff"))

@@ -28,8 +28,8 @@ class Terminal(StringIO):
 class Staff:
     """ada and ben have every role, and sam only `support`."""
 
-    def __init__(self, office):
-        self.office, self.harness = office, office.harness
+    def __init__(self, office, folder=None):
+        self.office, self.harness, self.folder = office, office.harness, folder
         self.ada, self.ben, self.sam = office.ada, office.ben, office.sam
         self._spare = office.a_login("eve")
         self._browsers, self._engines = {}, {}

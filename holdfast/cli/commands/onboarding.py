@@ -1,0 +1,115 @@
+"""
+`holdfast shop onboard`: proposes a new shop, and writes the file that the shop is given.
+
+Secrets are generated here, because `approvals` stores its output. They reach the disk before the request is
+submitted, and a second run reuses them, so an approved proposal never has a secret that nobody knows.
+"""
+
+import json as json_text
+import secrets
+from pathlib import Path
+from typing import Any
+
+from accounting.actions.errors import BadUsage, CommandFailed
+from accounting.actions.fields import InputFile
+from accounting.actions.policy import Resource
+from holdfast.cli.commands.webhooks import generate_secret
+from holdfast.cli.output import print_error
+from holdfast.cli.running import run
+from holdfast.deploy.urls import Login, login_of, vhost_of, with_login
+from holdfast.environment import Environment
+from infra.files import BadText, read_text, write_whole
+from infra.keys.own import find_own_public_keys
+from infra.rabbitmq.access import shop_user, user_definitions
+from infra.settings import read_schema
+from workers.onboarding.commands import OnboardShop, already_registered
+from workers.shops.store import is_shop
+
+_OWNER_ONLY = 0o600
+_MAX_FILE_BYTES = 64 * 1024
+
+
+def onboard(command: OnboardShop, *, operator: str | None, second_operator: str | None, json: bool) -> int:
+    """Write the files, and submit the command. A refusal by `approvals` removes the files that are new."""
+    path = Path(command.out or f"{command.shop}.holdfast.json")
+    with Environment(Resource.DATABASE).reading() as connection:
+        if is_shop(connection, command.shop):
+            raise already_registered(command.shop)
+        keys = find_own_public_keys(connection)["keys"]
+    earlier = _read_earlier(path, command.shop, keys)
+    secret = None
+    if command.webhook_url is not None:
+        given = command.webhook_secret_file
+        secret = given.text.strip() if given else earlier.get("webhook_secret") or generate_secret()
+    broker_url, definitions = _broker_user(command, earlier.get("broker_url"))
+    content = {
+        "shop": command.shop,
+        "scopes": [scope.value for scope in command.scopes],
+        "reference_prefix": command.prefix,
+        "collection_account": command.account,
+        "api_url": command.api_url,
+        "webhook_url": command.webhook_url,
+        "webhook_secret": secret,
+        "broker_url": broker_url,
+        # Under this name, the whole file is a JWK Set.
+        "keys": keys,
+    }
+    files: dict[Path, object] = {path: {name: value for name, value in content.items() if value is not None}}
+    user_path = path.with_suffix(".broker-user.json")
+    if definitions is not None:
+        files[user_path] = definitions
+    new = [one for one in files if not one.exists()]
+    _write(files)
+    secret_file = None if secret is None else InputFile("(secret)", secret)
+    command = command.model_copy(update={"webhook_secret_file": secret_file, "out": None})
+    exit_code = run(command, operator=operator, second_operator=second_operator, json=json)
+    if exit_code:
+        for one in new:
+            one.unlink()
+        return exit_code
+    print_error(f"once the shop is registered, give it {path}{' in private' if secret or broker_url else ''}")
+    if definitions is not None:
+        print_error(f"and have RabbitMQ's administrator run: rabbitmqctl import_definitions {user_path}")
+    return 0
+
+
+def _read_earlier(path: Path, shop: str, keys: object) -> dict[str, Any]:
+    """Return what an earlier run wrote for this shop and installation; refuse to replace any other file."""
+    try:
+        content = json_text.loads(read_text(path, max_bytes=_MAX_FILE_BYTES))
+    except FileNotFoundError:
+        return {}
+    except OSError as error:
+        raise BadUsage(f"--out: cannot read {path}: {error.strerror}") from None
+    except (BadText, ValueError):
+        content = None
+    if not (
+        isinstance(content, dict)
+        and (content.get("shop"), content.get("keys")) == (shop, keys)
+        and all(isinstance(content.get(name, ""), str) for name in ("webhook_secret", "broker_url"))
+    ):
+        raise BadUsage(
+            f"{path} exists, and was not written for this shop and Holdfast's current keys: move it away, or"
+            " give another --out"
+        )
+    return content
+
+
+def _broker_user(command: OnboardShop, earlier_url: str | None) -> tuple[str | None, object]:
+    """Return an AMQP shop's URL with its password, and the definitions that create its user."""
+    if command.broker_url is None:
+        return None, None
+    user = shop_user(command.shop, {scope.value for scope in command.scopes}).of_installation(read_schema())
+    password = login_of(earlier_url or "").password or secrets.token_hex(24)
+    return (
+        with_login(command.broker_url, Login(user.name, password)),
+        user_definitions([user], vhost_of(command.broker_url), {user.name: password}),
+    )
+
+
+def _write(files: dict[Path, object]) -> None:
+    for path, content in files.items():
+        try:
+            write_whole(path, json_text.dumps(content, indent=2) + "\n", mode=_OWNER_ONLY, durable=True)
+        except OSError as error:
+            raise CommandFailed(f"cannot write {path}: {error.strerror}; give another --out") from error
