@@ -10,6 +10,7 @@ from urllib.parse import quote, urlsplit
 import httpx
 
 from accounting.actions.errors import CommandFailed
+from holdfast.deploy.trust import certificate_remedy
 from holdfast.deploy.urls import login_of, with_login
 from infra.rabbitmq.access import BrokerUser, user_definitions
 from infra.rabbitmq.amqp import SOCKET_TIMEOUT_SECONDS
@@ -42,15 +43,14 @@ def require_listener(broker_url: str) -> None:
     parts = urlsplit(broker_url)
     has_tls = parts.scheme == "amqps"
     host, port = parts.hostname, parts.port or (5671 if has_tls else 5672)
+    ca_file = split_ca_file(broker_url)[1]
     try:
         with socket.create_connection((host, port), SOCKET_TIMEOUT_SECONDS) as connection:
             if has_tls:
-                context = verifying_context(split_ca_file(broker_url)[1])
-                context.wrap_socket(connection, server_hostname=host).close()
+                verifying_context(ca_file).wrap_socket(connection, server_hostname=host).close()
     except OSError as error:
-        raise CommandFailed(
-            f"the broker at {host}:{port} can't be reached ({error}): check --broker-url and --ca-file"
-        ) from error
+        remedy = certificate_remedy(error, has_ca_file=ca_file is not None) or "check --broker-url"
+        raise CommandFailed(f"the broker at {host}:{port} can't be reached ({error}): {remedy}") from error
 
 
 class BrokerAdmin:
@@ -59,6 +59,7 @@ class BrokerAdmin:
     def __init__(self, management_url: str, vhost: str) -> None:
         self._vhost = vhost
         self._login = login_of(management_url)
+        self._has_ca_file = split_ca_file(management_url)[1] is not None
         self._base_url, self._context = http_target(with_login(management_url, None))
 
     def read(self) -> Broker:
@@ -107,9 +108,8 @@ class BrokerAdmin:
             )
         except httpx.HTTPError as error:
             remedy = (
-                "name the certificate authority with --ca-file"
-                if "CERTIFICATE_VERIFY_FAILED" in str(error)
-                else "enable the plugin rabbitmq_management, or fix HOLDFAST_BROKER_MANAGEMENT_URL"
+                certificate_remedy(error, has_ca_file=self._has_ca_file)
+                or "enable the plugin rabbitmq_management, or fix HOLDFAST_BROKER_MANAGEMENT_URL"
             )
             raise CommandFailed(f"{at} can't be reached ({error}): {remedy}") from error
         if response.status_code in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:

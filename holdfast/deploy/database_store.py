@@ -85,6 +85,11 @@ def read_server(connection: Connection, database: str) -> Server:
     )
 
 
+def has_database(connection: Connection, database: str) -> bool:
+    found = text("SELECT EXISTS (SELECT FROM pg_database WHERE datname = :name)")
+    return bool(connection.scalar(found, {"name": database}))
+
+
 def create_database(connection: Connection, database: str) -> None:
     """Create the database, on a connection in autocommit mode."""
     _execute(connection, "CREATE DATABASE {} ENCODING 'UTF8' TEMPLATE template0", database)
@@ -102,7 +107,7 @@ def create_group_roles(connection: Connection) -> None:
 
 
 def create_login(connection: Connection, login: str, verifier: str) -> None:
-    """Create a login. The server, and so its log, gets only the password's verifier."""
+    """Create a login. Given a verifier instead of a password, the server and its log never see that."""
     _execute(connection, "CREATE ROLE {} LOGIN PASSWORD {password}", login, password=sql.Literal(verifier))
 
 

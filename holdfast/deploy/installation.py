@@ -7,9 +7,9 @@ to interrupt: each secret is on disk before a server learns of it, so the next r
 
 import fcntl
 import os
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import partial
 from pathlib import Path
@@ -30,17 +30,19 @@ from holdfast.broker_failures import broker_failures
 from holdfast.deploy import database_store as store
 from holdfast.deploy.broker_admin import BrokerAdmin, require_listener
 from holdfast.deploy.processes import BANK, BANK_PORT, SET_UP
-from holdfast.deploy.secret_files import CA_FILE, KUBERNETES_SECRETS, SETTINGS, SecretFiles
+from holdfast.deploy.secret_files import CA_FILE, KUBERNETES_SECRETS, OPERATORS, SETTINGS, SecretFiles
 from holdfast.deploy.secret_plan import (
     Addresses,
     InUse,
     add_missing_secrets,
+    add_monitor,
     broker_user_of,
     secrets_lost,
     stored_login,
 )
-from holdfast.deploy.urls import Login, place_of, vhost_of, with_ca_file, with_database, with_login
-from holdfast.deploy.verifiers import make_verifier
+from holdfast.deploy.trust import SERVICES_FILE, Service, find_services
+from holdfast.deploy.urls import Login, login_of, place_of, vhost_of, with_ca_file, with_database, with_login
+from holdfast.deploy.verifiers import check_password, make_verifier
 from holdfast.failures import database_failures
 from holdfast.launcher.catalogue import PROCESSES, Process
 from holdfast.schema import refuse_citus, upgrade_database
@@ -54,11 +56,19 @@ from infra.postgres.engine import create_database_engine
 from infra.postgres.migrate import migrate
 from infra.postgres.namespace import per_installation
 from infra.postgres.roles import GRANTS, role_name
-from infra.rabbitmq.access import OPERATOR, BrokerUser, operator_user
+from infra.rabbitmq.access import OPERATOR, BrokerUser, monitor_user, operator_user
 from infra.rabbitmq.amqp import connection_parameters
-from infra.rabbitmq.declaring import apply, restore_shop_queues
+from infra.rabbitmq.declaring import apply, message_size_findings, restore_shop_queues
 from infra.rabbitmq.kept_inbound import kept_inbound
-from infra.settings import PUBLIC_SCHEMA, Environment, Settings, SettingsError, parse_settings, read_schema
+from infra.settings import (
+    PUBLIC_SCHEMA,
+    Environment,
+    Settings,
+    SettingsError,
+    parse_settings,
+    read_schema,
+    variable_of,
+)
 from ledger.names import person
 
 # Where the Compose file and the Kubernetes manifests mount the certificate authority.
@@ -95,6 +105,8 @@ class Request:
         management_url: an administrator's, with that tag.
         platform: by default that of the first run, or else `HOST`.
         schema: by default that of the first run, or else `public`.
+        ca_for: the servers to verify against `ca_file`; by default those of the first run, or else all.
+        hashes_passwords: whether new logins' passwords are sent to PostgreSQL as verifiers.
         operators: each operator's login, with its verifier if one was supplied.
         broker_streams: the value of HOLDFAST_BROKER_STREAMS; by default that of the first run.
     """
@@ -111,6 +123,8 @@ class Request:
     is_production: bool = True
     schema: str | None = None
     broker_streams: str | None = None
+    ca_for: Collection[Service] = ()
+    hashes_passwords: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,8 +167,11 @@ class Installation:
         stored_ca = self._files.folder / CA_FILE
         ca_file = request.ca_file or (stored_ca if stored_ca.exists() else None)
         self._ca_file = None if ca_file is None else str(ca_file.absolute())
+        self._ca_for = find_services(self._files.folder, request.ca_for)
+        if request.ca_for and ca_file is None:
+            raise BadUsage("--ca-for needs --ca-file")
         self._database = conninfo_of(request.database_url).get("dbname", "")
-        self._admin_url = with_ca_file(request.database_url, self._ca_file)
+        self._admin_url = self._trusting(Service.DATABASE, request.database_url, self._ca_file)
         self._require_same_environment()
         self.schema = self._find_schema()
         self._addresses = self._find_addresses()
@@ -165,14 +182,16 @@ class Installation:
             SET_UP,
             *(one for one in PROCESSES.values() if one != BANK or self._profile is not None),
         ]
-        management_url = with_ca_file(request.management_url, self._ca_file)
+        management_url = self._trusting(Service.BROKER, request.management_url, self._ca_file)
         self._api = BrokerAdmin(management_url, vhost_of(self._addresses.broker))
         self._broker = self._api.read()
         self._server = self._read_server()
+        self._addresses = replace(self._addresses, login_suffix=self._find_login_suffix())
         self._require_chosen_schema()
         self._require_own_vhost()
         in_use = InUse(self._server.roles, self._broker.users, self._server.has_schema)
         add_missing_secrets(self._files, self._processes, self._addresses, in_use, self._bank_id)
+        add_monitor(self._files, self._monitor_urls(), self.schema, in_use)
         for process in self._processes:
             if self._platform is Platform.HOST and process != SET_UP:
                 self._files.add(process.name, "metrics_port", str(process.host_port))
@@ -183,7 +202,7 @@ class Installation:
     @property
     def operator_url(self) -> str:
         """The database URL that an operator uses, with placeholders for the credentials."""
-        return with_login(self._admin_url, Login("NAME", "PASSWORD"))
+        return with_login(self._admin_url, Login("NAME" + self._addresses.login_suffix, "PASSWORD"))
 
     @property
     def bank_key(self) -> tuple[str, str] | None:
@@ -191,15 +210,24 @@ class Installation:
         profile = self._profile
         return None if profile is None else (profile.bank.id, make_signing_key(profile.bank.signing_key))
 
-    def plan(self, ask_for_verifier: Callable[[str], str]) -> list[Step]:
+    def find_warnings(self) -> list[str]:
+        """Return what is wrong with the servers' own settings, after the steps have run."""
+        settings = self._settings[SET_UP]
+        with self._blaming(SET_UP), broker_failures(settings):
+            findings = message_size_findings(str(settings.broker_url))
+        if findings is None:
+            return ["max_message_size was not checked, because the broker blocks publishers"]
+        return [finding.detail for finding in findings]
+
+    def plan(self, ask_for_password: Callable[[str], str]) -> list[Step]:
         """
-        Return the steps in their order. `ask_for_verifier` is called for each new operator without one.
+        Return the steps in their order. `ask_for_password` is called for new operators without a verifier.
 
         Raises:
             CommandFailed: a step would be refused.
         """
         operators = self._new_operators()
-        steps = [*self._file_steps(), *self._database_steps(operators, ask_for_verifier)]
+        steps = [*self._file_steps(), *self._database_steps(operators, ask_for_password)]
         steps.append(Step("migrate the schema, and grant the group roles their privileges", self._migrate))
         if operators:
             names = (
@@ -215,6 +243,25 @@ class Installation:
     @property
     def _bank_id(self) -> str | None:
         return None if self._profile is None else self._profile.bank.id
+
+    def _trusting(self, service: Service, url: str, ca_file: str | None) -> str:
+        """Return a server's URL, with verification against the CA file if that is meant for the server."""
+        return with_ca_file(url, ca_file if service in self._ca_for else None)
+
+    def _monitor_urls(self) -> dict[str, str]:
+        ca_file = self._ca_file and str(self._files.folder / CA_FILE)
+        urls = {"broker_url": self._addresses.broker, "broker_management_url": self._request.management_url}
+        return {setting: self._trusting(Service.BROKER, url, ca_file) for setting, url in urls.items()}
+
+    def _find_login_suffix(self) -> str:
+        """Return what a pooler strips from the administrator's name: Supabase's takes `ROLE.PROJECT`."""
+        name, role = login_of(self._admin_url).name, self._server.administrator
+        return name.removeprefix(role) if name.startswith(f"{role}.") else ""
+
+    def _login_of(self, process: Process) -> Login:
+        """Return a process's database login, under the name that PostgreSQL knows."""
+        login = stored_login(self._files, process, "database_url")
+        return Login(login.name.removesuffix(self._addresses.login_suffix), login.password)
 
     def _require_same_environment(self) -> None:
         wanted = Environment.PRODUCTION if self._request.is_production else Environment.DEVELOPMENT
@@ -258,18 +305,18 @@ class Installation:
         bank = f"{scheme}://{_BANK_HOSTS[self._platform]}:{BANK_PORT}"
         ca_file = self._ca_file and (CONTAINER_CA_FILE if is_remote else str(self._files.folder / CA_FILE))
         found = []
-        for name, setting, given, default in (
-            (SET_UP.name, "database_url", request.database_url, ""),
-            (SET_UP.name, "broker_url", request.broker_url, broker),
-            ("payout", "bank_url", request.bank_url, bank),
+        for name, service, given, default in (
+            (SET_UP.name, Service.DATABASE, request.database_url, ""),
+            (SET_UP.name, Service.BROKER, request.broker_url, broker),
+            ("payout", Service.BANK, request.bank_url, bank),
         ):
-            stored = self._files.get(name, setting)
+            stored = self._files.get(name, f"{service}_url")
             if stored and given and place_of(stored) != place_of(given):
                 raise CommandFailed(
                     f"{self._files.path(name)} is for {place_of(stored)}, not {place_of(given)}: use another"
                     " folder for another installation, or correct the files if the server has moved"
                 )
-            found.append(with_login(stored or with_ca_file(given or default, ca_file), None))
+            found.append(with_login(stored or self._trusting(service, given or default, ca_file), None))
         database, broker, bank = found
         return Addresses(database, broker, bank, self.schema)
 
@@ -310,11 +357,12 @@ class Installation:
             try:
                 with _connection(settings) as connection:
                     return store.read_server(connection, self._database)
-            except OperationalError as error:
-                if f'database "{self._database}" does not exist' not in str(error):
-                    raise
-            with _connection(self._maintenance_settings()) as connection:
-                return store.read_server(connection, self._database)
+            except OperationalError:
+                # A refused connection has no SQLSTATE, and its message is in the server's language.
+                with suppress(OperationalError), _connection(self._maintenance_settings()) as connection:
+                    if not store.has_database(connection, self._database):
+                        return store.read_server(connection, self._database)
+                raise
 
     def _require_chosen_schema(self) -> None:
         asked = self._server.asked_schema
@@ -342,11 +390,10 @@ class Installation:
         files, name = self._files, process.name
         variables = files.environment(name)
         local = {
-            "HOLDFAST_DATABASE_URL": with_ca_file(files.get(name, "database_url") or "", self._ca_file),
-            "HOLDFAST_BROKER_URL": with_ca_file(files.get(name, "broker_url") or "", self._ca_file),
+            variable_of(f"{service}_url"): self._trusting(service, url, self._ca_file)
+            for service in Service
+            if (url := files.get(name, f"{service}_url")) is not None
         }
-        if (bank_url := files.get(name, "bank_url")) is not None:
-            local["HOLDFAST_BANK_URL"] = with_ca_file(bank_url, self._ca_file)
         for variable in local:
             variables.pop(f"{variable}_FILE", None)
         try:
@@ -381,7 +428,7 @@ class Installation:
             )
         if (count < _FIRST_OPERATORS and not self._registered) or len({*map(person, new)}) < len(new):
             raise BadUsage("dual control needs two operators: give --operator twice, with different names")
-        reserved = {stored_login(self._files, process, "database_url").name for process in self._settings}
+        reserved = {self._login_of(process).name for process in self._settings}
         reserved |= {role_name(name, self.schema) for name in GRANTS if name not in {"operator", "viewer"}}
         for login in new:
             role = self._server.roles.get(login)
@@ -399,6 +446,9 @@ class Installation:
         files, folder = self._files, self._files.folder
         if not (marker := folder / _PLATFORM_FILE).exists():
             yield Step(f"write {marker}", partial(write_whole, marker, f"{self._platform}\n", durable=True))
+        if self._request.ca_for and not (marker := folder / SERVICES_FILE).exists():
+            services = " ".join(sorted(self._ca_for))
+            yield Step(f"write {marker}", partial(write_whole, marker, f"{services}\n", durable=True))
         ca_file = self._request.ca_file
         if ca_file is not None and not (
             (folder / CA_FILE).exists() and read_text(folder / CA_FILE) == read_text(ca_file)
@@ -418,9 +468,9 @@ class Installation:
         if self._platform is Platform.KUBERNETES:
             yield Step(f"write {folder / KUBERNETES_SECRETS}", self._write_kubernetes_secrets)
 
-    def _database_steps(self, operators: list[str], ask_for_verifier: Callable[[str], str]) -> Iterator[Step]:
+    def _database_steps(self, operators: list[str], ask_for_password: Callable[[str], str]) -> Iterator[Step]:
         server = self._server
-        logins = {process: stored_login(self._files, process, "database_url") for process in self._settings}
+        logins = {process: self._login_of(process) for process in self._settings}
         wanted = {
             login.name: role_name(process.role, self.schema)
             for process, login in logins.items()
@@ -435,10 +485,11 @@ class Installation:
         groups = [name for one in GRANTS if (name := role_name(one, self.schema)) not in server.roles]
         new = {one.name: one.password for one in logins.values() if one.name not in server.roles}
         self._require_rights([*new, *members, *groups], members.values())
-        verifiers = {name: make_verifier(password) for name, password in new.items()}
+        encode = make_verifier if self._request.hashes_passwords else check_password
+        verifiers = {name: encode(password) for name, password in new.items()}
         for login in operators:
             if login not in server.roles:
-                verifiers[login] = self._request.operators[login] or ask_for_verifier(login)
+                verifiers[login] = self._request.operators[login] or encode(ask_for_password(login))
         if not server.has_database:
             yield Step(f"create the database {self._database}", self._create_database)
         changes = {
@@ -490,18 +541,16 @@ class Installation:
         if not self._broker.has_vhost:
             yield Step(f"create the virtual host {vhost_of(self._addresses.broker)}", self._api.create_vhost)
         # The operator user declares the topology, and RabbitMQ 4.3 refuses permissions on a missing exchange.
-        yield from self._user_steps([SET_UP])
+        users = {one.name: broker_user_of(one, self._bank_id, self.schema) for one in self._settings}
+        yield from self._user_steps({SET_UP.name: users.pop(SET_UP.name)})
         yield Step("declare missing exchanges, queues and bindings", self._declare_topology)
-        yield from self._user_steps([process for process in self._settings if process != SET_UP])
+        yield from self._user_steps(users | {OPERATORS: monitor_user().of_installation(self.schema)})
 
-    def _user_steps(self, processes: list[Process]) -> Iterator[Step]:
+    def _user_steps(self, by_file: Mapping[str, BrokerUser | None]) -> Iterator[Step]:
         users: list[BrokerUser] = []
         passwords: dict[str, str] = {}
-        for process in processes:
-            user, login = (
-                broker_user_of(process, self._bank_id, self.schema),
-                stored_login(self._files, process, "broker_url"),
-            )
+        for name, user in by_file.items():
+            login = login_of(self._files.get(name, "broker_url") or "")
             # A user with another name was made by hand, and several processes may share it.
             if user is not None and user.name == login.name and user.name not in self._broker.up_to_date:
                 users.append(user)
@@ -544,8 +593,7 @@ class Installation:
             if self._server.is_unused:
                 store.restrict_connecting(connection, self._database)
             if not self._server.has_schema:
-                owner = stored_login(self._files, SET_UP, "database_url").name
-                store.allow_migrations(connection, self._database, owner)
+                store.allow_migrations(connection, self._database, self._login_of(SET_UP).name)
 
     def _migrate(self) -> None:
         settings = self._settings[SET_UP]

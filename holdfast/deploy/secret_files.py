@@ -17,6 +17,8 @@ from infra.files import read_text, write_whole
 from infra.settings import SettingsError, read_secret, variable_of
 
 SETTINGS: Final = "settings"
+# What operators add to their database login, for `doctor` and `topology verify`.
+OPERATORS: Final = "operators"
 CA_FILE: Final = Path("tls") / "ca.pem"
 KUBERNETES_SECRETS: Final = "secrets.yaml"
 _OWNER_ONLY: Final = 0o600
@@ -84,8 +86,8 @@ class SecretFiles:
             values = {secret_key(setting): self.get(process.name, setting) for setting in settings}
             data = {key: value for key, value in values.items() if value} | dict(more.get(process.name, {}))
             documents.append(_manifest("Secret", f"holdfast-{process.name}", "stringData", data))
-        if schema := self.get(SETTINGS, "database_schema"):
-            data = {variable_of("database_schema"): schema}
+        shared = {name: self.get(SETTINGS, name) for name in ("database_schema", "broker_streams")}
+        if data := {variable_of(name): value for name, value in shared.items() if value}:
             documents.append(_manifest("ConfigMap", "holdfast-schema", "data", data))
         if (self.folder / CA_FILE).exists():
             data = {CA_FILE.name: read_text(self.folder / CA_FILE)}

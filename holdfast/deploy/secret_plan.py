@@ -2,18 +2,18 @@
 
 import base64
 import secrets
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from accounting.actions.errors import CommandFailed
 from holdfast.deploy.processes import BANK, SET_UP, secrets_of
-from holdfast.deploy.secret_files import SecretFiles
+from holdfast.deploy.secret_files import OPERATORS, SecretFiles
 from holdfast.deploy.urls import Login, login_of, with_login
 from holdfast.launcher.catalogue import PROCESSES, Process
 from infra.database_hosts import conninfo_of
 from infra.postgres.namespace import per_installation
-from infra.rabbitmq.access import BrokerUser, bank_user, installation_users, operator_user
+from infra.rabbitmq.access import BrokerUser, bank_user, installation_users, monitor_user, operator_user
 from infra.settings import ENCRYPTION_KEY_BYTES, PUBLIC_SCHEMA, variable_of
 
 # Every process needs a well-formed broker URL, even the exporter, which never connects.
@@ -30,6 +30,8 @@ class Addresses:
     broker: str
     bank: str
     schema: str = PUBLIC_SCHEMA
+    login_suffix: str = ""
+    """What a connection pooler needs after each login's name, to know its server."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +93,7 @@ def add_missing_secrets(
         login = _new_login(login_name(database, addresses.schema, process))
         used_by = f"the login {login.name} exists" if login.name in in_use.logins else None
         used_by = used_by or (has_data if process == SET_UP else None)
+        login = Login(login.name + addresses.login_suffix, login.password)
         add(process, "database_url", with_login(addresses.database, login), used_by=used_by)
         user = broker_user_of(process, bank_id, addresses.schema)
         url = _NO_BROKER if user is None else with_login(addresses.broker, _new_login(user.name))
@@ -105,6 +108,24 @@ def add_missing_secrets(
             add(process, "password_peppers", f"1:{_new_key()}", used_by=has_data)
     if lost:
         raise secrets_lost(lost)
+
+
+def add_monitor(files: SecretFiles, urls: Mapping[str, str], schema: str, in_use: InUse) -> None:
+    """
+    Add the broker's monitoring user to the operators' file, for each setting in `urls`.
+
+    Raises:
+        CommandFailed: the user exists, and the file lacks its password.
+    """
+    name = monitor_user().of_installation(schema).name
+    stored = files.get(OPERATORS, "broker_url")
+    if stored is None and name in in_use.broker_users:
+        raise secrets_lost(
+            [f"HOLDFAST_BROKER_URL in {files.path(OPERATORS)} (the broker user {name} exists)"]
+        )
+    login = _new_login(name) if stored is None else login_of(stored)
+    for setting, url in urls.items():
+        files.add(OPERATORS, setting, with_login(url, login))
 
 
 def secrets_lost(lost: Sequence[str]) -> CommandFailed:

@@ -18,15 +18,21 @@ _VERIFIER = re.compile(
 )
 
 
-def make_verifier(password: str) -> str:
+def check_password(password: str) -> str:
     """
-    Return a salted verifier of a password.
+    Return a password that is fit for a database login.
 
     Raises:
         BadUsage: the password is short, or not ASCII; clients normalise other text in different ways.
     """
     if len(password) < MIN_PASSWORD_CHARACTERS or not (password.isascii() and password.isprintable()):
         raise BadUsage(f"a password must be {MIN_PASSWORD_CHARACTERS} or more printable ASCII characters")
+    return password
+
+
+def make_verifier(password: str) -> str:
+    """Return a salted verifier of a password; raises as `check_password`."""
+    check_password(password)
     salt = secrets.token_bytes(16)
     salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, _ITERATIONS)
     stored_key = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from accounting.actions.policy import Resource
 from holdfast.doctor.diagnosis import Diagnosis, settings_of
+from holdfast.doctor.environment import ASK_ADMINISTRATOR, is_operator, not_set
 from workers.payout.bank import BankUnavailable, HttpBank
 
 
@@ -12,7 +13,12 @@ def check_bank() -> Iterator[Diagnosis]:
     if settings is None:
         return
     if settings.bank_url is None:
-        yield Diagnosis("bank", False, "no bank is configured for payouts", "set HOLDFAST_BANK_URL")
+        if is_operator():
+            yield not_set("bank", "bank_url", ASK_ADMINISTRATOR)
+        else:
+            yield Diagnosis(
+                "bank", False, "payouts need a bank, and this shell names none", "set HOLDFAST_BANK_URL"
+            )
         return
     place = f"{settings.bank_url.host}:{settings.bank_url.port}"
     bank = HttpBank(str(settings.bank_url), timeout_s=settings.bank_timeout_seconds)

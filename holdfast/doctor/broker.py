@@ -1,6 +1,7 @@
 """Check the broker: reachability, version, topology, and queues without a consumer."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 import pika
 from sqlalchemy.exc import SQLAlchemyError
@@ -57,7 +58,12 @@ def check_topology() -> Iterator[Diagnosis]:
     except CONNECTION_ERRORS as error:
         yield not_checked("topology", error, settings)
     else:
-        yield _topology(verdict)
+        sizes = [finding for finding in verdict.findings if finding.drift is Drift.MAX_MESSAGE_SIZE]
+        yield _topology(replace(verdict, findings=tuple(one for one in verdict.findings if one not in sizes)))
+        for finding in sizes:
+            # Only a warning: everything works until a message of that size arrives.
+            detail, _, remedy = finding.detail.partition(": ")
+            yield Diagnosis("message size", True, detail, remedy)
     if not settings.broker_streams:
         yield Diagnosis("streams", True, "off: after a data loss, shops and banks must resend their events")
 

@@ -34,8 +34,9 @@ bootstrap:
         fsync: "on"
         full_page_writes: "on"
         synchronous_commit: "on"
-        # Each worker process opens up to 6 connections.
-        max_connections: 200
+        # Each process opens up to 6 connections. This covers the Kubernetes manifests at their largest scale,
+        # during a rolling update, with some left for operators.
+        max_connections: 400
         # A dead standby must not fill the primary's disk. One that falls further behind needs
         # `patronictl reinit`.
         max_slot_wal_keep_size: 16GB

@@ -57,6 +57,7 @@ from schemas.inbound import INBOUND
 NOTHING = "^$"
 EVERYTHING = ".*"
 OPERATOR = "holdfast-operator"
+MONITOR = "holdfast-monitor"
 APPROVALS = "holdfast-approvals"
 API = "holdfast-api"
 KEEPER = "relay"
@@ -138,6 +139,17 @@ def worker_user(worker: str) -> BrokerUser:
 def operator_user() -> BrokerUser:
     """Return the user of the `holdfast` command, which declares objects and replays messages."""
     return BrokerUser(OPERATOR, write=EVERYTHING, read=EVERYTHING, configure=EVERYTHING)
+
+
+def monitor_user() -> BrokerUser:
+    """
+    Return the user with which operators run `doctor` and `topology verify`; it can only inspect the broker.
+
+    RabbitMQ 4.3 reports a queue's depth only to users with a permission on it. Write is harmless: publishing
+    needs it on an exchange, and binding also needs the right to read one.
+    """
+    queues = _one_of([*WORK_QUEUES, *map(dead_letter_queue, WORK_QUEUES)])
+    return BrokerUser(MONITOR, write=f"^({queues}|{_SHOP_QUEUES})$", read=NOTHING, tags="monitoring")
 
 
 def approvals_user() -> BrokerUser:

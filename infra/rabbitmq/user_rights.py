@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from itertools import combinations
 from typing import Any
 
-from infra.rabbitmq.access import BrokerUser, bank_user, installation_users, shop_user
+from infra.rabbitmq.access import BrokerUser, bank_user, installation_users, monitor_user, shop_user
 from infra.rabbitmq.topology import Drift, Finding
 from ledger.ids import ShopId
 
@@ -35,7 +35,7 @@ def findings_of_rights(rights: Rights) -> Iterator[Finding]:
 
     A user that is not there is no finding: an installation may use one user for everybody.
     """
-    wanted = {user.name: (user,) for user in installation_users()}
+    wanted = {user.name: (user,) for user in (*installation_users(), monitor_user())}
     for row in rights.permissions:
         name = str(row["user"])
         # The name may end in the installation's schema.
@@ -45,7 +45,7 @@ def findings_of_rights(rights: Rights) -> Iterator[Finding]:
                 Drift.DIFFERENT_RIGHTS,
                 name,
                 "its permissions differ from this version's: import it again (`holdfast topology"
-                " definitions`, `shop broker-user`, `bank broker-user`)",
+                " definitions`, `shop broker-user`, `bank broker-user`), or run `holdfast init`",
             )
 
 

@@ -2,8 +2,10 @@
 
 from collections.abc import Collection
 from dataclasses import dataclass
+from urllib.parse import urlsplit
 
-from infra.rabbitmq.declaring import STREAM_FLAG, message_size_findings, verify
+from infra.rabbitmq.access import MONITOR
+from infra.rabbitmq.declaring import STREAM_FLAG, check_version, message_size_findings, verify
 from infra.rabbitmq.drift import findings_of, not_checked
 from infra.rabbitmq.leases import DEFAULT_REQUEUE_SECONDS
 from infra.rabbitmq.management import ManagementApi
@@ -52,7 +54,11 @@ def verify_broker(
         ManagementUnavailable: a management URL is given and does not answer.
         pika.exceptions.AMQPError, OSError: the broker is unreachable.
     """
-    findings = verify(broker_url, day_seconds, kept, streams=streams)
+    # The monitoring user may declare nothing, so it compares through the management API alone.
+    only_reads = management_url is not None and (urlsplit(broker_url).username or "").startswith(MONITOR)
+    findings = (
+        check_version(broker_url) if only_reads else verify(broker_url, day_seconds, kept, streams=streams)
+    )
     of_size = message_size_findings(broker_url)
     findings += of_size or []
     skipped = [_MESSAGE_SIZE] if of_size is None else []
@@ -79,5 +85,5 @@ def verify_broker(
     ]
     if rights is not None:
         findings += findings_of_rights(rights)
-    unchecked = not_checked(held, is_flag_probed=streams)
+    unchecked = not_checked(held, is_flag_probed=streams and not only_reads)
     return Verdict(tuple(findings), (*unchecked, *([] if rights else [_RIGHTS]), *skipped))

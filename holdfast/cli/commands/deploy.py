@@ -12,10 +12,12 @@ import typer
 
 from accounting.actions.errors import BadUsage, CommandFailed
 from holdfast.cli.options import JsonOption, read_text_file
-from holdfast.cli.output import print_json, print_line
+from holdfast.cli.output import print_error, print_json, print_line
 from holdfast.deploy.installation import Installation, Platform, Request, locked
 from holdfast.deploy.manifests import DEFAULT_IMAGE, write_files
-from holdfast.deploy.verifiers import is_verifier, make_verifier
+from holdfast.deploy.secret_files import OPERATORS, SETTINGS
+from holdfast.deploy.trust import Service
+from holdfast.deploy.verifiers import check_password, is_verifier, make_verifier
 from infra.database_hosts import BadDatabaseUrl, check_database_url
 from infra.settings import PUBLIC_SCHEMA, read_schema, read_secret, variable_of
 from infra.tls import split_ca_file, verifying_context
@@ -23,6 +25,8 @@ from infra.urls import UNENCODED_PASSWORD, has_host_after_authority
 from ledger.names import person
 
 app = typer.Typer(help="Write deployment files, and prepare operators' passwords.", no_args_is_help=True)
+
+_UNUSED_PASSWORD = "a dry run asks for none"  # noqa: S105
 
 OutOption = Annotated[
     Path, typer.Option("--out", metavar="DIR", help="The folder for the settings and secrets. Back it up.")
@@ -45,6 +49,20 @@ OperatorsOption = Annotated[
 CaFileOption = Annotated[
     Path | None,
     typer.Option("--ca-file", metavar="FILE", help="A PEM file with the CA certificates of the servers."),
+]
+CaForOption = Annotated[
+    list[Service] | None,
+    typer.Option(
+        "--ca-for",
+        help="Use --ca-file only for this server; repeatable. Default: as in the first run, else for all.",
+    ),
+]
+PlainPasswordsOption = Annotated[
+    bool,
+    typer.Option(
+        "--plain-passwords",
+        help="Send new logins' passwords to PostgreSQL unhashed, as Neon requires. The server may log them.",
+    ),
 ]
 BrokerUrlOption = Annotated[
     str | None,
@@ -82,9 +100,11 @@ def init(
     platform: PlatformOption = None,
     operator: OperatorsOption = None,
     ca_file: CaFileOption = None,
+    ca_for: CaForOption = None,
     broker_url: BrokerUrlOption = None,
     bank_url: BankUrlOption = None,
     bank_profile: BankProfileOption = None,
+    plain_passwords: PlainPasswordsOption = False,
     development: DevelopmentOption = False,
     dry_run: DryRunOption = False,
     json: JsonOption = False,
@@ -108,7 +128,11 @@ def init(
         ca_file=ca_file and _checked_ca_file(ca_file),
         operators=dict(map(_read_operator, operator or ())),
         is_production=not development,
+        ca_for=ca_for or (),
+        hashes_passwords=not plain_passwords,
     )
+    if plain_passwords and any(request.operators.values()):
+        raise BadUsage("with --plain-passwords, give --operator without a file: a verifier is a hash")
     try:
         _install(request, dry_run=dry_run, json=json)
     except OSError as error:
@@ -118,13 +142,14 @@ def init(
 def _install(request: Request, *, dry_run: bool, json: bool) -> None:
     with nullcontext() if dry_run else locked(request.folder):
         installation = Installation(request)
-        steps = installation.plan((lambda _login: "") if dry_run else _ask_for_verifier)
+        steps = installation.plan((lambda _login: _UNUSED_PASSWORD) if dry_run else _ask_for_password)
         for step in steps:
             if not json:
                 print_line(f"would {step.description}" if dry_run else step.description)
             if not dry_run:
                 step.run()
     bank_key = None if dry_run else installation.bank_key
+    problems = [] if dry_run else installation.find_warnings()
     if json:
         print_json(
             {
@@ -133,6 +158,7 @@ def _install(request: Request, *, dry_run: bool, json: bool) -> None:
                 "operator_database_url": installation.operator_url,
                 "database_schema": installation.schema,
                 "bank_public_key": bank_key and bank_key[1],
+                "warnings": problems,
             }
         )
     elif not dry_run:
@@ -140,10 +166,15 @@ def _install(request: Request, *, dry_run: bool, json: bool) -> None:
         print_line(f"operators connect with HOLDFAST_DATABASE_URL='{installation.operator_url}'")
         if installation.schema != PUBLIC_SCHEMA:
             print_line(f"and HOLDFAST_DATABASE_SCHEMA={installation.schema}")
+        print_line(
+            f"for `doctor` and `topology verify`, give them copies of {SETTINGS}.env and {OPERATORS}.env"
+        )
         if bank_key is not None:
             print_line(
                 "they register the connector with: holdfast bank key add {} --ed25519 {}".format(*bank_key)
             )
+    for problem in problems:
+        print_error(f"warning: {problem}")
 
 
 def _required(setting: str, whose: str) -> str:
@@ -204,17 +235,16 @@ def _read_operator(given: str) -> tuple[str, str | None]:
     return login, verifier
 
 
-def _ask_for_verifier(login: str) -> str:
+def _ask_for_password(login: str) -> str:
     try:
         # Without a terminal, getpass warns and reads standard input.
         with warnings.catch_warnings(action="ignore", category=getpass.GetPassWarning):
-            password = getpass.getpass(f"New password for {login}: ")
-            verifier = make_verifier(password)
+            password = check_password(getpass.getpass(f"New password for {login}: "))
             if getpass.getpass("Repeat it: ") != password:
                 raise BadUsage("the two passwords differ")
     except EOFError:
         raise BadUsage(f"no password was typed for {login}") from None
-    return verifier
+    return password
 
 
 @app.command("verifier")
@@ -225,7 +255,7 @@ def print_verifier(*, json: JsonOption = False) -> None:
     Pass the output to `holdfast init --operator NAME=FILE`, so that whoever runs `init` never learns the
     password. Needs no server.
     """
-    verifier = _ask_for_verifier("your database login")
+    verifier = make_verifier(_ask_for_password("your database login"))
     if json:
         print_json({"verifier": verifier})
     else:

@@ -33,7 +33,7 @@ class PlainServers:
         self.ca = ThrowawayCa(folder, "ca")
         self.certificate, self.key = self.ca.issue(HOST)
         self.password = secrets.token_hex(12)
-        self.ports = choose_ports(folder / "ports.json", ["amqps", "https", "bank"])
+        self.ports = choose_ports(folder / "ports.json", ["amqps", "https", "bank", "api"])
         self.rabbitmq = _TlsRabbitMQ(folder / "rabbitmq")
         self.rabbitmq.more_settings = f"""
             listeners.ssl.1 = 127.0.0.1:{self.ports["amqps"]}

@@ -10,8 +10,10 @@ import shutil
 import signal
 import subprocess
 import sys
+import threading
 from contextlib import ExitStack, closing, contextmanager
 from datetime import UTC, datetime, timedelta
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import quote
 
@@ -19,6 +21,8 @@ import httpx
 import psycopg
 import pytest
 import yaml
+from pika.exceptions import ChannelClosedByBroker
+from standardwebhooks import Webhook
 
 from banks.iso20022.pain001 import read_payment_file
 from holdfast.cli import app as cli
@@ -26,14 +30,19 @@ from holdfast.deploy.installation import Installation, Platform, Request, locked
 from holdfast.deploy.manifests import render_files
 from holdfast.deploy.urls import login_of, with_ca_file
 from holdfast.deploy.verifiers import make_verifier
+from holdfast.doctor.broker import check_topology
 from holdfast.launcher.catalogue import PROCESSES, find_process
 from holdfast.launcher.env_files import read_file
 from holdfast.sandbox.ports import choose_ports
+from infra.postgres.client_deadlines import BoundedConnection
 from infra.postgres.migrate import migrate
 from infra.postgres.revisions import deferred_contractions
+from infra.rabbitmq.amqp import connect
 from infra.rabbitmq.management import ManagementApi, ManagementUnavailable
+from infra.rabbitmq.topology import MAX_MESSAGE_BYTES
 from tests.integration.deploy.install_page import commands_under
 from tests.integration.deploy.plain_servers import HOST, PlainServers
+from tests.integration.infra.tls.throwaway_ca import ThrowawayCa
 from tests.workflow_support import iso_files, outsider
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import database_engine
@@ -69,7 +78,7 @@ def servers(tmp_path_factory):
 class Machine:
     """A shell on the machine that Holdfast is installed on, with this test's values for the page's."""
 
-    def __init__(self, servers, folder):
+    def __init__(self, servers, folder, endpoint):
         self.servers, self.folder = servers, folder
         self.variables = {"PATH": f"{BIN}:{os.defpath}"}
         self._ours = {
@@ -77,6 +86,14 @@ class Machine:
             "/etc/holdfast": str(folder / "etc"),
             "/var/lib/holdfast-bank": str(folder / "bank"),
             "postgresql://admin:PASSWORD@db.example.com:5432/holdfast": servers.database_url(),
+            **{
+                f"postgresql://{name}:PASSWORD@db.example.com:5432/holdfast": servers.database_url(
+                    name, quote(password)
+                )
+                for name, password in PASSWORDS.items()
+            },
+            "https://acme.example.com": endpoint,
+            "127.0.0.1:8470": f"127.0.0.1:{servers.ports['api']}",
             "https://admin:PASSWORD@mq.example.com:15671": servers.management_url,
             "amqps://mq.example.com:5671/holdfast": servers.broker_url,
             # With TLS, as if the connector were on another machine.
@@ -99,10 +116,10 @@ class Machine:
             **options,
         )
 
-    def run(self, command, *, types=None):
+    def run(self, command, *, types=(), exit_code=0):
         process = self.start(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-        printed, errors = process.communicate(f"{types}\n{types}\n" if types else "", timeout=200)
-        assert process.returncode == 0, printed + errors
+        printed, errors = process.communicate("".join(f"{one}\n{one}\n" for one in types), timeout=200)
+        assert process.returncode == exit_code, printed + errors
         return printed
 
     @contextmanager
@@ -114,7 +131,7 @@ class Machine:
             path.write_text(path.read_text().replace(f"'{process.host_port}'", str(ports[process.name])))
         for name in ("console", "api"):
             with (self.folder / "etc" / f"{name}.env").open("a") as file:
-                file.write(f"HOLDFAST_{name.upper()}_PORT=0\n")
+                file.write(f"HOLDFAST_{name.upper()}_PORT={self.servers.ports.get(name, 0)}\n")
         log = self.folder / "run.log"
         with log.open("w") as output:
             workers = self.start(f"exec {command}", stdout=output, stderr=output)
@@ -141,20 +158,41 @@ def is_ready(port):
         return False
 
 
-def test_the_install_page_leads_to_a_paid_withdrawal(servers, tmp_path, monkeypatch, capsys):
+class Endpoint(BaseHTTPRequestHandler):
+    """A shop's webhook endpoint; it keeps each request in its server's `received`."""
+
+    def do_POST(self):
+        self.server.received.append(
+            (self.rfile.read(int(self.headers["content-length"])), dict(self.headers))
+        )
+        self.send_response(204)
+        self.end_headers()
+
+
+@pytest.fixture
+def endpoint():
+    with ThreadingHTTPServer(("127.0.0.1", 0), Endpoint) as server:
+        server.received = []
+        threading.Thread(target=server.serve_forever).start()
+        yield server
+        server.shutdown()
+
+
+def test_the_install_page_leads_to_an_order_and_a_paid_withdrawal(
+    servers, endpoint, tmp_path, monkeypatch, capsys
+):
     servers.reset()
     servers.sql("CREATE DATABASE holdfast OWNER admin")
-    machine = Machine(servers, tmp_path)
-    # The first two install the package, which the tests' own environment has.
-    venv, pip, verifier, init, run = commands_under("Install")
+    machine = Machine(servers, tmp_path, f"http://127.0.0.1:{endpoint.server_port}")
+    commands = commands_under("Install") + commands_under("The first order")
+    assert len(commands) <= 8
+    # The first two install the packages, which the tests' own environment has.
+    venv, pip, init, run, *to_the_order = commands
     assert (venv.split()[:3], pip.split()[1]) == (["python3", "-m", "venv"], "install")
-    machine.run(verifier, types=PASSWORDS["ben"])
-    printed = machine.run(init, types=PASSWORDS["ada"])
+    printed = machine.run(init, types=PASSWORDS.values())
     operator_url = re.search(r"HOLDFAST_DATABASE_URL='(.+)'", printed)[1]
     assert read_file(tmp_path / "etc" / "settings.env") == {"HOLDFAST_ENVIRONMENT": "production"}
-    key = outsider.Ed25519Key()
     monkeypatch.setenv("BANK_PUBLIC_KEY", printed.split()[-1])
-    monkeypatch.setenv("SHOP_PUBLIC_KEY", key.public)
 
     def run_as(operator, command):
         """Run an operator's command in this process, which saves the seconds of its start."""
@@ -166,29 +204,70 @@ def test_the_install_page_leads_to_a_paid_withdrawal(servers, tmp_path, monkeypa
         return json.loads(output.out)
 
     with machine.running(run):
-        for command in commands_under("Add a bank and a shop"):
+        *_, answer = map(machine.run, to_the_order)
+        assert json.loads(answer)["type"] == "order.held"
+        wait_until(lambda: endpoint.received, what="the shop's first webhook")
+        secret = json.loads((tmp_path / "acme.holdfast.json").read_text())["webhook_secret"]
+        assert Webhook(secret).verify(*endpoint.received[0])["type"] == "order.held"
+        for command in commands_under("Add the bank"):
             run_as("ben", f"holdfast proposal approve {run_as('ada', command)['proposal']}")
+        assert not_checked(run_as("ada", "holdfast doctor")) == {"bank", "broker", "encryption"}
+        check_as_an_operator(machine)
+        key, out = outsider.Ed25519Key(), tmp_path / "bolt.json"
+        onboard = f"holdfast shop onboard bolt --protection-days 5 --reference-prefix BOLT --out {out}"
+        proposed = run_as("ada", f"{onboard} --ed25519 {key.public} --broker-url {servers.broker_url}")
+        run_as("ben", f"holdfast proposal approve {proposed['proposal']}")
         machine.run("set -a; . /etc/holdfast/set-up.env; holdfast audit --full")
-        keys = run_as("ada", "holdfast keys public")["keys"]
-        (tmp_path / "acme.password").write_text(servers.password)
-        user = "holdfast shop broker-user acme --scope orders --scope sellers"
-        servers.rabbitmq.load(run_as("ada", f"{user} --password-file {tmp_path}/acme.password"))
-        with closing(
-            outsider.Shop(servers.rabbitmq.url_of("shop.acme", servers.password), "acme", key, keys)
-        ) as shop:
+        servers.rabbitmq.load(json.loads((tmp_path / "bolt.broker-user.json").read_text()))
+        given = json.loads(out.read_text())
+        login = login_of(given["broker_url"])
+        url = servers.rabbitmq.url_of(login.name, login.password)
+        with closing(outsider.Shop(url, "bolt", key, given["keys"])) as shop:
             sell_and_withdraw(servers, shop, tmp_path / "bank")
     server_log = servers.postgres.log.read_text()
     assert "CREATE ROLE" in server_log
-    stored = [read_file(path)["HOLDFAST_DATABASE_URL"] for path in (tmp_path / "etc").glob("[!s]*.env")]
+    stored = [read_file(path).get("HOLDFAST_DATABASE_URL", "") for path in (tmp_path / "etc").glob("*.env")]
     passwords = {*PASSWORDS.values(), *(login_of(url).password for url in stored)} - {""}
     assert [password for password in passwords if password in server_log + printed] == []
+
+
+def not_checked(report):
+    return {check["name"] for check in report["checks"] if check["detail"].startswith("not checked")}
+
+
+def check_as_an_operator(machine):
+    """The page's checks pass with her login, and their broker user can neither read nor publish."""
+    load, doctor, verify = commands_under("Check the installation")
+    shell = f"{load}; HOLDFAST_DATABASE_URL='{os.environ['HOLDFAST_DATABASE_URL']}'"
+    report = json.loads(machine.run(f"{shell}; {doctor} --json"))
+    assert not_checked(report) == {"bank", "encryption"}
+    assert {"workers", "topology", "broker alarms", "shops"} <= {one["name"] for one in report["checks"]}
+    servers = machine.servers
+    servers.api("PUT", "permissions/holdfast/admin", dict.fromkeys(("configure", "write", "read"), ".*"))
+    servers.api("PUT", "exchanges/holdfast/stray", {"type": "fanout"})
+    verdict = json.loads(machine.run(f"{shell}; {verify} --json", exit_code=1))
+    assert [finding["name"] for finding in verdict["findings"]] == ["stray"]
+    assert "needs the tag `administrator`" in verdict["not_checked"][-1]
+    url = read_file(machine.folder / "etc" / "operators.env")["HOLDFAST_BROKER_URL"]
+    with connect(url, name="test") as connection:
+        for attempt in (
+            lambda channel: channel.basic_get("events.acme"),
+            lambda channel: channel.queue_purge("payment.intake"),
+            lambda channel: channel.queue_bind("events.acme", "holdfast.events", "#"),
+            lambda channel: channel.basic_publish("", "payment.intake", b"{}"),
+            lambda channel: channel.basic_publish("holdfast.inbound", "order.paid", b"{}"),
+        ):
+            channel = connection.channel()
+            channel.confirm_delivery()
+            with pytest.raises(ChannelClosedByBroker, match="ACCESS_REFUSED"):
+                attempt(channel)
 
 
 def sell_and_withdraw(servers, shop, bank):
     today = datetime.now(UTC).date()
     shop.enrols("s-1")
     shop.wait_for_event("seller.accepted")
-    shop.send_event("order.paid", outsider.order_data(currency="EUR", bank_reference="ACME1"))
+    shop.send_event("order.paid", outsider.order_data(currency="EUR", bank_reference="BOLT1"))
     shop.wait_for_event("order.held")
     # Production has no short days, so move the hold's start into the past.
     servers.sql(
@@ -200,7 +279,7 @@ def sell_and_withdraw(servers, shop, bank):
         "holdfast",
     )
     day = today - timedelta(days=1)
-    credit = iso_files.Entry("100.00", text=["ACME1"], day=day)
+    credit = iso_files.Entry("100.00", text=["BOLT1"], day=day)
     deliver(bank / "in" / "1.xml", iso_files.statement([credit], "0.00", "100.00", day=day))
     shop.wait_for_event("hold.released")
     wanted = {"withdrawal_id": "w-1", "seller_id": "s-1", "amount": 10_000, "currency": "EUR"}
@@ -302,11 +381,16 @@ class TestEmptyServers:
         assert state_of(servers, tmp_path) == before
 
     def test_no_stream_is_declared_if_streams_are_off(self, servers, init, first, tmp_path, monkeypatch):
-        for name in ("ada", "ben"):
-            servers.sql(f"CREATE ROLE {name} LOGIN PASSWORD '{servers.password}'")
+        servers.sql(f"CREATE ROLE ada LOGIN PASSWORD '{servers.password}'")
+        (verifier := tmp_path / "ben.verifier").write_text(make_verifier(servers.password))
         monkeypatch.setenv("HOLDFAST_BROKER_STREAMS", "false")
-        exit_code, printed = init(tmp_path, *first, "--operator", "ada", "--operator", "ben")
-        assert exit_code == 0, printed
+        operators = ("--operator", "ada", "--operator", f"ben={verifier}")
+        exit_code, printed = init(tmp_path, *first, *operators, "--for", "kubernetes")
+        assert (exit_code, "warning" in printed) == (0, False), printed
+        psycopg.connect(servers.database_url("ben")).close()
+        written = yaml.safe_load_all((tmp_path / "secrets.yaml").read_text())
+        [shared] = [one for one in written if one["metadata"]["name"] == "holdfast-schema"]
+        assert shared["data"] == {"HOLDFAST_BROKER_STREAMS": "false"}
         assert read_file(tmp_path / "settings.env")["HOLDFAST_BROKER_STREAMS"] == "false"
         assert {queue["type"] for queue in servers.api("GET", "queues/holdfast")} == {"quorum"}
         monkeypatch.setenv("HOLDFAST_BROKER_STREAMS", "true")
@@ -333,6 +417,70 @@ class TestEmptyServers:
         assert list(tmp_path.iterdir()) == []
         with locked(tmp_path):
             assert "another `holdfast init` is writing" in init(tmp_path, *first)[1]
+
+
+class TestManagedServers:
+    """
+    Stand-ins for what hosted servers do: the system trusts their authority, messages may be large, and the
+    database speaks German and is behind a pooler that takes user names as `LOGIN.project`.
+    """
+
+    @pytest.fixture
+    def hosted(self, servers, init, monkeypatch):  # noqa: ARG002 - it sets variables that this replaces
+        servers.reset()
+        servers.sql("ALTER ROLE admin CREATEDB")
+        monkeypatch.setenv("SSL_CERT_FILE", str(servers.ca.file))
+        url = with_ca_file(servers.database_url("admin.project"), str(servers.ca.file))
+        monkeypatch.setenv("HOLDFAST_DATABASE_URL", url)
+        monkeypatch.setattr("getpass.getpass", lambda _prompt: "a typed pass phrase")
+        open_directly = BoundedConnection.open
+
+        def open_through_the_pooler(conninfo, options, **named):
+            login, _, project = options["user"].rpartition(".")
+            if project != "project":
+                raise psycopg.OperationalError("FATAL: Tenant or user not found")
+            try:
+                return open_directly(conninfo, options | {"user": login}, **named)
+            except psycopg.OperationalError:
+                raise psycopg.OperationalError("FATAL: Verbindung abgelehnt") from None
+
+        monkeypatch.setattr(BoundedConnection, "open", open_through_the_pooler)
+        limit = (
+            "application:set_env(rabbit, max_message_size, {0}), persistent_term:put(max_message_size, {0})."
+        )
+        servers.rabbitmq._evaluate(limit.format(16 << 20))
+        yield
+        servers.rabbitmq._evaluate(limit.format(MAX_MESSAGE_BYTES))
+
+    @pytest.mark.usefixtures("hosted")
+    def test_init_adapts_to_them(self, servers, init, tmp_path, monkeypatch):
+        folder = tmp_path / "etc"
+        options = ("--ca-file", ThrowawayCa(tmp_path, "private").file, "--broker-url", servers.broker_url)
+        options += ("--bank-url", "https://localhost:1", "--operator", "ada", "--operator", "ben")
+        assert "limit --ca-file to the other servers" in init(folder, *options)[1]
+        exit_code, printed = init(folder, *options, "--ca-for", "bank", "--plain-passwords")
+        assert exit_code == 0, printed
+        assert "warning: the broker accepts messages above" in printed
+        assert "postgresql://NAME.project:PASSWORD@" in printed
+        payout = read_file(folder / "payout.env")
+        assert [name for name in payout if str(folder) in payout[name]] == ["HOLDFAST_BANK_URL"]
+        login = login_of(payout["HOLDFAST_DATABASE_URL"])
+        assert login.name == "holdfast_payout_login.project"
+        assert f"PASSWORD '{login.password}'" in servers.postgres.log.read_text()
+        psycopg.connect(servers.database_url("ben", quote("a typed pass phrase"))).close()
+        steps = json.loads(init(folder, "--dry-run", "--json")[1])["steps"]
+        assert [step.split()[0] for step in steps] == ["migrate", "declare", "check"]
+        assert "leave out --ca-for" in init(folder, "--ca-for", "broker")[1]
+
+        wrong = with_ca_file(servers.database_url("admin.project", "wrong"), str(servers.ca.file))
+        monkeypatch.setenv("HOLDFAST_DATABASE_URL", wrong)
+        assert "Verbindung abgelehnt" in init(folder)[1]
+
+        monkeypatch.setenv("HOLDFAST_BROKER_URL", read_file(folder / "set-up.env")["HOLDFAST_BROKER_URL"])
+        assert [(one.name, one.level) for one in check_topology()] == [
+            ("topology", "ok"),
+            ("message size", "warning"),
+        ]
 
 
 class TestInterruptedInstallation:
@@ -394,6 +542,7 @@ class TestInterruptedInstallation:
     def test_each_process_gets_only_its_own_secrets(self, servers, folder):
         files = {path.stem: read_file(path) for path in folder.glob("*.env") if path.stem != "settings"}
         private = [*(folder / f"{name}.env" for name in files), folder / "secrets.yaml", folder / "bank.key"]
+        assert files.pop("operators").keys() == {"HOLDFAST_BROKER_URL", "HOLDFAST_BROKER_MANAGEMENT_URL"}
         assert {path.stat().st_mode & 0o777 for path in private} == {0o600}
         assert not any(servers.password in path.read_text() for path in private)
         assert len({variables["HOLDFAST_DATABASE_URL"] for variables in files.values()}) == len(files)
@@ -444,6 +593,7 @@ class TestInterruptedInstallation:
         [
             ("escrow.env", "DATABASE_URL", "", "escrow.env (the login holdfast_escrow_login exists)"),
             ("relay.env", "BROKER_URL", "", "relay.env (the broker user holdfast-relay exists)"),
+            ("operators.env", "BROKER_URL", "", "operators.env (the broker user holdfast-monitor exists)"),
             ("payout.env", "PASSWORD_PEPPERS", "", "HOLDFAST_PASSWORD_PEPPERS in"),
             ("*.env", "ENCRYPTION_KEY", "", "HOLDFAST_ENCRYPTION_KEY in"),
             (

@@ -56,6 +56,7 @@ def test_write_keeps_edited_files_unless_forced(tmp_path, capsys):
         ({}, "--ca-file text", "cannot load certificates from text"),
         ({}, "--operator ada=text", "does not hold a SCRAM-SHA-256 verifier"),
         ({}, "--operator =text", "must begin with a person's login"),
+        ({}, "--ca-for broker", "--ca-for needs --ca-file"),
         ({}, "--bank-profile text", "the bank's profile"),
     ],
 )
