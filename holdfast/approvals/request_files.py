@@ -1,25 +1,29 @@
 """
-Encrypts the files of a stored request, such as a webhook's secret, so that only `approvals` can read them.
+Encrypts the files of a stored request, such as a webhook's secret, so that operators cannot read them.
 
-An operator who has the installation's encryption key uses it. Any other encrypts to Holdfast's public key.
+An operator who has the installation's encryption key uses it. Any other makes a libsodium sealed box for the
+X25519 form of Holdfast's signing key. `approvals` may not read the key for sellers' passwords.
 """
 
 import json
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Final
 
+from nacl.exceptions import CryptoError
+from nacl.public import SealedBox
+from nacl.signing import SigningKey, VerifyKey
 from pydantic import TypeAdapter
 from sqlalchemy import Connection, Engine
 
-from accounting.actions.errors import BadUsage, CommandFailed
+from accounting.actions.errors import CommandFailed
 from infra.crypto.encryption import DecryptionFailed, Vault
-from infra.crypto.own_keys import KeyUse
-from infra.crypto.sealed import MAX_SEALED_CHARS, Opener, SealedRefused, seal
+from infra.crypto.own_keys import KeyUse, decode_base64url
 from infra.keys.own import find_own_keys, find_own_public_keys
 
 _FILES: Final = TypeAdapter(dict[str, str])
-# A compact JWE begins with `{"` in base64, and a vault's ciphertext with its version number.
-_JWE_PREFIX: Final = b"ey"
+# A vault's ciphertext begins with its version number instead.
+_BOX: Final = b"box:"
 
 
 class UnreadableFiles(CommandFailed):
@@ -43,13 +47,11 @@ def encrypt_files(
     """Encrypt a command's files with the vault or, without one, to the newest public key."""
     if vault is not None:
         return vault.encrypt(json.dumps(files).encode(), _context(command))
-    keys = [key for key in find_own_public_keys(connection)["keys"] if key["use"] == KeyUse.SEAL.value]
+    keys = [key for key in find_own_public_keys(connection)["keys"] if key["use"] == KeyUse.SIGN.value]
     if not keys:
         raise CommandFailed("Holdfast has no public key to encrypt the file to: run `holdfast migrate`")
-    token = seal({_context(command): files}, keys[0])
-    if len(token) > MAX_SEALED_CHARS:
-        raise BadUsage("the file is too long: without HOLDFAST_ENCRYPTION_KEY, the limit is about 11 kB")
-    return token.encode()
+    box = SealedBox(VerifyKey(decode_base64url(keys[0]["x"])).to_curve25519_public_key())
+    return _BOX + box.encrypt(json.dumps({_context(command): files}).encode())
 
 
 def decrypt_files(engine: Engine, vault: Vault, command: str, encrypted: bytes) -> Mapping[str, str]:
@@ -57,15 +59,16 @@ def decrypt_files(engine: Engine, vault: Vault, command: str, encrypted: bytes) 
     Return the text of each file, by its name.
 
     Raises:
-        UnreadableFiles: the key is unknown or has expired, or they were encrypted for something else.
+        UnreadableFiles: the key is unknown or has expired, or they were encrypted for another command.
     """
-    try:
-        if not encrypted.startswith(_JWE_PREFIX):
+    with suppress(DecryptionFailed):
+        if not encrypted.startswith(_BOX):
             return _FILES.validate_json(vault.decrypt(encrypted, _context(command)))
         with engine.connect() as connection:
-            opener = Opener([key.private_jwk for key in find_own_keys(connection, vault, KeyUse.SEAL)])
-        # Sellers' passwords and accounts are encrypted to the same key. They lack the context, so a request
-        # cannot pass them off as its files.
-        return _FILES.validate_python(json.loads(opener.open(encrypted.decode()))[_context(command)])
-    except (DecryptionFailed, SealedRefused, ValueError, LookupError, TypeError):
-        raise UnreadableFiles from None
+            keys = find_own_keys(connection, vault, KeyUse.SIGN)
+        for key in keys:
+            box = SealedBox(SigningKey(decode_base64url(key.private_jwk["d"])).to_curve25519_private_key())
+            with suppress(CryptoError, ValueError, LookupError, TypeError):
+                opened = json.loads(box.decrypt(encrypted.removeprefix(_BOX)))
+                return _FILES.validate_python(opened[_context(command)])
+    raise UnreadableFiles

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from holdfast.approvals import store
+from holdfast.approvals.request_files import encrypt_files
 from holdfast.cli.running import connected
 from holdfast.deploy.urls import login_of
 from infra.crypto.encryption import Vault
-from infra.crypto.sealed import seal
 from tests.integration.approvals.cases import a_code
 from tests.integration.cli.command_runs import a_public_key
 from tests.workflow_support.events import fresh
@@ -157,26 +157,24 @@ def test_another_file_is_never_replaced(staff, shop, text):
     assert (ran.exit_code, "give another --out" in ran.err, shop.file.read_bytes()) == (2, True, before)
 
 
-def request(me, content, token):
-    with me._connect() as connection:
-        number = store.insert_request(
-            connection, "shop webhook set", content, sealed=token.encode(), why="", as_json=False
-        )
-    return me.wait(number)
-
-
-def test_a_file_that_was_encrypted_for_something_else_is_not_opened(staff, shop, monkeypatch):
-    """Sellers' passwords are encrypted to the same key."""
+def test_a_secret_cannot_be_copied_into_a_request_of_another_command(staff, shop, monkeypatch):
     assert shop.approve(shop.propose()).exit_code == 0
-    [key] = [key for key in shop.content["keys"] if key["use"] == "enc"]
-    files = {"password": f"whsec_{a_public_key()}"}
-    payloads = (files, {"instruction shop onboard": files}, {"instruction shop webhook set": files})
-    content = {"shop": shop.id, "url": WEBHOOK[1], "secret_file": "password"}
+    files = {"secret": f"whsec_{a_public_key()}"}
+    content = {"shop": shop.id, "url": WEBHOOK[1], "secret_file": "secret"}
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", staff.ada.url)
-    with connected() as me:
-        outcomes = [request(me, content, seal(payload, key)) for payload in payloads]
-    assert ["encrypted under a key" in (one.complained or "") for one in outcomes] == [True, True, False]
-    assert outcomes[-1].state == "proposed"
+
+    def request(command, length=None):
+        with connected() as me:
+            with me._connect() as connection:
+                sealed = encrypt_files(connection, None, command, files)[:length]
+                number = store.insert_request(
+                    connection, "shop webhook set", content, sealed=sealed, why="", as_json=False
+                )
+            return me.wait(number)
+
+    assert "encrypted under a key" in request("shop onboard").complained
+    assert "encrypted under a key" in request("shop webhook set", 9).complained
+    assert request("shop webhook set").state == "proposed"
 
 
 def test_a_proposal_under_an_expired_key_is_refused_and_can_be_replaced(staff, shop):
