@@ -14,6 +14,8 @@ from pika.adapters.blocking_connection import BlockingChannel
 from pika.exceptions import ChannelClosedByBroker
 from sqlalchemy import Engine, text
 
+from holdfast.doctor.bank import check_bank
+from holdfast.doctor.environment import check_settings
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
 from infra.messaging.queue_progress import store_lease
 from infra.postgres.engine import read_now
@@ -79,7 +81,7 @@ def examine(holdfast: Holdfast) -> Checks:
     began = time.monotonic()
     ran = holdfast("doctor", "--json")
     assert time.monotonic() - began < WITHIN_SECONDS
-    assert ran.exit_code == 1, "there are no workers and no bank here"
+    assert ran.exit_code == 1, "there are no workers here"
     checks: Checks = {check["name"]: check for check in ran.json["checks"]}
     assert all(check["remedy"] for check in checks.values() if not check["ok"])
     assert checks.keys() >= ALWAYS
@@ -345,3 +347,15 @@ def test_outbox_rows_that_nobody_tries_are_the_relays(
             connection.execute(text("DELETE FROM outbox WHERE shop_id = :shop"), {"shop": shop})
     assert "no relay has tried it" in checks["progress"]["detail"]
     assert "a relay is running" in checks["progress"]["remedy"]
+
+
+def test_a_missing_setting_is_an_error_for_a_login_that_is_no_operators(
+    set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("HOLDFAST_ENCRYPTION_KEY")
+    assert [one.level for one in (*check_settings(), *check_bank())] == ["ok", "warning", "warning"]
+    harness.execute("UPDATE operators SET removed_at = now()")
+    try:
+        assert [one.level for one in (*check_settings(), *check_bank())] == ["error", "error"]
+    finally:
+        harness.execute("UPDATE operators SET removed_at = NULL")

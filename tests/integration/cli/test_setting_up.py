@@ -321,14 +321,17 @@ def test_doctor_finds_what_is_missing_and_says_how_to_fix_it(
         "broker",
     }
     assert checks["day length"]["remedy"] == f"set it to {DAY_SECONDS}"
-    # Nobody works here, there is no bank, and the lanes of a shorter day are not declared.
+    # Nobody works here, and the lanes of a shorter day are not declared.
     assert {name for name, check in checks.items() if not check["ok"]} == {
         "day length",
         "topology",
         "workers",
         "progress",
-        "bank",
     }
+    assert (checks["bank"]["level"], checks["bank"]["detail"]) == (
+        "warning",
+        "not checked: HOLDFAST_BANK_URL is not set",
+    )
     assert "the balance rollup has not advanced for 12" in checks["progress"]["detail"]
     assert "long write transaction" in checks["progress"]["remedy"]
     assert all(check["remedy"] for check in checks.values() if not check["ok"])

@@ -34,6 +34,7 @@ from holdfast.doctor.broker import check_topology
 from holdfast.launcher.catalogue import PROCESSES, find_process
 from holdfast.launcher.env_files import read_file
 from holdfast.sandbox.ports import choose_ports
+from holdfast.sandbox.rabbitmq import USER
 from infra.postgres.client_deadlines import BoundedConnection
 from infra.postgres.migrate import migrate
 from infra.postgres.revisions import deferred_contractions
@@ -243,7 +244,7 @@ def check_as_an_operator(machine):
     assert not_checked(report) == {"bank", "encryption"}
     assert {"workers", "topology", "broker alarms", "shops"} <= {one["name"] for one in report["checks"]}
     servers = machine.servers
-    servers.api("PUT", "permissions/holdfast/admin", dict.fromkeys(("configure", "write", "read"), ".*"))
+    servers.api("PUT", f"permissions/holdfast/{USER}", dict.fromkeys(("configure", "write", "read"), ".*"))
     servers.api("PUT", "exchanges/holdfast/stray", {"type": "fanout"})
     verdict = json.loads(machine.run(f"{shell}; {verify} --json", exit_code=1))
     assert [finding["name"] for finding in verdict["findings"]] == ["stray"]
