@@ -141,3 +141,9 @@ def test_the_owner_can_reach_the_bank_and_any_user_the_authority_whatever_the_um
     keys = {(one["metadata"]["name"], key) for one in written for key in one.get("stringData", ())}
     needed = re.findall(r"secretKeyRef: \{name: ([\w-]+), key: ([\w-]+)\}", "".join(WRITTEN.values()))
     assert keys == set(needed)
+
+
+def test_the_verifier_command_prints_only_a_hash(monkeypatch, capsys):
+    monkeypatch.setattr("getpass.getpass", lambda _prompt: "a typed pass phrase")
+    assert cli.main(["deploy", "verifier"]) == 0
+    assert is_verifier(capsys.readouterr().out.strip())
