@@ -52,6 +52,7 @@ SECTIONS: Final[Mapping[str, Section]] = {
     "links": Section("seller_links", "created_at", secret=("link_id",)),
     "verdicts": Section("seller_verdicts", "decided_at, verdict_id"),
     "verified_names": Section("verified_names", "recorded_at, verdict_id"),
+    "schedules": Section("payout_schedules", "set_at, schedule_id"),
     "holds": Section("holds", "held_at, hold_id"),
     "refunds": Section(
         "refund_parts",

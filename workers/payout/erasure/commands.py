@@ -11,6 +11,7 @@ from accounting.actions.result import Result
 from accounting.journal.balances import read_seller_balances
 from infra.postgres.deployment import SELLER_FEATURES
 from ledger.ids import new_id
+from ledger.states import ScheduleEnd
 from schemas.outgoing import SellerErased
 from workers.payout.erasure import store
 from workers.payout.erasure.decisions import OpenBusiness, find_obstacles
@@ -18,6 +19,7 @@ from workers.payout.links.store import end_links
 from workers.payout.passwords.reset_store import cancel_resets
 from workers.payout.passwords.store import erase_password, lock_sellers
 from workers.payout.pauses.store import find_frozen
+from workers.payout.schedules.ending import end_schedules
 from workers.payout.sellers.store import find_seller, list_destinations, mark_destinations_erased
 from workers.payout.withdrawals.facts import read_seller_facts
 from workers.payout.withdrawals.processing import remove_destination
@@ -56,6 +58,8 @@ class EraseSeller(Command):
             raise CommandFailed(f"{who} cannot be erased yet: {'; '.join(obstacles)}")
         cancel_resets(work.connection, *key, now=work.now)
         end_links(work.connection, *key, now=work.now)
+        # Before the destinations go, which would end them for another reason.
+        end_schedules(work, key, ScheduleEnd.SELLER_ERASED)
         subject = f"{self.shop}/{self.seller}"
         for one in list_destinations(work.connection, *key):
             remove_destination(work, (*key, one["destination_id"]))

@@ -17,7 +17,8 @@ from tests.workflow_support.banks import PENDING, SETTLED, ScriptedBank
 from tests.workflow_support.books import balance
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import PASSWORD, fresh, order_data, order_paid
-from tests.workflow_support.links import add_link, enable_page
+from tests.workflow_support.links import add_link
+from tests.workflow_support.schedules import allow_schedules
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.payout.erasure.commands import EraseSeller
 from workers.payout.links.store import find_live_link
@@ -262,18 +263,26 @@ def test_the_file_of_an_expired_proposal_is_deleted(harness):
     assert harness.execute("SELECT why FROM proposals WHERE sealed IS NOT NULL") == [("open",)]
 
 
-def test_erasure_ends_links(harness, platform):
-    enable_page(harness, platform.shop)
+def test_erasure_ends_links_and_schedules(harness, platform):
+    allow_schedules(harness, platform.shop)
     seller, other = harness.a_seller(platform), harness.a_seller(platform)
     tokens = [add_link(harness, platform.shop, one) for one in (seller, other)]
+    harness.send_seller_requests(platform.sets_schedule(seller), platform.sets_schedule(other))
+    harness.emitted.clear()
     erase(harness, platform, seller)
+    assert [(one.type, one.data["seller_id"], one.data.get("reason")) for one in harness.emitted] == [
+        ("seller.schedule_ended", seller, "seller_erased"),
+        ("seller.erased", seller, None),
+    ]
+    assert reasons(harness.send_seller_requests(platform.sets_schedule(seller, "sch-2"))) == ["seller_erased"]
     with harness.engine.connect() as connection:
         assert [find_live_link(connection, token) is None for token in tokens] == [True, False]
 
 
 def test_the_roles_of_approvals_and_the_connector_suffice(harness, platform, monkeypatch):
     enrolled, only_verified = a_paid_seller(harness, platform), fresh("s")
-    harness.send_seller_requests(platform.verdict(only_verified))
+    allow_schedules(harness, platform.shop)
+    harness.send_seller_requests(platform.verdict(only_verified), platform.sets_schedule(enrolled))
     with harness.engine.begin() as connection:
         grant_roles(connection)
         connection.execute(text(f"SET LOCAL ROLE {role_name('bank')}"))
