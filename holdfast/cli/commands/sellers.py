@@ -207,6 +207,7 @@ def export_seller(
             help="Add silent freezes, and operators' names, reasons and actions. Not for the seller.",
         ),
     ] = False,
+    _json: Annotated[bool, typer.Option("--json", help="The output is always JSON.")] = False,
 ) -> None:
     """Write what Holdfast stores about a seller as JSON, with full accounts. Needs the encryption key."""
     environment, output = Environment(Resource.DATABASE | Resource.VAULT), Printed()

@@ -209,11 +209,7 @@ def sell_and_withdraw(at: Installation, clock, harness: Harness):
     return shop, files
 
 
-def test_nothing_planted_is_left_and_the_history_still_verifies(
-    installation, clock, harness, archive, tmp_path_factory
-):
-    at = installation
-    shop, files = sell_and_withdraw(at, clock, harness)
+def assert_everything_is_found(at, shop):
     assert at.search() == {
         "dump": {
             *_CIPHERTEXTS,
@@ -233,6 +229,14 @@ def test_nothing_planted_is_left_and_the_history_still_verifies(
         UNPAID["holder_name"],
     ]
     assert [one["holder_name"] for one in exported["verified_names"]] == [VERIFIED]
+
+
+def test_nothing_planted_is_left_and_the_history_still_verifies(
+    installation, clock, harness, archive, tmp_path_factory
+):
+    at = installation
+    shop, files = sell_and_withdraw(at, clock, harness)
+    assert_everything_is_found(at, shop)
     catch_up(harness)
     heads = tmp_path_factory.mktemp("heads") / "heads.jsonl"
     heads.write_text("\n".join(map(json.dumps, at.holdfast("chain", "heads", "--json").json)))
