@@ -10,3 +10,4 @@ approvals: holdfast worker approvals
 webhooks: holdfast worker webhooks --optional
 console: holdfast worker console --optional
 api: holdfast worker api --optional
+sellers: holdfast worker sellers --optional

@@ -6,6 +6,8 @@ from holdfast.launcher.catalogue import PROCESSES, Process
 
 BANK_PORT: Final = 8700
 BANK: Final = PROCESSES["bank"]
+SELLERS: Final = PROCESSES["sellers"]
+APPROVALS: Final = PROCESSES["approvals"]
 # Not a process: the database owner and the broker's operator user, for `migrate`, `topology` and `recover`.
 SET_UP: Final = Process(
     "set-up",
@@ -28,6 +30,7 @@ def secrets_of(process: Process) -> tuple[str, ...]:
         "encryption_key",
         *(["bank_url"] if process.has_bank_url and process != SET_UP else []),
         *(["password_peppers"] if process.name == "payout" else []),
+        *(["sellers_signing_key"] if process == SELLERS else []),
     )
 
 
@@ -35,7 +38,11 @@ def optional_secrets_of(process: Process) -> tuple[str, ...]:
     """Return the secret settings that an administrator may optionally give a process."""
     if process.role is None:
         return ("broker_management_url",)
-    return ("old_encryption_keys", *(["query_database_url"] if process.name in {"query", "api"} else []))
+    return (
+        "old_encryption_keys",
+        *(["query_database_url"] if process.name in {"query", "api"} else []),
+        *(["sellers_public_key"] if process == APPROVALS else []),
+    )
 
 
 def secret_key(setting: str) -> str:

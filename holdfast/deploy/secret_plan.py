@@ -7,10 +7,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from accounting.actions.errors import CommandFailed
-from holdfast.deploy.processes import BANK, SET_UP, secrets_of
+from holdfast.deploy.processes import APPROVALS, BANK, SELLERS, SET_UP, secrets_of
 from holdfast.deploy.secret_files import OPERATORS, SecretFiles
 from holdfast.deploy.urls import Login, login_of, with_login
 from holdfast.launcher.catalogue import PROCESSES, Process
+from infra.crypto.page_keys import public_page_key
 from infra.database_hosts import conninfo_of
 from infra.postgres.namespace import per_installation
 from infra.rabbitmq.access import BrokerUser, bank_user, installation_users, monitor_user, operator_user
@@ -86,6 +87,8 @@ def add_missing_secrets(
         key = _new_key()
         add(SET_UP, "encryption_key", key, used_by=has_data)
     bank_url = files.first(_BANK_CLIENTS, "bank_url") or with_login(addresses.bank, _new_login("holdfast"))
+    # Files are written in the order of their first addition, so this key is on disk before its public half.
+    add(SELLERS, "sellers_signing_key", _new_key())
     for process in processes:
         if process.role is None:
             add(process, "database_url", addresses.database)
@@ -108,6 +111,24 @@ def add_missing_secrets(
             add(process, "password_peppers", f"1:{_new_key()}", used_by=has_data)
     if lost:
         raise secrets_lost(lost)
+    _add_public_page_key(files)
+
+
+def _add_public_page_key(files: SecretFiles) -> None:
+    public = files.get(APPROVALS.name, "sellers_public_key")
+    try:
+        derived = public_page_key(files.get(SELLERS.name, "sellers_signing_key") or "")
+    except ValueError:
+        raise CommandFailed(
+            f"{files.path(SELLERS.name)}: HOLDFAST_SELLERS_SIGNING_KEY must be 32 bytes in base64"
+        ) from None
+    if public not in {None, derived}:
+        raise CommandFailed(
+            f"nothing was changed, because {files.path(SELLERS.name)} lacks the signing key that belongs to"
+            f" HOLDFAST_SELLERS_PUBLIC_KEY in {files.path(APPROVALS.name)}. Restore it from your backup, or"
+            " delete that public key and run `holdfast shop page enable` again for each shop"
+        )
+    files.add(APPROVALS.name, "sellers_public_key", derived)
 
 
 def add_monitor(files: SecretFiles, urls: Mapping[str, str], schema: str, in_use: InUse) -> None:

@@ -151,6 +151,16 @@ _DECLARED: Final = (
         has_shared_key=False,
         optional=True,
     ),
+    Process(
+        "sellers",
+        "holdfast.sellers",
+        "serves the seller page, and sends scheduled payouts",
+        role="sellers",
+        host_port=9476,
+        has_shared_key=False,
+        optional=True,
+        enabled_by="HOLDFAST_SELLERS_URL",
+    ),
 )
 PROCESSES: Final[Mapping[str, Process]] = {process.name: process for process in _DECLARED}
 # For development; it runs only if it is asked for by name, and is never deployed.

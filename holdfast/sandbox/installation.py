@@ -38,6 +38,7 @@ from holdfast.sandbox.process_states import (
     API_PROCESS,
     BANK_PROCESS,
     CONSOLE_PROCESS,
+    SELLERS_PROCESS,
     process_states,
 )
 from holdfast.sandbox.programs import unpack_missing
@@ -53,11 +54,16 @@ from holdfast.sandbox.variables import (
     DAY_VARIABLE,
     ENCRYPTION_KEY_VARIABLE,
     MANAGEMENT_VARIABLE,
+    PAGE_KEY_VARIABLE,
     PEPPERS_VARIABLE,
+    PUBLIC_PAGE_KEY_VARIABLE,
     SECOND_VARIABLE,
+    SELLERS_PORT_VARIABLE,
+    SELLERS_URL_VARIABLE,
     SHOPS_API_VARIABLE,
     SHOPS_VARIABLE,
 )
+from infra.crypto.page_keys import public_page_key
 from infra.database_hosts import conninfo_of
 from infra.files import read_json_object, secret, write_whole
 from infra.rabbitmq.access import shop_user
@@ -132,6 +138,7 @@ class Installation:
         self.bank_folder = self.folder / "bank"
         self._console_ports = self.folder / "console" / "ports.json"
         self._api_ports = self.folder / "api" / "ports.json"
+        self._sellers_ports = self.folder / "sellers" / "ports.json"
         self._secrets = self.folder / "secrets"
         self._bank = PrivateBank(self.bank_folder, self._secrets, self._caller)
         self._bank_is_known = True
@@ -202,6 +209,15 @@ class Installation:
         return self._caller.get(API_PORT_VARIABLE) or str(remembered_ports(self._api_ports).get("http", 0))
 
     @property
+    def _sellers_port(self) -> str:
+        remembered = remembered_ports(self._sellers_ports).get("http", 0)
+        return self._caller.get(SELLERS_PORT_VARIABLE) or str(remembered)
+
+    @property
+    def _page_key(self) -> str:
+        return secret(self._secrets / "sellers.key", random_key)
+
+    @property
     def console_url(self) -> str | None:
         """The web console's address, if it runs."""
         variables = read_json_object(self.folders.plan).get("variables")
@@ -250,10 +266,12 @@ class Installation:
             BANK_VARIABLE: self.bank_url,
             SHOPS_VARIABLE: self.shops_broker_url,
             SHOPS_API_VARIABLE: f"http://{LOOPBACK}:{self._api_port}",
+            SELLERS_URL_VARIABLE: f"http://{LOOPBACK}:{self._sellers_port}",
+            PUBLIC_PAGE_KEY_VARIABLE: public_page_key(self._page_key),
             **self._bank.environment(),
             "PATH": f"{programs()}{os.pathsep}{self._caller.get('PATH', os.defpath)}",
         }
-        for only_for_us in (SCALE_VARIABLE, READY_FILE_VARIABLE, SECOND_VARIABLE):
+        for only_for_us in (SCALE_VARIABLE, READY_FILE_VARIABLE, SECOND_VARIABLE, PAGE_KEY_VARIABLE):
             variables.pop(only_for_us, None)
         if not variables[MANAGEMENT_VARIABLE]:
             del variables[MANAGEMENT_VARIABLE]
@@ -291,6 +309,12 @@ class Installation:
                 continue
             if name == API_PROCESS:
                 own[name] |= {ENCRYPTION_KEY_VARIABLE: "", API_PORT_VARIABLE: self._api_port}
+            if name == SELLERS_PROCESS:
+                own[name] |= {
+                    ENCRYPTION_KEY_VARIABLE: "",
+                    SELLERS_PORT_VARIABLE: self._sellers_port,
+                    PAGE_KEY_VARIABLE: self._page_key,
+                }
             is_bank = name == BANK_PROCESS
             has_database = not is_bank or self._bank.is_connector
             broker = self._broker_logins
@@ -381,10 +405,7 @@ class Installation:
         ]
         if private:
             announce(f"starting private {' and '.join(private)}")
-        if self._supervisor() is None:
-            choose_ports(self.bank_folder / "ports.json", ["bank"])
-        if self._supervisor() is None or not remembered_ports(self._api_ports):
-            choose_ports(self._api_ports, ["http"])
+        self._choose_ports()
         with ThreadPoolExecutor(max_workers=1) as beside:
             schema: list[Future[None]] = []
             start_services(
@@ -410,6 +431,13 @@ class Installation:
         wait_until_ready(plan, self.folders)
         if not self._bank_is_known:
             self._register_bank()
+
+    def _choose_ports(self) -> None:
+        if self._supervisor() is None:
+            choose_ports(self.bank_folder / "ports.json", ["bank"])
+        for ports in (self._api_ports, self._sellers_ports):
+            if self._supervisor() is None or not remembered_ports(ports):
+                choose_ports(ports, ["http"])
 
     def _prepare_database(self) -> None:
         if self._services.postgres is not None:

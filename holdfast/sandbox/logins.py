@@ -23,6 +23,7 @@ from infra.rabbitmq.access import (
     bank_user,
     installation_users,
     operator_user,
+    sellers_user,
     shop_user,
     user_definitions,
     webhooks_user,
@@ -33,8 +34,12 @@ from ledger.ids import ShopId
 OPERATOR: Final = "operator"
 SECOND_OPERATOR: Final = "second"
 _EXPORTER: Final = "exporter"
-_API: Final = "api"
-_APPROVALS: Final = "approvals"
+_OTHER_USERS: Final = {
+    "api": api_user(),
+    "approvals": approvals_user(),
+    "sellers": sellers_user(),
+    "webhooks": webhooks_user(),
+}
 _ROLES: Final[Mapping[str, str]] = {
     **{name: process.role for name, process in PROCESSES.items() if process.role is not None},
     OPERATOR: OPERATOR,
@@ -81,13 +86,7 @@ class BrokerLogins:
         if name == _EXPORTER:
             # It never connects, and has no user.
             return self._broker.url_of("no-user", "no-password")
-        if name == _API:
-            return self.url_of(api_user())
-        if name == _APPROVALS:
-            return self.url_of(approvals_user())
-        if name == "webhooks":
-            return self.url_of(webhooks_user())
-        return self.url_of(worker_user(name))
+        return self.url_of(_OTHER_USERS.get(name) or worker_user(name))
 
     def url_of(self, user: BrokerUser) -> str:
         return self._broker.url_of(user.name, self._password(user))

@@ -6,6 +6,7 @@ from infra.files import read_json_object
 API_PROCESS = "api"
 BANK_PROCESS = "bank"
 CONSOLE_PROCESS = "console"
+SELLERS_PROCESS = "sellers"
 # Registers accounts beside the connector to real banks.
 ACCOUNTS_PROCESS = "bank-accounts"
 _WITHOUT_METRICS = frozenset({BANK_PROCESS, ACCOUNTS_PROCESS})

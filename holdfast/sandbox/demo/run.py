@@ -24,9 +24,12 @@ What to try next
   holdfast demo --keep   run it again and leave it running, to explore in the web console
   holdfast up            run Holdfast in the background for your own clients; `holdfast down` stops it
 """
+_SELLER_PAGE = """
+  a seller's page, for the next 30 minutes; enrol, then withdraw:
+    {link}"""
 _KEPT = """
 The demo is still running
-  {console}
+  {console}{page}
   . {env_file}
       points `holdfast` at it; try `holdfast shop list`, `holdfast audit` and `holdfast --help`
   holdfast down
@@ -64,10 +67,11 @@ def _demonstrate(display: Display, *, bank_files: bool, keep: bool) -> int:
         try:
             stage.start(display.report)
             if bank_files:
-                checks = BankDays(stage, display).play()
+                checks, link = BankDays(stage, display).play(), None
             else:
                 shops, complaints = build_scenario(stage.suffix), build_disputes_shop(stage.suffix)
-                checks = Story(stage, display, shops, complaints).play()
+                story = Story(stage, display, shops, complaints)
+                checks, link = story.play(), story.seller_link
         except (DemoFailed, LocalServiceError, AMQPError, httpx.HTTPError, psycopg.Error) as error:
             return _failed(stage, display, f"{error}" or type(error).__name__)
         for check in checks:
@@ -80,7 +84,10 @@ def _demonstrate(display: Display, *, bank_files: bool, keep: bool) -> int:
             installation = stage.leave_running()
             display.plain(passed)
             console = "\n    ".join(installation.describe_console())
-            display.plain(_KEPT.format(console=console, env_file=shown_path(installation.env_file)))
+            page = "" if link is None else _SELLER_PAGE.format(link=link)
+            display.plain(
+                _KEPT.format(console=console, page=page, env_file=shown_path(installation.env_file))
+            )
             return 0
     display.plain(f"{passed} The demo's services are stopped and removed.")
     display.plain(_WHAT_NEXT)

@@ -59,6 +59,8 @@ class Story:
         self._inboxes |= {act.shop.shop_id: act.inbox for act in self._cards}
         # A database that the caller provides may be in production mode, where no API key is generated.
         self._web_shops = [WebShopAct(stage, display, shops[0].currency)] if stage.has_own_database else []
+        # For somebody who explores the demo afterwards.
+        self.seller_link: str | None = None
         self._signs: Mapping[str, Sign] = {}
         self._public_keys: Sequence[Mapping[str, str]] = []
         self._bank = BankClient(stage.bank_url, CLIENT_ACCOUNTS if stage.is_explored else None)
@@ -102,6 +104,7 @@ class Story:
                 with self._publisher(shop) as publisher:
                     day.leave_work(publisher, self._bank, self._sealing_key)
                 checks += day.close(self._bank)
+                self.seller_link = self._web_shops[0].invite_seller()
             return [*checks, *self._stage.try_as_insiders()]
 
     # --- steps, in order ---

@@ -137,18 +137,23 @@ class WebShopAct:
             Check(f"{_SHOP}: every event came as a signed webhook, and the API reports the balance", problems)
         ]
 
+    def invite_seller(self) -> str:
+        """Enable the shop's seller page; return a link for its seller, who has money but no password yet."""
+        self._stage.run("shop", "page", "enable", _SHOP, "--name", "Web Shop")
+        request = {"seller_id": _SELLER, "return_url": "https://webshop.example.com/account"}
+        return str(self._send("/seller-links", request, "link-1")["url"])
+
     def _post(self, order: Order) -> dict[str, Any]:
+        return self._send("/order.paid", clients.order_paid(order)["data"], order.order_id)
+
+    def _send(self, path: str, body: object, idempotency_key: str) -> dict[str, Any]:
         answer: dict[str, Any] = {}
 
         def is_answered() -> bool:
-            response = self._api.post(
-                "/order.paid",
-                json=clients.order_paid(order)["data"],
-                headers={"Idempotency-Key": order.order_id},
-            )
+            response = self._api.post(path, json=body, headers={"Idempotency-Key": idempotency_key})
             if response.raise_for_status().status_code == HTTPStatus.OK:
                 answer.update(response.json())
             return bool(answer)
 
-        wait_until(is_answered, f"the answer to order {order.order_id} of {_SHOP}")
+        wait_until(is_answered, f"the answer to {idempotency_key} of {_SHOP}")
         return answer

@@ -35,6 +35,7 @@ from holdfast.launcher.catalogue import PROCESSES, find_process
 from holdfast.launcher.env_files import read_file
 from holdfast.sandbox.ports import choose_ports
 from holdfast.sandbox.rabbitmq import USER
+from infra.crypto.page_keys import public_page_key
 from infra.postgres.client_deadlines import BoundedConnection
 from infra.postgres.migrate import migrate
 from infra.postgres.revisions import deferred_contractions
@@ -130,9 +131,11 @@ class Machine:
         for process in PROCESSES.values():
             path = self.folder / "etc" / f"{process.name}.env"
             path.write_text(path.read_text().replace(f"'{process.host_port}'", str(ports[process.name])))
-        for name in ("console", "api"):
+        for name in ("console", "api", "sellers"):
             with (self.folder / "etc" / f"{name}.env").open("a") as file:
                 file.write(f"HOLDFAST_{name.upper()}_PORT={self.servers.ports.get(name, 0)}\n")
+        with (self.folder / "etc" / "settings.env").open("a") as file:
+            file.write("HOLDFAST_SELLERS_URL=http://127.0.0.1\n")
         log = self.folder / "run.log"
         with log.open("w") as output:
             workers = self.start(f"exec {command}", stdout=output, stderr=output)
@@ -550,7 +553,10 @@ class TestInterruptedInstallation:
         assert [name for name in files if "HOLDFAST_PASSWORD_PEPPERS" in files[name]] == ["payout"]
         shared = files["set-up"]["HOLDFAST_ENCRYPTION_KEY"]
         without = {name for name in files if files[name].get("HOLDFAST_ENCRYPTION_KEY") != shared}
-        assert without == {"exporter", "bank", "console", "api"}
+        assert without == {"exporter", "bank", "console", "api", "sellers"}
+        assert [name for name in files if "HOLDFAST_SELLERS_SIGNING_KEY" in files[name]] == ["sellers"]
+        public = public_page_key(files["sellers"]["HOLDFAST_SELLERS_SIGNING_KEY"])
+        assert files["approvals"]["HOLDFAST_SELLERS_PUBLIC_KEY"] == public
         assert [login_of(url).name for url in files["console"].values()] == [""]
         for variable in ("HOLDFAST_DATABASE_URL", "HOLDFAST_BROKER_URL", "HOLDFAST_BANK_URL"):
             assert files["payout"][variable].endswith("=/etc/holdfast/tls/ca.pem")

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+import httpx
 import pika
 import psycopg
 import pytest
@@ -17,6 +18,7 @@ from pika.exceptions import ChannelClosedByBroker
 from holdfast.sandbox.errors import LocalServiceError
 from holdfast.sandbox.installation import DATABASE, Installation
 from holdfast.sandbox.services import services_in
+from infra.crypto.page_keys import public_page_key
 from infra.database_hosts import conninfo_of
 from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
 from infra.rabbitmq.topology import PAYMENT_INTAKE
@@ -70,7 +72,10 @@ def test_each_process_has_a_database_login_of_its_own(installation: Installation
 
 def test_each_process_has_a_broker_user_of_its_own(installation: Installation) -> None:
     # The owner has only looked whether the server is up.
-    expected = {*(f"holdfast-{name}" for name in (*WORKERS, "operator", "api", "webhooks")), "holdfast"}
+    expected = {
+        *(f"holdfast-{name}" for name in (*WORKERS, "operator", "api", "sellers", "webhooks")),
+        "holdfast",
+    }
     # RabbitMQ writes its log a moment later.
     deadline = time.monotonic() + _PATIENCE_SECONDS
     while not (seen := _users_who_came(installation)) >= expected:
@@ -116,11 +121,29 @@ def test_the_api_takes_an_order_with_its_own_logins_and_without_the_encryption_k
     assert shop.ask("order.paid", shop.order()).json()["type"] == "order.held"
 
 
+def test_only_the_seller_page_has_its_key_and_a_link_leads_to_it(installation):
+    variables = _variables(installation, "sellers")
+    assert not variables["HOLDFAST_ENCRYPTION_KEY"]
+    users = [urlsplit(variables[f"HOLDFAST_{name}_URL"]).username for name in ("DATABASE", "BROKER")]
+    assert users == ["hf_sellers", "holdfast-sellers"]
+    seed = variables["HOLDFAST_SELLERS_SIGNING_KEY"]
+    others = [installation.environment(), *(_variables(installation, name) for name in ("api", "approvals"))]
+    assert not any(seed in one.values() for one in others)
+    installation.run_command("shop", "add", "with-page", "--reference-prefix", "PAGE")
+    enabled = installation.run_command("shop", "page", "enable", "with-page", "--name", "Acme", "--json")
+    assert json.loads(enabled)["public_key"] == public_page_key(seed)
+    key = installation.run_command("shop", "api-key", "add", "with-page", "--scope", "sellers").strip()
+    request = {"seller_id": "s-1", "return_url": "https://acme.example.com"}
+    link = HttpShop(installation.api_url, key).http.post("/v1/seller-links", json=request).json()
+    assert httpx.get(link["url"], trust_env=False).status_code == 200
+    assert f"SHOP_API_URL={installation.api_url}" in installation.env_file.read_text()
+
+
 def test_passwords_are_for_the_owners_eyes_only(installation: Installation) -> None:
     folder = installation.folder
     files = [folder / "env", folder / "owner-env", folder / "run" / "plan.json", *folder.glob("secrets/*")]
     assert {path.stat().st_mode & 0o777 for path in files} == {0o600}
-    assert len({path.read_text() for path in folder.glob("secrets/*.password")}) == 26
+    assert len({path.read_text() for path in folder.glob("secrets/*.password")}) == 28
 
 
 def test_the_operator_runs_commands_and_only_the_owner_migrates(installation: Installation) -> None:

@@ -47,7 +47,7 @@ def test_every_pool_may_lose_one_process_at_a_time_and_scales_by_its_own_queues(
     budgets = {m.name: m.document["spec"] for m in of_kind("PodDisruptionBudget")}
     scaled = {m.name: m.document["spec"] for m in of_kind("ScaledObject")}
     # These are one process each; everybody else scales.
-    alone = {"exporter", "approvals", "bank", "console", "api", "webhooks"}
+    alone = {"exporter", "approvals", "bank", "console", "api", "sellers", "webhooks"}
     assert scaled.keys() == {f"holdfast-{name}" for name in NAMES if name not in alone}
     assert budgets.keys() == {f"holdfast-{name}" for name in NAMES}
     for name, spec in scaled.items():

@@ -140,7 +140,8 @@ def test_the_owner_can_reach_the_bank_and_any_user_the_authority_whatever_the_um
     written = yaml.safe_load_all((files.folder / KUBERNETES_SECRETS).read_text())
     keys = {(one["metadata"]["name"], key) for one in written for key in one.get("stringData", ())}
     needed = re.findall(r"secretKeyRef: \{name: ([\w-]+), key: ([\w-]+)\}", "".join(WRITTEN.values()))
-    assert keys == set(needed)
+    # Optional, because secrets from an earlier release lack it.
+    assert keys == {*needed, ("holdfast-approvals", "sellers-public-key")}
 
 
 def test_the_verifier_command_prints_only_a_hash(monkeypatch, capsys):

@@ -106,7 +106,7 @@ def test_container_gets_every_setting_that_has_no_default(
 @pytest.mark.parametrize(("manifest", "container"), containers())
 def test_secrets_come_by_reference_only(manifest: Manifest, container: dict[str, Any]) -> None:
     for name, value in environment_of(container).items():
-        if re.search(r"URL|KEY|PEPPER|PASSWORD", name) and not re.search("POOL|CONSOLE|API_TLS", name):
+        if re.search(r"URL|KEY|PEPPER|PASSWORD", name) and not re.search("POOL|CONSOLE|_TLS_KEY", name):
             assert isinstance(value, dict), f"{manifest.name}: {name}"
             assert value.keys() == {"secretKeyRef"}, f"{manifest.name}: {name}"
     assert of_kind("Secret") == []

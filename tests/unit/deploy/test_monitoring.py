@@ -174,7 +174,7 @@ def alert_expressions() -> list[str]:
 
 def test_an_alert_fires_when_a_process_has_no_target() -> None:
     absent = set(re.findall(r'absent\(up\{job="holdfast-([a-z-]+)"\}\)', " ".join(alert_expressions())))
-    assert absent == set(NAMES) - {"console", "api", "webhooks"}
+    assert absent == set(NAMES) - {"console", "api", "sellers", "webhooks"}
 
 
 def test_every_metric_that_an_alert_reads_comes_from_a_scraped_job() -> None:
