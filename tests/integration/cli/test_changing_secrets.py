@@ -114,6 +114,7 @@ def test_everything_moves_to_a_new_encryption_key_while_the_old_one_still_reads(
 ) -> None:
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)
+    harness.send_seller_requests(platform.verdict(seller))
     hmac = "whsec_" + base64.b64encode(secrets.token_bytes(32)).decode()
     shop = platform.shop
     added = set_up("shop", "key", "add", shop, "--scope", "orders", "--hmac-file", "-", stdin=hmac)

@@ -26,6 +26,8 @@ def test_two_operators_verify_and_one_withdraws_it(set_up, harness, platform, lo
     seller = harness.a_seller(platform, available=10_000)
     one = (platform.shop, seller)
     assert "stops 1 of 1 sellers" in set_up("shop", "add", platform.shop, "--verification", "required").out
+    again = set_up("shop", "add", platform.shop, "--verification", "required", "--json").json
+    assert (again["verification"], again["sellers_stopped"]) == ("required", 1)
     assert "unverified: there is no verdict" in set_up("seller", "show", *one).out
     verify = ("seller", "verify", *one, "--reference", "case-1", "--name-file", "-", *WHY)
     assert "SELLER, Ada" not in str(propose(set_up, logins, *verify, stdin="SELLER, Ada\n"))

@@ -72,8 +72,10 @@ class VerifySeller(_RecordVerdict):
         self._given_name()
 
     def _given_name(self) -> str | None:
+        if self.name_file is None:
+            return None
         try:
-            return self.name_file and _NAME.validate_python(self.name_file.text.strip())
+            return _NAME.validate_python(self.name_file.text.strip())
         except ValidationError as error:
             raise BadUsage(f"--name-file: {error.errors(include_input=False)[0]['msg']}") from None
 
@@ -87,16 +89,14 @@ class VerifySeller(_RecordVerdict):
         _refuse_later_verdicts(earlier, context.session.request, now=now)
         last = next((one for one in reversed(earlier) if one.status == Verification.VERIFIED), None)
         kept = last and decrypt_name(vault, last)
-        name, standing = (
-            self._given_name() or kept,
-            store.find_verdict(work.connection, self.shop, self.seller),
-        )
-        if standing is not None and (
-            standing["state"],
-            standing["reference"],
-            standing["valid_until"],
-            kept,
-        ) == (Verification.VERIFIED, self.reference, self.valid_until, name):
+        name = self._given_name() or kept
+        standing = store.find_verdict(work.connection, self.shop, self.seller)
+        wanted = {
+            "state": Verification.VERIFIED,
+            "reference": self.reference,
+            "valid_until": self.valid_until,
+        }
+        if standing is not None and wanted.items() <= standing.items() and name == kept:
             return self._result(context, "is verified already; nothing is changed", changed=False)
         store.lift_revocation(work.connection, self.shop, self.seller, now=now)
         verdict = store.Verdict(
@@ -115,7 +115,7 @@ class VerifySeller(_RecordVerdict):
 
 
 def _refuse_later_verdicts(verdicts: Sequence[Row[Any]], request: Request | None, *, now: datetime) -> None:
-    """Refuse to be outranked, or to override a negative verdict that the proposal could not show."""
+    """Refuse if a later verdict would win, or if a negative one was recorded since the proposal."""
     for one in verdicts:
         if one.decided_at >= now:
             raise CommandFailed(

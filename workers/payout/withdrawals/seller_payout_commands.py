@@ -322,8 +322,10 @@ def _lock_proposed(
     if any(one.is_removed for one in find_destinations(work.connection, [key]).values()):
         raise CommandFailed(f"destination {payee.destination_id} of seller {payee.seller_id} was removed")
     _require_verified(work, payee, NotYet)
-    since = mismatched_verdict and verification_store.find_in_force_since(work.connection, *payee.seller)
-    if any(store.is_proposed_before(work.connection, payout_id, since) for payout_id in proposed):
+    since = verification_store.find_in_force_since(work.connection, *payee.seller)
+    if mismatched_verdict and any(
+        store.is_proposed_before(work.connection, payout_id, since) for payout_id in proposed
+    ):
         raise CommandFailed(
             f"the holder of {payee.destination_id} is {_OTHER_HOLDER}, by a verdict that is newer than the"
             " proposal: reject the payout, and propose it again"

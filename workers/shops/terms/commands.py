@@ -201,7 +201,9 @@ class AddShop(Command):
             collection.register(context, is_new_shop=before is None)
         elif before is None:
             warning = self._check_unidentified(context)
-        verification = [set_requirement(context, self.shop, self.verification)] if self.verification else []
+        verification, as_text = (
+            set_requirement(context, self.shop, self.verification) if self.verification else ({}, "")
+        )
         if self.scheduled_payouts and not find_shops_with_page(context.connection, [self.shop]):
             enable = f"holdfast shop page enable {self.shop} --name NAME"
             no_key = f"schedules are rejected until `{enable}` registers the key that signs their runs"
@@ -216,10 +218,10 @@ class AddShop(Command):
         if terms.scheduled_payouts:
             described.append("scheduled payouts")
         described += [f"{name} {money(minor, self._currency)}" for name, minor in self._limits.items()]
-        described += verification
+        described += [as_text] if as_text else []
         queue = shop_queue(self.shop)[0].name
         return Result(
-            {"shop": self.shop, **terms.reported(), "queue": queue},
+            {"shop": self.shop, **terms.reported(), **verification, "queue": queue},
             f"shop {self.shop} {what}: {', '.join(described)}; its events are in {queue}",
             warning=warning,
         )

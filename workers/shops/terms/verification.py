@@ -18,19 +18,22 @@ class Requirement(StrEnum):
     OFF = "off"
 
 
-def set_requirement(context: Context, shop_id: ShopId, requirement: Requirement) -> str:
-    """Apply the option to a locked shop, and describe the result."""
+def set_requirement(
+    context: Context, shop_id: ShopId, requirement: Requirement
+) -> tuple[dict[str, object], str]:
+    """Apply the option to a locked shop; return the result as JSON fields and as text."""
     was_required = store.lock_requires_verification(context.connection, shop_id)
     if requirement is Requirement.OFF:
         if was_required:
             store.write_verification_since(context.connection, shop_id, None)
             submit_waiting(context.work, shop_id)
             context.record("verification_ended", shop_id)
-        return "verification off"
+        return {"verification": requirement}, "verification off"
     # Counted before the lock, which holds up every shop's payouts.
     stopped, sellers = count_unverified(context.connection, shop_id)
     if not was_required:
         context.require_finalized(SELLER_FEATURES, "would pay unverified sellers")
         store.write_verification_since(context.connection, shop_id, lock_verdicts(context.work))
         context.record("verification_required", shop_id, {"sellers_stopped": stopped, "sellers": sellers})
-    return f"verification required (stops {stopped} of {sellers} sellers)"
+    text = f"verification required (stops {stopped} of {sellers} sellers)"
+    return {"verification": requirement, "sellers_stopped": stopped}, text
