@@ -20,7 +20,7 @@ from infra.files import read_json_object
 
 _PASSWORD = "a seller's pass phrase"  # noqa: S105 - of invented sellers
 _ACCOUNT = {"type": "iban", "iban": "DE89370400440532013000", "holder_name": "A Seller"}
-# Preparing a seller takes two hashes. The payday itself takes none.
+# Preparing a seller costs two hashes. The payday itself costs none.
 _CHEAP_HASHES = {"HOLDFAST_ARGON2_MEMORY_KIB": "8", "HOLDFAST_ARGON2_ITERATIONS": "1"}
 _AT_ONCE = 1_000
 _PAID = "SELECT sum(amount_minor) FROM withdrawals WHERE seller_id = ANY(:sellers) AND state = 'accepted'"

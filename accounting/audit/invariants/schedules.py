@@ -22,15 +22,16 @@ _SCHEDULES_HAD_A_PASSWORD: Final = f"""
            (r.shop_id, r.seller_id, r.destination_id, r.decided_at, r.content_hash)
                IS DISTINCT FROM (s.shop_id, s.seller_id, s.destination_id, s.set_at, s.content_hash)
            OR (ended.data ->> 'reason') IS DISTINCT FROM s.end_reason
-           OR s.ended_at <> ended.occurred_at IS TRUE
+           OR (s.ended_at <> ended.occurred_at) IS TRUE
            OR s.ended_at IS NULL AND (
-               seller.password_changed_at > s.set_at OR d.removed_at IS NOT NULL OR EXISTS (
-                   SELECT FROM password_resets AS reset
-                   WHERE (reset.shop_id, reset.seller_id) = (s.shop_id, s.seller_id)
-                     AND reset.decided_at > s.set_at)) AS broken
+               greatest(seller.password_changed_at, reset.decided_at) > s.set_at OR d.removed_at IS NOT NULL
+           ) AS broken
     FROM schedules AS s
     LEFT JOIN requests AS r ON r.attempt_id = s.attempt_id
     LEFT JOIN sellers AS seller ON (seller.shop_id, seller.seller_id) = (s.shop_id, s.seller_id)
+    LEFT JOIN (
+        SELECT shop_id, seller_id, max(decided_at) AS decided_at FROM password_resets GROUP BY 1, 2
+    ) AS reset ON (reset.shop_id, reset.seller_id) = (s.shop_id, s.seller_id)
     LEFT JOIN destinations AS d
         ON (d.shop_id, d.seller_id, d.destination_id) = (s.shop_id, s.seller_id, s.destination_id)
     LEFT JOIN events AS ended ON ended.event_id = {key_id("schedule_ended", *_KEY)}

@@ -204,6 +204,8 @@ class History:
         elif seller in self.schedules:
             self.add(self.platform.cancels_schedule(seller, self.schedules.pop(seller)))
         else:
+            # Few histories last long enough to cancel a real one.
+            self.add(self.platform.cancels_schedule(seller, fresh("unknown")))
             self.schedules[seller] = fresh("sch")
             self.add(self.platform.sets_schedule(seller, self.schedules[seller], password=password))
 

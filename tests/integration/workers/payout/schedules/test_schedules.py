@@ -5,9 +5,10 @@ from itertools import permutations
 
 import pytest
 from msgspec.structs import replace
+from sqlalchemy import text
 
 from accounting.actions.errors import CommandFailed
-from accounting.audit.run import run_audit
+from accounting.audit.run import CHECKS, run_audit
 from infra.messaging.outbox import CommandRow
 from infra.postgres.deployment import ensure_day_length
 from infra.rabbitmq.topology import PAYMENT_BANK, PAYOUT_SELLER
@@ -369,6 +370,34 @@ def test_a_new_run_does_not_take_the_id_of_a_lost_one(harness, platform, seller)
     harness.seller_withdraws(new)
     assert withdrawal_answers(harness.emitted) == [ACCEPTED]
     assert money(harness, platform, seller) == (0, 10_000)
+
+
+@pytest.mark.parametrize(
+    ("change", "check"),
+    [
+        (
+            "UPDATE password_attempts SET state = 'refused' WHERE purpose = 'schedule'",
+            "schedules_had_a_password",
+        ),
+        ("UPDATE payout_schedules SET ended_at = NULL, end_reason = NULL", "schedules_had_a_password"),
+        ("UPDATE sellers SET password_changed_at = now()", "schedules_had_a_password"),
+        ("UPDATE destinations SET removed_at = now()", "schedules_had_a_password"),
+        ("UPDATE withdrawals SET schedule_id = 'sch-2'", "runs_had_a_schedule"),
+        ("UPDATE withdrawals SET requested_at = now() - interval '1 day'", "runs_had_a_schedule"),
+        ("UPDATE withdrawals SET reserved_at = now() + interval '1 hour'", "runs_had_a_schedule"),
+    ],
+)
+def test_the_audit_finds_a_run_or_schedule_that_no_password_allows(harness, platform, seller, change, check):
+    runs(harness, platform, seller)
+    harness.send_seller_requests(platform.sets_schedule(seller, "sch-2", currency="EUR"))
+    harness.send_seller_requests(platform.cancels_schedule(seller))
+    [statement] = [one.statement for one in CHECKS if one.name == check]
+    broken = text(f"SELECT count(*) FROM ({statement}) AS one WHERE broken IS NOT FALSE")
+    with harness.engine.connect() as connection:
+        assert connection.scalar(broken) == 0
+        own = f"{change} {'AND' if 'WHERE' in change else 'WHERE'} seller_id = :s"
+        connection.execute(text(own), {"s": seller})
+        assert connection.scalar(broken) > 0
 
 
 def test_the_trace_of_a_run_shows_its_schedule(harness, platform, seller):
