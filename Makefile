@@ -56,7 +56,7 @@ test-install: ## install the wheel and the git URL into clean environments, and 
 	@$(set_up) dev
 	$(bin)/pytest tests/install
 
-test-console: ## drive the web console in Chromium, and check every screen with axe-core (< 90 seconds)
+test-console: ## drive the web console and the seller page in Chromium, and check every screen with axe-core (< 4 minutes)
 	@$(set_up) console
 	$(bin)/pytest tests/console
 

@@ -46,6 +46,7 @@ nav:
       - HTTP API: http.md
       - Webhooks: webhooks.md
       - Card payments: guides/cards.md
+      - Seller page: seller-page.md
       - Scheduled payouts: scheduled-payouts.md
       - Verify sellers: guides/verification.md
       - Message contract: contract.md

@@ -212,15 +212,16 @@ install_node() {
     chmod 755 "$node/bin/node" "$tools/npm"
 }
 
-# axe-core checks the console's accessibility. It has no dependencies.
+# axe-core checks accessibility, and jose opens what the seller page seals. Neither has dependencies.
 install_axe() {
-    local version=4.14.1 folder=$local_folder/axe log=$local_folder/log/axe.log
-    if grep -qs "\"version\": \"$version\"" "$folder/node_modules/axe-core/package.json"; then return; fi
-    say "installing axe-core $version into .local/axe"
+    local version=4.14.1 jose=5.10.0 folder=$local_folder/axe log=$local_folder/log/axe.log
+    if grep -qs "\"version\": \"$version\"" "$folder/node_modules/axe-core/package.json" &&
+        grep -qs "\"version\": \"$jose\"" "$folder/node_modules/jose/package.json"; then return; fi
+    say "installing axe-core $version and jose $jose into .local/axe"
     mkdir -p "$local_folder/log"
-    if ! npm install --ignore-scripts --no-audit --no-fund --prefix "$folder" "axe-core@$version" >"$log" 2>&1; then
+    if ! npm install --ignore-scripts --no-audit --no-fund --prefix "$folder" "axe-core@$version" "jose@$jose" >"$log" 2>&1; then
         tail -n 5 "$log" >&2
-        fail "axe-core could not be installed, see .local/log/axe.log"
+        fail "axe-core and jose could not be installed, see .local/log/axe.log"
     fi
 }
 

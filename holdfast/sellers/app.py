@@ -22,7 +22,7 @@ from holdfast.gateway.problems import Problem, invalid, unavailable
 from holdfast.sellers import views
 from holdfast.sellers.endpoints import SellerPage
 from holdfast.web_protection import ISOLATING_HEADERS, Exposure, Protection, Site
-from infra.observability.metrics import SELLER_PAGE_REQUEST_SECONDS, SELLER_PAGE_REQUESTS
+from infra.observability.metrics import SELLER_PAGE_REQUEST_SECONDS, SELLER_PAGE_REQUESTS, begin_at_zero
 from schemas.countries import COUNTRIES
 from workers.query.paging import BadCursor
 from workers.runtime.failures import describe_failure
@@ -48,6 +48,8 @@ VIEWS: Final = {
     "/api/statement": views.show_statement,
     "/api/statement.csv": views.download_statement,
 }
+_REQUESTS_PATH: Final = "/api/requests"
+begin_at_zero(SELLER_PAGE_REQUESTS, [*VIEWS, _REQUESTS_PATH], ("200", "500", "503"))
 
 
 def read_catalogues() -> dict[str, dict[str, str]]:
@@ -71,7 +73,7 @@ def create_app(page: SellerPage, exposure: Exposure) -> ASGIApp:
         routes=[
             _route("/", get_document, "GET"),
             *(_route(path, partial(page.get, view), "GET") for path, view in VIEWS.items()),
-            _route("/api/requests", page.post_request, "POST"),
+            _route(_REQUESTS_PATH, page.post_request, "POST"),
             Mount("/static", StaticFiles(directory=STATIC)),
         ]
     )

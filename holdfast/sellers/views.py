@@ -79,6 +79,8 @@ BANK_PROBLEMS: Final[Mapping[str, str]] = {
     **dict.fromkeys(("AC04", "AC07"), "closed"),
     **dict.fromkeys(("AC06", "AG01", "AM03", "CNOR"), "refused"),
     **dict.fromkeys(("BE01", "BE04", "RR03", "name_mismatch"), "holder"),
+    "destination_removed": "removed",
+    Reason.INSUFFICIENT_FUNDS: "debt",
 }
 
 

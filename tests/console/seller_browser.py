@@ -10,6 +10,7 @@ from holdfast.sellers.app import read_catalogues
 from tests.console.browser import AXE, VIOLATIONS
 
 CATALOGUES = read_catalogues()
+SCREENSHOTS = os.environ.get("SELLER_SCREENSHOTS")
 PHONE = {"width": 390, "height": 844}
 NARROW = {"width": 320, "height": 640}
 # The colours do not depend on the language, so one language is checked in both schemes.
@@ -23,7 +24,8 @@ class Phone:
         self.language = language
         self.requests, self.errors = [], []
         options = {"timezone_id": "Europe/Berlin", "locale": "en-US", **options}
-        self.tab = open_tab(url, path=None, viewport=PHONE, has_touch=True, device_scale_factor=2, **options)
+        options["device_scale_factor"] = 2 if SCREENSHOTS else 1
+        self.tab = open_tab(url, path=None, viewport=PHONE, has_touch=True, **options)
         self.tab.on("request", lambda one: self.requests.append(one))  # noqa: PLW0108 - takes no built-in
         self.tab.on("pageerror", lambda error: self.errors.append(error.stack))
         self.tab.goto(f"/#{token}")
@@ -67,13 +69,13 @@ class Phone:
         assert self.errors == []
 
     def save(self, name):
-        if folder := os.environ.get("SELLER_SCREENSHOTS"):
+        if SCREENSHOTS:
             # As high as the screen, so that the menu is at its end.
             height = max(PHONE["height"], self.tab.evaluate("document.documentElement.scrollHeight"))
             self.tab.set_viewport_size(PHONE | {"height": height})
             for scheme in SCHEMES[self.language]:
                 self.tab.emulate_media(color_scheme=scheme)
                 self.tab.screenshot(
-                    path=Path(folder) / f"{self.language}-{scheme}-{name}.png", caret="initial"
+                    path=Path(SCREENSHOTS) / f"{self.language}-{scheme}-{name}.png", caret="initial"
                 )
             self.tab.set_viewport_size(PHONE)

@@ -5,12 +5,15 @@ import re
 import pytest
 from playwright.sync_api import expect
 
+from tests.console.browser import inspect
 from tests.console.seller_browser import CATALOGUES, PHONE, Phone
-from tests.integration.sellers.market import SECOND_ACCOUNT, Bank, Market
+from tests.integration.sellers.market import SECOND_ACCOUNT, Bank, Market, finalize
 from tests.workflow_support.banks import PENDING, REJECTED
+from tests.workflow_support.commands import execute
 from tests.workflow_support.events import WRONG_PASSWORD, dispute_opened, fresh
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.seller_page import serving_page
+from workers.payout.erasure.commands import EraseSeller
 
 PAID = "page-5f1c0a7be2d94c6f8a3b7d10e4c29a56"
 
@@ -25,6 +28,8 @@ def market(database_url):
 
 
 def fill(market):
+    finalize(market.harness)
+    market.harness.execute("UPDATE shops SET scheduled_payouts = true")
     market.enrol("ada")
     market.limit("ada", 100_000)
     market.set_terms("ada", minimum=1_000, holdback=5_000)
@@ -44,7 +49,14 @@ def fill(market):
     market.hold("ada", 32_000, "A-10270", left="6 days 5 hours", is_paid=False)
     disputed = market.hold("ada", 4_990, "A-10263", left="2 days")
     market.harness.send_buyer_requests(dispute_opened(market.shop, disputed, dispute_id=fresh("d")))
+    weekly = {"interval": "weekly", "day": 5, "currency": "EUR"}
+    market.sell(market.enrol("ended"), 10_000)
+    market.harness.send_seller_requests(
+        *(market.platform.sets_schedule(one, **weekly) for one in ("ada", "ended"))
+    )
+    market.harness.send_seller_requests(market.platform.removes_destination("ended", "d-1"))
     market.hold("new", 8_900, "A-10271", left="5 days")
+    execute(market.harness, EraseSeller(shop=market.shop, seller=market.enrol("erased"), why="asked for it"))
     market.sell(market.enrol("locked"), 10**13)
     market.sell("locked", 25_000, currency="JPY")
     market.hold("locked", 10**12, "<b>" + "W" * 61)
@@ -69,6 +81,8 @@ SCREENS = {
     "09-account-add": ("/accounts/add", "accounts.add", "accounts.add_effects"),
     "10-account-remove": ("/accounts/remove?id=d-2", "accounts.remove_title", "accounts.remove_effects"),
     "11-password": ("/password", "password.change", "password.forgotten"),
+    "12-schedule": ("/schedule", "schedule.title", "schedule.every_week"),
+    "13-schedule-edit": ("/schedule/edit", "schedule.title", "schedule.password_help"),
     "14-withdraw": ("/withdraw", "withdraw.title", "withdraw.range"),
 }
 AMOUNTS = {"en": "€1,234.50", "de": "1.234,50\xa0€", "zh": "€1,234.50"}
@@ -112,6 +126,21 @@ def check_other_sellers(phone, market, language):
     phone.control("enrol.submit").click()
     phone.sees("account.bad_iban")
     phone.check("22-enrol-mistake")
+    phone.open(market.link("ended", locale=language), "balance.title")
+    phone.open("/schedule", "schedule.title")
+    phone.sees("schedule.ended.destination_removed")
+    phone.check("17-schedule-ended")
+    strict = Market(market.harness)
+    strict.sell(strict.enrol("ada"), 10_000)
+    market.harness.execute(
+        "UPDATE shops SET verification_since = now() WHERE shop_id = :shop", shop=strict.shop
+    )
+    phone.open(strict.link("ada", locale=language), "balance.title")
+    phone.sees("refusal.not_verified")
+    phone.check("18-not-verified")
+    phone.open(market.link("erased", locale=language), "balance.title")
+    phone.sees("refusal.seller_erased")
+    phone.check("19-erased")
     phone.open(market.link("nobody", locale=language), "balance.title")
     phone.sees("balance.none")
     phone.check("23-no-sales")
@@ -143,6 +172,12 @@ def test_the_link_chooses_the_language_and_otherwise_the_browser(
     phone = Phone(open_tab, url, market.link("new", **link), language, locale=browser)
     phone.sees("balance.available")
     expect(phone.tab.locator(".hero dd").first).to_have_text(amount)
+
+
+def test_the_page_is_accessible_on_a_desktop(open_tab, url, market):
+    tab = open_tab(url, path=f"/#{market.link('ada')}")
+    expect(tab.get_by_text("Order A-10261")).to_be_visible()
+    inspect(tab, "seller-balance")
 
 
 def test_a_statement_is_downloaded(open_tab, url, market):

@@ -27,16 +27,29 @@ export function field(label, control, { help, beside } = {}) {
     control.setAttribute("aria-invalid", String(Boolean(message)));
   };
   control.addEventListener("input", () => setError(""));
-  const element = h("div.field", {}, h("label", { for: id }, label), h("div.control", {}, control, beside), error, helper);
+  const element = h(
+    "div.field",
+    {},
+    h("label", { for: id }, label),
+    h("div.control", {}, control, beside),
+    error,
+    helper,
+  );
   return { element, control, helper, setError };
 }
 
 export const textField = (label, attributes = {}, options = {}) =>
-  field(label, h("input", { type: "text", autocomplete: "off", spellcheck: "false", ...attributes }), options);
+  field(
+    label,
+    h("input", { type: "text", autocomplete: "off", spellcheck: "false", ...attributes }),
+    options,
+  );
 
 /** `choices` are pairs of value and label. */
 export function selectField(label, choices, chosen, options) {
-  const items = choices.map(([value, text]) => Object.assign(h("option", { selected: value === chosen }, text), { value }));
+  const items = choices.map(([value, text]) =>
+    Object.assign(h("option", { selected: value === chosen }, text), { value }),
+  );
   return field(label, h("select", {}, items), options);
 }
 
@@ -48,7 +61,11 @@ export function passwordField(label, { isNew = false, help } = {}) {
     autocorrect: "off",
     spellcheck: "false",
   });
-  const reveal = h("button.reveal", { type: "button", "aria-label": t("password.show"), "aria-pressed": "false" }, icon("eye"));
+  const reveal = h(
+    "button.reveal",
+    { type: "button", "aria-label": t("password.show"), "aria-pressed": "false" },
+    icon("eye"),
+  );
   reveal.addEventListener("click", () => {
     input.type = input.type === "password" ? "text" : "password";
     reveal.setAttribute("aria-pressed", String(input.type === "text"));
@@ -57,7 +74,8 @@ export function passwordField(label, { isNew = false, help } = {}) {
   made.read = () => {
     const length = [...input.value.normalize("NFC")].length;
     if (!length) throw new Refusal(t("password.missing"), made);
-    if (length < PASSWORD_LENGTH.min || length > PASSWORD_LENGTH.max) throw new Refusal(t("password.length", PASSWORD_LENGTH), made);
+    if (length < PASSWORD_LENGTH.min || length > PASSWORD_LENGTH.max)
+      throw new Refusal(t("password.length", PASSWORD_LENGTH), made);
     return input.value;
   };
   return made;
@@ -65,11 +83,15 @@ export function passwordField(label, { isNew = false, help } = {}) {
 
 /** A new password, typed twice. */
 export function newPasswordFields() {
-  const first = passwordField(t("password.new"), { isNew: true, help: t("password.new_help", PASSWORD_LENGTH) });
+  const first = passwordField(t("password.new"), {
+    isNew: true,
+    help: t("password.new_help", PASSWORD_LENGTH),
+  });
   const again = passwordField(t("password.again"), { isNew: true });
   const read = () => {
     const password = first.read();
-    if (again.control.value.normalize("NFC") !== password.normalize("NFC")) throw new Refusal(t("password.differs"), again);
+    if (again.control.value.normalize("NFC") !== password.normalize("NFC"))
+      throw new Refusal(t("password.differs"), again);
     return password;
   };
   return { elements: [first.element, again.element], read };
@@ -78,7 +100,13 @@ export function newPasswordFields() {
 /** Radio buttons; `kind` is "segments" or "options", and `choices` are pairs of value and label. */
 export function radios(legend, kind, choices, chosen) {
   const name = `field-${++fields}`;
-  const choice = ([value, label]) => h("label", {}, h("input", { type: "radio", name, value, checked: value === chosen }), h("span", {}, label));
+  const choice = ([value, label]) =>
+    h(
+      "label",
+      {},
+      h("input", { type: "radio", name, value, checked: value === chosen }),
+      h("span", {}, label),
+    );
   const element = h("fieldset", {}, h("legend", {}, legend), h(`div.${kind}`, {}, choices.map(choice)));
   return { element, read: () => element.querySelector(":checked").value };
 }
@@ -86,12 +114,23 @@ export function radios(legend, kind, choices, chosen) {
 /** A choice among the seller's accounts; by default the one added last. */
 export function accountChoice({ accounts }, wanted) {
   const chosen = accounts.find((one) => one.id === wanted) ?? accounts.at(-1);
-  return radios(t("withdraw.to"), "options", accounts.map((one) => [one.id, accountName(one.masked)]), chosen.id);
+  return radios(
+    t("withdraw.to"),
+    "options",
+    accounts.map((one) => [one.id, accountName(one.masked)]),
+    chosen.id,
+  );
 }
 
 /** Tells password managers whose password this is, since all shops share the page's address. */
 export const passwordOwner = ({ shop, seller_id }) =>
-  h("input", { type: "text", autocomplete: "username", value: `${seller_id} (${shop.id})`, hidden: true, readonly: true });
+  h("input", {
+    type: "text",
+    autocomplete: "username",
+    value: `${seller_id} (${shop.id})`,
+    hidden: true,
+    readonly: true,
+  });
 
 export function describeFailure(error) {
   if (!(error instanceof CallFailed)) console.error(error);
@@ -116,7 +155,10 @@ export function form(content, label, submit, kind = "primary") {
       button.removeAttribute("aria-disabled");
       if (error.status === 401) return dispatchEvent(new Event("hashchange"));
       marked = error instanceof Refusal ? error.field : null;
-      if (!marked) return outcome.append(notice("bad", error instanceof Refusal ? error.message : describeFailure(error)));
+      if (!marked)
+        return outcome.append(
+          notice("bad", error instanceof Refusal ? error.message : describeFailure(error)),
+        );
       marked.setError(error.message);
       marked.element.closest("details")?.setAttribute("open", "");
       marked.control.focus();

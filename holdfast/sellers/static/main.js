@@ -46,26 +46,42 @@ let refreshTimer, expiryTimer;
 function returnLink(selector, shop, label) {
   // The next person at this device must not find the seller's page behind the Back button.
   const onclick = () => keep("token", null);
-  return /^https?:\/\//i.test(shop.return_url) && h(selector, { href: shop.return_url, rel: "noreferrer", onclick }, label);
+  return (
+    /^https?:\/\//i.test(shop.return_url) &&
+    h(selector, { href: shop.return_url, rel: "noreferrer", onclick }, label)
+  );
 }
 
 function header(shop) {
-  const name = h("p.shop", {}, h("span.monogram", { "aria-hidden": "true" }, [...shop.name][0]), h("bdi", {}, shop.name));
-  return h("header", {}, name, returnLink("a.leave", shop, t("common.done")));
+  const name = h(
+    "p.shop",
+    {},
+    h("span.monogram", { "aria-hidden": "true" }, [...shop.name][0]),
+    h("bdi", {}, shop.name),
+  );
+  return h("header", {}, name, returnLink("a.leave", shop, t("common.exit")));
 }
 
 function tabs(current) {
-  const tab = ([path, name, key]) => h("a", { href: href(path), "aria-current": path === current && "page" }, icon(name), t(key));
+  const tab = ([path, name, key]) =>
+    h("a", { href: href(path), "aria-current": path === current && "page" }, icon(name), t(key));
   return h("nav.tabs", { "aria-label": t("common.menu") }, TABS.map(tab));
 }
 
 function content({ title, back, body }) {
   const backLink = back && h("a.back", { href: back, "aria-label": t("common.back") }, icon("back"));
-  return h("main", {}, h("div.heading", {}, backLink, h("h1", { tabindex: "-1" }, title)), message?.cloneNode(true), body);
+  return h(
+    "main",
+    {},
+    h("div.heading", {}, backLink, h("h1", { tabindex: "-1" }, title)),
+    message?.cloneNode(true),
+    body,
+  );
 }
 
 function show(title, ...elements) {
   document.title = title;
+  document.body.classList.remove("loading");
   document.body.replaceChildren(...elements.filter((one) => one));
   scrollTo(0, 0);
   document.querySelector("h1").focus({ preventScroll: true });
@@ -79,12 +95,17 @@ function update(screen) {
   if (fresh.textContent === old.textContent) return;
   const focused = old.contains(document.activeElement) && document.activeElement.getAttribute("href");
   old.replaceWith(fresh);
-  [...fresh.querySelectorAll("a")].find((one) => one.getAttribute("href") === focused)?.focus({ preventScroll: true });
+  [...fresh.querySelectorAll("a")]
+    .find((one) => one.getAttribute("href") === focused)
+    ?.focus({ preventScroll: true });
 }
 
 async function showFailure(error, mine) {
   const link = kept("link");
-  await chooseLanguage(link?.locale);
+  // Without its catalogue the page can only keep the document's own message.
+  await chooseLanguage(link?.locale).finally(() =>
+    document.querySelector(".starting")?.classList.remove("starting"),
+  );
   if (mine !== turn) return;
   const hasEnded = error.status === 401;
   const title = t(hasEnded ? "expired.title" : "failure.title");
@@ -92,7 +113,17 @@ async function showFailure(error, mine) {
     ? link && returnLink("a.button.primary", link.shop, t("expired.back", { shop: link.shop.name }))
     : h("button.button.primary", { type: "button", onclick: () => render() }, t("common.retry"));
   const text = hint(hasEnded ? t("expired.text") : describeFailure(error));
-  show(title, h("main.stop", {}, emblem(hasEnded ? "clock" : "alert"), h("h1", { tabindex: "-1" }, title), text, action));
+  show(
+    title,
+    h(
+      "main.stop",
+      {},
+      emblem(hasEnded ? "clock" : "alert"),
+      h("h1", { tabindex: "-1" }, title),
+      text,
+      action,
+    ),
+  );
 }
 
 function refreshIn(seconds) {
@@ -105,19 +136,31 @@ async function render(refreshSeconds = 0) {
   const mine = ++turn;
   clearTimeout(refreshTimer);
   takeToken();
-  if (!refreshSeconds) message = takeMessage();
+  if (!refreshSeconds) {
+    message = takeMessage();
+    document.body.classList.add("loading");
+  }
   const [path, query] = location.hash.slice(1).split("?");
   try {
     const overview = await read("overview");
     await chooseLanguage(overview.locale);
-    const screen = await (SCREENS.get(path) ?? showBalance)(overview, Object.fromEntries(new URLSearchParams(query)));
+    const screen = await (SCREENS.get(path) ?? showBalance)(
+      overview,
+      Object.fromEntries(new URLSearchParams(query)),
+    );
     if (mine !== turn) return;
     keep("link", { shop: overview.shop, locale: overview.locale });
     clearTimeout(expiryTimer);
     expiryTimer = setTimeout(() => render(), overview.seconds_left * 1000 + 500);
     if (screen.redirect) return go(screen.redirect, screen.message);
     if (refreshSeconds) update(screen);
-    else show(`${screen.title} · ${overview.shop.name}`, header(overview.shop), screen.tab && tabs(screen.tab), content(screen));
+    else
+      show(
+        `${screen.title} · ${overview.shop.name}`,
+        header(overview.shop),
+        screen.tab && tabs(screen.tab),
+        content(screen),
+      );
     if (screen.refreshSeconds) refreshIn(screen.refreshSeconds);
   } catch (error) {
     if (mine !== turn) return;
@@ -126,6 +169,7 @@ async function render(refreshSeconds = 0) {
   }
 }
 
+document.querySelector(".unstarted").classList.add("starting");
 addEventListener("hashchange", () => render());
 addEventListener("pageshow", (event) => event.persisted && render());
 render();

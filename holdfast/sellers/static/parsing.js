@@ -41,7 +41,9 @@ export const compact = (typed) => typed.normalize("NFKC").replace(/[\s\p{Cf}]/gu
 
 /** Return an IBAN without spaces, or null if its check digits are wrong. */
 export function parseIban(typed) {
-  const iban = compact(typed).toUpperCase().replace(/^IBAN:?|[-.]/g, "");
+  const iban = compact(typed)
+    .toUpperCase()
+    .replace(/^IBAN:?|[-.]/g, "");
   if (!/^[A-Z]{2}\d{2}[A-Z\d]{11,30}$/.test(iban)) return null;
   const digits = [...(iban.slice(4) + iban.slice(0, 4))].map((one) => parseInt(one, 36)).join("");
   return BigInt(digits) % 97n === 1n ? iban : null;

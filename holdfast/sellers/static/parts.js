@@ -21,7 +21,8 @@ export function h(selector, attributes, ...children) {
 
 const RING = "M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18z";
 const ICONS = {
-  wallet: "M19 8V6a1.5 1.5 0 0 0-1.5-1.5H6A2.5 2.5 0 0 0 3.5 7v10A2.5 2.5 0 0 0 6 19.5h13a1.5 1.5 0 0 0 1.5-1.5v-8A1.5 1.5 0 0 0 19 8.5H5.5a2 2 0 0 1-2-2M16 14h.5",
+  wallet:
+    "M19 8V6a1.5 1.5 0 0 0-1.5-1.5H6A2.5 2.5 0 0 0 3.5 7v10A2.5 2.5 0 0 0 6 19.5h13a1.5 1.5 0 0 0 1.5-1.5v-8A1.5 1.5 0 0 0 19 8.5H5.5a2 2 0 0 1-2-2M16 14h.5",
   out: "M7 17 17 7M9 7h8v8",
   list: "M6 3.5h12a1 1 0 0 1 1 1v15a1 1 0 0 1-1 1H6a1 1 0 0 1-1-1v-15a1 1 0 0 1 1-1zM9 8.5h6M9 12h6M9 15.5h3",
   sliders: "M4 7h9m4 0h3M4 17h3m4 0h9M15 5a2 2 0 1 0 0 4 2 2 0 0 0 0-4zM9 15a2 2 0 1 0 0 4 2 2 0 0 0 0-4z",
@@ -40,7 +41,9 @@ const ICONS = {
 };
 
 export function icon(name) {
-  const [svg, path] = ["svg", "path"].map((tag) => document.createElementNS("http://www.w3.org/2000/svg", tag));
+  const [svg, path] = ["svg", "path"].map((tag) =>
+    document.createElementNS("http://www.w3.org/2000/svg", tag),
+  );
   svg.setAttribute("viewBox", "0 0 24 24");
   svg.setAttribute("aria-hidden", "true");
   path.setAttribute("d", ICONS[name]);
@@ -50,13 +53,15 @@ export function icon(name) {
 
 const TONE_ICONS = { good: "check", info: "info", wait: "clock", bad: "alert" };
 
-export const notice = (tone, ...content) => h(`div.notice.${tone}`, {}, icon(TONE_ICONS[tone]), h("p", {}, content));
+export const notice = (tone, ...content) =>
+  h(`div.notice.${tone}`, {}, icon(TONE_ICONS[tone]), h("p", {}, content));
 export const emblem = (name, tone = "plain") => h(`span.emblem.${tone}`, {}, icon(name));
 export const hint = (text) => h("p.hint", {}, text);
 export const button = (label, address, kind = "primary") => h(`a.button.${kind}`, { href: address }, label);
 export const section = (title, ...content) => h("section", {}, h("h2", {}, title), content);
 export const list = (...rows) => h("ul.card.rows", {}, rows);
-export const empty = (name, title, text) => h("div.card.empty", {}, emblem(name), h("p.strong", {}, title), hint(text));
+export const empty = (name, title, text) =>
+  h("div.card.empty", {}, emblem(name), h("p.strong", {}, title), hint(text));
 
 /** A list's row: a title and its detail on the left, a value and its note on the right. */
 export function row({ lead, title, detail, value, note, address, isTotal }) {
@@ -66,12 +71,18 @@ export function row({ lead, title, detail, value, note, address, isTotal }) {
     value && h("span.figure", {}, h("span.value", {}, value), note && h("span.detail", {}, note)),
     address && !value && icon("next"),
   ];
-  return h(isTotal ? "li.total" : "li", {}, address ? h("a.row", { href: address }, content) : h("div.row", {}, content));
+  return h(
+    isTotal ? "li.total" : "li",
+    {},
+    address ? h("a.row", { href: address }, content) : h("div.row", {}, content),
+  );
 }
 
 /** Names and values, such as the summary of a request; a pair may be left out. */
 export function facts(...pairs) {
-  const rows = pairs.filter((pair) => pair).map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value)));
+  const rows = pairs
+    .filter((pair) => pair)
+    .map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value)));
   return h("dl.card.facts", {}, rows);
 }
 
@@ -102,14 +113,21 @@ export function pagedRows(page, toRow, readAfter) {
 export function chooseBalance({ balances }, parameters) {
   const named = (currency) => balances.find((one) => one.currency === currency);
   const chosen =
-    named(parameters.currency) ?? named(kept("currency")) ?? balances.find((one) => one.withdrawable || one.held) ?? balances[0];
+    named(parameters.currency) ??
+    named(kept("currency")) ??
+    balances.find((one) => one.withdrawable || one.held) ??
+    balances[0];
   keep("currency", chosen?.currency ?? null);
   return chosen;
 }
 
 export function currencySwitch({ balances }, chosen, path) {
   const link = ({ currency }) =>
-    h("a", { href: href(path, { currency }), "aria-current": currency === chosen.currency && "true" }, currency);
+    h(
+      "a",
+      { href: href(path, { currency }), "aria-current": currency === chosen.currency && "true" },
+      currency,
+    );
   return balances.length > 1 && h("nav.switch", { "aria-label": t("common.currency") }, balances.map(link));
 }
 

@@ -21,13 +21,16 @@ export async function send({ type, id, data = {}, secret }, overview) {
   const ids = { shop_id: overview.shop.id, event_id: id, seller_id: overview.seller_id };
   const sealed = secret && { sealed: await seal({ ...ids, ...data, ...secret }, sealing_key) };
   const answer = await post({ type, id, data: { ...data, ...sealed } });
-  if (!answer) throw new Refusal(t(type === "withdrawal.requested" ? "withdraw.unanswered" : "failure.unanswered"));
+  if (!answer)
+    throw new Refusal(t(type === "withdrawal.requested" ? "withdraw.unanswered" : "failure.unanswered"));
   return answer;
 }
 
 function describeLock({ password, shop }) {
   const until = password.locked_until;
-  return until ? t("refusal.locked", { until: moment(until) }) : t("refusal.locked_for_good", { shop: shop.name });
+  return until
+    ? t("refusal.locked", { until: moment(until) })
+    : t("refusal.locked_for_good", { shop: shop.name });
 }
 
 /** Explain a reason with the seller's present figures; `currency` is that of the request, if it has one. */
@@ -39,14 +42,21 @@ export function describeRefusal(reason, overview, currency) {
     return t("refusal.wrong_password_again", { attempts: password.attempts_left, shop: shop.name });
   }
   const balance = overview.balances.find((one) => one.currency === currency);
-  const figures = balance && { available: money(balance.withdrawable, balance), minimum: money(balance.minimum, balance) };
-  return t(hasText(`refusal.${reason}`) ? `refusal.${reason}` : "refusal.other", { shop: shop.name, ...figures });
+  const figures = balance && {
+    available: money(balance.withdrawable, balance),
+    minimum: money(balance.minimum, balance),
+  };
+  return t(hasText(`refusal.${reason}`) ? `refusal.${reason}` : "refusal.other", {
+    shop: shop.name,
+    ...figures,
+  });
 }
 
 /** Throw a rejection as a `Refusal`. `fields` are the form's, by their names in the sealed content. */
 export async function requireAccepted(answer, overview, { fields = {}, currency } = {}) {
   if (answer.accepted) return;
-  if (answer.field !== "password" && Object.hasOwn(fields, answer.field)) throw new Refusal(t("field.refused"), fields[answer.field]);
+  if (answer.field !== "password" && Object.hasOwn(fields, answer.field))
+    throw new Refusal(t("field.refused"), fields[answer.field]);
   const latest = await read("overview").catch(() => overview);
   const password = answer.reason === "wrong_password" ? fields.password : null;
   if (password) password.control.value = "";
@@ -58,7 +68,8 @@ export const mustEnrol = ({ password }) => !password || password.is_reset;
 /** Return a notice if no request with a password can succeed now. */
 export async function findObstacle(overview) {
   const { password } = overview;
-  if (password?.is_erased && !password.is_reset) return notice("bad", describeRefusal("seller_erased", overview));
+  if (password?.is_erased && !password.is_reset)
+    return notice("bad", describeRefusal("seller_erased", overview));
   if (password?.is_locked && !password.is_reset) return notice("bad", describeLock(overview));
   return (await canSeal()) ? null : notice("bad", t("failure.old_browser"));
 }
@@ -67,7 +78,8 @@ export async function findObstacle(overview) {
 export async function findMissingStep(overview, { needsAccount = false } = {}) {
   const obstacle = await findObstacle(overview);
   if (obstacle) return [obstacle];
-  if (mustEnrol(overview)) return [notice("info", t("enrol.needed")), button(t("enrol.title"), href("/enrol"))];
+  if (mustEnrol(overview))
+    return [notice("info", t("enrol.needed")), button(t("enrol.title"), href("/enrol"))];
   if (!needsAccount || overview.accounts.length) return null;
   return [notice("info", t("accounts.needed")), button(t("accounts.add"), href("/accounts/add"))];
 }

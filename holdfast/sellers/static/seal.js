@@ -26,7 +26,14 @@ export async function canSeal() {
 /** The Concat KDF of RFC 7518, section 4.6.2: one round, without party information. */
 async function deriveKey(secret) {
   const algorithm = [...uint32(ENCRYPTION.length), ...utf8(ENCRYPTION)];
-  const input = [...uint32(1), ...new Uint8Array(secret), ...algorithm, ...uint32(0), ...uint32(0), ...uint32(256)];
+  const input = [
+    ...uint32(1),
+    ...new Uint8Array(secret),
+    ...algorithm,
+    ...uint32(0),
+    ...uint32(0),
+    ...uint32(256),
+  ];
   const digest = await crypto.subtle.digest("SHA-256", Uint8Array.from(input));
   return crypto.subtle.importKey("raw", digest, "AES-GCM", false, ["encrypt"]);
 }
@@ -34,7 +41,9 @@ async function deriveKey(secret) {
 export async function seal(content, { kty, crv, x, kid }) {
   const recipient = await crypto.subtle.importKey("jwk", { kty, crv, x }, CURVE, false, []);
   const own = await generatePair();
-  const key = await deriveKey(await crypto.subtle.deriveBits({ ...CURVE, public: recipient }, own.privateKey, 256));
+  const key = await deriveKey(
+    await crypto.subtle.deriveBits({ ...CURVE, public: recipient }, own.privateKey, 256),
+  );
   const epk = { kty, crv, x: base64url(await crypto.subtle.exportKey("raw", own.publicKey)) };
   const header = base64url(utf8(JSON.stringify({ alg: "ECDH-ES", enc: ENCRYPTION, kid, epk })));
   const iv = crypto.getRandomValues(new Uint8Array(12));

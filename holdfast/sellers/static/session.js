@@ -56,7 +56,8 @@ export function withQuery(path, parameters = {}) {
 }
 
 export const read = async (name, parameters) => (await call(withQuery(`/api/${name}`, parameters))).json();
-export const readFile = async (name, parameters) => (await call(withQuery(`/api/${name}`, parameters))).blob();
+export const readFile = async (name, parameters) =>
+  (await call(withQuery(`/api/${name}`, parameters))).blob();
 
 export function newId() {
   const bytes = [...crypto.getRandomValues(new Uint8Array(16))];
@@ -65,7 +66,11 @@ export function newId() {
 
 /** Send a request until it is answered. Return null if its outcome is still open; its id makes repeats safe. */
 export async function post(request) {
-  const options = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(request) };
+  const options = {
+    method: "POST",
+    headers: { "Content-Type": "application/json" },
+    body: JSON.stringify(request),
+  };
   const deadline = performance.now() + ANSWER_PATIENCE_MS;
   for (let isFirst = true; performance.now() < deadline; isFirst = false) {
     try {

@@ -3,6 +3,7 @@
 import { decimalText } from "./parsing.js";
 
 const LANGUAGES = document.documentElement.dataset.languages.split(" ");
+const OBVIOUS_YEAR_MS = 100 * 86_400_000;
 const languageOf = (tag) => tag.split("-")[0].toLowerCase();
 
 let catalogue = null;
@@ -29,7 +30,8 @@ export async function chooseLanguage(wanted) {
   const own = catalogue["language.tag"];
   // A region, as in de-CH, refines the formats, unless it would change the catalogue's script.
   const script = (tag) => new Intl.Locale(tag).maximize().script;
-  const fits = (tag) => tag.includes("-") && languageOf(tag) === chosen && isFormattable(tag) && script(tag) === script(own);
+  const fits = (tag) =>
+    tag.includes("-") && languageOf(tag) === chosen && isFormattable(tag) && script(tag) === script(own);
   locale = [...tags, ...navigator.languages].find(fits) ?? own;
   document.documentElement.lang = own;
 }
@@ -46,11 +48,18 @@ export function money(minor, { currency, digits }, options = {}) {
   return format.format(decimalText(minor, digits));
 }
 
-export const signedMoney = (minor, unit) => money(minor, unit, { signDisplay: "exceptZero" }).replace("-", "−");
-export const plainAmount = (minor, { digits }) => new Intl.NumberFormat(locale, fixed(digits)).format(decimalText(minor, digits));
-export const decimalMark = () => new Intl.NumberFormat(locale).format(0.5).includes(",") ? "," : ".";
+export const signedMoney = (minor, unit) =>
+  money(minor, unit, { signDisplay: "exceptZero" }).replace("-", "−");
+export const plainAmount = (minor, { digits }) =>
+  new Intl.NumberFormat(locale, fixed(digits)).format(decimalText(minor, digits));
+export const decimalMark = () => (new Intl.NumberFormat(locale).format(0.5).includes(",") ? "," : ".");
 
 export const formatDate = (at, options) => new Intl.DateTimeFormat(locale, options).format(new Date(at));
 const DAY = { year: "numeric", month: "short", day: "numeric" };
 export const day = (at) => formatDate(at, DAY);
-export const moment = (at) => formatDate(at, { ...DAY, hour: "numeric", minute: "2-digit" });
+
+/** A date and time that stay on one line; the year is left out where nobody could mistake it. */
+export function moment(at) {
+  const year = Math.abs(new Date(at) - Date.now()) < OBVIOUS_YEAR_MS ? undefined : DAY.year;
+  return formatDate(at, { ...DAY, year, hour: "numeric", minute: "2-digit" }).replaceAll(" ", "\u00a0");
+}

@@ -1,20 +1,54 @@
 // The first enrolment, and the seller's bank accounts.
 
-import { form, newPasswordFields, passwordField, passwordOwner, radios, Refusal, selectField, textField } from "../forms.js";
+import {
+  form,
+  newPasswordFields,
+  passwordField,
+  passwordOwner,
+  radios,
+  Refusal,
+  selectField,
+  textField,
+} from "../forms.js";
 import { go, href } from "../navigation.js";
 import { compact, parseIban } from "../parsing.js";
-import { accountName, button, emblem, empty, facts, h, hint, icon, list, notice, row, section } from "../parts.js";
+import {
+  accountName,
+  button,
+  emblem,
+  empty,
+  facts,
+  h,
+  hint,
+  icon,
+  list,
+  notice,
+  row,
+  section,
+} from "../parts.js";
 import { findMissingStep, findObstacle, mustEnrol, requireAccepted, send } from "../requests.js";
 import { newId } from "../session.js";
 import { day, locale, moment, t } from "../words.js";
 
 // Where these currencies are at home, accounts have no IBAN.
-const HOMES = { AUD: "AU", CAD: "CA", CNY: "CN", HKD: "HK", INR: "IN", JPY: "JP", NZD: "NZ", SGD: "SG", USD: "US" };
+const HOMES = {
+  AUD: "AU",
+  CAD: "CA",
+  CNY: "CN",
+  HKD: "HK",
+  INR: "IN",
+  JPY: "JP",
+  NZD: "NZ",
+  SGD: "SG",
+  USD: "US",
+};
 const ADDRESS = { street: 70, building_number: 16, postal_code: 16, town: 35, region: 35 };
 
 function countryField(label, chosen = "") {
   const names = new Intl.DisplayNames(locale, { type: "region" });
-  const countries = document.documentElement.dataset.countries.split(" ").map((code) => [code, names.of(code)]);
+  const countries = document.documentElement.dataset.countries
+    .split(" ")
+    .map((code) => [code, names.of(code)]);
   countries.sort(([, one], [, other]) => one.localeCompare(other, locale));
   return selectField(label, [["", t("account.choose")], ...countries], chosen);
 }
@@ -27,7 +61,10 @@ function required(field) {
 }
 
 function addressFields() {
-  const lines = Object.entries(ADDRESS).map(([name, maxlength]) => [name, textField(t(`address.${name}`), { maxlength })]);
+  const lines = Object.entries(ADDRESS).map(([name, maxlength]) => [
+    name,
+    textField(t(`address.${name}`), { maxlength }),
+  ]);
   const fields = Object.fromEntries(lines);
   const country = countryField(t("address.country"));
   function read() {
@@ -42,11 +79,23 @@ function addressFields() {
 function accountFields({ balances }) {
   const home = HOMES[balances[0]?.currency];
   const number = { autocapitalize: "characters", autocorrect: "off" };
-  const kind = radios(t("account.kind"), "segments", [["iban", "IBAN"], ["bank_account", t("account.number")]], home ? "bank_account" : "iban");
+  const kind = radios(
+    t("account.kind"),
+    "segments",
+    [
+      ["iban", "IBAN"],
+      ["bank_account", t("account.number")],
+    ],
+    home ? "bank_account" : "iban",
+  );
   const types = ["checking", "savings"].map((type) => [type, t(`account.${type}`)]);
   const address = addressFields();
   const fields = {
-    holder_name: textField(t("account.holder"), { autocomplete: "name", maxlength: "140" }, { help: t("account.holder_help") }),
+    holder_name: textField(
+      t("account.holder"),
+      { autocomplete: "name", maxlength: "140" },
+      { help: t("account.holder_help") },
+    ),
     iban: textField("IBAN", number),
     bic: textField("BIC", number),
     country: countryField(t("account.country"), home),
@@ -58,14 +107,17 @@ function accountFields({ balances }) {
   const showKind = () => {
     const isIban = kind.read() === "iban";
     for (const name of ["iban", "bic"]) fields[name].element.hidden = !isIban;
-    for (const name of ["country", "bank_code", "account_number", "account_type"]) fields[name].element.hidden = isIban;
+    for (const name of ["country", "bank_code", "account_number", "account_type"])
+      fields[name].element.hidden = isIban;
   };
   kind.element.addEventListener("change", showKind);
   showKind();
 
   function readNumbers() {
     if (kind.read() !== "iban") {
-      const [country, bank_code, account_number] = [fields.country, fields.bank_code, fields.account_number].map(required).map(compact);
+      const [country, bank_code, account_number] = [fields.country, fields.bank_code, fields.account_number]
+        .map(required)
+        .map(compact);
       return { country, bank_code, account_number, account_type: textOf(fields.account_type) };
     }
     const iban = parseIban(required(fields.iban));
@@ -73,7 +125,13 @@ function accountFields({ balances }) {
     return { iban, bic: compact(fields.bic.control.value) || undefined };
   }
   const elements = (...names) => names.map((name) => fields[name].element);
-  const optional = h("div.stack", {}, hint(t("account.more_help")), elements("bic", "account_type"), address.elements);
+  const optional = h(
+    "div.stack",
+    {},
+    hint(t("account.more_help")),
+    elements("bic", "account_type"),
+    address.elements,
+  );
   return {
     fields,
     elements: [
@@ -82,13 +140,21 @@ function accountFields({ balances }) {
       elements("iban", "country", "bank_code", "account_number"),
       h("details", {}, h("summary", {}, t("account.more")), optional),
     ],
-    read: () => ({ type: kind.read(), holder_name: required(fields.holder_name), ...readNumbers(), address: address.read() }),
+    read: () => ({
+      type: kind.read(),
+      holder_name: required(fields.holder_name),
+      ...readNumbers(),
+      address: address.read(),
+    }),
   };
 }
 
 async function sendEnrolment(overview, destination, password, fields) {
   const id = newId();
-  const answer = await send({ type: "seller.enrolled", id, secret: { destination_id: id, destination, password } }, overview);
+  const answer = await send(
+    { type: "seller.enrolled", id, secret: { destination_id: id, destination, password } },
+    overview,
+  );
   await requireAccepted(answer, overview, { fields });
 }
 
@@ -105,7 +171,11 @@ export async function enrol(overview) {
   }
   const content = [
     section(t("enrol.account"), h("div.stack", {}, account.elements)),
-    section(t("password.label"), hint(t("enrol.password_help")), h("div.stack", {}, passwordOwner(overview), password.elements)),
+    section(
+      t("password.label"),
+      hint(t("enrol.password_help")),
+      h("div.stack", {}, passwordOwner(overview), password.elements),
+    ),
   ];
   const footnote = h("p.hint.footnote", {}, t("password.private", { shop: overview.shop.name }));
   return { ...screen, body: [form(content, t("enrol.submit"), submit), footnote] };
@@ -113,18 +183,25 @@ export async function enrol(overview) {
 
 function accountRow(account) {
   const name = accountName(account.masked);
-  const remove = { href: href("/accounts/remove", { id: account.id }), "aria-label": t("accounts.remove_named", { account: name }) };
+  const remove = {
+    href: href("/accounts/remove", { id: account.id }),
+    "aria-label": t("accounts.remove_named", { account: name }),
+  };
   return row({
     lead: emblem("bank"),
     title: name,
-    detail: account.cooling_until ? t("accounts.cooling", { until: moment(account.cooling_until) }) : t("accounts.added", { date: day(account.added_at) }),
+    detail: account.cooling_until
+      ? t("accounts.cooling", { until: moment(account.cooling_until) })
+      : t("accounts.added", { date: day(account.added_at) }),
     value: h("a.action", remove, t("accounts.remove")),
   });
 }
 
 export async function showAccounts(overview) {
   if (mustEnrol(overview)) return { redirect: href("/enrol") };
-  const accounts = overview.accounts.length ? list(overview.accounts.map(accountRow)) : empty("bank", t("accounts.none"), t("accounts.needed"));
+  const accounts = overview.accounts.length
+    ? list(overview.accounts.map(accountRow))
+    : empty("bank", t("accounts.none"), t("accounts.needed"));
   const add = button([icon("plus"), t("accounts.add")], href("/accounts/add"), "secondary");
   return { title: t("accounts.title"), back: href("/settings"), body: [accounts, add] };
 }
@@ -139,7 +216,12 @@ export async function addAccount(overview) {
     await sendEnrolment(overview, account.read(), password.read(), { ...account.fields, password });
     go(href("/accounts"), notice("good", t("accounts.was_added")));
   }
-  const content = [account.elements, passwordOwner(overview), password.element, notice("info", t("accounts.add_effects"))];
+  const content = [
+    account.elements,
+    passwordOwner(overview),
+    password.element,
+    notice("info", t("accounts.add_effects")),
+  ];
   return { ...screen, body: form(content, t("accounts.add"), submit) };
 }
 
@@ -151,13 +233,18 @@ export async function removeAccount(overview, { id }) {
   if (missing) return { ...screen, body: missing };
   const password = passwordField(t("password.label"));
   async function submit() {
-    const request = { type: "seller.destination_removed", id: newId(), data: { destination_id: id }, secret: { password: password.read() } };
+    const request = {
+      type: "seller.destination_removed",
+      id: newId(),
+      data: { destination_id: id },
+      secret: { password: password.read() },
+    };
     await requireAccepted(await send(request, overview), overview, { fields: { password } });
     go(href("/accounts"), notice("good", t("accounts.was_removed")));
   }
   const body = [
     facts([t("enrol.account"), accountName(account.masked)]),
-    notice("wait", t("accounts.remove_effects")),
+    notice("info", t("accounts.remove_effects")),
     form([passwordOwner(overview), password.element], t("accounts.remove_title"), submit, "danger"),
   ];
   return { ...screen, body };

@@ -1,7 +1,20 @@
 // The first screen: what can be withdrawn, what is held, and when it becomes free.
 
 import { href } from "../navigation.js";
-import { button, chooseBalance, currencySwitch, emblem, empty, h, hint, list, notice, pagedRows, row, section } from "../parts.js";
+import {
+  button,
+  chooseBalance,
+  currencySwitch,
+  emblem,
+  empty,
+  h,
+  hint,
+  list,
+  notice,
+  pagedRows,
+  row,
+  section,
+} from "../parts.js";
 import { findObstacle, mustEnrol, verificationNotice } from "../requests.js";
 import { read } from "../session.js";
 import { moment, money, t } from "../words.js";
@@ -27,7 +40,10 @@ function holdRow(hold, balance) {
 }
 
 function hero(overview, balance, canAct) {
-  const withdraw = balance.withdrawable > 0 && button(t("withdraw.title"), href("/withdraw"), "inverse");
+  const withdraw =
+    balance.withdrawable > 0 &&
+    !verificationNotice(overview) &&
+    button(t("withdraw.title"), href("/withdraw"), "inverse");
   const action = mustEnrol(overview) ? button(t("enrol.title"), href("/enrol"), "inverse") : withdraw;
   const figure = (name, minor) => h("div", {}, h("dt", {}, name), h("dd", {}, money(minor, balance)));
   const available = money(balance.withdrawable, balance);
@@ -42,9 +58,19 @@ function hero(overview, balance, canAct) {
 }
 
 function details(overview, balance) {
-  const amount = (key, minor) =>
-    minor > 0 && row({ title: t(`balance.${key}`), detail: t(`balance.${key}_help`, { shop: overview.shop.name }), value: money(minor, balance) });
-  const rows = [amount("held_back", balance.held_back), amount("owed", balance.owed), scheduleRow(overview, balance)];
+  const amount = (key, name, minor) =>
+    minor > 0 &&
+    row({
+      lead: emblem(name),
+      title: t(`balance.${key}`),
+      detail: t(`balance.${key}_help`, { shop: overview.shop.name }),
+      value: money(minor, balance),
+    });
+  const rows = [
+    amount("held_back", "lock", balance.held_back),
+    amount("owed", "alert", balance.owed),
+    scheduleRow(overview, balance),
+  ];
   return rows.some((one) => one) && list(rows);
 }
 
@@ -52,14 +78,18 @@ export async function showBalance(overview, parameters) {
   const balance = chooseBalance(overview, parameters);
   const obstacle = await findObstacle(overview);
   const screen = { title: t("balance.title"), tab: "/", refreshSeconds: 15 };
-  const notices = [obstacle ?? verificationNotice(overview), overview.password?.is_reset && notice("info", t("enrol.reset"))];
+  const notices = [
+    obstacle ?? verificationNotice(overview),
+    overview.password?.is_reset && notice("info", t("enrol.reset")),
+  ];
   if (!balance) {
     const setUp = !obstacle && mustEnrol(overview) && button(t("enrol.title"), href("/enrol"));
     return { ...screen, body: [notices, empty("wallet", t("balance.none"), t("balance.none_help")), setUp] };
   }
   const readHolds = (after) => read("holds", { currency: balance.currency, after });
   const holds = await readHolds();
-  const isSoon = (hold) => Math.abs(new Date(hold.release_at) - Date.now()) < SOON_MS || (hold.is_due && !hold.waits_for);
+  const isSoon = (hold) =>
+    Math.abs(new Date(hold.release_at) - Date.now()) < SOON_MS || (hold.is_due && !hold.waits_for);
   const held = holds.items.length
     ? [hint(t("balance.held_help")), list(pagedRows(holds, (hold) => holdRow(hold, balance), readHolds))]
     : list(row({ lead: emblem("check", "good"), title: t("balance.nothing_held") }));

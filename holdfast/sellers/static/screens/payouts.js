@@ -35,15 +35,20 @@ function payoutRow(payout) {
 export async function showPayouts() {
   const readPayouts = (after) => read("payouts", { after });
   const page = await readPayouts();
-  const body = page.items.length ? list(pagedRows(page, payoutRow, readPayouts)) : empty("out", t("payouts.none"), t("payouts.none_help"));
+  const body = page.items.length
+    ? list(pagedRows(page, payoutRow, readPayouts))
+    : empty("out", t("payouts.none"), t("payouts.none_help"));
   return { title: t("payouts.title"), tab: "/payouts", refreshSeconds: 10, body };
 }
 
 function explain(payout, overview) {
   const values = { shop: overview.shop.name, until: payout.until && moment(payout.until) };
-  const cause = payout.reason ? describeRefusal(payout.reason, overview, payout.currency) : payout.bank_problem && t(`bank.${payout.bank_problem}`);
+  const cause = payout.reason
+    ? describeRefusal(payout.reason, overview, payout.currency)
+    : payout.bank_problem && t(`bank.${payout.bank_problem}`);
   const text = t(`state.${payout.state}_help`, values);
-  if (TONES[payout.state] === "bad") return notice("bad", t("common.sentences", { first: text, second: cause || t("bank.other", values) }));
+  if (TONES[payout.state] === "bad")
+    return notice("bad", t("common.sentences", { first: text, second: cause || t("bank.other", values) }));
   return TONES[payout.state] === "wait" ? notice("wait", text) : h("p.hint.footnote", {}, text);
 }
 
@@ -51,7 +56,11 @@ function explain(payout, overview) {
 function sources({ payout, sources: page, previous_id }) {
   const readSources = async (after) => (await read("payout", { id: payout.id, after })).sources;
   const left = page.closing - payout.amount;
-  const carried = { title: t("payout.carried"), value: signedMoney(page.opening, payout), address: previous_id && href("/payout", { id: previous_id }) };
+  const carried = {
+    title: t("payout.carried"),
+    value: signedMoney(page.opening, payout),
+    address: previous_id && href("/payout", { id: previous_id }),
+  };
   return section(
     t("payout.sources"),
     hint(t("payout.sources_help")),
@@ -65,7 +74,9 @@ function sources({ payout, sources: page, previous_id }) {
 }
 
 export async function showPayout(overview, { id }) {
-  const found = await read("payout", { id }).catch((error) => (error.status === 404 ? null : Promise.reject(error)));
+  const found = await read("payout", { id }).catch((error) =>
+    error.status === 404 ? null : Promise.reject(error),
+  );
   if (!found) return { redirect: href("/payouts") };
   const { payout } = found;
   const body = [
@@ -78,5 +89,10 @@ export async function showPayout(overview, { id }) {
     ),
     found.sources && sources(found),
   ];
-  return { title: t("payout.title"), back: href("/payouts"), refreshSeconds: TONES[payout.state] === "info" ? 2 : 10, body };
+  return {
+    title: t("payout.title"),
+    back: href("/payouts"),
+    refreshSeconds: TONES[payout.state] === "info" ? 2 : 10,
+    body,
+  };
 }

@@ -2,7 +2,18 @@
 
 import { accountChoice, form, passwordField, passwordOwner, radios, selectField } from "../forms.js";
 import { go, href } from "../navigation.js";
-import { accountName, button, chooseBalance, currencySwitch, emblem, empty, facts, h, notice, row } from "../parts.js";
+import {
+  accountName,
+  button,
+  chooseBalance,
+  currencySwitch,
+  emblem,
+  empty,
+  facts,
+  h,
+  notice,
+  row,
+} from "../parts.js";
 import { findMissingStep, mustEnrol, requireAccepted, send, verificationNotice } from "../requests.js";
 import { newId } from "../session.js";
 import { formatDate, money, t } from "../words.js";
@@ -10,7 +21,8 @@ import { formatDate, money, t } from "../words.js";
 const LAST_DAY = 31;
 // 1 January 2024 was a Monday, which is day 1.
 const weekday = (number) => formatDate(Date.UTC(2024, 0, number), { weekday: "long", timeZone: "UTC" });
-const payday = (date) => formatDate(date, { weekday: "short", year: "numeric", month: "short", day: "numeric", timeZone: "UTC" });
+const payday = (date) =>
+  formatDate(date, { weekday: "short", year: "numeric", month: "short", day: "numeric", timeZone: "UTC" });
 
 const latestOf = ({ schedules }, balance) => schedules.find((one) => one.currency === balance?.currency);
 
@@ -30,11 +42,22 @@ export function scheduleRow(overview, balance) {
   const active = activeOf(overview, balance);
   if (!balance || mustEnrol(overview) || !(active || overview.may_schedule)) return null;
   const detail = active ? describe(active) : t("schedule.off");
-  return row({ lead: emblem("repeat", active && "good"), title: t("schedule.title"), detail, address: href("/schedule") });
+  return row({
+    lead: emblem("repeat", active && "good"),
+    title: t("schedule.title"),
+    detail,
+    address: href("/schedule"),
+  });
 }
 
 const rules = (balance) =>
-  h("p.hint.footnote", {}, t(balance.minimum ? "schedule.rules_with_minimum" : "schedule.rules", { minimum: money(balance.minimum, balance) }));
+  h(
+    "p.hint.footnote",
+    {},
+    t(balance.minimum ? "schedule.rules_with_minimum" : "schedule.rules", {
+      minimum: money(balance.minimum, balance),
+    }),
+  );
 
 function showActive(overview, balance, active) {
   async function stop() {
@@ -60,10 +83,19 @@ export async function showSchedule(overview, parameters) {
   const ended = latestOf(overview, balance)?.end_reason;
   const off = () => [
     ended && !["cancelled", "replaced"].includes(ended) && notice("wait", t(`schedule.ended.${ended}`)),
-    empty("repeat", t("schedule.none"), overview.may_schedule ? t("schedule.none_help") : t("refusal.schedules_disabled", { shop: overview.shop.name })),
+    empty(
+      "repeat",
+      t("schedule.none"),
+      overview.may_schedule
+        ? t("schedule.none_help")
+        : t("refusal.schedules_disabled", { shop: overview.shop.name }),
+    ),
     overview.may_schedule && button(t("schedule.set_up"), href("/schedule/edit")),
   ];
-  const body = [currencySwitch(overview, balance, "/schedule"), active ? showActive(overview, balance, active) : off()];
+  const body = [
+    currencySwitch(overview, balance, "/schedule"),
+    active ? showActive(overview, balance, active) : off(),
+  ];
   return { title: t("schedule.title"), back: href("/settings"), body };
 }
 
@@ -72,16 +104,26 @@ function recurrenceFields(active) {
   const interval = radios(t("schedule.interval"), "segments", intervals, active?.interval ?? "weekly");
   const dayField = (name, length, label) => {
     const choices = Array.from({ length }, (_, index) => [String(index + 1), label(index + 1)]);
-    return selectField(t(`schedule.${name}_day`), choices, String(active?.interval === name ? active.day : 1));
+    return selectField(
+      t(`schedule.${name}_day`),
+      choices,
+      String(active?.interval === name ? active.day : 1),
+    );
   };
   const days = {
     weekly: dayField("weekly", 7, weekday),
-    monthly: dayField("monthly", LAST_DAY, (day) => (day === LAST_DAY ? t("schedule.last_day") : t("schedule.day", { day }))),
+    monthly: dayField("monthly", LAST_DAY, (day) =>
+      day === LAST_DAY ? t("schedule.last_day") : t("schedule.day", { day }),
+    ),
   };
-  const showDay = () => Object.entries(days).forEach(([name, field]) => (field.element.hidden = name !== interval.read()));
+  const showDay = () =>
+    Object.entries(days).forEach(([name, field]) => (field.element.hidden = name !== interval.read()));
   interval.element.addEventListener("change", showDay);
   showDay();
-  const read = () => ({ interval: interval.read(), day: days[interval.read()] && Number(days[interval.read()].control.value) });
+  const read = () => ({
+    interval: interval.read(),
+    day: days[interval.read()] && Number(days[interval.read()].control.value),
+  });
   return { elements: [interval.element, days.weekly.element, days.monthly.element], read };
 }
 
@@ -94,11 +136,16 @@ export async function editSchedule(overview, parameters) {
   const active = activeOf(overview, balance);
   const recurrence = recurrenceFields(active);
   const account = accountChoice(overview, active?.destination_id);
-  const password = passwordField(t("password.label"), { help: t("schedule.password_help", { currency: balance.currency }) });
+  const password = passwordField(t("password.label"), {
+    help: t("schedule.password_help", { currency: balance.currency }),
+  });
   async function submit() {
     const id = newId();
     const data = { destination_id: account.read(), currency: balance.currency, ...recurrence.read() };
-    const answer = await send({ type: "seller.schedule_set", id, data, secret: { schedule_id: id, password: password.read() } }, overview);
+    const answer = await send(
+      { type: "seller.schedule_set", id, data, secret: { schedule_id: id, password: password.read() } },
+      overview,
+    );
     await requireAccepted(answer, overview, { fields: { password }, currency: balance.currency });
     go(href("/schedule"), notice("good", t("schedule.saved")));
   }

@@ -9,7 +9,8 @@ import { formatDate, t } from "../words.js";
 import { scheduleRow } from "./schedule.js";
 
 export async function showSettings(overview, parameters) {
-  const entry = (name, title, detail, path) => row({ lead: emblem(name), title, detail, address: href(path) });
+  const entry = (name, title, detail, path) =>
+    row({ lead: emblem(name), title, detail, address: href(path) });
   const accounts = overview.accounts.map((one) => accountName(one.masked)).join(" · ") || t("accounts.none");
   const rows = mustEnrol(overview)
     ? entry("bank", t("enrol.title"), t("enrol.needed"), "/enrol")
@@ -27,7 +28,9 @@ export async function changePassword(overview) {
   const screen = { title: t("password.change"), back: href("/settings") };
   const missing = await findMissingStep(overview);
   if (missing) return { ...screen, body: missing };
-  const password = passwordField(t("password.current"), { help: t("password.forgotten", { shop: overview.shop.name }) });
+  const password = passwordField(t("password.current"), {
+    help: t("password.forgotten", { shop: overview.shop.name }),
+  });
   const next = newPasswordFields();
   async function change() {
     const secret = { old_password: password.read(), new_password: next.read() };
@@ -37,5 +40,12 @@ export async function changePassword(overview) {
   }
   const hasSchedule = overview.schedules.some((one) => !one.end_reason);
   const effects = notice("info", t(hasSchedule ? "password.effects_on_schedule" : "password.effects"));
-  return { ...screen, body: form([passwordOwner(overview), password.element, next.elements, effects], t("password.change"), change) };
+  return {
+    ...screen,
+    body: form(
+      [passwordOwner(overview), password.element, next.elements, effects],
+      t("password.change"),
+      change,
+    ),
+  };
 }

@@ -2,7 +2,18 @@
 
 import { describeFailure, selectField } from "../forms.js";
 import { href } from "../navigation.js";
-import { chooseBalance, currencySwitch, empty, h, hint, icon, list, notice, pagedRows, row } from "../parts.js";
+import {
+  chooseBalance,
+  currencySwitch,
+  empty,
+  h,
+  hint,
+  icon,
+  list,
+  notice,
+  pagedRows,
+  row,
+} from "../parts.js";
 import { read, readFile } from "../session.js";
 import { day, formatDate, money, signedMoney, t } from "../words.js";
 
@@ -29,7 +40,12 @@ function listPeriods() {
   });
   const years = Array.from({ length: YEARS }, (_, ago) => {
     const year = now.getFullYear() - ago;
-    return { name: String(year), label: t("statement.year", { year }), from: new Date(year, 0), to: new Date(year + 1, 0) };
+    return {
+      name: String(year),
+      label: t("statement.year", { year }),
+      from: new Date(year, 0),
+      to: new Date(year + 1, 0),
+    };
   });
   return [...months, ...years];
 }
@@ -46,7 +62,10 @@ function download(query, name) {
       outcome.append(notice("bad", error.status === 413 ? t("statement.too_long") : describeFailure(error)));
     }
   }
-  return [h("button.button.secondary", { type: "button", onclick }, icon("download"), t("statement.download")), outcome];
+  return [
+    h("button.button.secondary", { type: "button", onclick }, icon("download"), t("statement.download")),
+    outcome,
+  ];
 }
 
 export async function showStatement(overview, parameters) {
@@ -58,15 +77,24 @@ export async function showStatement(overview, parameters) {
   const query = { currency: balance.currency, from: period.from.toISOString(), to: period.to.toISOString() };
   const readLines = (after) => read("statement", { ...query, after });
   const page = await readLines();
-  const choice = selectField(t("statement.period"), periods.map((one) => [one.name, one.label]), period.name);
-  choice.control.addEventListener("change", () => (location.hash = href("/statement", { period: choice.control.value })));
+  const choice = selectField(
+    t("statement.period"),
+    periods.map((one) => [one.name, one.label]),
+    period.name,
+  );
+  choice.control.addEventListener(
+    "change",
+    () => (location.hash = href("/statement", { period: choice.control.value })),
+  );
   const total = (title, minor) => row({ title, value: money(minor, balance), isTotal: true });
   const body = [
     currencySwitch(overview, balance, "/statement"),
     choice.element,
     list(
       total(t("statement.opening"), page.opening),
-      page.items.length ? pagedRows(page, (one) => movementRow(one, balance), readLines) : row({ title: hint(t("statement.none")) }),
+      page.items.length
+        ? pagedRows(page, (one) => movementRow(one, balance), readLines)
+        : row({ title: hint(t("statement.none")) }),
       total(t("statement.closing"), page.closing),
     ),
     download(query, `statement-${balance.currency}-${period.name}.csv`),

@@ -28,8 +28,15 @@ async function findReceived(overview, draft) {
 
 function amountField(balance, draft) {
   const all = h("button.chip", { type: "button" }, t("withdraw.all"));
-  const amount = textField(t("withdraw.amount", { currency: balance.currency }), { inputmode: "decimal", maxlength: "40" }, { beside: all });
-  const figures = { available: money(balance.withdrawable, balance), minimum: money(balance.minimum, balance) };
+  const amount = textField(
+    t("withdraw.amount", { currency: balance.currency }),
+    { inputmode: "decimal", maxlength: "40" },
+    { beside: all },
+  );
+  const figures = {
+    available: money(balance.withdrawable, balance),
+    minimum: money(balance.minimum, balance),
+  };
   amount.helper.textContent = t(balance.minimum ? "withdraw.range" : "withdraw.available", figures);
   amount.element.classList.add("large");
   amount.control.placeholder = plainAmount(0, balance);
@@ -56,11 +63,22 @@ export async function startWithdrawal(overview, parameters) {
   async function review() {
     const { currency } = balance;
     const minor = parseAmount(amount.control.value, balance, decimalMark());
-    if (minor === null) throw new Refusal(t("withdraw.bad_amount", { example: plainAmount(125 * 10 ** balance.digits, balance) }), amount);
-    const reason = (minor > balance.withdrawable && "insufficient_funds") || (minor < balance.minimum && "below_minimum");
+    if (minor === null)
+      throw new Refusal(
+        t("withdraw.bad_amount", { example: plainAmount(125 * 10 ** balance.digits, balance) }),
+        amount,
+      );
+    const reason =
+      (minor > balance.withdrawable && "insufficient_funds") || (minor < balance.minimum && "below_minimum");
     if (reason) throw new Refusal(describeRefusal(reason, overview, currency), amount);
     const id = draft?.isSent ? draft.id : newId();
-    keep(draftName(overview), { id, isSent: draft?.isSent, amount: minor, currency, destination_id: account.read() });
+    keep(draftName(overview), {
+      id,
+      isSent: draft?.isSent,
+      amount: minor,
+      currency,
+      destination_id: account.read(),
+    });
     location.hash = href("/withdraw/confirm");
   }
   return { ...screen, body: form([amount.element, account.element], t("common.continue"), review) };
@@ -83,7 +101,10 @@ export async function confirmWithdrawal(overview) {
     const secret = { withdrawal_id: id, password: password.read() };
     const sent = { ...draft, id, isSent: true };
     keep(name, sent);
-    const answer = await send({ type: "withdrawal.requested", id, data: { amount, currency, destination_id }, secret }, overview);
+    const answer = await send(
+      { type: "withdrawal.requested", id, data: { amount, currency, destination_id }, secret },
+      overview,
+    );
     // The id was sent before with another amount, and that request stands.
     const earlier = answer.reason === "conflicting_duplicate" && (await findReceived(overview, sent));
     if (earlier) return go(earlier.redirect, earlier.message);
@@ -101,8 +122,12 @@ export async function confirmWithdrawal(overview) {
   const body = [
     draft.isSent && notice("wait", t("withdraw.unanswered")),
     h("div.summary", {}, h("p.hint", {}, t("withdraw.you_withdraw")), h("p.amount", {}, shown)),
-    facts([t("withdraw.to"), accountName(account.masked)], left >= 0 && [t("withdraw.left"), money(left, balance)]),
-    account.cooling_until && notice("wait", t("withdraw.cooling_off", { until: moment(account.cooling_until) })),
+    facts(
+      [t("withdraw.to"), accountName(account.masked)],
+      left >= 0 && [t("withdraw.left"), money(left, balance)],
+    ),
+    account.cooling_until &&
+      notice("wait", t("withdraw.cooling_off", { until: moment(account.cooling_until) })),
     form([passwordOwner(overview), password.element], t("withdraw.confirm", { amount: shown }), withdraw),
     h("p.hint.footnote", {}, t("password.private", { shop: overview.shop.name })),
   ];

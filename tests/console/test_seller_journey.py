@@ -1,0 +1,271 @@
+"""A seller's way through the page in Chromium at phone width, on a whole running system."""
+
+import json
+import subprocess
+import time
+from datetime import UTC, datetime
+
+import psycopg
+import pytest
+from playwright.sync_api import expect
+
+from infra.crypto.own_keys import KeyUse, generate_own_key
+from tests.console.browser import AXE
+from tests.console.seller_browser import Phone
+from tests.workflow_support import canaries
+from tests.workflow_support.outsider import PASSWORD, fresh, order_data
+from tests.workflow_support.seller_page import RETURN_URL, running_page, visitor
+
+# Typed with a combining accent, and later precomposed, as different keyboards do.
+SECRET = canaries.plant("cafe\u0301 au lait 提现")
+SECRET_COMPOSED = canaries.plant("caf\u00e9 au lait 提现")
+WRONG = "incorrect horse"
+IBAN = "DE89370400440532013000"
+
+
+@pytest.fixture(scope="module")
+def page(system, tmp_path_factory):
+    with running_page(system, tmp_path_factory.mktemp("sellers")) as page:
+        yield page
+
+
+@pytest.fixture(scope="module")
+def shop(page):
+    return page.a_shop("--scheduled-payouts")
+
+
+def sell(shop, seller, amount):
+    order = order_data(splits={seller: amount}, currency="EUR")
+    shop.send_event("order.paid", order)
+    shop.wait_for_event("order.held", order_id=order["order_id"])
+    return order
+
+
+@pytest.fixture(scope="module")
+def rich(system, shop):
+    """Enrolled sellers with 100.00 EUR each, who share one protection period."""
+    sellers = [fresh("s") for _ in range(4)]
+    for seller in sellers:
+        shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller))
+    system.buyers_pay(*(sell(shop, seller, 10_000) for seller in sellers))
+    for seller in sellers:
+        shop.wait_for_event("hold.released", seller_id=seller)
+    return sellers
+
+
+def withdrawals_of(system, seller):
+    with psycopg.connect(system.environment["HOLDFAST_DATABASE_URL"]) as connection:
+        query = "SELECT amount_minor, state FROM withdrawals WHERE seller_id = %s ORDER BY requested_at"
+        return connection.execute(query, [seller]).fetchall()
+
+
+def review(phone, typed):
+    phone.field("withdraw.amount").fill(typed)
+    phone.control("common.continue").click()
+    phone.sees("withdraw.you_withdraw")
+
+
+def confirm(phone, password):
+    phone.field("password.label").fill(password)
+    phone.control("withdraw.confirm").click()
+
+
+def enrol(phone):
+    phone.follow("enrol.title")
+    phone.field("account.holder").fill("Ada Seller")
+    phone.tab.get_by_role("textbox", name="IBAN").fill("de89 3704 0044 0532 0130 00 ")
+    phone.field("password.new").fill(SECRET)
+    phone.field("password.again").fill(SECRET)
+    phone.control("enrol.submit").click()
+    phone.sees("enrol.done")
+
+
+def test_a_seller_enrols_withdraws_and_is_then_paid_weekly(open_tab, system, page, shop):
+    seller = fresh("s")
+    order = sell(shop, seller, 125_000)
+    token = page.a_link(shop, seller)
+    phone = Phone(open_tab, page.url, token)
+    enrol(phone)
+    assert token not in phone.tab.url
+    available, held = phone.tab.locator(".hero .amount"), phone.tab.locator(".hero dd").first
+    expect(available).to_have_text("€0.00")
+    expect(held).to_have_text("€1,250.00")
+    system.buyers_pay(order)
+    expect(available).to_have_text("€1,250.00")
+    expect(held).to_have_text("€0.00")
+
+    phone.follow("withdraw.title")
+    review(phone, "1 000,5")
+    expect(phone.tab.locator(".summary .amount")).to_have_text("€1,000.50")
+    confirm(phone, WRONG)
+    phone.sees("refusal.wrong_password")
+    phone.check("40-wrong-password")
+    phone.field("password.label").fill(SECRET_COMPOSED)
+    phone.control("withdraw.confirm").dblclick()
+    phone.sees("withdraw.done")
+    phone.sees("state.paid")
+    expect(phone.tab.get_by_text(order["order_id"])).to_be_visible()
+    phone.check("41-withdrawn")
+
+    # The schedule is to be due today, so the day must not end before it is set.
+    if (left := 86_400 - time.time() % 86_400) < 30:
+        time.sleep(left)
+    phone.open("/schedule", "schedule.title")
+    phone.follow("schedule.set_up")
+    phone.field("schedule.weekly_day").select_option(str(datetime.now(UTC).isoweekday()))
+    phone.field("password.label").fill(SECRET)
+    phone.control("schedule.save").click()
+    phone.sees("schedule.saved")
+    paid = shop.wait_for_event("payout.settled", seller_id=seller, amount=24_950)
+    assert system.accepted_by_bank(paid.data["end_to_end_id"]) == 1
+    phone.open("/payouts", "payouts.title")
+    phone.sees("payouts.automatic")
+    phone.check("42-paid-weekly")
+    phone.open("/schedule", "schedule.title")
+    phone.control("schedule.stop").click()
+    phone.sees("schedule.none")
+    shop.wait_for_event("seller.schedule_ended", seller_id=seller, reason="cancelled")
+    assert withdrawals_of(system, seller) == [
+        (100_050, "rejected"),
+        (100_050, "accepted"),
+        (24_950, "accepted"),
+    ]
+    assert_no_secret_left_the_browser(phone, token, system, page)
+
+
+def assert_no_secret_left_the_browser(phone, token, system, page):
+    bodies = [one.post_data for one in phone.requests if one.method == "POST"]
+    assert len(bodies) >= 5
+    # Only the header that is meant for it has the token.
+    headers = [{**one.headers, "authorization": ""} for one in phone.requests]
+    sent = json.dumps(
+        [[one.url for one in phone.requests], headers, list(map(json.loads, bodies))], ensure_ascii=False
+    )
+    assert list(canaries.seen_in(sent)) == []
+    stored = phone.tab.evaluate("JSON.stringify([sessionStorage, localStorage, document.cookie])")
+    assert list(canaries.seen_in(stored)) == [token]
+    assert canaries.search_database(system.environment["HOLDFAST_DATABASE_URL"]) == []
+    logs = list(page.log_file.parents[1].glob("s[ey]*/*.log"))
+    assert {"sellers.log", "payout.log"} <= {file.name for file in logs}
+    assert canaries.search_files(logs) == []
+
+
+def test_a_withdrawal_that_is_reloaded_and_confirmed_again_pays_once(open_tab, system, page, shop, rich):
+    seller = rich[0]
+    phone = Phone(open_tab, page.url, page.a_link(shop, seller))
+    phone.follow("withdraw.title")
+    review(phone, "30")
+    worker = system.processes["payout"]
+    worker.stop()
+    try:
+        for _ in range(2):
+            with phone.tab.expect_request("**/api/requests"):
+                confirm(phone, PASSWORD)
+            phone.tab.reload()
+            phone.sees("withdraw.unanswered")
+        phone.check("43-unanswered")
+        # Not even another amount makes a second payout while the first is unanswered.
+        phone.follow("common.back")
+        review(phone, "40")
+        confirm(phone, PASSWORD)
+    finally:
+        worker.start()
+    worker.wait_until_ready()
+    phone.sees("state.paid")
+    phone.tab.reload()
+    phone.sees("state.paid")
+    assert len({one.post_data_json["id"] for one in phone.requests if one.method == "POST"}) == 1
+    assert withdrawals_of(system, seller) in ([(3_000, "accepted")], [(4_000, "accepted")])
+
+
+def test_a_seller_manages_accounts_and_the_password_in_chinese(open_tab, page, shop, rich):
+    phone = Phone(open_tab, page.url, page.a_link(shop, rich[1], locale="zh-CN"), "zh")
+    phone.follow("settings.title")
+    phone.tab.get_by_text(phone.words("accounts.title")).click()
+    phone.follow("accounts.add")
+    phone.field("account.holder").fill("王小明")
+    phone.control("account.number", "radio").check()
+    phone.field("account.country").select_option("US")
+    phone.field("account.bank_code").fill("123456789")
+    phone.control("account.number", "textbox").fill("0001 2345 6789")
+    phone.field("password.label").fill(PASSWORD)
+    phone.control("accounts.add").click()
+    expect(phone.field("account.bank_code")).to_have_attribute("aria-invalid", "true")
+    phone.check("44-refused-field")
+    phone.field("account.bank_code").fill("021000021")
+    phone.control("accounts.add").click()
+    expect(phone.tab.get_by_text("US …6789")).to_be_visible()
+
+    phone.follow("accounts.remove_named")
+    phone.field("password.label").fill(PASSWORD)
+    phone.control("accounts.remove_title").click()
+    phone.sees("accounts.was_removed")
+    expect(phone.tab.get_by_role("listitem")).to_have_count(1)
+
+    phone.open("/password", "password.change")
+    phone.field("password.current").fill(PASSWORD)
+    phone.field("password.new").fill(SECRET)
+    phone.field("password.again").fill(SECRET)
+    phone.control("password.change").click()
+    phone.sees("password.changed")
+    phone.open("/withdraw", "withdraw.title")
+    review(phone, "１２。５")  # noqa: RUF001 - as a Chinese keyboard types it
+    confirm(phone, SECRET)
+    phone.sees("withdraw.done")
+    shop.wait_for_event("payout.settled", seller_id=rich[1], amount=1_250)
+
+
+def test_wrong_passwords_lock_in_german_and_leaving_closes_the_page(open_tab, page, shop, rich):
+    phone = Phone(open_tab, page.url, page.a_link(shop, rich[2], locale="de"), "de")
+    phone.follow("withdraw.title")
+    review(phone, "12,50 €")
+    for refusal in ("wrong_password", *["wrong_password_again"] * 3, "locked"):
+        confirm(phone, WRONG)
+        expect(phone.field("password.label")).to_have_value("")
+        phone.sees(f"refusal.{refusal}")
+    phone.check("45-locked")
+    link = phone.control("common.exit", "link")
+    expect(link).to_have_attribute("href", RETURN_URL)
+    link.evaluate("link => link.addEventListener('click', event => event.preventDefault())")
+    link.click()
+    phone.tab.reload()
+    phone.sees("expired.title")
+
+
+def test_what_is_sealed_for_one_seller_does_nothing_with_the_link_of_another(system, page, shop, rich):
+    victim, event_id = rich[0], f"page-{'0' * 32}"
+    data = {"amount": 100, "currency": "EUR", "destination_id": "d-1"}
+    _, sealed = shop.seals(
+        data | {"seller_id": victim, "withdrawal_id": event_id}, password=PASSWORD, event_id=event_id
+    )
+    request = {"type": "withdrawal.requested", "id": event_id, "data": data | {"sealed": sealed["sealed"]}}
+    before = withdrawals_of(system, victim)
+    other_shop = page.a_shop()
+    other_shop.wait_for_event("seller.accepted", event_id=other_shop.enrols(victim))
+    # All three have the same password and destination id.
+    for token in (page.a_link(shop, rich[3]), page.a_link(other_shop, victim)):
+        with visitor(page.url, token) as other:
+            while (response := other.post("/api/requests", json=request)).status_code == 202:
+                pass
+        assert (response.json()["accepted"], response.json()["reason"]) == (False, "invalid_data")
+    assert [one for one in withdrawals_of(system, victim) if one not in before] == [(100, "rejected")]
+
+
+def test_another_jose_library_opens_what_the_browser_seals(open_tab, page):
+    key, content = generate_own_key(KeyUse.SEAL), {"password": SECRET, "amount": 10**15}
+    tab = Phone(open_tab, page.url, "none").tab
+    seal = "async ([content, key]) => (await import('/static/seal.js')).seal(content, key)"
+    first, second = (tab.evaluate(seal, [content, key.public_jwk]) for _ in range(2))
+    # A new ephemeral key and initialisation vector each time.
+    assert set(first.split(".")) & set(second.split(".")) == {""}
+    script = """
+        import { compactDecrypt, importJWK } from "jose";
+        const key = await importJWK(JSON.parse(process.argv[2]));
+        const { plaintext } = await compactDecrypt(process.argv[1], key);
+        process.stdout.write(plaintext);
+    """
+    command = ["node", "--input-type=module", "--eval", script, first, key.to_bytes().decode()]
+    assert (
+        json.loads(subprocess.run(command, cwd=AXE.parents[2], capture_output=True, check=True).stdout)
+        == content
+    )
