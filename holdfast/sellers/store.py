@@ -32,7 +32,7 @@ def read_clock(connection: Connection) -> datetime:
 def find_enrolment(connection: Connection, link: LiveLink) -> Row[Any] | None:
     """Return the state of the seller's password; None if they have not enrolled."""
     s = sellers.c
-    query = select(
+    query: Select[Any] = select(
         *(s.enrolled_at, s.password_changed_at, s.password_reset_until, s.money_waited),
         *(s.failed_attempts, s.locked_until, s.locked_by_failures, s.erased_at),
     )

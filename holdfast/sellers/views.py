@@ -37,7 +37,7 @@ from workers.payout.verification.store import find_verification
 from workers.payout.withdrawals.decisions import cooling_off_until
 from workers.payout.withdrawals.terms_store import find_conditions
 from workers.query.paging import PAGE_SIZE
-from workers.query.seller_profile import export_statement, read_statement_page
+from workers.query.seller_profile import Span, export_statement, read_statement_page
 from workers.query.status import WithdrawalStatus, find_order_statuses, find_withdrawal_statuses
 
 Document = dict[str, object]
@@ -100,7 +100,7 @@ class Visit:
             raise invalid("currency: must be a code such as EUR")
         return currency
 
-    def period(self) -> dict[str, datetime]:
+    def period(self) -> Span:
         try:
             start, end = (parse_rfc3339(self.query.get(name, "")) for name in ("from", "to"))
         except ValueError:

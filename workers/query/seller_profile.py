@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
-from typing import Final
+from typing import Final, TypedDict
 from uuid import UUID
 
 from sqlalchemy import Connection, select, text, union_all
@@ -67,6 +67,13 @@ def find_open_holds(
         ],
         page.next,
     )
+
+
+class Span(TypedDict):
+    """A statement's period; `end` is the first instant after it."""
+
+    start: datetime
+    end: datetime
 
 
 @dataclass(frozen=True, slots=True)

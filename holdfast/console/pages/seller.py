@@ -28,7 +28,13 @@ from workers.query.activity import find_actions
 from workers.query.exports import Export
 from workers.query.lists import find_withdrawal_states
 from workers.query.paging import PAGE_SIZE, Page
-from workers.query.seller_profile import StatementPage, export_statement, find_open_holds, read_statement_page
+from workers.query.seller_profile import (
+    Span,
+    StatementPage,
+    export_statement,
+    find_open_holds,
+    read_statement_page,
+)
 from workers.query.status import find_withdrawal_statuses
 from workers.query.timeline import WAITS
 from workers.query.withdrawals import find_withdrawals
@@ -100,7 +106,7 @@ class _Statement:
     currencies: Sequence[str]
 
     @property
-    def period(self) -> dict[str, datetime]:
+    def period(self) -> Span:
         start, end = (datetime.combine(day, time(), UTC) for day in (self.first, self.last + timedelta(1)))
         return {"start": start, "end": end}
 
