@@ -31,6 +31,7 @@ from tests.crash.webhook_scenarios import a_shop_gets_webhooks
 from tests.crash.withdrawal_scenarios import (
     a_payout_comes_back,
     a_schedule_runs,
+    a_seller_is_verified,
     a_seller_withdraws,
     a_withdrawal_has_cooled_off,
 )
@@ -93,6 +94,7 @@ SCENARIOS = (
     # A bank is asked again only where its first answer was booked, so not beside the deaths of sending.
     Scenario(a_withdrawal_has_cooled_off, ("resume_withdrawals", "report_disputes", "ask_transfer")),
     Scenario(a_schedule_runs, ("decide_runs",)),
+    Scenario(a_seller_is_verified, ("receive_verdicts",)),
     Scenario(
         a_payout_comes_back,
         ("ask_for_returns", "read_returns", "book_returns", "book_lines"),

@@ -113,7 +113,7 @@ class Site:
             insert_shop(connection, shop_id, Terms(3, "confirmed", FEE_BPS, scheduled_payouts=True))
             ensure_bank(connection, "sim")
             for kind, sender, public, scopes in (
-                ("shop", shop_id, key.public, ["orders", "sellers"]),
+                ("shop", shop_id, key.public, ["orders", "sellers", "compliance"]),
                 ("shop", shop_id, Ed25519Key().public, ["agent"]),
                 ("bank", "sim", self.bank.key.public, []),
             ):

@@ -3,7 +3,7 @@
 from tests.crash.crash_sites import RICH, Begin, Site
 from tests.crash.outcomes import heard, paid_once
 from tests.workflow_support.child_processes import wait_until
-from tests.workflow_support.outsider import fresh
+from tests.workflow_support.outsider import fresh, now
 from tests.workflow_support.schedules import a_run, set_schedule
 
 
@@ -43,6 +43,20 @@ def a_schedule_runs(site: Site, begin: Begin) -> None:
     site.wait_until_idle()
     assert site.balance(seller) == {"available": RICH - 4_000}
     paid_once(site, run.data["withdrawal_id"], settled)
+
+
+def a_seller_is_verified(site: Site, begin: Begin) -> None:
+    """A verdict that is sent twice is recorded once, together with its name."""
+    shop, seller = site.shop, fresh("seller")
+    begin()
+    verdict = {"seller_id": seller, "status": "verified", "decided_at": now(), "reference": "case-1"}
+    event_id, data = shop.seals(verdict, holder_name="Ada Seller")
+    for _ in range(2):
+        shop.send_event("seller.verification_changed", data, event_id=event_id)
+    shop.wait_for_event("seller.accepted", event_id=event_id)
+    site.wait_until_idle()
+    for table in ("seller_verdicts", "verified_names"):
+        assert len(site.rows(f"SELECT 1 FROM {table} WHERE seller_id = :seller", seller=seller)) == 1
 
 
 def a_withdrawal_has_cooled_off(site: Site, begin: Begin) -> None:

@@ -52,7 +52,7 @@ def receive_seller_events(
     """Book sellers' requests other than withdrawals, link requests and verdicts; return deferred ones."""
     deferrals: list[Deferral] = []
     if verdicts := [event for event in events if event.envelope.type == SellerVerificationChanged.TYPE]:
-        with transactions.begin("receive_seller_events") as work:
+        with transactions.begin("receive_verdicts") as work:
             book_verdicts(work, verdicts, opener=opener, vault=vault)
     events = [event for event in events if event.envelope.type != SellerVerificationChanged.TYPE]
     with transactions.begin("receive_seller_events") as work:
