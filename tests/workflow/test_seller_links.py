@@ -156,7 +156,7 @@ def test_the_pages_key_signs_no_other_type_and_none_of_the_shops_ids(system, api
     assert {post_signed(api, one).status_code for one in (*messages, enrolment(shop, "s-1"))} == {403}
 
 
-def test_a_link_is_judged_by_arrival_at_the_broker(system, shop):
+def test_a_links_expiry_applies_to_arrival_at_the_broker(system, shop):
     """The request waits in its queue until the link has expired. A later one claims to be as old."""
     seller = fresh("s")
     link_id = link_id_of(token_of(ask(shop.http, seller)))

@@ -6,7 +6,7 @@ import re
 import pytest
 import yaml
 
-from accounting.actions.errors import BadUsage
+from accounting.actions.errors import BadUsage, CommandFailed
 from holdfast.cli import app as cli
 from holdfast.deploy.installation import locked
 from holdfast.deploy.processes import SET_UP
@@ -148,3 +148,19 @@ def test_the_verifier_command_prints_only_a_hash(monkeypatch, capsys):
     monkeypatch.setattr("getpass.getpass", lambda _prompt: "a typed pass phrase")
     assert cli.main(["deploy", "verifier"]) == 0
     assert is_verifier(capsys.readouterr().out.strip())
+
+
+def test_a_lost_key_of_the_seller_page_is_not_silently_replaced(tmp_path):
+    def complete():
+        files = SecretFiles(tmp_path)
+        addresses = Addresses("postgresql://db.invalid/x", "amqps://mq.invalid/", "https://bank.invalid")
+        add_missing_secrets(files, [SET_UP], addresses, InUse((), (), has_schema=False), None)
+        return files
+
+    first = complete()
+    for name in first.added:
+        first.write(name)
+    assert complete().added == {}
+    first.path("sellers").unlink()
+    with pytest.raises(CommandFailed, match="lacks the signing key that belongs to"):
+        complete()

@@ -170,7 +170,7 @@ def test_a_backlog_rejects_nothing_that_may_have_arrived_in_time(harness, platfo
     assert answers(harness.send_seller_requests(enrolment(platform, "s-1"))) == ACCEPTED
 
 
-def test_a_request_that_failed_is_judged_by_its_first_arrival(harness, platform, shop):
+def test_a_request_that_failed_counts_from_its_first_arrival(harness, platform, shop):
     add_link(harness, shop, "s-1")
     request = enrolment(platform, "s-1")
     with harness.engine.begin() as connection:
