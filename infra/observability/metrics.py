@@ -280,7 +280,8 @@ API_REQUESTS_IN_PROGRESS = Gauge(
 )
 SELLER_PAGE_REQUESTS = Counter(
     "holdfast_seller_page_requests_total",
-    "HTTP requests to the seller page's known paths. Normal: none with a status from 500 on.",
+    "HTTP requests to the seller page's known paths. Label status: 200, 500, 503. Other statuses appear when"
+    " they first occur. Normal: none from 500 on.",
     ["route", "status"],
 )
 SELLER_PAGE_REQUEST_SECONDS = Histogram(

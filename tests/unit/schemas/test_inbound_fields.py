@@ -18,6 +18,7 @@ OPTIONAL = {
     ("dispute.opened", "seller_ids"),
     ("order.delivered", "seller_ids"),
     ("seller.verification_changed", "valid_until"),
+    ("seller.link_requested", "locale"),
     ("bank.statement_closed", "sequence"),
     ("provider.settled", "lines.0.reference"),
     *(("balance.requested", field) for field in ("seller_id", "currency", "as_of", "cursor")),

@@ -35,6 +35,7 @@ _SHOW_COUNTERS = """
 import json
 from prometheus_client import REGISTRY
 import holdfast.gateway.app
+import holdfast.sellers.app
 from infra.postgres.engine import create_database_engine
 from infra.rabbitmq.publisher import Publisher
 from infra.settings import load_settings
