@@ -184,7 +184,7 @@ class History:
         for seller in SELLERS:
             before = self.passwords.get(seller, PASSWORD)
             self.change_seller(seller)
-            self.judge_seller(seller)
+            self.send_verdict(seller)
             if available.get(seller) and self.chance(0.8):
                 amount = available[seller] if self.chance(0.6) else self.random.randint(1, available[seller])
                 password = self.random.choice([before, self.passwords.get(seller, PASSWORD)])
@@ -209,7 +209,7 @@ class History:
             self.schedules[seller] = fresh("sch")
             self.add(self.platform.sets_schedule(seller, self.schedules[seller], password=password))
 
-    def judge_seller(self, seller):
+    def send_verdict(self, seller):
         """Add verdicts whose dates are in no order, and may be equal."""
         for _ in range(self.random.randint(1, 2) if self.terms["verification_since"] else 0):
             decided_at = DECIDED + timedelta(days=len(self.bursts) + self.random.randint(0, 2))

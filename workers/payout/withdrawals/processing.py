@@ -190,7 +190,7 @@ def decide_withdrawals(
 
 
 def _find_unverified(work: UnitOfWork, withdrawals: Iterable[store.Withdrawal]) -> set[tuple[str, str]]:
-    """Judge expiry at the time that a replay has reached: the bank may have paid a replayed withdrawal."""
+    """Check expiry at the time that a replay has reached: the bank may have paid a replayed withdrawal."""
     sellers = (withdrawal.seller for withdrawal in withdrawals)
     return find_unverified(work.connection, sellers, at=find_release_limit(work.connection))
 
