@@ -33,7 +33,11 @@ _SET_BY = {
         metrics.WITHDRAWALS_IN_REVIEW,
     ),
     "HTTP API": (metrics.API_REQUEST_SECONDS, metrics.API_REQUESTS, metrics.API_REQUESTS_IN_PROGRESS),
-    "Seller page": (metrics.SELLER_PAGE_REQUEST_SECONDS, metrics.SELLER_PAGE_REQUESTS),
+    "Seller page": (
+        metrics.SELLER_PAGE_REQUEST_SECONDS,
+        metrics.SELLER_PAGE_REQUESTS,
+        metrics.SCHEDULER_FAILS,
+    ),
     "Bank connector": (
         metrics.BANK_FILES_REFUSED,
         metrics.BANK_FILES_UNANSWERED,

@@ -14,6 +14,7 @@ from sqlalchemy import Engine
 from sqlalchemy.exc import OperationalError
 
 from infra.crypto.signatures import sign_v1a
+from infra.observability.metrics import SCHEDULER_FAILS
 from infra.postgres.engine import read_now
 from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
 from infra.rabbitmq.messages import Outgoing, PublishOutcome
@@ -39,14 +40,16 @@ def run_scheduler(
     """Send due runs until the process stops. A failed round changes nothing, and the next repeats it."""
     planner, public_key, pause_seconds = Planner(), key.public_key().public_bytes_raw(), _PAUSE_SECONDS
     while not stopping.wait(pause_seconds):
+        has_succeeded = False
         try:
             began = time.monotonic()
             now, runs = _plan(engine, planner, public_key)
             planning_seconds = time.monotonic() - began
             pause_seconds = min(max(_PAUSE_SECONDS, planning_seconds * _PAUSE_FACTOR), _LONGEST_PAUSE_SECONDS)
+            confirmed = _send(publisher, runs, key, now, stopping)
+            planner.confirm(confirmed, now=now)
+            has_succeeded = len(confirmed) == len(runs)
             if runs:
-                confirmed = _send(publisher, runs, key, now, stopping)
-                planner.confirm(confirmed, now=now)
                 log.info(
                     "scheduled_payouts_sent", count=len(confirmed), unconfirmed=len(runs) - len(confirmed)
                 )
@@ -56,6 +59,7 @@ def run_scheduler(
             # The page would keep serving beside a dead thread, and nobody would be paid.
             if not stopping.is_set():
                 log.exception("scheduler_failed")
+        SCHEDULER_FAILS.set(not has_succeeded)
 
 
 def _plan(engine: Engine, planner: Planner, public_key: bytes) -> tuple[datetime, list[Run]]:

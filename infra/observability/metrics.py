@@ -284,6 +284,10 @@ SELLER_PAGE_REQUESTS = Counter(
     " they first occur. Normal: none from 500 on.",
     ["route", "status"],
 )
+SCHEDULER_FAILS = Gauge(
+    "holdfast_scheduler_fails",
+    "1 while the scheduler cannot plan payouts, or the broker does not confirm them. Normal: 0.",
+)
 SELLER_PAGE_REQUEST_SECONDS = Histogram(
     "holdfast_seller_page_request_seconds",
     "Time from a request to the seller page to its response, with any wait for the answer. Normal: below 2.",

@@ -206,6 +206,15 @@ groups:
           summary: 'The seller page fails {{ $value | humanizePercentage }} of its requests'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-seller-page-fails'
 
+      # A missed payout is made late, so this is no emergency.
+      - alert: HoldfastSchedulerFails
+        expr: max(holdfast_scheduler_fails) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Scheduled payouts are not being sent'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#scheduled-payouts-are-not-sent'
+
       # A batch of hundreds takes milliseconds; SQL statements time out after 30 seconds.
       - alert: HoldfastBatchesSlow
         expr: histogram_quantile(0.95, sum by (actor, le) (rate(holdfast_batch_seconds_bucket[15m]))) > 15

@@ -346,6 +346,32 @@ tests:
         alertname: HoldfastSellerPageFails
         exp_alerts: []
 
+  - name: HoldfastSchedulerFails fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_scheduler_fails'
+        values: '1x20'
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: HoldfastSchedulerFails
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: 'Scheduled payouts are not being sent'
+              runbook_url: 'https://docs.example.com/runbook.html#scheduled-payouts-are-not-sent'
+
+  - name: HoldfastSchedulerFails stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_scheduler_fails'
+        values: '1x10 0x10'
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: HoldfastSchedulerFails
+        exp_alerts: []
+
   - name: HoldfastExporterBlind fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
