@@ -39,6 +39,8 @@ _LABELS: Final = {
     "parts": "Refund",
     "why": "Reason",
 }
+# Their types let them be absent, but their commands do not.
+_ALWAYS_ASKED: Final = ("why", "made")
 _HINTS: Final = {
     "all": "Each line of the settlement that is in review.",
     "claim": "The clawback's id.",
@@ -97,7 +99,7 @@ def derive_fields(command: type[BaseCommand], labels: Mapping[str, str]) -> list
         hint = _HINTS.get(option) or reword(_SHELL_ONLY.sub("", _spelling(info).help), command, labels)
         if re.fullmatch(r"(The|An?) (\w+'s id|statement entry|key id|file name)\.", hint):
             hint = ""
-        is_required = info.is_required() or option == "why" or kind is Kind.YES_OR_NO
+        is_required = info.is_required() or option in _ALWAYS_ASKED
         name = "id" if option == "ids" else name
         found.append(Field(option, name, _label(option, labels), kind, is_required, hint, choices))
     return found

@@ -76,3 +76,11 @@ def test_the_page_cannot_be_enabled_while_the_previous_release_may_run(set_up, h
     finally:
         harness.execute("UPDATE deployment SET oldest_code = :oldest", oldest=oldest)
     assert (refused.exit_code, "migrate --finalize" in refused.err) == (1, True)
+
+
+def test_scheduled_payouts_are_switched_on_and_off(set_up, shop):
+    def add(*options):
+        return set_up("shop", "add", shop, *options, "--json").json.get("scheduled_payouts")
+
+    assert set_up("topology", "apply").exit_code == 0
+    assert [add("--scheduled-payouts"), add(), add("--no-scheduled-payouts")] == [True, True, None]

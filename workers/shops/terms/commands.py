@@ -124,7 +124,11 @@ class AddShop(Command):
     ] = None
     scheduled_payouts: Annotated[
         bool | None,
-        Option(help="Let sellers set daily, weekly or monthly payouts.", show_default="no"),
+        Option(
+            "--scheduled-payouts/--no-scheduled-payouts",
+            help="Let sellers set daily, weekly or monthly payouts.",
+            show_default="no",
+        ),
     ] = None
 
     @property
