@@ -77,7 +77,7 @@ def overwrite_payee(connection: Connection, shop_id: str, seller_id: str, *, bef
 
 
 def clear_expired_proposals(connection: Connection) -> None:
-    """Delete the encrypted files, such as a seller's name, of proposals that can no longer be executed."""
+    """Delete the encrypted files, such as a bank account, of proposals that can no longer be executed."""
     connection.execute(
         text("""
             UPDATE proposals SET sealed = NULL

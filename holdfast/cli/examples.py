@@ -75,7 +75,7 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "seller erase": f"acme s-1 {_WHY}",
     "seller export": "acme s-1",
     "seller unfreeze": f"acme s-1 {_WHY}",
-    "seller verify": f"acme s-1 --reference case-4711 --name-file name.txt {_WHY}",
+    "seller verify": f"acme s-1 --reference case-4711 {_WHY}",
     "seller unverify": f"acme s-1 {_WHY}",
     "seller destination remove": f"acme s-1 d-2 {_WHY}",
     "seller unlock": f"acme s-1 {_WHY}",

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.integration.cli.command_runs import a_public_key
-from tests.integration.workers.payout.verification.verification_support import accept_only
+from tests.integration.workers.payout.verification.verification_support import accept_only, ago
 
 WHY = ("--why", "ticket 1")
 BOB = ("--second-operator", "bob")
@@ -14,25 +14,19 @@ def _topology(set_up):
     assert set_up("topology", "apply").exit_code == 0
 
 
-def propose(set_up, logins, *arguments, stdin=""):
-    """Submit a command as ada, and return the proposal that it becomes."""
-    with logins.engine.connect() as connection:
-        before = connection.exec_driver_sql("SELECT coalesce(max(proposal_id), 0) FROM proposals").scalar()
-    assert set_up(*arguments, stdin=stdin).exit_code != 0, "one operator is not enough"
-    return set_up("proposal", "show", str(before + 1), "--json").json
-
-
-def test_two_operators_verify_and_one_withdraws_it(set_up, harness, platform, logins):
+def test_two_operators_verify_and_one_withdraws_it(set_up, harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     one = (platform.shop, seller)
     assert "stops 1 of 1 sellers" in set_up("shop", "add", platform.shop, "--verification", "required").out
     again = set_up("shop", "add", platform.shop, "--verification", "required", "--json").json
     assert (again["verification"], again["sellers_stopped"]) == ("required", 1)
     assert "unverified: there is no verdict" in set_up("seller", "show", *one).out
-    verify = ("seller", "verify", *one, "--reference", "case-1", "--name-file", "-", *WHY)
-    assert "SELLER, Ada" not in str(propose(set_up, logins, *verify, stdin="SELLER, Ada\n"))
-    assert set_up(*verify, "--valid-until", "2020-01-01", *BOB, stdin="SELLER, Ada\n").exit_code == 1
-    assert set_up(*verify, "--valid-until", "2999-01-01", *BOB, stdin="SELLER, Ada\n").exit_code == 0
+    harness.send_seller_requests(platform.verdict(seller, decided_at=ago(2)))
+    harness.send_seller_requests(platform.verdict(seller, "unverified", decided_at=ago(1)))
+    verify = ("seller", "verify", *one, "--reference", "case-1", *WHY)
+    assert set_up(*verify).exit_code != 0, "one operator is not enough"
+    assert set_up(*verify, "--valid-until", "2020-01-01", *BOB).exit_code == 1
+    assert set_up(*verify, "--valid-until", "2999-01-01", *BOB).exit_code == 0
     assert "valid until 2999-01-01 00:00:00 UTC, reference case-1" in set_up("seller", "show", *one).out
 
     submissions = accept_only(harness, platform.withdraws(seller, 100, withdrawal_id="w"))
@@ -45,6 +39,16 @@ def test_two_operators_verify_and_one_withdraws_it(set_up, harness, platform, lo
     assert set_up("seller", "verify", *one, "--reference", "case-2", *WHY, *BOB).exit_code == 0
     harness.relay()
     assert set_up(*trace, "--json").json["state"] == "settled"
+
+
+def test_without_a_verified_name_the_first_payout_needs_review(set_up, harness, platform):
+    seller = harness.a_seller(platform, available=10_000)
+    set_up("shop", "add", platform.shop, "--verification", "required")
+    assert (
+        set_up("seller", "verify", platform.shop, seller, "--reference", "case-1", *WHY, *BOB).exit_code == 0
+    )
+    harness.seller_withdraws(platform.withdraws(seller, 100, withdrawal_id="w"))
+    assert "review (name_mismatch)" in set_up("withdrawal", "list", "--shop", platform.shop).out
 
 
 def test_reviewers_see_that_the_holder_is_another(set_up, harness, platform):

@@ -2,28 +2,24 @@
 
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Annotated, Any, Final
+from typing import Annotated, Any
 
-from pydantic import TypeAdapter, ValidationError
 from sqlalchemy import Row
 
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context, Request
-from accounting.actions.errors import BadUsage, CommandFailed
+from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, moment
 from infra.postgres.deployment import SELLER_FEATURES
 from ledger.ids import new_id
 from ledger.states import Verification
-from schemas.seller_enrolled import HolderName
 from workers.payout.sellers.store import find_seller
 from workers.payout.verification import store
 from workers.payout.verification.handlers import lock_verdicts, record_verdicts
 from workers.payout.verification.names import decrypt_name
-
-_NAME: Final[TypeAdapter[str]] = TypeAdapter(HolderName)
 
 
 class _RecordVerdict(Command):
@@ -50,8 +46,8 @@ class VerifySeller(_RecordVerdict):
     """
     Record that a seller's identity is verified, so that they can be paid. Needs two operators.
 
-    It does not lift a freeze. Unless a name is given, the last verified name is kept. If there is none, the
-    first payout to each bank account needs manual review.
+    It does not lift a freeze. The last verified name is kept. If there is none, the first payout to each bank
+    account needs manual review.
     """
 
     policy = Policy(
@@ -63,21 +59,6 @@ class VerifySeller(_RecordVerdict):
         fields.Instant | None,
         Option(metavar="TIME", help="When the verification expires (RFC 3339 or a date)."),
     ] = None
-    name_file: Annotated[
-        fields.File | None,
-        Option(metavar="FILE", help="A text file with the verified name on one line, or - for stdin."),
-    ] = None
-
-    def check(self) -> None:
-        self._given_name()
-
-    def _given_name(self) -> str | None:
-        if self.name_file is None:
-            return None
-        try:
-            return _NAME.validate_python(self.name_file.text.strip())
-        except ValidationError as error:
-            raise BadUsage(f"--name-file: {error.errors(include_input=False)[0]['msg']}") from None
 
     def execute(self, context: Context) -> Result:
         self._begin(context)
@@ -88,15 +69,14 @@ class VerifySeller(_RecordVerdict):
         earlier = store.list_verdicts(work.connection, self.shop, self.seller)
         _refuse_later_verdicts(earlier, context.session.request, now=now)
         last = next((one for one in reversed(earlier) if one.status == Verification.VERIFIED), None)
-        kept = last and decrypt_name(vault, last)
-        name = self._given_name() or kept
+        name = last and decrypt_name(vault, last)
         standing = store.find_verdict(work.connection, self.shop, self.seller)
         wanted = {
             "state": Verification.VERIFIED,
             "reference": self.reference,
             "valid_until": self.valid_until,
         }
-        if standing is not None and wanted.items() <= standing.items() and name == kept:
+        if standing is not None and wanted.items() <= standing.items():
             return self._result(context, "is verified already; nothing is changed", changed=False)
         store.lift_revocation(work.connection, self.shop, self.seller, now=now)
         verdict = store.Verdict(
@@ -107,7 +87,7 @@ class VerifySeller(_RecordVerdict):
             "before": standing["state"] if standing else Verification.UNVERIFIED,
             "reference": self.reference,
             "valid_until": self.valid_until,
-            "name": "none" if name is None else "unchanged" if name == kept else "new",
+            "name": "none" if name is None else "unchanged",
         }
         context.record("seller_verified", f"{self.shop}/{self.seller}", details)
         until = f" until {moment(self.valid_until)} UTC" if self.valid_until else ""

@@ -8,8 +8,7 @@ from itertools import permutations
 import pytest
 from msgspec import structs
 
-from accounting.actions.errors import BadUsage, CommandFailed
-from accounting.actions.fields import InputFile
+from accounting.actions.errors import CommandFailed
 from accounting.audit.invariants.verification import was_verified_sql
 from infra.crypto.encryption import Vault
 from infra.keys.opening import prove_encrypted
@@ -162,9 +161,6 @@ def test_a_name_is_stored_only_encrypted_and_survives_a_key_rotation(harness, pl
     require(harness, platform)
     harness.send_seller_requests(platform.verdict("s-1", name="Quirinia Xanthopoulou", decided_at=ago(5)))
     whom = {"shop": platform.shop, "seller": "s-1", "why": "ticket 1"}
-    with pytest.raises(BadUsage, match="--name-file: Input should contain no control characters"):
-        VerifySeller(**whom, reference="r", name_file=InputFile("-", "two\nlines"))
-    run(harness, VerifySeller(**whom, reference="r-1", name_file=InputFile("-", "Quirinia Zed\r\n")))
     run(harness, VerifySeller(**whom, reference="r-2"))
     for table in ("safeguard_changes", "operator_actions", "seller_verdicts", "verified_names", "events"):
         stored = harness.value(f"SELECT string_agg(CAST(one AS text), '') FROM {table} AS one")
@@ -179,5 +175,5 @@ def test_a_name_is_stored_only_encrypted_and_survives_a_key_rotation(harness, pl
             broken = prove_encrypted(connection, harness.vault).broken
     finally:
         list(reencrypt(harness.engine, Vault(ENCRYPTION_KEY, [new_key]), columns))
-    assert [one["holder_name"] for one in exported] == ["Quirinia Xanthopoulou", *["Quirinia Zed"] * 2]
+    assert [one["holder_name"] for one in exported] == ["Quirinia Xanthopoulou"] * 2
     assert len(broken) == moved.count, "the audit opens every name"
