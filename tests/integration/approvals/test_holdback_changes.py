@@ -34,6 +34,7 @@ class Limits:
 def limits(staff):
     limits = Limits(staff)
     staff.harness.execute("UPDATE deployment SET production = true")
+    limits.approved("s-1 --holdback 1 --holdback-bps 1 --holdback-days 30")
     for options in (OF_SHOP, OF_SELLER):
         ran = limits.run(options)
         assert ran.exit_code == 0, ran.err
@@ -49,8 +50,8 @@ def test_no_single_operator_lowers_a_holdback(staff, limits):
         *("--holdback-bps 10000 --holdback-days 29", "--holdback 5000 --holdback-bps 1"),
         *("s-1 --holdback 1500", "s-1 --holdback none", "s-1 --holdback-bps none"),
         *("s-2 --holdback 0", "s-2 --holdback-days 1"),
-        # A copy of the shop's value would escape its next increase.
-        *("s-2 --holdback 1000", "s-2 --holdback-bps 500"),
+        # A seller's own value would escape the next increase of the shop's.
+        *("s-2 --holdback 1000", "s-2 --holdback-bps 500", "s-2 --holdback 1001", "s-2 --holdback-bps 501"),
         "--holdback 5000 --per-day 1",
     ):
         staff.propose(staff.ada, *limits.words(options))

@@ -209,7 +209,7 @@ class ChangeSellerLimits(_ChangeLimits):
 
     def only_restricts(self, context: Context) -> bool:
         change = self._lock_terms(context)
-        return change is not None and change.only_restricts and self._find_change(context) is None
+        return change is not None and change.only_restricts and not (self._given or self.clear)
 
     def execute_directly(self, context: Context) -> Result | None:
         return None if self._given_terms else super().execute_directly(context)

@@ -37,15 +37,11 @@ class TermsChange:
         old, new = self.old.over(self.default), self.new.over(self.default)
         if lowers_holdback(old, new) or (new.minimum_minor or 0) < (old.minimum_minor or 0):
             return False
-        # A seller's own copy of the shop's holdback restricts nothing, and escapes a later increase.
-        return not self.seller_id or not (
-            (self.old.holdback_minor is None and self.new.holdback_minor == (old.holdback_minor or 0))
-            or (
-                self.old.share is None
-                and self.new.share
-                and (not self.new.share.bps or new.share == old.share)
-            )
+        # A seller's own holdback, however high, escapes a later increase of the shop's.
+        is_first = (self.old.holdback_minor is None and self.new.holdback_minor is not None) or (
+            self.old.share is None and self.new.share is not None
         )
+        return not (self.seller_id and is_first)
 
     def execute(self, context: Context, whose: str) -> None:
         if self.new == self.old:
