@@ -42,6 +42,7 @@ def onboard(command: OnboardShop, *, operator: str | None, second_operator: str 
         given = command.webhook_secret_file
         secret = given.text.strip() if given else earlier.get("webhook_secret") or generate_secret()
     broker_url, definitions = _broker_user(command, earlier.get("broker_url"))
+    _refuse_to_lose_secrets(path, earlier, secret, broker_url)
     content = {
         "shop": command.shop,
         "scopes": [scope.value for scope in command.scopes],
@@ -93,6 +94,17 @@ def _read_earlier(path: Path, shop: str, keys: object) -> dict[str, Any]:
             " give another --out"
         )
     return content
+
+
+def _refuse_to_lose_secrets(
+    path: Path, earlier: dict[str, Any], secret: str | None, broker_url: str | None
+) -> None:
+    """Refuse to overwrite the only copy of a secret, which a pending proposal may still install."""
+    if earlier.get("webhook_secret", secret) != secret or ("broker_url" in earlier and broker_url is None):
+        raise BadUsage(
+            f"{path} has a secret that these options would drop: reject the shop's earlier proposal and delete"
+            " the file, or give another --out"
+        )
 
 
 def _broker_user(command: OnboardShop, earlier_url: str | None) -> tuple[str | None, object]:
