@@ -102,8 +102,8 @@ def _refuse_to_lose_secrets(
     """Refuse to overwrite the only copy of a secret, which a pending proposal may still install."""
     if earlier.get("webhook_secret", secret) != secret or ("broker_url" in earlier and broker_url is None):
         raise BadUsage(
-            f"{path} has a secret that these options would drop: reject the shop's earlier proposal and delete"
-            " the file, or give another --out"
+            f"{path} has a secret that these options would drop: reject the shop's earlier proposal and"
+            " delete the file, or give another --out"
         )
 
 

@@ -101,7 +101,7 @@ def test_one_approval_registers_terms_key_and_webhook_and_no_record_has_the_secr
 def test_a_second_run_never_drops_the_secret_of_a_pending_proposal(staff, shop):
     shop.propose(*WEBHOOK)
     written = shop.content
-    Path("secret").write_text("whsec_" + base64.b64encode(bytes(32)).decode())
+    Path("secret").write_text("whsec_" + base64.b64encode(bytes(range(32))).decode())
     for options in ((), (*WEBHOOK, "--webhook-secret-file", "secret")):
         ran = staff.run(staff.ada, *shop.command, *options)
         assert (ran.exit_code, "would drop" in ran.err, shop.content) == (2, True, written), ran.err
