@@ -2,19 +2,20 @@
 
 from sqlalchemy import Connection, text
 
+from accounting.reconciliation.open_transfers import is_open_transfer_sql
 from ledger.ids import SellerId, ShopId
 
 
 def count_unfinished_payouts(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> int:
     """Count a seller's withdrawals that await their password check, a review or the bank's final status."""
     count: int = connection.execute(
-        text("""
+        text(f"""
             SELECT (SELECT count(*) FROM password_attempts
                     WHERE (shop_id, seller_id) = (:shop, :seller) AND state IN ('waiting', 'counted')
                       AND purpose = 'withdrawal')
                  + (SELECT count(*) FROM withdrawals AS w LEFT JOIN transfers AS t USING (payout_id)
                     WHERE (shop_id, seller_id) = (:shop, :seller) AND reserved_at IS NOT NULL
-                      AND (w.state = 'pending' OR t.state IN ('ready', 'sending', 'unknown', 'submitted')))
+                      AND (w.state = 'pending' OR {is_open_transfer_sql("t")}))
         """),
         {"shop": shop_id, "seller": seller_id},
     ).scalar_one()
