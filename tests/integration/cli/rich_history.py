@@ -351,9 +351,9 @@ def history(engine: Engine) -> Iterator[Engine]:
         INSERT INTO forgotten (forgotten_id, forgotten_until, server, state, ended_at, ended_by)
         VALUES (gen_random_uuid(), clock_timestamp(), '{}', 'ended', clock_timestamp(), 'ada')
     """)
+    _other_safeguards(harness)
     with engine.begin() as connection:
         register_signers(connection)
-    _other_safeguards(harness)
     two_authenticated_operators(harness)
     with engine.begin() as connection:
         assert roll_up_postings(connection) > 0
