@@ -569,7 +569,9 @@ class TestInterruptedInstallation:
         manifests = "".join(render_files().values())
         needed = set(re.findall(r"secretKeyRef: \{name: ([\w-]+), key: ([\w-]+)\}", manifests))
         needed |= {("holdfast-bank", key) for key in re.findall(r"subPath: ([\w-]+)", manifests)}
-        assert needed | {("holdfast-ca", "ca.pem")} == {(name, key) for name in made for key in made[name]}
+        assert "{name: holdfast-approvals, key: sellers-public-key, optional: true}" in manifests
+        needed |= {("holdfast-approvals", "sellers-public-key"), ("holdfast-ca", "ca.pem")}
+        assert needed == {(name, key) for name in made for key in made[name]}
 
     def test_a_later_run_adds_only_what_is_missing(self, servers, init, folder):
         """A release has added the process `query`, and a permission of the relay's."""
