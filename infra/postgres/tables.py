@@ -943,7 +943,7 @@ bank_credits = Table(
         "booked_at",
         postgresql_where=text("booked_as IS NOT NULL"),
     ),
-    # Credits in suspense, for the previous release; kept until a contract migration.
+    # Credits that fund no order, including those booked as something else: day close, search and recovery.
     Index(
         "bank_credits_suspense_idx",
         "received_at",
