@@ -15,7 +15,6 @@ from infra.messaging.inbox import change_answers, find_seen
 from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import PAYOUT_BANK, PAYOUT_WITHDRAWAL
 from ledger.ids import SellerId
-from ledger.states import WithdrawalState
 from schemas.outgoing import WithdrawalRejected
 from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
@@ -38,8 +37,8 @@ from workers.payout.schedules.decisions import (
 from workers.payout.schedules.requests import signing_day
 from workers.payout.sellers import store as seller_store
 from workers.payout.withdrawals import store as withdrawal_store
-from workers.payout.withdrawals.ids import other_event_ids, payout_id_of, withdrawal_answer_id
-from workers.payout.withdrawals.processing import WithdrawalRequests, reject
+from workers.payout.withdrawals.ids import other_event_ids, withdrawal_answer_id
+from workers.payout.withdrawals.processing import WithdrawalRequests, new_withdrawal, reject
 from workers.refusals import Refused
 from workers.runtime.actors import batch_actor
 from workers.runtime.intake import invalid_id, take_in
@@ -113,7 +112,7 @@ def _book(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
     advanced: dict[ScheduleKey, tuple[UUID, date]] = {}
     refusals: dict[tuple[str, str], UUID | None] = {}
     for event in events:
-        schedule, row = schedules.get(_key(event)), _row(work, event)
+        schedule, row = schedules.get(_key(event)), new_withdrawal(work, event, _run(event))
         due = _validate(work, event, schedule)
         if event.sender_id not in offering:
             due = DISABLED if event.sender_id in active else _SUSPENDED
@@ -199,23 +198,3 @@ def _answer_id(event: InboundEvent) -> UUID:
 def _rejection(event: InboundEvent, reason: Reason, detail: str) -> WithdrawalRejected:
     facts = _run(event).model_dump(exclude={"destination_id", "sealed"})
     return WithdrawalRejected(**facts, event_id=event.envelope.id, reason=reason, detail=detail)
-
-
-def _row(work: UnitOfWork, event: InboundEvent) -> withdrawal_store.NewWithdrawal:
-    run = _run(event)
-    return withdrawal_store.NewWithdrawal(
-        payout_id=payout_id_of(event.shop_id, run.withdrawal_id),
-        shop_id=event.shop_id,
-        withdrawal_id=run.withdrawal_id,
-        event_id=event.envelope.id,
-        content_hash=event.content_hash,
-        seller_id=SellerId(run.seller_id),
-        amount_minor=run.amount,
-        currency=run.currency,
-        destination_id=run.destination_id,
-        state=WithdrawalState.CHECKING,
-        reason=None,
-        requested_at=work.now,
-        schedule_id=run.schedule_id,
-        is_replayed=event.is_replayed,
-    )

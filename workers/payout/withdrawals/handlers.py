@@ -12,7 +12,7 @@ from infra.crypto.sealed import Opener
 from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import PAYOUT_BANK, PAYOUT_SELLER, PAYOUT_WITHDRAWAL
 from ledger.ids import SellerId, derive_id
-from ledger.states import AttemptState, Purpose, WithdrawalState
+from ledger.states import AttemptState, Purpose
 from schemas.outgoing import WithdrawalRejected
 from schemas.reasons import Reason
 from schemas.told import OutgoingData
@@ -31,12 +31,13 @@ from workers.payout.schedules.handlers import is_run, receive_runs
 from workers.payout.sellers import store as seller_store
 from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import AwaitReview, Reserve, WaitUntil, decide_resumption
-from workers.payout.withdrawals.ids import other_event_ids, payout_id_of, withdrawal_answer_id
+from workers.payout.withdrawals.ids import other_event_ids, withdrawal_answer_id
 from workers.payout.withdrawals.processing import (
     accept,
     cancel,
     emit_cooling_off,
     find_needed_for_debts,
+    new_withdrawal,
     set_timer,
 )
 from workers.refusals import Refused
@@ -150,7 +151,7 @@ def _book_withdrawals(work: UnitOfWork, events: Sequence[InboundEvent], opener: 
             erased=seller is not None and seller.is_erased,
             sealed_problem=check_sealed(opener, request, shop_id=event.shop_id, event_id=event.envelope.id),
         )
-        row = _withdrawal_row(work, event, decision)
+        row = new_withdrawal(work, event, request, decision.reason if isinstance(decision, Refused) else None)
         if row.payout_id in rows:
             left_out.append((event, row))
         else:
@@ -188,27 +189,6 @@ def _answer_left_out(work: UnitOfWork, left_out: Sequence[tuple[InboundEvent, st
 def _destination_key(event: InboundEvent) -> tuple[str, str, str]:
     request = _withdrawal(event)
     return event.sender_id, request.seller_id, request.destination_id
-
-
-def _withdrawal_row(
-    work: UnitOfWork, event: InboundEvent, decision: Refused | Proceed
-) -> store.NewWithdrawal:
-    request = _withdrawal(event)
-    reason = decision.reason if isinstance(decision, Refused) else None
-    return store.NewWithdrawal(
-        payout_id=payout_id_of(event.shop_id, request.withdrawal_id),
-        shop_id=event.shop_id,
-        withdrawal_id=request.withdrawal_id,
-        event_id=event.envelope.id,
-        content_hash=event.content_hash,
-        seller_id=SellerId(request.seller_id),
-        amount_minor=request.amount,
-        currency=request.currency,
-        destination_id=request.destination_id,
-        state=WithdrawalState.CHECKING if reason is None else WithdrawalState.REJECTED,
-        reason=reason,
-        requested_at=work.now,
-    )
 
 
 def _withdrawal_attempt(

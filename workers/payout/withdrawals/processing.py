@@ -18,11 +18,14 @@ from accounting.journal.netting import repay_from_payouts
 from accounting.journal.postings import SellerCurrency, lock_available
 from accounting.journal.unit_of_work import UnitOfWork, milliseconds_until
 from infra.crypto.encryption import Vault
+from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import PAYOUT_BANK
+from ledger.ids import SellerId
 from ledger.postings import Posting, PostingKind
-from ledger.states import ScheduleEnd
+from ledger.states import ScheduleEnd, WithdrawalState
 from schemas.outgoing import WithdrawalAccepted, WithdrawalPending, WithdrawalRejected
 from schemas.reasons import Reason
+from schemas.withdrawal_requested import WithdrawalRequested
 from workers.messages import ResumeWithdrawal, SubmitTransfer
 from workers.ordering.replay_store import find_release_limit
 from workers.payout.passwords import store as password_store
@@ -47,7 +50,12 @@ from workers.payout.withdrawals.decisions import (
     decide_withdrawal,
     find_exceeded,
 )
-from workers.payout.withdrawals.ids import end_to_end_id_of, pending_event_id, withdrawal_answer_id
+from workers.payout.withdrawals.ids import (
+    end_to_end_id_of,
+    payout_id_of,
+    pending_event_id,
+    withdrawal_answer_id,
+)
 from workers.payout.withdrawals.terms import Conditions
 from workers.payout.withdrawals.terms_store import find_conditions
 from workers.refusals import REMOVED_DESTINATION, UNKNOWN_DESTINATION, UNKNOWN_SELLER, Refused
@@ -117,6 +125,29 @@ class WithdrawalRequests:
             vault=self._vault,
         )
         _apply(work, [(one, decisions[one.payout_id]) for one in withdrawals])
+
+
+def new_withdrawal(
+    work: UnitOfWork, event: InboundEvent, request: WithdrawalRequested, reason: Reason | None = None
+) -> store.NewWithdrawal:
+    """Return the row that books an event's request: undecided, or rejected for `reason`."""
+    return store.NewWithdrawal(
+        payout_id=payout_id_of(event.shop_id, request.withdrawal_id),
+        shop_id=event.shop_id,
+        withdrawal_id=request.withdrawal_id,
+        event_id=event.envelope.id,
+        content_hash=event.content_hash,
+        seller_id=SellerId(request.seller_id),
+        amount_minor=request.amount,
+        currency=request.currency,
+        destination_id=request.destination_id,
+        state=WithdrawalState.CHECKING if reason is None else WithdrawalState.REJECTED,
+        reason=reason,
+        requested_at=work.now,
+        schedule_id=request.schedule_id,
+        # For other withdrawals, the password attempt records this.
+        is_replayed=event.is_replayed and request.schedule_id is not None,
+    )
 
 
 def _apply(work: UnitOfWork, decisions: Iterable[tuple[store.Withdrawal, Reserve | Pend | Refused]]) -> None:
