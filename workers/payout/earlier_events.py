@@ -1,11 +1,9 @@
 """Make sellers' requests and refunds wait for the events that reached the broker before them."""
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime, timedelta
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 from uuid import UUID
-
-from sqlalchemy import Row
 
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.commands import Command
@@ -17,7 +15,7 @@ from schemas.inbound import queues_that_reduce
 from workers.messages import CheckPassword, DecideRuns, ResumeWithdrawal, SubmitRefund, SubmitTransfer
 from workers.ordering.decisions import Prerequisite, balance_subject, order_subject, seller_subject
 from workers.ordering.handlers import CommandDeferrer, defer_commands
-from workers.ordering.store import find_charged_back_sellers, find_pending_subjects
+from workers.ordering.store import find_charged_back_sellers
 from workers.payout import earlier_events_store as store
 
 _BEFORE_WITHDRAWALS: Final = queues_that_reduce(Asset.BALANCE, Asset.CREDENTIALS)
@@ -30,11 +28,16 @@ _VERDICT_LAG: Final = timedelta(seconds=60)
 
 
 class _Payout(NamedTuple):
-    """Money that is about to leave a seller's balance; `since` is when it was last allowed to."""
+    """
+    Money that is about to leave a seller's balance; `since` is when it was last allowed to.
+
+    With `precedes_replayed`, a replayed withdrawal waits for this one, and so does the replay.
+    """
 
     shop_id: str
     seller_id: str
     since: datetime
+    precedes_replayed: bool = False
 
 
 class Request(Protocol):
@@ -54,7 +57,9 @@ class Request(Protocol):
     def is_replayed(self) -> bool: ...
 
 
-def defer_new_attempts(work: UnitOfWork, attempts: Collection[Request]) -> set[UUID]:
+def defer_new_attempts(
+    work: UnitOfWork, attempts: Collection[Request], *, preceding_replayed: Collection[UUID] = ()
+) -> set[UUID]:
     """
     Defer the password checks that earlier events may affect, and return their attempts.
 
@@ -69,7 +74,12 @@ def defer_new_attempts(work: UnitOfWork, attempts: Collection[Request]) -> set[U
     changes = [
         one for one in attempts if one.purpose != Purpose.WITHDRAWAL and one.attempt_id not in unhindered
     ]
-    payouts = {one.attempt_id: _Payout(one.shop_id, one.seller_id, _arrival(one)) for one in withdrawals}
+    payouts = {
+        one.attempt_id: _Payout(
+            one.shop_id, one.seller_id, _arrival(one), one.attempt_id in preceding_replayed
+        )
+        for one in withdrawals
+    }
     return _defer_payouts(work, payouts, queue=PAYOUT_PASSWORD, command=CheckPassword) | defer_commands(
         work,
         {
@@ -91,15 +101,15 @@ def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]
     and earlier scheduled payout.
     """
     attempts = store.find_waiting_attempts(work.connection, attempt_ids)
-    deferred = defer_new_attempts(work, attempts)
+    preceding = {one.attempt_id for one in attempts if one.precedes_replayed}
+    deferred = defer_new_attempts(work, attempts, preceding_replayed=preceding)
     ready = [one for one in attempts if one.attempt_id not in deferred]
     withdrawals = {
         one.attempt_id: (one.shop_id, one.seller_id) for one in ready if one.purpose == Purpose.WITHDRAWAL
     }
     unknown = {one.attempt_id: (one.shop_id, one.seller_id) for one in ready if one.needs_enrolment}
     later = sorted(
-        {one.attempt_id for one in ready if one.waits_for_replay}
-        | {one.attempt_id for one in _keep_in_turn(work, [one for one in ready if one.follows_run])}
+        {one.attempt_id for one in ready if one.waits_for_replay or one.follows_run}
         | _find_unsettled(work, withdrawals)
         | store.find_open_attempts(work.connection, unknown, [Purpose.ENROLMENT])
     )
@@ -124,10 +134,12 @@ def defer_runs(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:
     the one that arrived first.
     """
     runs = store.find_undecided_runs(work.connection, payout_ids)
-    payouts = {one.payout_id: _Payout(one.shop_id, one.seller_id, _arrival(one)) for one in runs}
+    payouts = {
+        one.payout_id: _Payout(one.shop_id, one.seller_id, _arrival(one), one.precedes_replayed)
+        for one in runs
+    }
     deferred = _await_sellers(work, payouts, DecideRuns)
-    following = [one for one in runs if one.follows_withdrawal and one.payout_id not in deferred]
-    later = [one.payout_id for one in _keep_in_turn(work, following)]
+    later = [one.payout_id for one in runs if one.follows_withdrawal and one.payout_id not in deferred]
     work.command_for_each(PAYOUT_BANK, later, lambda ids: DecideRuns(payout_ids=ids), delay_ms=_LOOK_AGAIN_MS)
     return deferred.union(later)
 
@@ -177,20 +189,17 @@ def defer_refunds(work: UnitOfWork, refund_keys: Iterable[UUID]) -> set[UUID]:
     )
 
 
-def _keep_in_turn(work: UnitOfWork, following: Sequence[Row[Any]]) -> list[Row[Any]]:
+def wake_earlier_withdrawals(work: UnitOfWork, sellers: Collection[tuple[str, str]]) -> None:
     """
-    Return those of the withdrawals that wait for the seller's earlier one.
+    Send the commands of these sellers' undecided withdrawals again, because replayed ones now follow them.
 
-    A replayed one does not while a refund is pending. That refund may wait for the end of the replay, and
-    the earlier withdrawal for the refund, so none of the three would ever proceed.
+    They may have been deferred for a refund, which they no longer wait for.
     """
-    balances = {balance_subject(one.shop_id, one.seller_id) for one in following if one.is_replayed}
-    blocked = find_pending_subjects(work.connection, balances) if balances else ()
-    return [
-        one
-        for one in following
-        if not (one.is_replayed and balance_subject(one.shop_id, one.seller_id) in blocked)
-    ]
+    if not sellers:
+        return
+    runs, attempts = store.find_undecided_unreplayed(work.connection, sellers)
+    work.command_for_each(PAYOUT_BANK, runs, lambda ids: DecideRuns(payout_ids=ids))
+    work.command_for_each(PAYOUT_PASSWORD, attempts, lambda ids: CheckPassword(attempt_ids=ids))
 
 
 def _arrival(request: Request) -> datetime:
@@ -208,11 +217,12 @@ def _defer_payouts(
         id_: Prerequisite(one.since, seller_subject(one.shop_id, one.seller_id))
         for id_, one in payouts.items()
     }
-    # A new refund may be waiting for the end of the replay, and so for a replayed withdrawal.
+    # A new refund may be waiting for the end of the replay, and so for a replayed withdrawal and those
+    # before it. The replay has already awaited the refunds that arrived before them.
     of_balances = {
         id_: Prerequisite(one.since, balance_subject(one.shop_id, one.seller_id))
         for id_, one in payouts.items()
-        if one.since != NEVER
+        if one.since != NEVER and not one.precedes_replayed
     }
     subjects = {one.subject for one in (*of_sellers.values(), *of_balances.values())}
     deferrer = CommandDeferrer(work, subjects, awaits=_BEFORE_WITHDRAWALS)

@@ -12,11 +12,40 @@ from ledger.states import Purpose
 from workers.ordering.replay_store import waits_for_replay
 
 
+def _precedes_replayed(request: str) -> str:
+    """Return the SQL condition that an open replay awaits a later withdrawal of this request's seller."""
+    is_later = f"""(r.shop_id, r.seller_id) = ({request}.shop_id, {request}.seller_id)
+        AND r.is_replayed AND r.requested_at >= {request}.requested_at"""
+    return f"""(EXISTS (SELECT FROM replays WHERE state <> 'finished') AND (
+        EXISTS (SELECT FROM withdrawals AS r
+                WHERE {is_later} AND r.state = 'checking' AND r.schedule_id IS NOT NULL)
+        OR EXISTS (SELECT FROM password_attempts AS r
+                   WHERE {is_later} AND r.state IN ('waiting', 'counted') AND r.purpose = 'withdrawal')))"""
+
+
+def find_undecided_unreplayed(
+    connection: Connection, sellers: Collection[tuple[str, str]]
+) -> tuple[list[UUID], list[UUID]]:
+    """Return the ids of these sellers' undecided runs and withdrawal attempts that are not replayed."""
+    given = "unnest(CAST(:shops AS text[]), CAST(:sellers AS text[])) AS given(shop_id, seller_id)"
+    keys = {"shops": [shop for shop, _ in sellers], "sellers": [seller for _, seller in sellers]}
+    runs = f"""
+        SELECT payout_id FROM {given} JOIN withdrawals USING (shop_id, seller_id)
+        WHERE state = 'checking' AND schedule_id IS NOT NULL AND NOT is_replayed
+    """
+    attempts = f"""
+        SELECT attempt_id FROM {given} JOIN password_attempts AS a USING (shop_id, seller_id)
+        WHERE state = 'waiting' AND purpose = 'withdrawal' AND NOT is_replayed AND NOT {waits_for_replay("a")}
+    """
+    return sorted(connection.scalars(text(runs), keys)), sorted(connection.scalars(text(attempts), keys))
+
+
 def find_waiting_attempts(connection: Connection, attempt_ids: Collection[UUID]) -> Sequence[Row[Any]]:
     return connection.execute(
         text(f"""
             SELECT attempt_id, shop_id, seller_id, purpose, requested_at, is_replayed,
                    {waits_for_replay("a")} AS waits_for_replay,
+                   {_precedes_replayed("a")} AS precedes_replayed,
                    purpose <> 'enrolment' AND NOT EXISTS (
                        SELECT FROM sellers AS s WHERE (s.shop_id, s.seller_id) = (a.shop_id, a.seller_id)
                    ) AS needs_enrolment,
@@ -52,7 +81,8 @@ def find_undecided_runs(connection: Connection, payout_ids: Iterable[UUID]) -> S
                        WHERE (a.shop_id, a.seller_id) = (w.shop_id, w.seller_id) AND a.purpose = 'withdrawal'
                          AND a.state IN ('waiting', 'counted') AND a.requested_at < w.requested_at
                          AND NOT {waits_for_replay("a")}
-                   ) AS follows_withdrawal
+                   ) AS follows_withdrawal,
+                   {_precedes_replayed("w")} AS precedes_replayed
             FROM unnest(CAST(:ids AS uuid[])) AS given(id)
             CROSS JOIN LATERAL (SELECT * FROM withdrawals WHERE payout_id = given.id LIMIT 1) AS w
             WHERE state = 'checking'

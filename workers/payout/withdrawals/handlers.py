@@ -20,7 +20,7 @@ from schemas.withdrawal_requested import WithdrawalRequested
 from workers.messages import ResumeWithdrawal
 from workers.ordering.decisions import seller_subject
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
-from workers.payout.earlier_events import defer_resumptions
+from workers.payout.earlier_events import defer_resumptions, wake_earlier_withdrawals
 from workers.payout.links.handlers import require_links
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.decisions import Proceed, decide_request
@@ -71,6 +71,8 @@ def receive_withdrawals(
             )
             _book_withdrawals(work, fresh, opener)
             deferrals += deferred
+        replayed = [one for one in events if one.is_replayed and isinstance(one.data, WithdrawalRequested)]
+        wake_earlier_withdrawals(work, {(one.sender_id, _withdrawal(one).seller_id) for one in replayed})
     return deferrals
 
 

@@ -32,6 +32,7 @@ from tests.workflow_support.events import (
     bank_debited,
     debit_data,
     fresh,
+    refund_requested,
     register_signers,
 )
 from tests.workflow_support.harness import DAY_SECONDS
@@ -331,6 +332,39 @@ def test_a_run_and_a_withdrawal_get_the_money_in_their_order_of_arrival(
     harness.run()
     harness.fire_timers()
     assert money(harness, platform, seller) == ((0, 10_000) if run_is_first else (6_000, 4_000))
+
+
+@pytest.mark.parametrize("first_is_deferred", [False, True])
+@pytest.mark.parametrize("run_is_first", [True, False])
+def test_a_replay_keeps_that_order_while_a_new_refund_waits_for_it(
+    harness, platform, seller, run_is_first, first_is_deferred
+):
+    """The restored database has the first, undecided. The bank has paid it, and the second was rejected."""
+    events = [platform.withdraws(seller, 4_000), a_run(platform.shop, seller, 10_000)]
+    first, second = reversed(events) if run_is_first else events
+    harness.book_withdrawals(first)
+    with harness.transactions.begin("replay") as work:
+        assert ask_for_replay(work.connection, since=work.now, asked_by="ada", why="restored")
+    try:
+        harness.receive_recourse(refund_requested(platform.shop, {"order_id": fresh("lost")}, {seller: 1}))
+        assert harness.value("SELECT count(*) FROM pending_events") == 1
+        if first_is_deferred:
+            harness.run()
+            assert withdrawal_answers(harness.emitted) == []
+        harness.book_withdrawals(replace(second, is_replayed=True))
+        harness.commands.reverse()
+        harness.run()
+        harness.fire_timers()
+        assert money(harness, platform, seller) == ((0, 10_000) if run_is_first else (6_000, 4_000))
+        assert withdrawal_answers(harness.emitted) == [
+            ACCEPTED,
+            ("withdrawal.rejected", "insufficient_funds"),
+        ]
+    finally:
+        harness.execute("DELETE FROM pending_events")
+        harness.execute("DELETE FROM deferred_commands")
+        with harness.engine.begin() as connection:
+            give_up_replay(connection)
 
 
 def test_a_command_cannot_pass_a_password_withdrawal_off_as_a_run(harness, platform, seller):
