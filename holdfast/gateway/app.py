@@ -1,24 +1,20 @@
 """The API's routes, and what every request goes through: the proxy check, error responses and metrics."""
 
-import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from http import HTTPStatus
 from typing import Final
 
-import structlog
 from msgspec.json import encode
-from sqlalchemy.exc import SQLAlchemyError
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
-from starlette.requests import ClientDisconnect, Request
+from starlette.requests import Request
 from starlette.responses import Response
-from starlette.routing import Route
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from holdfast.gateway.endpoints import Gateway
 from holdfast.gateway.openapi import openapi_document
-from holdfast.gateway.problems import Problem, invalid, unavailable
+from holdfast.gateway.problems import Problem
 from holdfast.gateway.routes import (
     EVENTS_PATH,
     JSON_TYPE,
@@ -28,17 +24,19 @@ from holdfast.gateway.routes import (
     POSTED,
     QUERIED,
 )
+from holdfast.gateway.routing import RouteFactory
 from holdfast.web_server import Network, is_proxy
 from infra.observability.metrics import API_REQUEST_SECONDS, API_REQUESTS, begin_at_zero
-from workers.runtime.errors import ReplicaLagging
-from workers.runtime.failures import describe_failure
-
-log = structlog.get_logger(__name__)
-
-Endpoint = Callable[[Request], Awaitable[Response]]
 
 _STATUSES: Final = ("200", "202", "400", "401", "403", "413", "415", "422", "429", "500", "503")
 begin_at_zero(API_REQUESTS, [*POSTED, *QUERIED, EVENTS_PATH, KEYS_PATH, LINKS_PATH], _STATUSES)
+_route: Final = RouteFactory(
+    requests=API_REQUESTS,
+    seconds=API_REQUEST_SECONDS,
+    unavailable_event="api_database_unavailable",
+    failed_event="api_request_failed",
+    failed_detail="the request failed, and Holdfast's log has the cause; it is safe to send it again",
+).route
 
 
 def create_app(gateway: Gateway, proxies: Sequence[Network]) -> ASGIApp:
@@ -69,34 +67,6 @@ def create_app(gateway: Gateway, proxies: Sequence[Network]) -> ASGIApp:
             await refusal.response()(scope, receive, send)
 
     return through_proxy if proxies else app
-
-
-def _route(path: str, endpoint: Endpoint, *methods: str) -> Route:
-    async def handle(request: Request) -> Response:
-        began = time.monotonic()
-        response = await _respond(path, endpoint, request)
-        API_REQUESTS.labels(path, response.status_code).inc()
-        API_REQUEST_SECONDS.observe(time.monotonic() - began)
-        return response
-
-    return Route(path, handle, methods=list(methods))
-
-
-async def _respond(path: str, endpoint: Endpoint, request: Request) -> Response:
-    """Run an endpoint. Logs name only the route: headers hold keys, and URLs and bodies hold shops' data."""
-    try:
-        return await endpoint(request)
-    except Problem as problem:
-        return problem.response()
-    except ClientDisconnect:
-        return invalid("the body is incomplete").response()
-    except (SQLAlchemyError, ReplicaLagging, TimeoutError) as error:
-        log.warning("api_database_unavailable", route=path, because=describe_failure(error))
-        return unavailable("the database is unavailable").response()
-    except Exception:
-        log.exception("api_request_failed", route=path)
-        detail = "the request failed, and Holdfast's log has the cause; it is safe to send it again"
-        return Problem(HTTPStatus.INTERNAL_SERVER_ERROR, detail).response()
 
 
 async def _no_such_route(_request: Request, error: Exception) -> Response:

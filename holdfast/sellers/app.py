@@ -1,35 +1,27 @@
 """The page's routes, its security headers, and its error responses."""
 
 import json
-import time
-from collections.abc import Awaitable, Callable
 from functools import partial
-from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 
-import structlog
 from jinja2 import Environment, PackageLoader, StrictUndefined
-from sqlalchemy.exc import DataError, SQLAlchemyError
+from sqlalchemy.exc import DataError
 from starlette.applications import Starlette
-from starlette.requests import ClientDisconnect, Request
+from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
-from holdfast.gateway.problems import Problem, invalid, unavailable
+from holdfast.gateway.problems import invalid
+from holdfast.gateway.routing import Endpoint, RouteFactory
 from holdfast.sellers import views
 from holdfast.sellers.endpoints import SellerPage
 from holdfast.web_protection import ISOLATING_HEADERS, Exposure, Protection, Site
 from infra.observability.metrics import SELLER_PAGE_REQUEST_SECONDS, SELLER_PAGE_REQUESTS, begin_at_zero
 from schemas.countries import COUNTRIES
 from workers.query.paging import BadCursor
-from workers.runtime.failures import describe_failure
-
-log = structlog.get_logger(__name__)
-
-Endpoint = Callable[[Request], Awaitable[Response]]
 
 STATIC: Final = Path(__file__).parent / "static"
 # With `form-action 'none'` a browser submits no form, so only the script can send anything. Trusted Types
@@ -50,6 +42,13 @@ VIEWS: Final = {
 }
 _REQUESTS_PATH: Final = "/api/requests"
 begin_at_zero(SELLER_PAGE_REQUESTS, [*VIEWS, _REQUESTS_PATH], ("200", "500", "503"))
+_ROUTES: Final = RouteFactory(
+    requests=SELLER_PAGE_REQUESTS,
+    seconds=SELLER_PAGE_REQUEST_SECONDS,
+    unavailable_event="sellers_database_unavailable",
+    failed_event="sellers_request_failed",
+    failed_detail="the request failed, and Holdfast's log has the cause",
+)
 
 
 def read_catalogues() -> dict[str, dict[str, str]]:
@@ -82,30 +81,10 @@ def create_app(page: SellerPage, exposure: Exposure) -> ASGIApp:
 
 
 def _route(path: str, endpoint: Endpoint, method: str) -> Route:
-    async def handle(request: Request) -> Response:
-        began = time.monotonic()
-        response = await _respond(path, endpoint, request)
-        SELLER_PAGE_REQUESTS.labels(path, response.status_code).inc()
-        SELLER_PAGE_REQUEST_SECONDS.observe(time.monotonic() - began)
-        return response
+    async def refusing_bad_parameters(request: Request) -> Response:
+        try:
+            return await endpoint(request)
+        except (BadCursor, DataError):
+            return invalid("a parameter is not valid").response()
 
-    return Route(path, handle, methods=[method])
-
-
-async def _respond(path: str, endpoint: Endpoint, request: Request) -> Response:
-    """Run an endpoint. Logs name only the route, because a header holds the link's token."""
-    try:
-        return await endpoint(request)
-    except Problem as problem:
-        return problem.response()
-    except ClientDisconnect:
-        return invalid("the body is incomplete").response()
-    except (BadCursor, DataError):
-        return invalid("a parameter is not valid").response()
-    except (SQLAlchemyError, TimeoutError) as error:
-        log.warning("sellers_database_unavailable", route=path, because=describe_failure(error))
-        return unavailable("the database is unavailable").response()
-    except Exception:
-        log.exception("sellers_request_failed", route=path)
-        detail = "the request failed, and Holdfast's log has the cause"
-        return Problem(HTTPStatus.INTERNAL_SERVER_ERROR, detail).response()
+    return _ROUTES.route(path, refusing_bad_parameters, method)
