@@ -17,7 +17,7 @@ from workers.shops.collection.store import lock_ownership
 from workers.shops.keys.commands import AddShopApiKey, AddShopKey, Scope
 from workers.shops.store import is_shop
 from workers.shops.terms.commands import AddShop
-from workers.webhooks.commands import SetWebhook
+from workers.webhooks.commands import SetWebhook, read_secret
 from workers.webhooks.decisions import check_url
 
 
@@ -117,6 +117,8 @@ class OnboardShop(AddShop):
             )
         if self.webhook_secret_file is not None and self.webhook_url is None:
             raise BadUsage("--webhook-secret-file needs --webhook-url")
+        if self.webhook_secret_file is not None:
+            read_secret(self.webhook_secret_file, option="--webhook-secret-file")
         # Building them checks their options.
         self._key()
         self._delivery()

@@ -61,6 +61,14 @@ def _reported(endpoint: Endpoint) -> dict[str, object]:
     return {"url": endpoint.url, "types": list(endpoint.types), "discard": endpoint.url is None}
 
 
+def read_secret(file: fields.InputFile, *, option: str) -> bytes:
+    """Return the signing secret in a file; raise `BadUsage`, which names the option, if it has none."""
+    try:
+        return parse_hmac_secret(file.text)
+    except InvalidKey as error:
+        raise BadUsage(f"{option}: {error}") from None
+
+
 class SetWebhook(Command):
     """
     Deliver a shop's events to an HTTP endpoint, instead of leaving them in its queue.
@@ -105,10 +113,7 @@ class SetWebhook(Command):
         self._read_secret()
 
     def _read_secret(self) -> bytes | None:
-        try:
-            return None if self.secret_file is None else parse_hmac_secret(self.secret_file.text)
-        except InvalidKey as error:
-            raise BadUsage(f"--secret-file: {error}") from None
+        return None if self.secret_file is None else read_secret(self.secret_file, option="--secret-file")
 
     def prepare(self, session: Session) -> None:
         """Refuse while the shop consumes its queue itself: each consumer would get a part of the events."""

@@ -107,6 +107,12 @@ def test_a_second_run_never_drops_the_secret_of_a_pending_proposal(staff, shop):
         assert (ran.exit_code, "would drop" in ran.err, shop.content) == (2, True, written), ran.err
 
 
+def test_a_bad_secret_is_reported_under_the_option_that_gave_it(staff, shop):
+    Path("secret").write_text("hunter2")
+    ran = staff.run(staff.ada, *shop.command, *WEBHOOK, "--webhook-secret-file", "secret")
+    assert (ran.exit_code, "--webhook-secret-file: " in ran.err) == (2, True), ran.err
+
+
 def test_the_queue_of_a_shop_that_only_polls_is_kept_empty(staff, shop):
     assert shop.approve(shop.propose("--api-url", "https://api.invalid")).exit_code == 0
     assert staff.run(staff.ada, "shop", "webhook", "show", shop.id, "--json").json["discard"]
