@@ -14,7 +14,7 @@ def check_server(connection: Connection, settings: Settings) -> Diagnosis:
         return Diagnosis("server", True, "durability, connection limits and session settings are fine")
     return Diagnosis(
         "server",
-        False,
+        all(risk.is_warning for risk in risks),
         "; ".join(risk.detail for risk in risks),
         "; ".join(dict.fromkeys(risk.remedy for risk in risks)),
     )

@@ -8,10 +8,12 @@ from sqlalchemy import Connection, text
 from infra.database_hosts import unaimed_hosts
 from infra.settings import Settings
 
-# Payment, bank-events, escrow, payout, query and relay have a pool each. The exporter uses one session, and
-# operators a few.
-_POOLS = 6
+# Every process with a login of its own has a pool. The console and operators' commands use a few sessions.
+POOLS = 12
 _SINGLE_SESSIONS = 4
+# Payment, bank-events, escrow, payout, query and relay, whose pools fill under load. The other processes are
+# optional or use few sessions, so a limit that is too low only for them is a warning.
+_WORKER_POOLS = 6
 # `max_overflow` of a pool.
 _RUSH_SESSIONS = 2
 
@@ -35,6 +37,8 @@ class Risk:
     remedy: str
     # Too risky for real money.
     forbidden_in_production: bool = False
+    # Many installations work despite it, so it does not fail `holdfast doctor`.
+    is_warning: bool = False
 
 
 def find_risks(connection: Connection, settings: Settings) -> Iterator[Risk]:
@@ -47,22 +51,20 @@ def find_risks(connection: Connection, settings: Settings) -> Iterator[Risk]:
             forbidden_in_production=True,
         )
     one_process = settings.database_pool_size + _RUSH_SESSIONS
-    all_processes = _POOLS * one_process + _SINGLE_SESSIONS
+    all_processes, workers = (pools * one_process + _SINGLE_SESSIONS for pools in (POOLS, _WORKER_POOLS))
+    of_all = (workers, all_processes, "one process of each kind")
     limits = {
-        "max_connections": (server.server_sessions, all_processes, "one process of each kind"),
-        "the database's CONNECTION LIMIT": (
-            server.database_sessions,
-            all_processes,
-            "one process of each kind",
-        ),
-        "the role's CONNECTION LIMIT": (server.role_sessions, one_process, "one process"),
+        "max_connections": (server.server_sessions, *of_all),
+        "the database's CONNECTION LIMIT": (server.database_sessions, *of_all),
+        "the role's CONNECTION LIMIT": (server.role_sessions, one_process, one_process, "one process"),
     }
-    for name, (limit, needed, who) in limits.items():
+    for name, (limit, least, needed, who) in limits.items():
         # -1 is no limit.
         if 0 <= limit < needed:
             yield Risk(
                 f"{name} allows {limit} sessions, but {who} may need {needed}",
                 "raise it, or lower HOLDFAST_DATABASE_POOL_SIZE",
+                is_warning=limit >= least,
             )
     hosts = unaimed_hosts(settings.database_url)
     if hosts:

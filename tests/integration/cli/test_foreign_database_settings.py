@@ -205,30 +205,38 @@ def unused_log(set_up: Holdfast, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize(
-    ("limit", "back", "said"),
+    ("limit", "back", "said", "is_ok"),
     [
         (
             "ALTER DATABASE {} CONNECTION LIMIT 9",
             "ALTER DATABASE {} CONNECTION LIMIT -1",
-            "the database's CONNECTION LIMIT allows 9 sessions, but one process of each kind may need 40",
+            "the database's CONNECTION LIMIT allows 9 sessions, but one process of each kind may need 76",
+            False,
+        ),
+        (
+            "ALTER DATABASE {} CONNECTION LIMIT 40",
+            "ALTER DATABASE {} CONNECTION LIMIT -1",
+            "the database's CONNECTION LIMIT allows 40 sessions, but one process of each kind may need 76",
+            True,
         ),
         (
             "ALTER ROLE CURRENT_USER CONNECTION LIMIT 5",
             "ALTER ROLE CURRENT_USER CONNECTION LIMIT -1",
             "the role's CONNECTION LIMIT allows 5 sessions, but one process may need 6",
+            False,
         ),
     ],
-    ids=["database", "role"],
+    ids=["database", "only the workers fit", "role"],
 )
 def test_too_few_sessions_for_the_pools_are_reported(
-    set_up: Holdfast, database_url: str, unused_log: None, *, limit: str, back: str, said: str
+    set_up: Holdfast, database_url: str, unused_log: None, *, limit: str, back: str, said: str, is_ok: bool
 ) -> None:
     with altered(database_url, limit, back=back):
         # Before the command, which sets logging up for itself.
         with database_engine(database_url) as engine, capture_logs() as lines:
             check_deployment(engine, settings_for(database_url))
         [server] = [one for one in set_up("doctor", "--json").json["checks"] if one["name"] == "server"]
-    assert not server["ok"]
+    assert server["ok"] is is_ok
     assert said in server["detail"]
     assert "HOLDFAST_DATABASE_POOL_SIZE" in server["remedy"]
     assert [line.get("problem") for line in lines] == [said]

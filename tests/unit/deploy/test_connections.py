@@ -5,7 +5,9 @@ from pathlib import Path
 
 import yaml
 
+from holdfast.launcher.catalogue import PROCESSES
 from infra.postgres.engine import create_database_engine
+from infra.postgres.fitness import POOLS
 from infra.settings import parse_settings
 from tests.unit.deploy.deployment_files import NAMES, WRITTEN, of_kind, workloads
 
@@ -44,6 +46,10 @@ def test_the_manifests_and_the_manual_state_the_same_numbers():
         assert re.findall(r"max_connections = (\d+)", text) == [str(MAX_CONNECTIONS)]
     for text in (autoscaling, (CHECKOUT / "docs" / "scaling.md").read_text()):
         assert re.findall(r"up to (\d+) (?:database conn|of the database)", text) == [str(per_process())]
+
+
+def test_doctor_counts_a_pool_for_every_process_with_a_login():
+    assert sum(process.role is not None for process in PROCESSES.values()) == POOLS
 
 
 def test_the_trial_server_allows_one_process_of_each_kind():
