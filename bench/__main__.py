@@ -5,6 +5,7 @@ import logging
 import shlex
 import sys
 import time
+import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -13,12 +14,12 @@ import structlog
 from baselines import MODULES, ORM_BASELINE, running_baseline
 from console_pages import measure_pages
 from installed import KEPT_LOGS, Holdfast, running_holdfast
-from lifecycle import Credits, System, measure_lifecycles
+from lifecycle import BATCH_SIZES, Credits, System, measure_lifecycles
 from measuring import MeasurementFailed
 from operation import measure_idle, measure_latency, measure_withdrawals
 from over_http import measure_http
 from payday import measure_paydays
-from report import Results, render, write_docs
+from report import Results, describe_commit, headline, render, write_docs
 from sqlalchemy import text
 from statement import measure_statement
 from storage import measure_storage
@@ -32,6 +33,7 @@ _USUAL = (*_OF_ONE_INSTALLATION, "orm", "statement")
 _FULL = (*_USUAL, "suspense", "scaling", "frameworks", "console", "storage", "webhooks", "payday")
 _FEWEST_ORDERS = 1_000
 _BEGAN = time.monotonic()
+_SAVED = KEPT_LOGS / "results.md"
 
 
 def _parse() -> argparse.Namespace:
@@ -62,8 +64,22 @@ def _progress(line: str) -> None:
 
 
 @contextmanager
+def _part(name: str, results: Results) -> Iterator[None]:
+    """Save the results after a part of the run. If it fails, note that and let the others run."""
+    _progress(name)
+    try:
+        yield
+    except Exception as error:  # noqa: BLE001 - reported here, and by the exit code
+        if not isinstance(error, MeasurementFailed | LocalServiceError):
+            traceback.print_exc()
+        _progress(f"not measured: {error}; the logs are in {KEPT_LOGS}")
+        results.failed.append(name)
+    KEPT_LOGS.mkdir(parents=True, exist_ok=True)
+    _SAVED.write_text(f"{render(results)}\n", encoding="utf-8")
+
+
+@contextmanager
 def _holdfast(results: Results) -> Iterator[Holdfast]:
-    _progress("starting Holdfast")
     with running_holdfast() as holdfast:
         with holdfast.owner.connect() as connection:
             postgres = connection.scalar(text("SHOW server_version")).split()[0]
@@ -85,19 +101,21 @@ def _measure_speed(system: System, batch_size: int, seconds: float, results: Res
 def _measure_installation(options: argparse.Namespace, results: Results) -> None:
     with _holdfast(results) as holdfast:
         if "idle" in options.parts:
-            _progress("idle cost")
-            results.idle = measure_idle(holdfast, seconds=options.seconds * 2 / 3)
+            with _part("idle cost", results):
+                results.idle = measure_idle(holdfast, seconds=options.seconds * 2 / 3)
         if "latency" in options.parts:
-            _progress("latency")
-            results.latency = measure_latency(holdfast.system, seconds=options.seconds / 3)
+            with _part("latency", results):
+                results.latency = measure_latency(holdfast.system, seconds=options.seconds / 3)
         if "withdrawals" in options.parts:
-            _progress("withdrawals")
-            results.withdrawals = measure_withdrawals(holdfast, sellers=int(options.seconds * 3))
+            with _part("withdrawals", results):
+                results.withdrawals = measure_withdrawals(holdfast, sellers=int(options.seconds * 3))
         if "lifecycle" in options.parts:
-            for batch_size in (1, 100):
-                _measure_speed(holdfast.system, batch_size, options.seconds, results)
+            with _part("the order lifecycle", results):
+                for batch_size in BATCH_SIZES:
+                    _measure_speed(holdfast.system, batch_size, options.seconds, results)
         if "http" in options.parts:
-            _measure_http(holdfast, options.seconds, results)
+            with _part("the HTTP API", results):
+                _measure_http(holdfast, options.seconds, results)
 
 
 def _measure_http(holdfast: Holdfast, seconds: float, results: Results) -> None:
@@ -107,61 +125,64 @@ def _measure_http(holdfast: Holdfast, seconds: float, results: Results) -> None:
         results.lifecycles.append(
             measure_lifecycles(system, batch_size=1, credits_=credits_, seconds=seconds)
         )
-    _progress("the HTTP API")
     lifecycles, results.round_trips = measure_http(holdfast, seconds=seconds)
     results.lifecycles.append(lifecycles)
 
 
-def _measure(options: argparse.Namespace, results: Results) -> None:
+def _measure_orders(options: argparse.Namespace, results: Results) -> None:
     parts = options.parts
     if parts.intersection(_OF_ONE_INSTALLATION):
-        _measure_installation(options, results)
+        with _part("the main installation", results):
+            _measure_installation(options, results)
     for name in MODULES:
         if ("orm" if name == ORM_BASELINE else "frameworks") in parts:
-            _progress(f"starting {name}")
-            with running_baseline(name) as system:
+            with _part(name, results), running_baseline(name) as system:
                 _measure_speed(system, 1, options.seconds, results)
     if parts & {"statement", "suspense"}:
         for unmatched in (0, options.large) if "suspense" in parts else (0,):
-            _progress(f"a statement of {options.entries:,} entries, {unmatched:,} credits in suspense")
-            results.statements.append(measure_statement(entries=options.entries, unmatched=unmatched))
+            with _part(f"a statement of {options.entries:,} entries, {unmatched:,} in suspense", results):
+                results.statements.append(measure_statement(entries=options.entries, unmatched=unmatched))
     if "scaling" in parts:
         for credits_ in Credits:
-            with _holdfast(results) as holdfast:
+            with _part(f"scaling, credits {credits_}", results), _holdfast(results) as holdfast:
                 small, large = (
                     measure_lifecycles(holdfast.system, batch_size=1, credits_=credits_, orders=orders)
                     for orders in (options.large // 10, options.large)
                 )
-            results.scaling.append((small, large))
+                results.scaling.append((small, large))
+
+
+def _measure_others(options: argparse.Namespace, results: Results) -> None:
+    parts = options.parts
     if "payday" in parts:
-        _progress(f"paydays of {options.payouts // 10:,} and {options.payouts:,} scheduled payouts")
-        results.paydays = measure_paydays(sizes=(options.payouts // 10, options.payouts))
+        with _part(f"paydays of {options.payouts // 10:,} and {options.payouts:,} payouts", results):
+            results.paydays = measure_paydays(sizes=(options.payouts // 10, options.payouts))
     if "storage" in parts:
-        _progress(f"the storage of {options.large // 10:,} orders, before and after retention")
-        results.storage = measure_storage(orders=options.large // 10)
+        with _part(f"the storage of {options.large // 10:,} orders, before and after retention", results):
+            results.storage = measure_storage(orders=options.large // 10)
+    if "webhooks" in parts:
+        with _part(f"a dead webhook endpoint behind {options.large:,} events", results):
+            results.webhooks = measure_webhook_backlog(events=options.large)
+    if "console" in parts:
+        with _part(f"the console's pages on {options.orders:,} orders", results):
+            results.console_orders, results.pages = options.orders, measure_pages(orders=options.orders)
 
 
 def main() -> int:
     options = _parse()
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.WARNING))
-    results = Results(shlex.join(["python", "bench", *sys.argv[1:]]))
+    results = Results(shlex.join(["python", "bench", *sys.argv[1:]]), describe_commit())
     try:
-        _measure(options, results)
-        if "webhooks" in options.parts:
-            _progress(f"a dead webhook endpoint behind {options.large:,} events")
-            results.webhooks = measure_webhook_backlog(events=options.large)
-        if "console" in options.parts:
-            _progress(f"the console's pages on {options.orders:,} orders")
-            results.console_orders, results.pages = options.orders, measure_pages(orders=options.orders)
-    except (MeasurementFailed, LocalServiceError) as error:
-        _progress(f"not measured: {error}; the logs are in {KEPT_LOGS}")
-        return 1
+        _measure_orders(options, results)
+        _measure_others(options, results)
     finally:
         print(f"\n{render(results)}")
-    if options.write_docs:
+    if options.write_docs and headline(results):
         write_docs(results)
-    _progress("done")
-    return 0
+    elif options.write_docs:
+        _progress("the docs are unchanged, because the order lifecycle or its baseline is missing")
+    _progress(f"{'incomplete' if results.failed else 'done'}; the results are in {_SAVED}")
+    return 1 if results.failed else 0
 
 
 if __name__ == "__main__":

@@ -30,7 +30,6 @@ from holdfast.sandbox.operators import register_operators
 from holdfast.sandbox.services import services_in, start_services
 from ledger.postings import ACCOUNTS_OF, PostingKind
 
-TARGET_MS: Final = 200
 _REPEATS: Final = 9
 _RECORD: Final = "00000000-0000-0000-0000-000000000001"
 

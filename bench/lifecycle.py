@@ -10,6 +10,8 @@ from measuring import MeasurementFailed, Stopwatch
 
 from clients import Answers, Order, Sender, credit_of, make_order
 
+# Events in a message.
+BATCH_SIZES = (1, 100)
 # The senders stay this far ahead of the answers, so the system is saturated but its backlog is bounded.
 _AHEAD_SECONDS = 2.0
 _AHEAD_AT_LEAST = 200

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from installed import Holdfast, running_holdfast
-from lifecycle import await_releases
+from lifecycle import System, await_releases
 from measuring import MeasurementFailed, Stopwatch
 from sqlalchemy import text
 
@@ -41,17 +41,20 @@ def measure_paydays(*, sizes: Sequence[int]) -> list[Payday]:
         command = holdfast.installation.run_command
         command("shop", "page", "enable", SHOP, "--name", "Bench")
         command("shop", "add", SHOP, "--scheduled-payouts")
-        return [_measure(holdfast, [f"p{day}-{n}" for n in range(size)]) for day, size in enumerate(sizes)]
+        keys = json.loads(command("keys", "public", "--json"))["keys"]
+        jwk = next(key for key in keys if key["use"] == "enc")
+        days = [[f"p{day}-{n}" for n in range(size)] for day, size in enumerate(sizes)]
+        return [_measure(holdfast, sellers, jwk) for sellers in days]
 
 
-def _measure(holdfast: Holdfast, sellers: Sequence[str]) -> Payday:
+def _measure(holdfast: Holdfast, sellers: Sequence[str], jwk: dict[str, Any]) -> Payday:
     system = holdfast.system
     scheduler = read_json_object(holdfast.installation.folders.state)["processes"]["sellers.1"]["pid"]
     # A new schedule runs at once. The scheduler sleeps until all are set, and then looks without delay.
     os.kill(scheduler, signal.SIGSTOP)
     try:
         released_minor = sum(
-            _prepare(holdfast, sellers[start : start + _AT_ONCE])
+            _prepare(system, sellers[start : start + _AT_ONCE], jwk)
             for start in range(0, len(sellers), _AT_ONCE)
         )
         system.catch_up()
@@ -69,27 +72,30 @@ def _measure(holdfast: Holdfast, sellers: Sequence[str]) -> Payday:
     return Payday(len(sellers), len(sellers) / seconds, sum(cpu.values()) / len(sellers) * 1000)
 
 
-def _prepare(holdfast: Holdfast, sellers: Sequence[str]) -> int:
+def _prepare(system: System, sellers: Sequence[str], jwk: dict[str, Any]) -> int:
     """Enrol sellers, release an order to each and set their schedules; return the released sum."""
-    system = holdfast.system
     account = {"destination_id": "d-1"}
-    _request(holdfast, "seller.enrolled", sellers, account, {"destination": _ACCOUNT})
+    _request(system, "seller.enrolled", sellers, account, {"destination": _ACCOUNT}, jwk=jwk)
     orders = [make_order(seller) for seller in sellers]
     system.shop.publish("order.paid", orders, batch_size=100)
     system.bank.publish("bank.credited", [credit_of(order) for order in orders], batch_size=100)
     await_releases(system.answers, orders)
     terms = {"schedule_id": "sch-1", "currency": CURRENCY, "interval": "daily"}
-    _request(holdfast, "seller.schedule_set", sellers, account | terms, {})
+    _request(system, "seller.schedule_set", sellers, account | terms, {}, jwk=jwk)
     return sum(order["amount"] for order in orders)
 
 
 def _request(
-    holdfast: Holdfast, type_: str, sellers: Sequence[str], fields: dict[str, Any], secrets: dict[str, Any]
+    system: System,
+    type_: str,
+    sellers: Sequence[str],
+    fields: dict[str, Any],
+    secrets: dict[str, Any],
+    *,
+    jwk: dict[str, Any],
 ) -> None:
     """Send each seller's request with its password, and wait until all are accepted."""
-    shop, answers, now = holdfast.system.shop, holdfast.system.answers, datetime.now(UTC)
-    keys = json.loads(holdfast.installation.run_command("keys", "public", "--json"))["keys"]
-    jwk = next(key for key in keys if key["use"] == "enc")
+    shop, answers, now = system.shop, system.answers, datetime.now(UTC)
     messages = []
     for seller in sellers:
         event_id, data = f"{type_}-{seller}", {"seller_id": seller, **fields}

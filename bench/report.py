@@ -3,6 +3,7 @@
 import os
 import platform
 import re
+import subprocess
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
@@ -10,8 +11,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from baselines import ORM_BASELINE
-from console_pages import TARGET_MS, PageTime
-from lifecycle import Credits, Lifecycles
+from console_pages import PageTime
+from lifecycle import BATCH_SIZES, Credits, Lifecycles
 from operation import LATENCY_ORDERS_PER_SECOND, Idle, Latency, Withdrawals
 from over_http import OVER_HTTP, RoundTrips
 from payday import Payday
@@ -21,19 +22,13 @@ from webhook_backlog import WebhookBacklog
 
 from holdfast.sandbox.installation import CHECKOUT
 
-# Orders a second, as a multiple of the ORM baseline's, by batch size.
-_SPEED_TARGETS = {1: 15, 100: 40}
-_SCALING_TARGET, _SUSPENSE_TARGET = 1.2, 1.3
-_HTTP_RATE_TARGET, _HTTP_ROUND_TRIP_TARGET = 0.5, 2
-_STORAGE_TARGET_BYTES = 3_200
-_PAYDAY_TARGET = 10
-
 
 @dataclass(slots=True)
 class Results:
     """Everything that one run has measured."""
 
     command: str
+    commit: str
     versions: str = ""
     lifecycles: list[Lifecycles] = field(default_factory=list)
     scaling: list[tuple[Lifecycles, Lifecycles]] = field(default_factory=list)
@@ -48,6 +43,7 @@ class Results:
     storage: Storage | None = None
     webhooks: WebhookBacklog | None = None
     warnings: Counter[str] = field(default_factory=Counter)
+    failed: list[str] = field(default_factory=list)
 
     def find(self, system: str, batch_size: int, credits_: Credits) -> Lifecycles | None:
         wanted = (system, batch_size, credits_)
@@ -56,19 +52,34 @@ class Results:
         )
 
 
+def describe_commit() -> str:
+    """Name the checkout's commit, and say so if the code differs from it."""
+
+    def git(*arguments: str) -> str:
+        return subprocess.check_output(["git", *arguments], cwd=CHECKOUT, text=True).strip()
+
+    try:
+        commit = git("rev-parse", "--short=8", "HEAD")
+        changes = git("diff", "--name-only", "HEAD", "--", ".", ":!docs", ":!*.md")
+    except (OSError, subprocess.CalledProcessError):
+        return "an unknown commit"
+    return f"commit `{commit}`" + (" with uncommitted changes" if changes else "")
+
+
 def render(results: Results) -> str:
     """Return the sections that have results."""
     cpu = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text(encoding="utf-8"))
     memory_gib = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
     origin = (
-        f"Measured by `{results.command}` on {datetime.now(UTC):%Y-%m-%d}:"
+        f"Measured by `{results.command}` at {results.commit} on {datetime.now(UTC):%Y-%m-%d}:"
         f" {cpu[1] if cpu else platform.machine()}, {memory_gib:.0f} GiB,"
         f" {results.versions}Python {platform.python_version()}."
     )
     sections = [
         headline(results),
         origin,
-        _table("Ratios", ("ratio", "measured", "target", ""), [*_ratios(results), *_payday_ratios(results)]),
+        f"Failed, and so missing below: {'; '.join(results.failed)}." if results.failed else "",
+        _table("Ratios", ("ratio", "measured"), ((name, f"{ratio:.2f}") for name, ratio in _ratios(results))),
         _table(
             "Order lifecycle",
             (
@@ -82,10 +93,10 @@ def render(results: Results) -> str:
             ("entries", "credits in suspense", "to `order.funded`", "to `hold.released`", "warnings logged"),
             map(_statement_row, results.statements),
         ),
-        _table("Latency, withdrawals and idle cost", ("what", "measured"), _other_rows(results)),
+        _table("Latency, webhooks, payouts and idle cost", ("what", "measured"), _other_rows(results)),
         _table(
             f"Console pages on {results.console_orders:,} orders",
-            ("page", "first load", "median", f"under {TARGET_MS} ms"),
+            ("page", "first load", "median"),
             map(_page_row, results.pages),
         ),
         _storage_table(results.storage) if results.storage else "",
@@ -95,7 +106,7 @@ def render(results: Results) -> str:
 
 def headline(results: Results) -> str:
     """Return the summary that the README repeats; empty unless the order lifecycle was measured."""
-    single, batched = (results.find("Holdfast", size, Credits.INTERLEAVED) for size in _SPEED_TARGETS)
+    single, batched = (results.find("Holdfast", size, Credits.INTERLEAVED) for size in BATCH_SIZES)
     baseline = results.find(ORM_BASELINE, 1, Credits.INTERLEAVED)
     if not (single and batched and baseline):
         return ""
@@ -124,54 +135,30 @@ def _table(title: str, headings: Sequence[str], rows: Iterable[Sequence[str]]) -
     return "\n".join(head + lines) if lines else ""
 
 
-def _ratio(name: str, ratio: float, target: str, *, is_met: bool) -> Sequence[str]:
-    return name, f"{ratio:.2f}", target, "met" if is_met else "**missed**"
-
-
-def _ratios(results: Results) -> Iterator[Sequence[str]]:
-    for size, target in _SPEED_TARGETS.items():
+def _ratios(results: Results) -> Iterator[tuple[str, float]]:
+    for size in BATCH_SIZES:
         for credits_ in Credits:
             ours, baseline = results.find("Holdfast", size, credits_), results.find(ORM_BASELINE, 1, credits_)
             if ours and baseline:
                 events = "single events" if size == 1 else f"batches of {size}"
                 name = f"orders/s, {events}, credits {credits_} ÷ {ORM_BASELINE}"
-                ratio = ours.per_second / baseline.per_second
-                yield _ratio(name, ratio, f"at least {target}", is_met=ratio >= target)
+                yield name, ours.per_second / baseline.per_second
     http, amqp = (results.find(system, 1, Credits.INTERLEAVED) for system in (OVER_HTTP, "Holdfast"))
     if http and amqp:
-        name, ratio = "orders/s over HTTP ÷ single events over AMQP", http.per_second / amqp.per_second
-        yield _ratio(name, ratio, f"at least {_HTTP_RATE_TARGET}", is_met=ratio >= _HTTP_RATE_TARGET)
+        yield "orders/s over HTTP ÷ single events over AMQP", http.per_second / amqp.per_second
     if trips := results.round_trips:
-        name, ratio = "a lone order's round trip over HTTP ÷ over AMQP", trips.http_ms / trips.amqp_ms
-        yield _ratio(
-            name, ratio, f"at most {_HTTP_ROUND_TRIP_TARGET}", is_met=ratio <= _HTTP_ROUND_TRIP_TARGET
-        )
+        yield "a lone order's round trip over HTTP ÷ over AMQP", trips.http_ms / trips.amqp_ms
     for small, large in results.scaling:
         name = f"CPU an order at {large.orders:,} ÷ at {small.orders:,} orders, credits {small.credits}"
-        ratio = large.cpu_us() / small.cpu_us()
-        yield _ratio(name, ratio, f"at most {_SCALING_TARGET}", is_met=ratio <= _SCALING_TARGET)
+        yield name, large.cpu_us() / small.cpu_us()
     for crowded in results.statements[1:]:
-        name = (
-            f"a statement's time to `order.funded` with {crowded.unmatched:,} credits in suspense ÷ with none"
-        )
-        ratio = crowded.funded_seconds / results.statements[0].funded_seconds
-        yield _ratio(name, ratio, f"at most {_SUSPENSE_TARGET}", is_met=ratio <= _SUSPENSE_TARGET)
-
-
-def _payday_ratios(results: Results) -> Iterator[Sequence[str]]:
+        name = f"a statement's time to `order.funded` with {crowded.unmatched:,} credits in suspense"
+        yield f"{name} ÷ with none", crowded.funded_seconds / results.statements[0].funded_seconds
     if results.paydays:
         few, many = results.paydays
-        name, ratio = (
-            f"CPU a scheduled payout at {many.payouts:,} ÷ at {few.payouts:,}",
-            many.cpu_ms / few.cpu_ms,
-        )
-        yield _ratio(name, ratio, f"at most {_SCALING_TARGET}", is_met=ratio <= _SCALING_TARGET)
-        if results.withdrawals:
-            name, ratio = (
-                "scheduled payouts/s ÷ withdrawals with a password",
-                many.per_second / results.withdrawals.per_second,
-            )
-            yield _ratio(name, ratio, f"at least {_PAYDAY_TARGET}", is_met=ratio >= _PAYDAY_TARGET)
+        yield f"CPU a scheduled payout at {many.payouts:,} ÷ at {few.payouts:,}", many.cpu_ms / few.cpu_ms
+        if paid := results.withdrawals:
+            yield "scheduled payouts/s ÷ withdrawals with a password", many.per_second / paid.per_second
 
 
 def _lifecycle_row(one: Lifecycles) -> Sequence[str]:
@@ -186,17 +173,14 @@ def _statement_row(one: Statement) -> Sequence[str]:
 
 
 def _page_row(one: PageTime) -> Sequence[str]:
-    verdict = "met" if one.median_ms < TARGET_MS else "**missed**"
-    return one.page, f"{one.first_ms:,.0f} ms", f"{one.median_ms:,.0f} ms", verdict
+    return one.page, f"{one.first_ms:,.0f} ms", f"{one.median_ms:,.0f} ms"
 
 
 def _storage_table(one: Storage) -> str:
     columns = (one.as_written, one.before, one.after)
     rows = [(f"`{name}`", *(f"{column[name]:,.0f}" for column in columns)) for name in TABLES]
-    verdict = "met" if sum(one.after.values()) <= _STORAGE_TARGET_BYTES else "**missed**"
     rows += [
         ("all", *(f"{sum(column.values()):,.0f}" for column in columns)),
-        (f"at most {_STORAGE_TARGET_BYTES:,}, compacted", "", "", verdict),
         ("archive files", "", "", f"{one.files:,.0f}"),
     ]
     headings = ("table with its indexes", "as written", "after `VACUUM FULL`", "and after retention")
