@@ -93,7 +93,8 @@ INSERT INTO operator_actions (operator, action, subject, reason, details)
     SELECT 'ada', 'seller_unlocked', shop || '/' || seller, '', '{{}}' FROM seed WHERE n % 100 = 1;
 INSERT INTO proposals (command, content, why, as_json, state, proposed_by, proposed_login, expires_at,
                        takes_role, effect)
-    SELECT 'claim add', '{{}}', '', false, CASE WHEN n < 2000 THEN 'proposed' ELSE 'done' END, 'ben', 'ben',
+    SELECT 'claim add', json_build_object('shop', shop, 'seller', seller, 'amount', '10.00 EUR'), 'fraud',
+           false, CASE WHEN n < 2000 THEN 'proposed' ELSE 'done' END, 'ben', 'ben',
            now() + interval '1 day', '{{finance}}', '[]'
     FROM seed WHERE n % 100 = 1;
 INSERT INTO recorded_messages (record_id, kind, queue, exchange, routing_key, headers, body, fingerprint,
