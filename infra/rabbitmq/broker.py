@@ -91,6 +91,8 @@ class HoldfastBroker(Broker):
         self._batch_bound = batch_bound
         self._prefetch = batch_bound * prefetch_batches
         self.batches_ahead = batches_ahead
+        # See `empty_seconds` of `QueueConsumer`.
+        self.empty_wait_seconds = 0.0
         self._report_probe = report_probe
         self._new_lease = new_lease
         self._external: dict[str, str] = {}
@@ -229,6 +231,7 @@ class HoldfastBroker(Broker):
             prefetch=self._prefetch_limits.get(queue_name, self._prefetch),
             batches_ahead=self.batches_ahead - (queue_name in self._low_priority),
             idle_seconds=timeout / 1000,
+            empty_seconds=self.empty_wait_seconds,
             gather_seconds=self._gather_seconds.get(queue_name, 0.0),
             on_refused=partial(self.leave, [queue_name]) if queue_name in self._borrowed else None,
             report_probe=self._report_probe,
@@ -292,6 +295,8 @@ class HoldfastBroker(Broker):
     def stop(self) -> None:
         """Stop consuming and interrupt waits. Safe from any thread."""
         self.stopping.set()
+        for consumer in list(self._consumers.values()):
+            consumer.wake()
 
     def fail(self, reason: str) -> None:
         """Record a fatal error; the supervisor then ends the process."""

@@ -95,6 +95,8 @@ class QueueConsumer(Consumer):
         prefetch: how many unacknowledged messages the channel may hold.
         batches_ahead: how many batches may be handed out and unfinished at once.
         idle_seconds: how long one call waits for messages.
+        empty_seconds: how long it waits instead, if that is longer, while the consumer holds no message.
+            Call `wake` after setting `stopping` to end that wait.
         gather_seconds: minimum interval between batch starts while the next batch can still grow.
         on_refused: called when RabbitMQ denies access to the queue; if None, the consumer retries.
         report_probe: called, without blocking, for each probe before which everything is finished.
@@ -116,6 +118,7 @@ class QueueConsumer(Consumer):
         prefetch: int,
         batches_ahead: int,
         idle_seconds: float,
+        empty_seconds: float = 0.0,
         gather_seconds: float = 0.0,
         on_refused: Callable[[], None] | None = None,
         report_probe: Callable[[ProbeReport], None] = lambda _report: None,
@@ -135,6 +138,7 @@ class QueueConsumer(Consumer):
         self._batch_bytes = batch_bytes
         self._batches_ahead = batches_ahead
         self._idle_seconds = idle_seconds
+        self._empty_seconds = empty_seconds
         self._gather_seconds = gather_seconds
         self._lock = threading.Lock()
         self._unfinished_batches = 0
@@ -197,6 +201,8 @@ class QueueConsumer(Consumer):
                 self._read_what_came(session)
                 if (message := self._take(session)) is not None:
                     return message
+            if self._awaits_only_deliveries(session):
+                deadline = max(deadline, self._asked_at + self._empty_seconds)
             session.pump(self._pause_seconds(deadline), slowly=self._has_enough)
             self._sort(session)
             return self._take(session)
@@ -228,6 +234,10 @@ class QueueConsumer(Consumer):
                 self._wait.add(message, batch.blocked, until=batch.wait_until)
             self._unfinished_batches -= 1
             self._progress_at = time.monotonic()
+        self.wake()
+
+    def wake(self) -> None:
+        """End the current wait for deliveries. Thread-safe."""
         session = self._session
         if session is not None:
             session.wake()
@@ -235,6 +245,7 @@ class QueueConsumer(Consumer):
     def leave(self) -> None:
         """Stop consuming permanently. Thread-safe."""
         self._left.set()
+        self.wake()
 
     def close(self) -> None:
         self._drop_session()
@@ -338,6 +349,11 @@ class QueueConsumer(Consumer):
         # acknowledgement, and the first few of those messages would otherwise get their own transaction.
         grown_at = max(self._taken_at, self._progress_at) + GROW_SECONDS
         return max(grown_at, self._taken_at + self._gather_seconds) - now
+
+    def _awaits_only_deliveries(self, session: Session) -> bool:
+        """Whether the consumer holds no message and expects no reply, so that a long wait delays nothing."""
+        holds_messages = bool(self._buffers or self._unfinished_batches) or self._wait.active
+        return self._may_hand_out and not (holds_messages or session.awaits_leader or self._left.is_set())
 
     def _pause_seconds(self, deadline: float) -> float:
         """Return how long to wait for deliveries; a finishing batch ends the wait early."""

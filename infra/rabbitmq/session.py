@@ -205,6 +205,11 @@ class Session:
     def closed(self) -> bool:
         return self._closed.is_set()
 
+    @property
+    def awaits_leader(self) -> bool:
+        """Whether the leader's answer to a request is outstanding; the lease's next renewal depends on it."""
+        return self._asked_at is not None
+
     def pump(self, seconds: float, *, slowly: bool = False) -> None:
         """Process broker I/O until a delivery or wake-up arrives, or for at most `seconds`.
 

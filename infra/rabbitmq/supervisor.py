@@ -18,6 +18,8 @@ log = structlog.get_logger(__name__)
 
 # How soon an idle thread notices that it is to stop.
 WORKER_IDLE_MS = 200
+# How often the consumer of an empty queue checks its lease and the queue's leader. A delivery wakes it.
+EMPTY_WAIT_SECONDS = 1.0
 WATCH_SECONDS = 0.5
 # Beyond the drain itself: closing connections to a broker that may not answer.
 CLOSE_SECONDS = 3.0
@@ -47,6 +49,7 @@ def run(broker: HoldfastBroker, *, threads: int, drain_seconds: float, live: Che
     previous = on_stop_signal(stop)
     try:
         broker.batches_ahead = threads + 1
+        broker.empty_wait_seconds = EMPTY_WAIT_SECONDS
         if broker.low_priority:
             # Add a thread, as a burst occupies all the others. It must regain the GIL after each statement.
             threads += 1
