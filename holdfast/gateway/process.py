@@ -31,7 +31,7 @@ from workers.runtime.process import WrongDeployment, announce_ready_file, await_
 
 log = structlog.get_logger(__name__)
 
-_LOOK_SECONDS: Final = 0.1
+_LOOK_SECONDS: Final = 0.5
 # Beside connections: those being accepted, database sessions, logs.
 _OTHER_FILES: Final = 3_000
 

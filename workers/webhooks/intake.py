@@ -25,6 +25,7 @@ from sqlalchemy.exc import SQLAlchemyError
 
 from infra.backoff import backoff_seconds
 from infra.failpoints import failpoint
+from infra.postgres.polling import poll
 from infra.rabbitmq.amqp import CONNECTION_ERRORS, connect
 from infra.rabbitmq.pika_internals import time_limit
 from infra.rabbitmq.topology import shop_queue
@@ -180,8 +181,7 @@ class _Consumer:
 
     def _refresh(self) -> None:
         """Follow changes of endpoints, and look at the queues whose turn it is."""
-        with self._engine.connect() as connection:
-            shops = store.find_endpoints(connection).keys()
+        shops = poll(self._engine, store.find_endpoints).keys()
         # The broker cancels the consumers of a deleted queue.
         active = set(self._channel.consumer_tags)
         for shop_id, tag in list(self._consumer_tags.items()):

@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Final
 from uuid import UUID, uuid4
 
@@ -25,6 +26,7 @@ from sqlalchemy.exc import SQLAlchemyError
 from infra.crypto.encryption import DecryptionFailed, Vault
 from infra.failpoints import failpoint
 from infra.observability.metrics import WEBHOOK_REQUESTS, begin_at_zero
+from infra.postgres.polling import poll
 from infra.tls import verifying_context
 from ledger.ids import ShopId
 from workers.runtime.failures import describe_failure
@@ -102,13 +104,17 @@ class Sender:
     def _claim(self, busy: Collection[ShopId]) -> list[ShopId]:
         started_at = time.monotonic()
         is_heartbeat_due = started_at >= self._heartbeat_at
+        shops: list[ShopId] = []
         try:
-            with self._engine.begin() as connection:
-                if is_heartbeat_due:
-                    store.report_alive(connection, self._id)
-                shops = (
-                    [] if self._stopping.is_set() else store.claim_shops(connection, self._id, besides=busy)
-                )
+            # Most polls find nothing, and a read costs a quarter of the statements of a transaction.
+            if is_heartbeat_due or poll(
+                self._engine, partial(store.has_claimable_shop, process_id=self._id, besides=busy)
+            ):
+                with self._engine.begin() as connection:
+                    if is_heartbeat_due:
+                        store.report_alive(connection, self._id)
+                    if not self._stopping.is_set():
+                        shops = store.claim_shops(connection, self._id, besides=busy)
         except SQLAlchemyError as error:
             if self.problem is None:
                 log.warning("database_awaited", because=describe_failure(error))

@@ -177,20 +177,30 @@ def count_processes(connection: Connection) -> int:
     return int(connection.scalar(text(f"SELECT count(*) FROM webhook_processes WHERE {_IS_LIVE}")) or 0)
 
 
+_CLAIMABLE_SHOPS: Final = f"""
+    SELECT shop_id FROM webhook_states AS s
+    WHERE shop_id <> ALL (CAST(:besides AS text[]))
+      AND NOT EXISTS (SELECT FROM webhook_processes
+                      WHERE process_id = s.sender_id AND process_id <> :id AND {_IS_LIVE})
+      AND (SELECT coalesce(s.probe_at, next_attempt_at) FROM webhook_deliveries AS d
+           WHERE d.shop_id = s.shop_id AND ended_at IS NULL
+           ORDER BY next_attempt_at LIMIT 1) <= statement_timestamp()
+"""
+
+
+def has_claimable_shop(connection: Connection, process_id: UUID, *, besides: Collection[ShopId]) -> bool:
+    """Return whether `claim_shops` would find a shop; writes and locks nothing."""
+    values = {"id": process_id, "besides": text_array(list(besides))}
+    return bool(connection.scalar(text(f"SELECT EXISTS ({_CLAIMABLE_SHOPS})"), values))
+
+
 def claim_shops(connection: Connection, process_id: UUID, *, besides: Collection[ShopId]) -> list[ShopId]:
     """Become the sender of the shops that have a request due and no other live sender."""
     return list(
         connection.scalars(
             text(f"""
-                UPDATE webhook_states SET sender_id = :id WHERE shop_id IN (
-                    SELECT shop_id FROM webhook_states AS s
-                    WHERE shop_id <> ALL (CAST(:besides AS text[]))
-                      AND NOT EXISTS (SELECT FROM webhook_processes
-                                      WHERE process_id = s.sender_id AND process_id <> :id AND {_IS_LIVE})
-                      AND (SELECT coalesce(s.probe_at, next_attempt_at) FROM webhook_deliveries AS d
-                           WHERE d.shop_id = s.shop_id AND ended_at IS NULL
-                           ORDER BY next_attempt_at LIMIT 1) <= statement_timestamp()
-                    FOR UPDATE SKIP LOCKED)
+                UPDATE webhook_states SET sender_id = :id
+                WHERE shop_id IN ({_CLAIMABLE_SHOPS} FOR UPDATE SKIP LOCKED)
                 RETURNING shop_id
             """),
             {"id": process_id, "besides": text_array(list(besides))},

@@ -26,7 +26,8 @@ from workers.webhooks.sender import Sender
 log = structlog.get_logger(__name__)
 
 _NAME: Final = "webhooks"
-_WATCH_SECONDS: Final = 0.1
+_READY_POLL_SECONDS: Final = 0.1
+_WATCH_SECONDS: Final = 0.5
 
 
 def main() -> int:
@@ -71,7 +72,7 @@ def _run(engine: Engine, settings: Settings, stopping: threading.Event) -> int:
     failed = threading.Event()
     threads = [_start(sender.run, failed), _start(lambda: intake.run(stopping), failed)]
     is_announced = False
-    while not (failed.wait(_WATCH_SECONDS) or stopping.is_set()):
+    while not (stopping.wait(_WATCH_SECONDS if is_announced else _READY_POLL_SECONDS) or failed.is_set()):
         if not is_announced and problem() is None:
             is_announced = True
             announce_ready_file()
