@@ -23,7 +23,7 @@ crashes := $(filter-out %/test_failovers.py %/test_lagging_standby.py %/test_led
 
 tests_of_dir = $(if $(DIR),$(wildcard tests/unit/$(DIR) tests/integration/$(DIR)))
 
-.PHONY: help demo demo-bank test test-crashes test-guides test-install test-console test-lowest test-deploy test-image test-cluster one quick model chaos check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract schema diagrams dependencies
+.PHONY: help demo demo-bank test test-crashes test-guides test-install test-console test-lowest test-deploy test-image test-upgrade test-cluster one quick model chaos check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract schema diagrams dependencies
 
 help: ## this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -70,6 +70,10 @@ test-deploy: ## manual: check the Compose and Kubernetes files with docker-compo
 test-image: ## manual: build the image with buildah and run a worker from it (root)
 	@$(set_up) dev
 	$(bin)/pytest tests/manual/check_image.py
+
+test-upgrade: ## manual: upgrade an installation of 0.3.1 with unfinished work by the upgrade page (< 3 minutes)
+	@$(set_up) dev
+	$(bin)/pytest -rP --show-capture=stdout tests/manual/check_upgrade.py
 
 test-cluster: ## manual: fail over and scale three RabbitMQ nodes, Patroni and all workers under load (CLUSTER="--help")
 	@$(set_up) cluster

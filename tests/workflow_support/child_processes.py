@@ -78,6 +78,7 @@ def start_process(
     *,
     sabotage: str | None = None,
     die_at: Iterable[str] = (),
+    launcher: "Launcher | None" = None,
 ) -> Child:
     """
     Start a process, which ends with this one at the latest.
@@ -89,18 +90,19 @@ def start_process(
         log: the file to which its output is added.
         sabotage: what spoils it, see tests/crash/sabotages.py.
         die_at: places of the code; it ends at whichever comes first.
+        launcher: the fork server of another release.
     """
     order = {"run": list(run), "sabotage": sabotage, "die_at": list(die_at)}
-    return _launcher().start({**order, "environment": dict(environment), "log": str(log)}, log)
+    return (launcher or _launcher()).start({**order, "environment": dict(environment), "log": str(log)}, log)
 
 
-class _Launcher:
+class Launcher:
     """Client of the fork server (forkserver.py)."""
 
-    def __init__(self) -> None:
+    def __init__(self, python: str | Path = sys.executable, checkout: Path = CHECKOUT) -> None:
         self._program = subprocess.Popen(
-            [sys.executable, "-m", "tests.workflow_support.forkserver"],
-            cwd=CHECKOUT,
+            [python, "-m", "tests.workflow_support.forkserver"],
+            cwd=checkout,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
         )
@@ -133,6 +135,6 @@ class _Launcher:
 
 
 @functools.cache
-def _launcher() -> _Launcher:
+def _launcher() -> Launcher:
     """Return the shared launcher; imports are most of a worker's start-up time."""
-    return _Launcher()
+    return Launcher()

@@ -1,0 +1,411 @@
+"""
+Release 0.3.1 with unfinished work upgrades by docs/upgrade.md: `make test-upgrade`.
+
+Needs the git history and the package index. The file's name keeps it out of other runs. A protection day
+lasts seconds, so that the old release's timers end during the check. That rules out the production checks;
+the one that an upgrade can break, of each login's rights, is run separately.
+"""
+
+import itertools
+import json
+import shlex
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from banks.iso20022.pain001 import read_payment_file
+from holdfast.deploy.verifiers import make_verifier
+from holdfast.launcher.catalogue import PROCESSES
+from holdfast.launcher.env_files import read_file
+from tests.integration.deploy.plain_servers import PlainServers
+from tests.integration.deploy.test_install import PROFILE
+from tests.workflow_support import iso_files, outsider
+from tests.workflow_support.child_processes import CHECKOUT, Launcher, start_process, wait_until
+from tests.workflow_support.iso_files import Entry
+from tests.workflow_support.provider_reports import generic
+
+RELEASE = "1a4c58f4"
+DAY_SECONDS = 4
+# In the order in which the page replaces them.
+WORKERS = ("approvals", "payment", "bank-events", "escrow", "payout", "query", "bank", "relay")
+SCOPES = "--scope orders --scope sellers"
+SHOP_IBAN = "NL91ABNA0417164300"
+CHECK_LOGINS = """
+import sys, sqlalchemy
+from workers.runtime.process import must_have_own_login
+for name, url in zip(sys.argv[1::2], sys.argv[2::2]):
+    with sqlalchemy.create_engine(url.replace(":", "+psycopg:", 1)).connect() as connection:
+        must_have_own_login(connection, name)
+"""
+
+pytestmark = pytest.mark.timeout(600)
+
+
+def run(*command, cwd):
+    done = subprocess.run(command, cwd=cwd, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+class Release:
+    """A release's source and Python. Its own fork server spares each command the seconds of its imports."""
+
+    def __init__(self, python, source):
+        self.python, self.source = python, source
+        self.launcher = Launcher(python, source)
+
+
+def install_old_release(folder):
+    run("git", "archive", f"--output={folder}/source.tar", RELEASE, cwd=CHECKOUT)
+    run("tar", "--extract", "--file=source.tar", cwd=folder)
+    run(sys.executable, "-m", "hatchling", "build", "-t", "wheel", cwd=folder)
+    run(sys.executable, "-m", "venv", "--without-pip", "venv", cwd=folder)
+    pip = (sys.executable, "-m", "pip", "--python=venv/bin/python", "install", "--no-user", "--no-compile")
+    run(*pip, "--no-deps", "--requirement=requirements-production.lock", cwd=folder)
+    run(*pip, "--no-deps", *folder.glob("dist/*.whl"), cwd=folder)
+    return Release(folder / "venv/bin/python", folder)
+
+
+class Site:
+    """An installation with its operators and its bank's folders; `release` is the one in use."""
+
+    def __init__(self, servers, folder, release):
+        self.servers, self.folder, self.release = servers, folder, release
+        self.workers, self._numbers = {}, itertools.count()
+        for name in ("etc", "logs"):
+            (folder / name).mkdir()
+        (folder / "etc/settings.env").write_text(f"HOLDFAST_PROTECTION_DAY_SECONDS={DAY_SECONDS}\n")
+        (folder / "profile.toml").write_text(PROFILE)
+        (folder / "password").write_text(servers.password)
+        (folder / "verifier").write_text(make_verifier(servers.password))
+
+    def variables(self, *files):
+        found = {}
+        for name in ("settings", *files):
+            found |= read_file(self.folder / "etc" / f"{name}.env")
+        return found
+
+    def spawn(self, command, variables):
+        log = self.folder / "logs" / f"{next(self._numbers)}-{command[0]}.log"
+        return start_process(command, variables, log, launcher=self.release.launcher)
+
+    def holdfast(self, command, variables, exit_code=0):
+        """Run a command, in which `./` is the site's folder, and return its output."""
+        child = self.spawn(["holdfast", *shlex.split(command.replace("./", f"{self.folder}/"))], variables)
+        assert child.wait(200) == exit_code, child.log.read_text()
+        return child.log.read_text()
+
+    def init(self, options=""):
+        administrators = {
+            "HOLDFAST_DATABASE_URL": self.servers.database_url(),
+            "HOLDFAST_BROKER_MANAGEMENT_URL": self.servers.management_url,
+        }
+        return self.holdfast(f"init --out ./etc --development {options}", administrators)
+
+    def as_owner(self, command):
+        management = f"{self.servers.management_url}?cacertfile={self.servers.ca.file}"
+        variables = self.variables("set-up") | {"HOLDFAST_BROKER_MANAGEMENT_URL": management}
+        return self.holdfast(command, variables)
+
+    def as_operator(self, name, command, *files, exit_code=0):
+        variables = self.variables(*files) | {"HOLDFAST_DATABASE_URL": self.servers.database_url(name)}
+        printed = self.holdfast(f"{command} --json", variables, exit_code)
+        return printed if exit_code else json.loads(printed)
+
+    def propose(self, command):
+        """Propose as Ada, who has the encryption key for the files of proposals; return the number."""
+        self.as_operator("ada", command, "approvals")
+        return self.sql("SELECT max(proposal_id) FROM proposals WHERE state = 'proposed'")[0][0]
+
+    def approve(self, proposal):
+        self.as_operator("ben", f"proposal approve {proposal} --why checked")
+
+    def import_shop_user(self):
+        user = self.as_operator("ada", f"shop broker-user acme {SCOPES} --password-file ./password")
+        self.servers.rabbitmq.load(user)
+
+    def start(self, *names):
+        for name in names:
+            ready = self.folder / f"{name}.ready"
+            ready.unlink(missing_ok=True)
+            variables = {"HOLDFAST_METRICS_PORT": "0", "HOLDFAST_READY_FILE": str(ready)}
+            self.workers[name] = self.spawn([PROCESSES[name].module], self.variables(name) | variables)
+        for name in names:
+            ready, worker = self.folder / f"{name}.ready", self.workers[name]
+            wait_until(ready.exists, what=f"{name} is ready", log=worker.log.read_text, patience=60)
+
+    def stop(self, *names):
+        for name in names:
+            worker = self.workers.pop(name)
+            assert worker.terminate() == 0, worker.log.read_text()
+
+    def check_logins(self):
+        """Fail if production would refuse to start a worker, because its login has too many rights."""
+        checked = sorted({*WORKERS} - {"approvals", "bank"})
+        logins = [part for name in checked for part in (name, self.variables(name)["HOLDFAST_DATABASE_URL"])]
+        run(self.release.python, "-c", CHECK_LOGINS, *logins, cwd=self.release.source)
+
+    def sql(self, statement):
+        return self.servers.sql(statement, "holdfast")
+
+    def wait_for(self, statement, rows):
+        wait_until(
+            lambda: self.sql(statement) == rows,
+            what=f"{statement} gives {rows}",
+            log=lambda: str(self.sql(statement)),
+            patience=60,
+            pause=0.2,
+        )
+
+    def deliver(self, name, content):
+        (self.folder / name).write_bytes(content)
+        (self.folder / name).rename(self.folder / "in" / name)
+
+    def wait_for_payments(self, count):
+        """Return the payments of all pain.001 files, once there are so many."""
+
+        def payments():
+            return [one for path in self.folder.glob("out/*.xml") for one in read_payment_file(path).payments]
+
+        wait_until(lambda: len(payments()) >= count, what=f"{count} payments", log=lambda: str(payments()))
+        return payments()
+
+    def filled_queues(self):
+        names = [queue["name"] for queue in self.servers.api("GET", "queues/holdfast")]
+        user = self.variables("set-up")["HOLDFAST_BROKER_URL"].removeprefix("amqps://").partition("@")[0]
+        with closing(outsider.Amqp(self.servers.rabbitmq.url_of(*user.split(":")))) as broker:
+            return {name for name in names if broker.channel.queue_declare(name, passive=True).message_count}
+
+
+def statement(number, opening, entries, **options):
+    """Return one of three daily statements, of which the third is today's; amounts are whole euros."""
+    day = datetime.now(UTC).date() - timedelta(days=3 - number)
+    booked = [
+        Entry(f"{amount}.00", text=[text], day=day)
+        if amount > 0
+        else Entry(f"{-amount}.00", "DBIT", text, code="PMNT/ICDT/ESCT", day=day)
+        for text, amount in entries.items()
+    ]
+    balances = f"{opening}.00", f"{opening + sum(entries.values())}.00"
+    return iso_files.statement(booked, *balances, day=day, sequence=number, **options)
+
+
+def report(number, *lines):
+    """Return a provider's settlement of lines with kind, order, gross amount and fee."""
+    rows = (
+        f"cards,payout-{number},{kind}-{order},{kind},pay-{order},{gross}.00,{fee}.00,{gross - fee}.00,EUR"
+        for kind, order, gross, fee in lines
+    )
+    return generic(*rows).encode()
+
+
+# All amounts are euros, and the shop's fee is a tenth. Seller s-1 is paid by transfer, and s-2 by card.
+FIRST_DAY = {"ACME1": 500, "ACME2": 300, "ACME3": 80, "ACME4": 120, "no order": 15, "payout-1": 100 - 2}
+SECOND_DAY = {"ACME5": 60, "ACME6": 70, "ACME7": 10, "payout-2": 200 - 4 - 30, "payout-3": 50 - 1}
+BOOKED_REPORT = report(1, ("payment", 11, 100, 2))
+PENDING_REPORT = report(2, ("payment", 12, 200, 4), ("chargeback", 11, -30, 0))
+UNREAD_REPORT = report(3, ("payment", 13, 50, 1))
+
+
+def sell(shop, number, euros, days=3):
+    by_card = {"provider": "cards", "provider_reference": f"pay-{number}"} if number > 10 else {}
+    order = {"order_id": f"o-{number}", "bank_reference": f"ACME{number}", "protection_days": days}
+    splits = {"s-2" if by_card else "s-1": euros * 100}
+    shop.send_event("order.paid", outsider.order_data(currency="EUR", splits=splits, **order, **by_card))
+
+
+def withdraw(shop, withdrawal_id, euros):
+    wanted = {"withdrawal_id": withdrawal_id, "seller_id": "s-1", "amount": euros * 100, "currency": "EUR"}
+    event_id, data = shop.seals(wanted | {"destination_id": "d-1"}, password=outsider.PASSWORD)
+    shop.send_event("withdrawal.requested", data, event_id=event_id)
+
+
+def dispute(shop, number):
+    shop.send_event(
+        "dispute.opened", {"dispute_id": f"x-{number}", "order_id": f"o-{number}", "reason": "late"}
+    )
+
+
+def refunds(euros):
+    return [{"seller_id": "s-1", "amount": euros * 100}]
+
+
+def set_up(site):
+    """Install by the old release's page, and return the shop."""
+    servers, key = site.servers, outsider.Ed25519Key()
+    servers.reset()
+    servers.sql("CREATE DATABASE holdfast OWNER admin")
+    printed = site.init(
+        f"--ca-file {servers.ca.file} --broker-url {servers.broker_url} --bank-profile ./profile.toml"
+        f" --bank-url http://127.0.0.1:{servers.ports['bank']}"
+        " --operator ada=./verifier --operator ben=./verifier"
+    )
+    site.start(*WORKERS)
+    for command in (
+        f"bank key add hausbank --ed25519 {printed.split()[-1]}",
+        f"bank account add hausbank {iso_files.OURS} --currency EUR --purpose clients",
+        "shop add acme --protection-days 3 --fee-bps 1000 --reference-prefix ACME",
+        f"shop key add acme {SCOPES} --ed25519 {key.public}",
+        "provider add cards --shop acme --format generic",
+    ):
+        site.approve(site.propose(command))
+    site.import_shop_user()
+    keys = site.as_operator("ada", "keys public")["keys"]
+    return outsider.Shop(servers.rabbitmq.url_of("shop.acme", servers.password), "acme", key, keys)
+
+
+def leave_proposals_and_payments(site, shop):
+    """Leave a payout in a file, a booked and a pending settlement, and three proposals; return those."""
+    shop.enrols("s-1")
+    shop.wait_for_event("seller.accepted")
+    for number, euros in ((1, 500), (11, 100), (12, 200), (13, 50)):
+        sell(shop, number, euros)
+    site.deliver("1.xml", statement(1, 0, FIRST_DAY))
+    site.deliver("cards_1.csv", BOOKED_REPORT)
+    site.as_operator("ada", "seller limits acme s-1 --currency EUR --per-withdrawal 15000 --why risk")
+    account = {"type": "iban", "iban": SHOP_IBAN, "holder_name": "Acme"}
+    (site.folder / "account.json").write_text(json.dumps(account))
+    proposals = [site.propose("shop destination add acme main --file ./account.json --why fees")]
+    shop.wait_for_events(lambda event: event.type == "hold.released", 2)
+    site.deliver("cards_2.csv", PENDING_REPORT)
+    withdraw(shop, "w-1", 100)
+    withdraw(shop, "w-2", 200)
+    [(stray,)] = site.sql("SELECT statement_line FROM bank_credits WHERE amount_minor = 1500")
+    proposals.append(site.propose(f"suspense return hausbank {stray} --why unknown"))
+    shop.wait_for_event("withdrawal.pending", withdrawal_id="w-2")
+    proposals.append(site.propose("withdrawal approve acme w-2 --why known"))
+    site.wait_for_payments(1)
+    site.wait_for(
+        "SELECT settlement_id, counted_at IS NOT NULL FROM settlements ORDER BY 1",
+        [("payout-1", True), ("payout-2", False)],
+    )
+    return proposals
+
+
+def leave_messages_and_files(site, shop):
+    """Stop some workers, so that funded holds, events, a command and files wait for them."""
+    site.stop("bank", "payout")
+    for number, euros in ((2, 300), (3, 80), (4, 120)):
+        sell(shop, number, euros, days=7)
+        shop.wait_for_event("order.held", order_id=f"o-{number}")
+    site.stop("payment")
+    sell(shop, 5, 60)
+    dispute(shop, 5)
+    site.wait_for("SELECT type FROM pending_events", [("dispute.opened",)])
+    site.stop("escrow")
+    shop.send_event("refund.requested", {"refund_id": "r-2", "order_id": "o-2", "refunds": refunds(40)})
+    dispute(shop, 4)
+    withdraw(shop, "w-3", 50)
+    site.deliver("2.xml", statement(2, sum(FIRST_DAY.values()), SECOND_DAY))
+    site.deliver("cards_3.csv", UNREAD_REPORT)
+    filled = site.filled_queues()
+    assert filled >= {"payment.intake", "escrow.dispute", "payout.withdrawal", f"delay.{7 * DAY_SECONDS}000"}
+
+
+def upgrade(site, shop, new):
+    """Follow the page's steps, while the shop keeps publishing."""
+    old = site.release
+    site.release = new
+    site.as_owner("bank profile check ./profile.toml")
+    site.init()
+    site.import_shop_user()
+
+    # An old worker can restart on the new schema. It leaves commands for the new `escrow`.
+    site.release = old
+    site.check_logins()
+    sell(shop, 6, 70)
+    site.start("payment")
+    site.wait_for("SELECT count(*) FROM payments WHERE order_id IN ('o-5', 'o-6')", [(2,)])
+    site.stop("payment")
+    sell(shop, 7, 10)
+    wait_until(lambda: {"payment.intake", "escrow.hold"} <= site.filled_queues(), what="waiting messages")
+
+    site.release = new
+    site.check_logins()
+    for group in (WORKERS[:1], WORKERS[1:-2], ["bank"], ["relay"]):
+        site.stop(*(name for name in group if name in site.workers))
+        site.start(*group)
+    site.as_owner("migrate --finalize")
+    site.release = old
+    refused = site.spawn([PROCESSES["query"].module], site.variables("query"))
+    assert (refused.wait(60), "run the newer release" in refused.log.read_text()) == (2, True)
+    site.release = new
+
+
+def finish(site, shop, proposals):
+    """Decide what waits for people, deliver the old files again, and let the bank pay."""
+    assert {one["proposal"] for one in site.as_operator("ben", "proposal list")} == set(proposals)
+    site.as_operator("ada", f"proposal approve {proposals[-1]}", exit_code=1)
+    for number, refunded in ((4, refunds(20)), (5, [])):
+        shop.wait_for_event("hold.frozen", order_id=f"o-{number}")
+        shop.send_event("dispute.resolved", {"dispute_id": f"x-{number}", "refunds": refunded})
+    site.deliver("1-same-bytes.xml", statement(1, 0, FIRST_DAY))
+    site.deliver("1-new-download.xml", statement(1, 0, FIRST_DAY, message_id="M-2"))
+    site.deliver("cards_1-again.csv", BOOKED_REPORT.replace(b"\n", b"\r\n"))
+    site.deliver("cards_2-again.csv", PENDING_REPORT.replace(b"\n", b"\r\n"))
+    for proposal in proposals:
+        site.approve(proposal)
+    payments = site.wait_for_payments(6)
+    debits = {payment.end_to_end_id: -payment.amount_minor // 100 for payment in payments}
+    site.deliver("3.xml", statement(3, sum(FIRST_DAY.values()) + sum(SECOND_DAY.values()), debits))
+    for type_, count in (("payout.settled", 3), ("refund.settled", 2), ("hold.released", 10)):
+        shop.wait_for_events(lambda event, type_=type_: event.type == type_, count)
+
+
+@pytest.fixture
+def site(tmp_path_factory):
+    servers = PlainServers(tmp_path_factory.mktemp("servers"))
+    with ThreadPoolExecutor() as pool:
+        old = pool.submit(install_old_release, tmp_path_factory.mktemp("old"))
+        with servers.running():
+            made = Site(servers, tmp_path_factory.mktemp("site"), old.result())
+            yield made
+            for worker in made.workers.values():
+                worker.kill()
+
+
+def test_unfinished_work_of_the_old_release_finishes_after_the_upgrade(site):
+    new = Release(sys.executable, CHECKOUT)
+    with closing(set_up(site)) as shop:
+        proposals = leave_proposals_and_payments(site, shop)
+        leave_messages_and_files(site, shop)
+        upgrade(site, shop, new)
+        finish(site, shop, proposals)
+
+    by_transfer = 500 + (300 - 40) + 80 + (120 - 20) + 60 + 70 + 10
+    by_card = (100 - 30) + 200 + 50
+    withdrawn, paid_back = [100, 200, 50], [40, 20, 15]
+    cash = sum(FIRST_DAY.values()) + sum(SECOND_DAY.values()) - sum(withdrawn) - sum(paid_back)
+    # In cents, of which a seller gets 90 for each euro.
+    site.wait_for(
+        """
+        SELECT account, CASE account WHEN 'available' THEN seller_id END, sum(credit_minor - debit_minor)
+        FROM entries GROUP BY 1, 2 HAVING sum(credit_minor - debit_minor) <> 0 ORDER BY 1, 2
+        """,
+        [
+            ("available", "s-1", by_transfer * 90 - sum(withdrawn) * 100),
+            ("available", "s-2", by_card * 90),
+            ("bank_cash", None, -cash * 100),
+            ("fees", None, (by_transfer + by_card) * 10 - (2 + 4 + 1) * 100),
+            # The buyer owes the chargeback, and it was clawed back from the seller and the fee.
+            ("incoming", None, -30 * 100),
+            ("recovered", None, 30 * 100),
+        ],
+    )
+    assert sorted((one.payee_account, one.amount_minor) for one in site.wait_for_payments(6)) == sorted(
+        [("DE89370400440532013000", euros * 100) for euros in withdrawn]
+        + [(iso_files.BUYERS, euros * 100) for euros in paid_back]
+    )
+    assert [*site.folder.glob("in/*"), *site.folder.glob("refused/*")] == []
+    assert [one["state"] for one in site.as_operator("ada", "provider settlements")] == ["booked"] * 3
+    assert SHOP_IBAN[-4:] in str(site.as_operator("ada", "shop destination list acme"))
+    for nothing in ("provider overcharges", "quarantine list", "proposal list"):
+        assert site.as_operator("ada", nothing) == []
+    for check in ("audit --full", "reconcile", "safeguarding", "topology verify", "doctor"):
+        print(site.as_owner(check))  # noqa: T201 - warnings are for the reader
+    for check in ("topology verify", "doctor"):
+        site.as_operator("ada", check, "operators")
+    site.stop(*WORKERS)
