@@ -30,6 +30,7 @@ from tests.workflow_support.provider_reports import generic
 
 RELEASE = "1a4c58f4"
 DAY_SECONDS = 4
+TODAY = datetime.now(UTC).date()
 # In the order in which the page replaces them.
 WORKERS = ("approvals", "payment", "bank-events", "escrow", "payout", "query", "bank", "relay")
 SCOPES = "--scope orders --scope sellers"
@@ -182,7 +183,7 @@ class Site:
 
 def statement(number, opening, entries, **options):
     """Return one of three daily statements, of which the third is today's; amounts are whole euros."""
-    day = datetime.now(UTC).date() - timedelta(days=3 - number)
+    day = TODAY - timedelta(days=3 - number)
     booked = [
         Entry(f"{amount}.00", text=[text], day=day)
         if amount > 0
@@ -336,7 +337,7 @@ def upgrade(site, shop, new):
 
 
 def finish(site, shop, proposals):
-    """Decide what waits for people, deliver the old files again, and let the bank pay."""
+    """Resolve the disputes, approve the proposals, deliver the old files again, and let the bank pay."""
     assert {one["proposal"] for one in site.as_operator("ben", "proposal list")} == set(proposals)
     site.as_operator("ada", f"proposal approve {proposals[-1]}", exit_code=1)
     for number, refunded in ((4, refunds(20)), (5, [])):
