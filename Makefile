@@ -102,7 +102,7 @@ model: ## manual: run the model and property tests on new random examples (EXAMP
 	$(bin)/pytest --hypothesis-seed=$$seed $$(grep -rl --include='test_*.py' '^from hypothesis' tests) \
 		tests/integration/ordering
 
-chaos: ## break everything under load for 4 minutes and account for each event (CHAOS="--seconds 600 --seed 7")
+chaos: ## manual: inject every fault under load and account for each event (CHAOS="--seconds 600 --seed 7")
 	@$(set_up) dev
 	@$(bin)/python -m tests.chaos $(CHAOS)
 

@@ -1,4 +1,4 @@
-"""`make chaos`: break everything for some minutes under load, and account for every event."""
+"""`make chaos`: inject every fault at least once under load, and account for every event."""
 
 import argparse
 import os
@@ -17,7 +17,7 @@ from tests.workflow_support.system import WORKERS
 def main() -> int:
     """Run with the options of the command line; 0 if nothing was lost, doubled or early."""
     parser = argparse.ArgumentParser(prog="make chaos", description=__doc__)
-    parser.add_argument("--seconds", type=float, default=240.0, help="how long to break things (240)")
+    parser.add_argument("--seconds", type=float, default=240.0, help="repeat the faults for so long (240)")
     parser.add_argument("--rate", type=float, default=15.0, help="messages a second, of both shops (15)")
     parser.add_argument("--kill-every", type=float, default=2.0, help="seconds between killed workers (2)")
     parser.add_argument("--settle", type=float, default=180.0, help="seconds for the work to finish (180)")

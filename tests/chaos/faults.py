@@ -1,5 +1,6 @@
 """The injected faults, in an order set by the seed; each is repaired before the next begins."""
 
+import itertools
 import random
 import signal
 import threading
@@ -59,15 +60,15 @@ class Faults:
         }
 
     def inflict(self, stopping: threading.Event, *, only: Sequence[str] = ()) -> None:
-        """Go through the faults in a drawn order, again and again."""
+        """Inject every fault once in a random order, then further rounds until `stopping` is set."""
         names = sorted(only or self.all)
-        while not stopping.is_set():
+        for round_number in itertools.count():
             for name in self._draw.sample(names, len(names)):
-                if stopping.is_set():
+                if round_number > 0 and stopping.is_set():
                     return
                 self._note(name)
                 self.all[name]()
-                stopping.wait(self._draw.uniform(0.5, 1.5))
+                self._pause(0.5, 1.5)
 
     def kill_workers(self, stopping: threading.Event, *, every_seconds: float) -> None:
         """Kill a worker that is drawn, again and again."""
