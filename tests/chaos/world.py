@@ -21,7 +21,7 @@ from holdfast.sandbox.ports import choose_ports
 from holdfast.sandbox.rabbitmq import CLUSTER_REQUEUE_SECONDS, RabbitMQCluster
 from tests.chaos.cables import Address, Cable
 from tests.workflow_support.postgres_pair import Member, PostgresPair, eventually
-from tests.workflow_support.system import DAY_SECONDS, Process, System
+from tests.workflow_support.system import DAY_SECONDS, Process, System, forked_command
 
 DATABASE = "holdfast"
 NODES = 3
@@ -102,7 +102,7 @@ class World:
         self.outside_url = self.outside_cable.url(broker_url)
         bank = environment | {"HOLDFAST_BROKER_URL": self.outside_url}
         self.system.processes = {
-            f"{name}.{number}": Process(f"{name}.{number}", process.command, environment, folder)
+            f"{name}.{number}": Process(f"{name}.{number}", forked_command(name), environment, folder)
             for name, process in PROCESSES.items()
             if not process.optional or name in HTTP_PROCESSES
             for number in range(1, self._copies.get(name, 1) + 1)

@@ -20,7 +20,7 @@ from infra.rabbitmq.topology import WORK_QUEUES
 from tests.chaos.cables import Cable
 from tests.cluster.patroni import PatroniCluster
 from tests.workflow_support.child_processes import wait_until
-from tests.workflow_support.system import Process, System, Terminal
+from tests.workflow_support.system import Process, System, Terminal, forked_command
 
 DATABASE = "holdfast"
 COPIES = 2
@@ -103,7 +103,7 @@ class Deployment:
             "HOLDFAST_DATABASE_URL": self._urls[name],
             "HOLDFAST_BROKER_URL": self._workers_broker_url,
         }
-        process = Process(f"{name}.{number}", PROCESSES[name].command, environment, self._folder)
+        process = Process(f"{name}.{number}", forked_command(name), environment, self._folder)
         process.start()
         return process
 

@@ -36,6 +36,11 @@ COOLING_OFF_SECONDS = 3
 CHECKOUT = Path(__file__).parent.parent.parent
 
 
+def forked_command(name: str) -> list[str]:
+    """Return a process's command in the form that the fork server starts, which saves seconds of imports."""
+    return [sys.executable, "-m", PROCESSES[name].module]
+
+
 class Process:
     """One process of the system: started, killed, started again."""
 
@@ -57,7 +62,7 @@ class Process:
         if as_module == "-m":
             self._process = start_process(run, self._environment, self._log)
             return
-        # One that a test has spoiled before anything of it is imported.
+        # Any other command gets a new interpreter: the installed one, or one that a test has altered.
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(self._command, env=self._environment, stdout=log, stderr=log)
 
@@ -135,7 +140,7 @@ class System:
             "SIMULATED_BANK_JOURNAL": str(folder / "bank"),
             "SIMULATED_BANK_KEY_FILE": str(self._key_file),
         }
-        commands = {name: [*PROCESSES[name].command] for name in WORKERS}
+        commands = {name: forked_command(name) for name in WORKERS}
         commands["bank"] = [sys.executable, "-m", "banks.simulated"]
         self.processes = {
             name: Process(
