@@ -23,7 +23,7 @@ from tests.workflow_support.outsider import (
 
 
 @contextmanager
-def stopped(system, *names):
+def stopped(system, *names, await_ready=True):
     for name in names:
         system.processes[name].kill()
     try:
@@ -31,7 +31,7 @@ def stopped(system, *names):
     finally:
         for name in names:
             system.processes[name].start()
-        for name in names:
+        for name in names if await_ready else ():
             system.processes[name].wait_until_ready()
 
 
@@ -315,18 +315,21 @@ def test_a_dispute_that_fails_on_a_locked_inbox_still_blocks_its_order(system):
 
 def test_a_failed_dispute_stays_in_its_queue_while_it_cannot_be_recorded(system):
     shop, tables = system.a_shop("--funding", "announced"), ("inbox", "pending_events")
+    escrow = system.processes["escrow"]
     try:
-        with stopped(system, "escrow"):
+        # A worker with a blocked queue is not ready.
+        with stopped(system, "escrow", await_ready=False):
             dispute = send_order_and_dispute(system, shop)
             for table in tables:
                 sql(system, f"ALTER TABLE {table} ADD CONSTRAINT fails CHECK (event_id <> '{dispute}')")
         wait_until_due(shop)
-        wait_until(lambda: "failure_not_recorded" in system.processes["escrow"].log, what="both have failed")
+        wait_until(lambda: "failure_not_recorded" in escrow.log, what="both have failed")
         order_id = shop.wait_for_event("order.held").data["order_id"]
         wait_until_trace_names(system, shop, ESCROW_DISPUTE, "--order", order_id)
     finally:
         for table in tables:
             sql(system, f"ALTER TABLE {table} DROP CONSTRAINT IF EXISTS fails")
+    escrow.wait_until_ready()
     assert answer_to(shop, dispute) == ("dispute.accepted", None)
     assert shop.count_received("hold.released") == 0
 
