@@ -508,7 +508,7 @@ class QueueWait:
                 queue=self._queue_name,
                 waits_for=waits_for[0],
                 because=waits_for[1],
-                do="see `holdfast topology verify`",
+                do="see 'A queue is blocked' in the runbook",
             )
         else:
             log.info(
