@@ -111,6 +111,7 @@ def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]
     later = sorted(
         {one.attempt_id for one in ready if one.waits_for_replay or one.follows_run}
         | _find_unsettled(work, withdrawals)
+        | _find_behind_refunds(work, {id_: withdrawals[id_] for id_ in preceding & withdrawals.keys()})
         | store.find_open_attempts(work.connection, unknown, [Purpose.ENROLMENT])
     )
     work.command_for_each(
@@ -139,7 +140,11 @@ def defer_runs(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:
         for one in runs
     }
     deferred = _await_sellers(work, payouts, DecideRuns)
-    later = [one.payout_id for one in runs if one.follows_withdrawal and one.payout_id not in deferred]
+    ready = [one for one in runs if one.payout_id not in deferred]
+    preceding = {one.payout_id: (one.shop_id, one.seller_id) for one in ready if one.precedes_replayed}
+    later = sorted(
+        {one.payout_id for one in ready if one.follows_withdrawal} | _find_behind_refunds(work, preceding)
+    )
     work.command_for_each(PAYOUT_BANK, later, lambda ids: DecideRuns(payout_ids=ids), delay_ms=_LOOK_AGAIN_MS)
     return deferred.union(later)
 
@@ -193,7 +198,7 @@ def wake_earlier_withdrawals(work: UnitOfWork, sellers: Collection[tuple[str, st
     """
     Send the commands of these sellers' undecided withdrawals again, because replayed ones now follow them.
 
-    They may have been deferred for a refund, which they no longer wait for.
+    They may have been deferred for a refund that waits for the replay.
     """
     if not sellers:
         return
@@ -217,8 +222,8 @@ def _defer_payouts(
         id_: Prerequisite(one.since, seller_subject(one.shop_id, one.seller_id))
         for id_, one in payouts.items()
     }
-    # A new refund may be waiting for the end of the replay, and so for a replayed withdrawal and those
-    # before it. The replay has already awaited the refunds that arrived before them.
+    # A new refund may be waiting for the end of the replay, and so for a replayed withdrawal and those before
+    # it. `_find_behind_refunds` makes the latter wait for all other refunds.
     of_balances = {
         id_: Prerequisite(one.since, balance_subject(one.shop_id, one.seller_id))
         for id_, one in payouts.items()
@@ -242,6 +247,17 @@ def _await_sellers(
     later = sorted(_find_unsettled(work, ready))
     work.command_for_each(PAYOUT_BANK, later, lambda ids: command(payout_ids=ids), delay_ms=_LOOK_AGAIN_MS)
     return deferred.union(later)
+
+
+def _find_behind_refunds(work: UnitOfWork, sellers: Mapping[UUID, tuple[str, str]]) -> set[UUID]:
+    """
+    Return the ids whose seller has a pending refund that has failed, or whose order is held.
+
+    The caller polls for them. A deferred command would also wait for the refunds that await the replay.
+    """
+    balances = {id_: balance_subject(*seller) for id_, seller in sellers.items()}
+    blocked = store.find_refunded_balances(work.connection, set(balances.values())) if balances else ()
+    return {id_ for id_, balance in balances.items() if balance in blocked}
 
 
 def _find_unsettled(work: UnitOfWork, sellers: Mapping[UUID, tuple[str, str]]) -> set[UUID]:

@@ -8,6 +8,7 @@ from uuid import UUID
 from sqlalchemy import Connection, Row, text
 
 from infra.postgres.arrays import uuid_array
+from infra.rabbitmq.topology import PAYMENT_INTAKE
 from ledger.states import Purpose
 from workers.ordering.replay_store import waits_for_replay
 
@@ -38,6 +39,16 @@ def find_undecided_unreplayed(
         WHERE state = 'waiting' AND purpose = 'withdrawal' AND NOT is_replayed AND NOT {waits_for_replay("a")}
     """
     return sorted(connection.scalars(text(runs), keys)), sorted(connection.scalars(text(attempts), keys))
+
+
+def find_refunded_balances(connection: Connection, subjects: Collection[str]) -> set[str]:
+    """Return the balance keys that a pending refund blocks, unless it only waits for its order."""
+    blocked = text("""
+        SELECT subject FROM unnest(CAST(:subjects AS text[])) AS given(subject)
+        WHERE EXISTS (SELECT FROM pending_events
+                      WHERE subjects @> ARRAY[subject] AND (has_failed OR awaits <> :of_orders))
+    """)
+    return set(connection.scalars(blocked, {"subjects": list(subjects), "of_orders": PAYMENT_INTAKE}))
 
 
 def find_waiting_attempts(connection: Connection, attempt_ids: Collection[UUID]) -> Sequence[Row[Any]]:

@@ -39,6 +39,7 @@ from tests.workflow_support.harness import DAY_SECONDS
 from tests.workflow_support.links import by_agent
 from tests.workflow_support.races import side_by_side
 from tests.workflow_support.schedules import a_run, allow_schedules
+from workers.ordering.handlers import record_failure
 from workers.payout.passwords.commands import ResetPassword
 from workers.payout.sellers.commands import freeze_seller
 from workers.query.withdrawal_history import trace_withdrawal
@@ -360,6 +361,38 @@ def test_a_replay_keeps_that_order_while_a_new_refund_waits_for_it(
             ACCEPTED,
             ("withdrawal.rejected", "insufficient_funds"),
         ]
+    finally:
+        harness.execute("DELETE FROM pending_events")
+        harness.execute("DELETE FROM deferred_commands")
+        with harness.engine.begin() as connection:
+            give_up_replay(connection)
+
+
+@pytest.mark.parametrize("run_is_first", [True, False])
+def test_a_replayed_request_lets_no_earlier_one_overtake_a_failed_refund(
+    harness, platform, seller, run_is_first
+):
+    events = [platform.withdraws(seller, 4_000), a_run(platform.shop, seller, 10_000)]
+    first, second = reversed(events) if run_is_first else events
+    failed, waiting = (
+        refund_requested(platform.shop, {"order_id": fresh("order")}, {seller: 10_000}) for _ in range(2)
+    )
+    with harness.engine.begin() as connection:
+        record_failure(connection, [failed])
+    harness.book_withdrawals(first)
+    with harness.transactions.begin("replay") as work:
+        assert ask_for_replay(work.connection, since=work.now, asked_by="ada", why="restored")
+    try:
+        harness.receive_recourse(waiting)
+        harness.book_withdrawals(replace(second, is_replayed=True))
+        harness.run()
+        harness.fire_timers()
+        assert withdrawal_answers(harness.emitted) == []
+        # An operator discards it. The refund that waits for the replay must not hold it up.
+        harness.execute("DELETE FROM pending_events WHERE has_failed")
+        harness.fire_timers()
+        harness.fire_timers()
+        assert money(harness, platform, seller) == ((0, 10_000) if run_is_first else (6_000, 4_000))
     finally:
         harness.execute("DELETE FROM pending_events")
         harness.execute("DELETE FROM deferred_commands")
