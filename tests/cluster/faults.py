@@ -60,7 +60,9 @@ class Faults:
     def kill_both_standbys(self) -> None:
         """The leader must confirm nothing while it has the only copy."""
         leader = self._database.leader
-        standbys = [member for member in self._database.members if member is not leader]
+        # The synchronous one dies last. Otherwise Patroni may give its role to the other and keep that name.
+        standbys = [*self._database.with_role("replica"), *self._database.with_role("sync_standby")]
+        assert len(standbys) == 2, "both standbys must be running"
         for standby in standbys:
             standby.kill()
         killed_at = time.time()
