@@ -16,7 +16,7 @@ from infra.rabbitmq.topology import QUEUE_OF_EVENT
 from workers.ordering import store
 from workers.ordering.decisions import AWAITED_QUEUES as AWAITED_QUEUES  # noqa: PLC0414 - exported
 from workers.ordering.decisions import Prerequisite, Readiness, decide_readiness, retry_pause
-from workers.ordering.replay_store import find_release_limit, is_replay_open
+from workers.ordering.replay_store import find_replay_position, is_replay_open
 from workers.ordering.subjects import find_subjects
 
 
@@ -172,10 +172,13 @@ def find_earliest_arrivals(
         return {}
     watermark = work.processed_until({QUEUE_OF_EVENT[event.envelope.type] for event in events})
     of_pending = store.find_arrived_after(work.connection, {event.key for event in events})
-    reached_at = find_release_limit(work.connection) if any(one.is_replayed for one in events) else None
+    replay = find_replay_position(work.connection) if any(one.is_replayed for one in events) else None
     return {
         event.key: min(
-            work.now, reached_at if event.is_replayed and reached_at else of_pending.get(event.key, watermark)
+            work.now,
+            replay.earliest_arrival(QUEUE_OF_EVENT[event.envelope.type])
+            if event.is_replayed and replay
+            else of_pending.get(event.key, watermark),
         )
         for event in events
     }

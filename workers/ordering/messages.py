@@ -15,7 +15,7 @@ from schemas.envelope import SIGNATURE_HEADER
 from workers.ordering import store
 from workers.ordering.decisions import AWAITED_QUEUES
 from workers.ordering.handlers import record_failure
-from workers.ordering.replay_store import find_release_limit
+from workers.ordering.replay_store import find_replay_position
 
 
 def keep_pending(engine: Engine, ingress: Ingress, deliveries: Sequence[Delivery]) -> None:
@@ -51,14 +51,14 @@ def earliest_arrivals(engine: Engine, deliveries: Sequence[Delivery]) -> list[da
     with engine.begin() as connection:
         watermarks = find_watermarks(connection)
         of_pending = store.find_messages_arrived_after(connection, set(map(_signature, deliveries)))
-        reached_at = find_release_limit(connection)
+        replay = find_replay_position(connection)
 
     def earliest(delivery: Delivery) -> datetime | None:
         if delivery.queue_name not in AWAITED_QUEUES:
             return None
         # Only a relay may publish to this exchange.
-        if delivery.exchange == ROUTING_EXCHANGE and reached_at is not None:
-            return reached_at
+        if delivery.exchange == ROUTING_EXCHANGE and replay is not None:
+            return replay.earliest_arrival(delivery.queue_name)
         return of_pending.get(_signature(delivery), watermarks.get(delivery.queue_name, NEVER))
 
     return list(map(earliest, deliveries))

@@ -1,8 +1,38 @@
 """SQL for what an open replay holds back. `workers/recovery/replay/` runs the replay."""
 
 from datetime import datetime
+from typing import Final, NamedTuple
 
 from sqlalchemy import Connection, text
+
+from schemas.handling import Asset
+from schemas.inbound import queues_that_reduce
+
+# A replay begins at the watermarks of these queues, if they are before the restore point.
+QUEUES_BEFORE_RELEASES: Final = queues_that_reduce(Asset.HOLD)
+
+
+class ReplayPosition(NamedTuple):
+    """The restore point of a replay in its first pass, and the arrival time that it has reached."""
+
+    since: datetime
+    reached_at: datetime
+
+    @property
+    def processing_time(self) -> datetime:
+        """The earliest time at which the lost database can have processed the current message."""
+        return max(self.since, self.reached_at)
+
+    def earliest_arrival(self, queue: str) -> datetime:
+        """Return the time after which a message that is now replayed to this queue first arrived."""
+        return self.reached_at if queue in QUEUES_BEFORE_RELEASES else self.processing_time
+
+
+def find_replay_position(connection: Connection) -> ReplayPosition | None:
+    row = connection.execute(
+        text("SELECT since, reached_at FROM replays WHERE state IN ('asked', 'in_order')")
+    ).one_or_none()
+    return None if row is None else ReplayPosition(*row)
 
 
 def is_replay_open(connection: Connection) -> bool:
@@ -18,9 +48,8 @@ def find_release_limit(connection: Connection) -> datetime | None:
     A dispute or refund lost in a restore must find the same hold as it did the first time. So during the
     in-order pass, releases advance only as far as the replay has.
     """
-    return connection.execute(
-        text("SELECT reached_at FROM replays WHERE state IN ('asked', 'in_order')")
-    ).scalar_one_or_none()
+    position = find_replay_position(connection)
+    return None if position is None else position.reached_at
 
 
 def waits_for_replay(attempt: str) -> str:

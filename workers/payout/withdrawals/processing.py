@@ -27,7 +27,7 @@ from schemas.outgoing import WithdrawalAccepted, WithdrawalPending, WithdrawalRe
 from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.messages import ResumeWithdrawal, SubmitTransfer
-from workers.ordering.replay_store import find_release_limit
+from workers.ordering.replay_store import find_replay_position
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.checked import Checked
 from workers.payout.pauses.store import find_frozen, may_have_lost_data
@@ -223,7 +223,8 @@ def decide_withdrawals(
 def _find_unverified(work: UnitOfWork, withdrawals: Iterable[store.Withdrawal]) -> set[tuple[str, str]]:
     """Check expiry at the time that a replay has reached: the bank may have paid a replayed withdrawal."""
     sellers = (withdrawal.seller for withdrawal in withdrawals)
-    return find_unverified(work.connection, sellers, at=find_release_limit(work.connection))
+    replay = find_replay_position(work.connection)
+    return find_unverified(work.connection, sellers, at=replay.processing_time if replay else None)
 
 
 def _find_exceeded(

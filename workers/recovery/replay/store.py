@@ -12,7 +12,7 @@ from sqlalchemy import Connection, Row, text
 from accounting.journal.postings import SellerCurrency
 from ledger.states import ReplayState
 from workers.escrow.holds.release_conditions_store import is_releasable_sql
-from workers.ordering.replay_store import waits_for_replay
+from workers.ordering.replay_store import QUEUES_BEFORE_RELEASES, waits_for_replay
 from workers.payment.statement_entries.overdue_store import find_matchable_credits
 from workers.payout.withdrawals.terms_store import find_conditions
 from workers.recovery.replay.windows import RequestedWithdrawal
@@ -71,14 +71,21 @@ _COLUMNS = """replay_id, since, asked_by, asked_at, state, first_offset, last_of
 
 
 def ask_for_replay(connection: Connection, *, since: datetime, asked_by: str, why: str) -> bool:
-    """Request a replay of messages received since `since`; return False if one is already under way."""
+    """
+    Request a replay of messages received since `since`; return False if one is already under way.
+
+    A dispute or refund that was still queued at that time is lost too. So the replay has reached only the
+    watermarks of their queues, and a hold that was due after those stays held for now.
+    """
     return bool(
         connection.execute(
             text("""
-                INSERT INTO replays (since, reached_at, asked_by, why) VALUES (:since, :since, :by, :why)
+                INSERT INTO replays (since, reached_at, asked_by, why)
+                SELECT :since, least(:since, min(coalesce(processed_until, 'epoch'))), :by, :why
+                FROM unnest(CAST(:queues AS text[])) AS awaited(queue) LEFT JOIN queue_progress USING (queue)
                 ON CONFLICT DO NOTHING
             """),
-            {"since": since, "by": asked_by, "why": why},
+            {"since": since, "queues": list(QUEUES_BEFORE_RELEASES), "by": asked_by, "why": why},
         ).rowcount
     )
 

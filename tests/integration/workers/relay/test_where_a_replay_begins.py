@@ -217,7 +217,7 @@ def test_only_an_authentic_timestamp_lets_releases_advance(site, harness, is_for
         "webhook-signature": message.signature,
     }
     site.publish_body("dispute.opened", message.body, headers)
-    ask(site)
+    first_limit = ask(site)
     stopping = threading.Event()
     replaying = threading.Thread(target=replay_next, args=(site.process, stopping))
     replaying.start()
@@ -227,8 +227,8 @@ def test_only_an_authentic_timestamp_lets_releases_advance(site, harness, is_for
         stopping.set()
         replaying.join(30)
     with site.engine.connect() as connection:
-        limit, since = find_release_limit(connection), replays.find_newest_replay(connection).since
-    assert limit == (since if is_forged else datetime.fromtimestamp(message.timestamp, UTC))
+        limit = find_release_limit(connection)
+    assert limit == (first_limit if is_forged else datetime.fromtimestamp(message.timestamp, UTC))
 
 
 def test_orders_around_a_deferred_withdrawal_are_published_together(site):
@@ -257,10 +257,12 @@ def test_a_withdrawal_waits_for_an_earlier_one_also_where_another_relay_goes_on(
         site.write("DELETE FROM available_balances WHERE seller_id = :seller", seller=seller)
 
 
-def ask(site: Site) -> None:
+def ask(site: Site) -> datetime:
+    """Request a replay, and return its first release limit."""
     with site.engine.begin() as connection:
         since = datetime.now(UTC) - timedelta(hours=1)
         assert replays.ask_for_replay(connection, since=since, asked_by="ada", why="restored")
+        return find_release_limit(connection)
 
 
 def lease(site: Site, seconds: float = 60) -> tuple[replays.Replay, datetime] | None:
@@ -319,8 +321,8 @@ def test_a_lease_is_renewed_in_the_background_and_never_for_long(site: Site) -> 
 
 
 def test_progress_without_a_time_leaves_the_release_limit(site):
-    ask(site)
+    first_limit = ask(site)
     with site.engine.begin() as connection:
         replay = replays.find_newest_replay(connection)
         replays.advance_replay(connection, replay.replay_id, replays.Progress(next_offset=7))
-        assert find_release_limit(connection) == replay.since
+        assert find_release_limit(connection) == first_limit
