@@ -53,7 +53,7 @@ from workers.escrow.holds.resume import set_timer
 from workers.messages import HoldFunds, ReleaseHold, SettleClawbacks
 from workers.ordering.decisions import Prerequisite, order_subject
 from workers.ordering.handlers import CommandDeferrer
-from workers.ordering.replay_store import find_release_limit
+from workers.ordering.replay_store import find_replay_position
 from workers.runtime.actors import batch_actor
 
 log = structlog.get_logger(__name__)
@@ -160,12 +160,13 @@ class _Released:
 def _release_due(work: UnitOfWork, hold_ids: Sequence[UUID]) -> _Released:
     """Release the holds that are due and reschedule the timers that fired early."""
     done = _Released(work.now)
-    limit = find_release_limit(work.connection)
     due = {
         hold_id: Prerequisite(release_at, order_subject(shop_id, order_id))
         for hold_id, shop_id, order_id, release_at in store.find_due(work.connection, hold_ids, now=work.now)
     }
     deferrer = CommandDeferrer(work, {one.subject for one in due.values()}, awaits=_BEFORE_RELEASES)
+    # After the watermarks, which go on only once the replay is requested.
+    restored_to, limit = find_replay_position(work.connection) or (None, None)
     deferred = deferrer.defer(due, queue=ESCROW_RELEASE, command=ReleaseHold)
     locked = store.lock_holds(work.connection, [id_ for id_ in hold_ids if id_ not in deferred])
     over_bound = _find_over_limit(work, locked)
@@ -176,6 +177,7 @@ def _release_due(work: UnitOfWork, hold_ids: Sequence[UUID]) -> _Released:
                 now=work.now,
                 confirmed_until=work.confirmed_until,
                 due_until=limit,
+                restored_to=restored_to,
                 again_at=work.now + _REPLAY_PAUSE,
                 within_limit=hold.hold_id not in over_bound,
             )

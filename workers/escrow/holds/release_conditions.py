@@ -109,6 +109,7 @@ def decide_release(
     now: datetime,
     confirmed_until: datetime,
     due_until: datetime | None = None,
+    restored_to: datetime | None = None,
     again_at: datetime | None = None,
     within_limit: bool = True,
 ) -> ReleaseDecision:
@@ -123,6 +124,7 @@ def decide_release(
         now: the database's time, which is authoritative.
         confirmed_until: the latest time that a second clock confirms, within a tolerance.
         due_until: how far the replay has progressed; None if there is no replay.
+        restored_to: the replay's restore point. A hold counts as due from a credit or resolution before it.
         again_at: when to retry a hold that the replay delays.
         within_limit: whether a release without a credit stays within the shop's exposure limit.
     """
@@ -130,7 +132,7 @@ def decide_release(
         return LeaveAlone(hold.hold_id)
     if now < hold.release_at:
         return Wait(hold.hold_id, until=hold.release_at)
-    if due_until is not None and hold.release_at > due_until:
+    if due_until is not None and _due_in_replay(hold, restored_to) > due_until:
         return Wait(hold.hold_id, until=again_at or now)
     missing = _find_missing(hold, within_limit=within_limit)
     if missing is not None:
@@ -143,6 +145,13 @@ def decide_release(
 def last_allowed_at(hold: Hold, *, now: datetime) -> datetime:
     """Return an upper bound for when the last condition of a releasable hold was met."""
     return now if hold.was_blocked else max(hold.release_at, hold.allowed_at or hold.release_at)
+
+
+def _due_in_replay(hold: Hold, restored_to: datetime | None) -> datetime:
+    """Ignore a credit or resolution that was booked after the restore: its first time is unknown."""
+    if hold.allowed_at is None or restored_to is None or hold.allowed_at > restored_to:
+        return hold.release_at
+    return max(hold.release_at, hold.allowed_at)
 
 
 def _find_missing(hold: Hold, *, within_limit: bool) -> AwaitCredit | AwaitExposureLimit | None:

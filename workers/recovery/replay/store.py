@@ -319,6 +319,10 @@ def find_due_holds(
                   AND h.release_at <= (
                       SELECT least(min(reached_at), clock_timestamp()) FROM replays
                       WHERE state IN ('asked', 'in_order'))
+                  AND NOT EXISTS (
+                      SELECT FROM replays, greatest(h.allowed_at, p.funded_at) AS allowed(at)
+                      WHERE state IN ('asked', 'in_order') AND reached_at < allowed.at
+                        AND allowed.at <= since)
                   AND ((h.shop_id, h.order_id) IN (
                           SELECT * FROM unnest(CAST(:order_shops AS text[]), CAST(:orders AS text[])))
                       OR (h.shop_id, h.seller_id) IN (

@@ -15,7 +15,7 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from workers.ordering.handlers import find_earliest_arrivals
-from workers.recovery.replay.store import ask_for_replay, give_up_replay
+from workers.recovery.replay import store
 
 SECOND = timedelta(seconds=1)
 
@@ -25,7 +25,17 @@ def without_a_replay_afterwards(harness):
     yield
     harness.execute("DELETE FROM queue_progress")
     with harness.engine.begin() as connection:
-        give_up_replay(connection)
+        store.give_up_replay(connection)
+
+
+def now(harness):
+    return harness.value("SELECT clock_timestamp()")
+
+
+def reach(harness, at):
+    harness.execute(
+        "UPDATE replays SET state = 'in_order', reached_at = :at WHERE state <> 'finished'", at=at
+    )
 
 
 def due_order(harness, shop):
@@ -41,7 +51,7 @@ def restore(harness, watermarks):
     for queue, at in watermarks.items():
         harness.execute("INSERT INTO queue_progress VALUES (:queue, :at)", queue=queue, at=at)
     with harness.transactions.begin("replay") as work:
-        assert ask_for_replay(work.connection, since=work.now, asked_by="ada", why="restored")
+        assert store.ask_for_replay(work.connection, since=work.now, asked_by="ada", why="restored")
 
 
 @pytest.mark.parametrize("behind", [ESCROW_DISPUTE, PAYMENT_BANK])
@@ -60,14 +70,37 @@ def test_a_hold_that_fell_due_during_the_backlog_waits_for_the_replay(harness, b
 
 
 def test_a_hold_that_was_due_before_the_backlog_is_released_meanwhile(harness):
-    _, due = due_order(harness, harness.a_shop())
-    restore(harness, dict.fromkeys((ESCROW_DISPUTE, PAYMENT_BANK), due))
+    due_order(harness, harness.a_shop())
+    restore(harness, dict.fromkeys((ESCROW_DISPUTE, PAYMENT_BANK), now(harness)))
+    assert [event.type for event in harness.fire_timers("release_hold")] == ["hold.released"]
+
+
+def test_a_hold_that_was_funded_during_the_backlog_waits_until_the_replay_reaches_that_time(harness):
+    shop, order = harness.a_shop(), order_data(splits={"s-1": 10_000})
+    harness.send_orders(order_paid(shop, order))
+    harness.pass_protection(shop, order["order_id"])
+    began = now(harness)
+    with harness.backlog(ESCROW_DISPUTE):
+        harness.send_bank_events(bank_credited(credit_data(order)))
+        restore(harness, dict.fromkeys((ESCROW_DISPUTE, PAYMENT_BANK), began))
+
+    def awaited_by_replay():
+        with harness.engine.connect() as connection:
+            return len(store.find_due_holds(connection, orders=[(shop, order["order_id"])]))
+
+    harness.fire_timers("release_hold")
+    assert (awaited_by_replay(), harness.value("SELECT state FROM holds WHERE shop_id = :s", s=shop)) == (
+        0,
+        "held",
+    )
+    reach(harness, now(harness))
+    assert awaited_by_replay() == 1
     assert [event.type for event in harness.fire_timers("release_hold")] == ["hold.released"]
 
 
 def test_a_replayed_refunds_deadline_is_judged_from_the_start_of_the_backlog(harness):
     shop = harness.a_shop()
-    began = harness.value("SELECT clock_timestamp() - interval '1 hour'")
+    began = now(harness) - timedelta(hours=1)
     restore(harness, dict.fromkeys((ESCROW_DISPUTE, PAYMENT_BANK), began))
     refund = replace(refund_requested(shop, order_data(), {"s-1": 100}), is_replayed=True)
     with harness.transactions.begin("refund") as work:
