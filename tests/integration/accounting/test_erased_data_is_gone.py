@@ -281,10 +281,11 @@ def test_nothing_planted_is_left_and_the_history_still_verifies(
 def test_an_export_has_no_secret_and_reveals_no_silent_freeze(installation, harness, monkeypatch):
     platform = harness.platform(shop := harness.a_shop())
     seller, other = (harness.a_seller(platform, available=10_000) for _ in range(2))
-    execute(harness, FreezeSeller(shop=shop, seller=seller, reason="legal", silent=True, why="a court order"))
+    freeze = FreezeSeller(shop=shop, seller=seller, reason="legal", silent=True, why="a court order")
+    execute(harness, freeze, operator="ingrid")  # The default, "ada", also occurs in random hexadecimal ids.
     harness.seller_withdraws(platform.withdraws(seller, 4_000))
     ran = installation.holdfast("seller", "export", shop, seller)
-    assert [word for word in ("legal", "court", "silent", "argon2", "ada", other) if word in ran.out] == []
+    assert [word for word in ("legal", "court", "silent", "argon2", "ingrid", other) if word in ran.out] == []
     assert [(one["available"], one["in_payout"]) for one in ran.json["balances"]] == [(6_000, 4_000)]
     assert [one["amount_minor"] for one in (*ran.json["holds"], *ran.json["withdrawals"])] == [10_000, 4_000]
     assert "withdrawal.pending" in {one["type"] for one in ran.json["events"]}
