@@ -156,14 +156,17 @@ def test_an_exchange_that_was_deleted_and_declared_again_is_found_open(gate: Gat
     with closing(pika.BlockingConnection(pika.URLParameters(gate.owner_url))) as connection:
         connection.channel().exchange_delete("holdfast.inbound")
     assert apply(gate.owner_url, DAY_SECONDS) == ["holdfast.inbound"]
+    admitted = (*access.installation_users(), SHOP_USER, access.bank_user(BANK))
+    opened = differing()
+    gate.admit(*admitted)  # The following tests need their rights, also if this one fails.
+    restricted = [gate.name(user) for user in admitted if "holdfast.inbound" in user.routing_keys]
     deletes_rights = broker_version(gate.owner_url) >= (4, 3)
-    assert differing() == ([bank.name] if deletes_rights else [])
+    assert set(opened) == ({bank.name, *restricted} if deletes_rights else set())
     open_to_all = replace(bank, routing_keys={"holdfast.inbound": ".*"})
     broker.load(access.user_definitions([open_to_all], gate.vhost, {bank.name: "x" * 20}))
     assert differing() == [bank.name]
     broker.load(access.user_definitions([bank], gate.vhost, {bank.name: "x" * 20}))
     assert differing() == []
-    gate.admit(*access.installation_users(), SHOP_USER, access.bank_user(BANK))
 
 
 def test_a_worker_whose_user_has_lost_a_right_is_named(gate: Gate, test_servers: Any) -> None:
