@@ -83,7 +83,8 @@ _REFUNDS_BY_KEY: Final = f"""
            ) AS funds_reused,
            leaving.bank_id || '/' || leaving.account_key AS cash_account,
            leaving.account AS from_account
-    FROM refunds AS r JOIN payments AS p ON p.payment_id = r.payment_id
+    FROM refunds AS r
+    CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = r.payment_id LIMIT 1) AS p
     LEFT JOIN LATERAL (
         SELECT * FROM bank_credits WHERE payment_id = r.payment_id {_RETURNED_FIRST}
     ) AS c ON true
@@ -337,7 +338,8 @@ def lock_orders(connection: Connection, refund_keys: Iterable[UUID]) -> dict[UUI
         for row in connection.execute(
             text(f"""
                 SELECT r.refund_key, r.payment_id
-                FROM refunds AS r JOIN payments AS p ON p.payment_id = r.payment_id
+                FROM refunds AS r
+                CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = r.payment_id LIMIT 1) AS p
                 WHERE r.refund_key = ANY(CAST(:keys AS uuid[])) AND r.state IN ('waiting', 'ready')
                   AND p.funded_at IS NOT NULL AND {_KNOWS_CREDITS}
                   AND (p.short_minor > 0
