@@ -12,7 +12,7 @@ from infra.postgres.engine import read_now
 from infra.rabbitmq import declaring
 from infra.rabbitmq.publisher import Publisher
 from infra.rabbitmq.session import Session
-from tests.integration.infra.rabbitmq.rabbitmq_support import depth, send, wait_until
+from tests.integration.infra.rabbitmq.rabbitmq_support import broker_version, depth, send, wait_until
 from tests.workflow_support.harness import DAY_SECONDS, database_engine
 from workers.relay import probing
 
@@ -22,6 +22,7 @@ QUEUE = "escrow.dispute"
 def test_a_watermark_advances_through_a_lasting_backlog_but_never_past_an_unfinished_message(
     broker_url, database_url, monkeypatch
 ):
+    """RabbitMQ 4.3 delivers the probe after later messages of the default priority (docs/messaging.md)."""
     monkeypatch.setattr(probing, "STALLED_SECONDS", 0)
     declaring.apply(broker_url, DAY_SECONDS)
     settings = SimpleNamespace(broker_url=broker_url, broker_requeue_seconds=140, publish_timeout_seconds=30)
@@ -50,8 +51,10 @@ def test_a_watermark_advances_through_a_lasting_backlog_but_never_past_an_unfini
             wait_until(lambda: prober.probe({QUEUE: watermark()}))
         stalls = [line for line in logs if line["event"] == "work_waits_for_queue"]
         assert (stalls[-1]["queue"], stalls[-1]["depth"], len(stalls[-1]["silent"])) == (QUEUE, 9, 1)
-        send(broker_url, "holdfast.deliver", QUEUE, *[b"later"] * 30)
-        for _ in range(10):
+        overtaking = 5 if broker_version(broker_url) >= (4, 3) else 0
+        send(broker_url, "holdfast.deliver", QUEUE, *[b"overtakes the probe"] * overtaking)
+        send(broker_url, "holdfast.deliver", QUEUE, *[b"later"] * 30, priority=0 if overtaking else None)
+        for _ in range(10 + overtaking):
             wait_until(lambda: session.pump(0.05) or session.delivered)
             assert watermark() < moment
             session.settle([session.delivered.popleft().tag])
