@@ -69,24 +69,38 @@ def a_small_shortage_is_the_shops(site: Site, begin: Begin) -> None:
 
 
 def a_providers_settlement_funds_an_order(site: Site, begin: Begin) -> None:
-    """Once, and the shop pays its fee once."""
+    """One order arrives before the settlement and one after it; each is funded and charged its fee once."""
     shop, provider, settlement_id = site.shop, fresh("psp"), fresh("po")
-    order = order_data(splits={fresh("s"): 10_000}) | {
-        "provider": provider,
-        "provider_reference": fresh("pi"),
-    }
+    early, late = (
+        order_data(splits={fresh("s"): 10_000}) | {"provider": provider, "provider_reference": fresh("pi")}
+        for _ in range(2)
+    )
+    fees = "SELECT coalesce(sum(amount_minor), 0) FROM postings WHERE kind = 'provider_fee'"
+    fees_before = site.value(fees)
+
+    def lines() -> list[Any]:
+        return site.rows(
+            "SELECT state, is_suspended, is_fee_open, bookings FROM settlement_lines"
+            " WHERE provider = :name ORDER BY fee_minor",
+            name=provider,
+        )
+
     _run(site, "provider", "add", provider, "--shop", shop.id, "--format", "generic", "--operator", "ada")
     begin()
-    shop.send_event("order.paid", order)
-    for part in parts_of(provider, settlement_id, [report_line("payment", order, fee=2)]):
+    shop.send_event("order.paid", early)
+    shop.wait_for_event("order.held", order_id=early["order_id"])
+    report = [report_line("payment", early, fee=2), report_line("payment", late, fee=3)]
+    for part in parts_of(provider, settlement_id, report):
         site.send_bank_event("provider.settled", part)
-    site.credits(order | {"amount": 9_998, "bank_reference": settlement_id})
-    shop.wait_for_event("order.funded", order_id=order["order_id"])
+    site.credits(early | {"amount": 19_995, "bank_reference": settlement_id})
+    shop.wait_for_event("order.funded", order_id=early["order_id"])
+    wait_until(lambda: lines()[1].is_suspended, what="the second line is in suspense", log=site.read_log)
+    shop.send_event("order.paid", late)
+    shop.wait_for_event("order.funded", order_id=late["order_id"])
     site.wait_until_idle()
-    booked = site.rows(
-        "SELECT state, is_fee_open, bookings FROM settlement_lines WHERE provider = :name", name=provider
-    )
-    assert booked == [("applied", False, 1)]
+    # Leaving suspense is a booking too.
+    assert lines() == [("applied", False, False, 1), ("applied", False, False, 2)]
+    assert site.value(fees) - fees_before == 5
 
 
 def _credited(site: Site, order: dict[str, Any], *amounts: int) -> list[str]:
