@@ -82,7 +82,8 @@ class Machine:
 
     def __init__(self, servers, folder, endpoint):
         self.servers, self.folder = servers, folder
-        self.variables = {"PATH": f"{BIN}:{os.defpath}"}
+        # Without root, curl is not in a system folder.
+        self.variables = {"PATH": f"{BIN}:{os.environ['PATH']}"}
         self._ours = {
             "/opt/holdfast/venv/bin": str(BIN),
             "/etc/holdfast": str(folder / "etc"),
