@@ -50,6 +50,10 @@ def delete(url: str) -> None:
         channel.exchange_delete(EXCHANGE)
 
 
+def recovered_exchanges(logs):
+    return [line["exchange"] for line in logs if line["event"] == "exchange_takes_again"]
+
+
 def test_a_missing_exchange_has_an_answer_of_its_own_and_costs_no_connection(
     publisher: Publisher, url: str
 ) -> None:
@@ -127,7 +131,9 @@ def test_an_exchange_deleted_under_a_publisher_is_doubtful_once_then_missing_the
     with capture_logs() as logs:
         declare(url)
         wait_until(lambda: publisher.publish([ASTRAY]) == [CONFIRMED])
-    assert [line["exchange"] for line in logs if line["event"] == "exchange_takes_again"] == [exchange]
+        # The publisher's thread can log after it has passed on the confirm.
+        wait_until(lambda: recovered_exchanges(logs))
+    assert recovered_exchanges(logs) == [exchange]
     assert depth(url, "escrow.release") == 3
     assert depth(url, "escrow.hold") == 3
 
@@ -263,10 +269,11 @@ def test_a_forbidden_exchange_is_a_state_of_its_own_and_goes_on_when_it_is_allow
         assert publisher.publish([ASTRAY]) == [FORBIDDEN]
         rights.may_write("^holdfast[.]")
         wait_until(lambda: publisher.publish([ASTRAY]) == [CONFIRMED])
+        wait_until(lambda: recovered_exchanges(logs))
     publisher.close()
     (emitted,) = [line for line in logs if line["event"] == "exchange_refuses"]
     assert (emitted["exchange"], emitted["outcome"], emitted["routing_key"]) == (exchange, "forbidden", None)
-    assert [line["exchange"] for line in logs if line["event"] == "exchange_takes_again"] == [exchange]
+    assert recovered_exchanges(logs) == [exchange]
     assert depth(url, "escrow.hold") == 2
 
 
