@@ -30,10 +30,30 @@ def is_free(port: int) -> bool:
     return True
 
 
+def _reserve(port: int) -> bool:
+    """Keep an unused port from other callers, in any process, while its service starts.
+
+    A closed connection holds the port in TIME_WAIT for a minute. During that time only a socket with
+    SO_REUSEADDR can bind it, which servers set and this function does not.
+    """
+    with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as listener:
+        try:
+            listener.bind((LOOPBACK, port))
+            # The accepted connection inherits this; without it, the service could not bind either.
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            listener.listen()
+            with socket.create_connection((LOOPBACK, port)):
+                # The side that closes first enters TIME_WAIT.
+                listener.accept()[0].close()
+        except OSError:
+            return False
+    return True
+
+
 def _free_port(taken: set[int]) -> int:
     for _ in range(_TRIES):
         port = _FIRST_PORT + secrets.randbelow(_LAST_PORT - _FIRST_PORT)
-        if port not in taken and is_free(port):
+        if port not in taken and _reserve(port):
             return port
     raise LocalServiceError(f"no free port between {_FIRST_PORT} and {_LAST_PORT} on {LOOPBACK}")
 

@@ -18,6 +18,7 @@ from holdfast.launcher.process_records import (
     start_background,
     stop_recorded,
 )
+from holdfast.sandbox import ports
 from holdfast.sandbox.day_length import settle_day_length
 from holdfast.sandbox.errors import LocalServiceError
 from holdfast.sandbox.installation import Installation, local_folder
@@ -89,6 +90,15 @@ def test_port_that_somebody_took_is_replaced(tmp_path: Path) -> None:
         second = choose_ports(path, ["amqp", "names"])
     assert second["amqp"] != first["amqp"]
     assert second["names"] == first["names"]
+
+
+def test_a_chosen_port_is_given_to_no_other_service_before_its_own_listens(tmp_path, monkeypatch):
+    first = choose_ports(tmp_path / "broker.json", ["amqp"])["amqp"]
+    draws, draw = [first - ports._FIRST_PORT], ports.secrets.randbelow
+    monkeypatch.setattr(ports.secrets, "randbelow", lambda limit: draws.pop() if draws else draw(limit))
+    assert choose_ports(tmp_path / "database.json", ["server"])["server"] != first
+    assert draws == []
+    socket.create_server((LOOPBACK, first)).close()
 
 
 def test_process_id_that_belongs_to_another_process_is_not_ours(tmp_path: Path) -> None:
