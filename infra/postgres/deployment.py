@@ -12,6 +12,8 @@ ORDER_LIFECYCLE: Final = "0068"
 CARD_TOTALS: Final = "0078"
 # Older workers know no seller page, holdback, payout schedule, seller verification or erasure.
 SELLER_FEATURES: Final = "0085"
+# Older workers know no period from funding, paused releases, cancelled payouts, assigned losses or credits.
+PROMISES: Final = "0091"
 # SQL: true once no worker runs an old release that handles only full chargebacks and no line kinds but
 # payments and reversals. A database without the row is new.
 HAS_ENTRY_KINDS: Final = "(NOT EXISTS (SELECT FROM deployment WHERE coalesce(oldest_code, '') < '0034'))"

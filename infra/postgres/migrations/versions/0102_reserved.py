@@ -1,0 +1,8 @@
+"""Reserved."""
+
+revision = "0102"
+down_revision = "0101"
+
+
+def upgrade() -> None:
+    pass
