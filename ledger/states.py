@@ -147,7 +147,9 @@ class ScheduleEnd(StrEnum):
     REPLACED = "replaced"  # by a newer one in the same currency
     PASSWORD_CHANGED = "password_changed"  # noqa: S105 - also after an operator's reset
     DESTINATION_REMOVED = "destination_removed"
+    DESTINATION_CLOSED = "destination_closed"  # as the bank reported about another payout
     PAYOUT_FAILED = "payout_failed"  # or was returned
+    PAYOUT_REJECTED = "payout_rejected"  # by operators
     SELLER_ERASED = "seller_erased"
 
 

@@ -26,6 +26,7 @@ from holdfast.console.sessions import Session, Sessions
 from holdfast.failures import one_line
 from holdfast.web_protection import Exposure
 from infra.settings import Settings
+from workers.payout.withdrawals.facts import describe_account
 from workers.query.logins import SessionLogin
 from workers.query.paging import BadCursor, plan_for_pages
 from workers.query.reasons import explain
@@ -41,7 +42,7 @@ _FILTERS: Final = (
     *(formats.money, formats.number, formats.moment, formats.age, formats.duration, formats.counted),
     *(formats.words, formats.capitalized, formats.masked, formats.with_code, formats.labelled),
     formats.without_accounts,
-    *(formats.label, formats.tone, formats.grouped, explain),
+    *(formats.label, formats.tone, formats.grouped, explain, describe_account),
 )
 _TEMPLATES: Final = Environment(
     loader=PackageLoader("holdfast.console"),

@@ -32,6 +32,7 @@ from schemas.reasons import Reason
 from workers.payout.links.store import LiveLink
 from workers.payout.passwords.decisions import is_locked, may_enrol_again, name_lock
 from workers.payout.schedules.store import find_scheduling_shops, list_schedules
+from workers.payout.sellers.decisions import CLOSED_ACCOUNT_CODES
 from workers.payout.sellers.store import list_destinations
 from workers.payout.verification.store import find_verification
 from workers.payout.withdrawals.decisions import cooling_off_until
@@ -76,7 +77,7 @@ PAYOUT_STATES: Final[Mapping[str, str]] = {
 # The causes of a failed transfer that a seller can act on. Others, such as suspected fraud, are not shown.
 BANK_PROBLEMS: Final[Mapping[str, str]] = {
     **dict.fromkeys(("AC01", "AC03", "RC01"), "number"),
-    **dict.fromkeys(("AC04", "AC07"), "closed"),
+    **dict.fromkeys(CLOSED_ACCOUNT_CODES, "closed"),
     **dict.fromkeys(("AC06", "AG01", "AM03", "CNOR"), "refused"),
     **dict.fromkeys(("BE01", "BE04", "RR03", "name_mismatch"), "holder"),
     "destination_removed": "removed",
@@ -134,17 +135,19 @@ def show_overview(visit: Visit) -> Response:
 def _describe_password(enrolment: Row[Any], now: datetime) -> Document:
     for_good, failures = enrolment.locked_by_failures, enrolment.failed_attempts
     locked = is_locked(locked_until=enrolment.locked_until, locked_by_failures=for_good, now=now)
+    is_reset = may_enrol_again(password_reset_until=enrolment.password_reset_until, now=now)
     return {
         "is_locked": locked,
         "locked_until": enrolment.locked_until if locked and not for_good else None,
         "attempts_left": next(more for more in count(1) if name_lock(failures + more)),
         "is_erased": enrolment.erased_at is not None,
-        "is_reset": may_enrol_again(password_reset_until=enrolment.password_reset_until, now=now),
+        "is_reset": is_reset,
+        "is_reset_lapsed": enrolment.password_reset_until is not None and not is_reset,
     }
 
 
 def _describe_accounts(visit: Visit, enrolment: Row[Any]) -> Iterator[Document]:
-    for account in list_destinations(visit.connection, visit.link.shop_id, visit.link.seller_id):
+    for account in list_destinations(visit.connection, visit.link.shop_id, visit.link.seller_id, "closed_at"):
         until = cooling_off_until(
             enrolled_at=enrolment.enrolled_at,
             password_changed_at=enrolment.password_changed_at,
@@ -156,6 +159,7 @@ def _describe_accounts(visit: Visit, enrolment: Row[Any]) -> Iterator[Document]:
             "id": account["destination_id"],
             "masked": account["destination"],
             "added_at": account["added_at"],
+            "is_closed": account["closed_at"] is not None,
             "cooling_until": until if until is not None and visit.now < until else None,
         }
 

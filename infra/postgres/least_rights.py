@@ -135,7 +135,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
                 *("schedule_id", "is_replayed"),
             ),
         },
-        "destinations": {"u": ("removed_at",)},
+        "destinations": {"u": ("removed_at", "refused_payout_id", "closed_at")},
         "payout_schedules": {"u": ("next_due", "last_payout_id", *_SCHEDULE_END)},
         "password_attempts": {"u": ("state", "counted_at", "decided_at", "sealed")},
         "sellers": {"u": _all_but("sellers", "shop_id", "seller_id", "enrolled_at")},

@@ -398,7 +398,9 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
             *("shop_id", "seller_id", "enrolled_at", "password_changed_at", "password_reset_until"),
             *("failed_attempts", "locked_until", "locked_by_failures", "money_waited", "erased_at"),
         ),
-        "destinations": ("shop_id", "seller_id", "destination_id", "masked", "added_at", "removed_at"),
+        "destinations": (
+            *("shop_id", "seller_id", "destination_id", "masked", "added_at", "removed_at", "closed_at"),
+        ),
         **_PUBLIC_HALVES,
     },
     "bank": {"providers": ("payer_account",)},

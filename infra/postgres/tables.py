@@ -1523,6 +1523,12 @@ destinations = Table(
     _moment("removed_at", nullable=True),
     # When its seller was erased. `details_encrypted` is emptied then, or by retention if it was ever paid.
     _moment("erased_at", nullable=True),
+    # The rejected payout because of which payouts to this account number need review, until one is approved.
+    Column("refused_payout_id", Uuid, nullable=True),
+    # When a bank first reported the account as closed.
+    _moment("closed_at", nullable=True),
+    # Operators registered it for a seller of a closing shop, so no password has confirmed it.
+    Column("is_by_operators", Boolean, nullable=False, server_default=text("false")),
 )
 
 # A link opens the seller page for one seller. `link_id` is the SHA-256 of its token, which is not stored.

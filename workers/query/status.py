@@ -240,6 +240,8 @@ def find_withdrawal_statuses(
                         WHEN w.state <> 'pending' THEN w.reason
                         WHEN :for_operators AND w.pending_reason = 'over_limit'
                              AND w.mismatched_verdict IS NOT NULL THEN 'name_mismatch'
+                        WHEN :for_operators AND w.pending_reason = 'over_limit'
+                             AND w.over_limit = 'account_refused' THEN w.over_limit
                         WHEN :for_operators THEN w.pending_reason ELSE {REPORTED_REASON} END AS reason,
                    CASE WHEN w.state = 'pending' AND w.pending_reason = 'cooling_off' THEN w.pending_until
                    END AS until,

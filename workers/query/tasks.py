@@ -192,8 +192,8 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         what="'withdrawal'",
         id="withdrawal_id",
         detail="""'seller ' || seller_id
-                  || CASE WHEN over_limit IN ('password_changed', 'name_mismatch') THEN ': '
-                          ELSE ': limit ' END
+                  || CASE WHEN over_limit IN ('password_changed', 'name_mismatch', 'account_refused')
+                          THEN ': ' ELSE ': limit ' END
                   || replace(over_limit, '_', ' ')
                   || CASE WHEN mismatched_verdict IS NOT NULL AND over_limit <> 'name_mismatch'
                           THEN ', name mismatch' ELSE '' END""",

@@ -31,6 +31,7 @@ WAITS: Final[Mapping[str, str]] = {
     "over_limit": "it is over a withdrawal limit and needs review",
     "under_review": "the seller is frozen",
     "name_mismatch": "its account is not in the seller's verified name, which needs review",
+    "account_refused": "operators rejected another payout to its account, so it needs review",
     "not_verified": "the seller is not verified",
     "cooling_off": "the password or destination changed recently; it continues after the cooling-off period",
     "paused": "payouts are paused, or the seller is frozen",

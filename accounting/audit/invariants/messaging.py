@@ -13,7 +13,8 @@ from schemas.questions import Question
 _QUESTIONS: Final = listed([type_ for type_, model in INBOUND.items() if issubclass(model, Question)])
 # The reason for waiting that the shop of a withdrawal `w` receives.
 _REPORTED_REASON = (
-    "CASE WHEN w.pending_reason = 'over_limit' AND w.over_limit IN ('password_changed', 'name_mismatch')"
+    "CASE WHEN w.pending_reason = 'over_limit'"
+    " AND w.over_limit IN ('password_changed', 'name_mismatch', 'account_refused')"
     " THEN 'under_review' ELSE w.pending_reason END"
 )
 _WITHDRAWAL_ANSWER: Final = key_id("withdrawal_answer", "shop_id", "withdrawal_id")

@@ -91,8 +91,9 @@ _CANCELLED_MONEY_IS_BACK = f"""
 _REVIEWS_WERE_APPROVED = f"""
     SELECT w.shop_id || '/' || w.withdrawal_id AS example,
            CASE WHEN w.state = 'pending' AND w.pending_reason = 'over_limit'
-           -- A password change puts even an approved withdrawal back into review.
-           THEN r.decided_at IS NOT NULL AND (w.over_limit, r.verdict) <> ('password_changed', 'approve')
+           -- A password change, or the rejection of another, puts even an approved one back into review.
+           THEN r.decided_at IS NOT NULL
+                AND NOT (r.verdict = 'approve' AND w.over_limit IN ('password_changed', 'account_refused'))
            ELSE r.decided_at IS NULL
                 OR r.verdict IS DISTINCT FROM CASE w.state WHEN 'rejected' THEN 'reject' ELSE 'approve' END
                 OR {is_same_person("r.proposed_by", "r.decided_by")} END AS broken

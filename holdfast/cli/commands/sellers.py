@@ -37,7 +37,7 @@ from workers.payout.sellers.freeze_store import find_frozen_sellers
 from workers.payout.sellers.store import find_seller
 from workers.payout.verification.commands import UnverifySeller, VerifySeller
 from workers.payout.verification.store import find_verdict, find_verification
-from workers.payout.withdrawals.facts import describe_verdict
+from workers.payout.withdrawals.facts import describe_account, describe_verdict
 from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
 from workers.payout.withdrawals.seller_payout_commands import (
     ApproveSellerPayout,
@@ -167,20 +167,26 @@ def _print_seller(found: dict[str, Any], balances: list[SellerBalance]) -> None:
             f"frozen since {found['frozen']['frozen_at']:%Y-%m-%d %H:%M:%S} UTC: {found['frozen']['reason']}"
         )
     _print_verification(found)
-    if found["password_reset_until"]:
-        print_line(f"may enrol a new password until {found['password_reset_until']:%Y-%m-%d %H:%M:%S} UTC")
-    for proposal in found["password_resets_proposed"]:
-        print_line(f"{proposal['proposed_by']} proposed a password reset, for event {proposal['event_id']}")
+    _print_resets(found)
     if balances:
         _print_balances(balances)
     print_table(
         ("destination", "account", "added (UTC)"),
-        [(one["destination_id"], one["destination"], one["added_at"]) for one in found["destinations"]],
+        [(one["destination_id"], describe_account(one), one["added_at"]) for one in found["destinations"]],
     )
     for currency, owed in found["owed"].items():
         print_line(f"owes {money(owed, currency)}: later releases pay it first")
     if found["claims"]:
         print_clawbacks(found["claims"])
+
+
+def _print_resets(found: dict[str, Any]) -> None:
+    if found["password_reset_until"]:
+        print_line(f"may enrol a new password until {found['password_reset_until']:%Y-%m-%d %H:%M:%S} UTC")
+    if found["password_reset_lapsed"]:
+        print_line("a password reset was not used in time; no password works until a new one")
+    for proposal in found["password_resets_proposed"]:
+        print_line(f"{proposal['proposed_by']} proposed a password reset, for event {proposal['event_id']}")
 
 
 def _print_verification(found: dict[str, Any]) -> None:

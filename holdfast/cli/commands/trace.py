@@ -30,6 +30,7 @@ _NEXT_STEPS: Final[Mapping[str, str]] = {
     Why.SELLER_FROZEN: "see `holdfast seller show`",
     "over_limit": "`holdfast withdrawal approve` or `reject`",
     "name_mismatch": "`holdfast withdrawal approve` or `reject`",
+    "account_refused": "`holdfast withdrawal approve` or `reject`",
     "not_verified": "see `holdfast seller show`",
     "under_review": "see `holdfast seller unfreeze`",
     "paused": "`holdfast payouts status`, `seller frozen`",

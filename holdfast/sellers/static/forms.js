@@ -112,7 +112,8 @@ export function radios(legend, kind, choices, chosen) {
 }
 
 /** A choice among the seller's accounts; by default the one added last. */
-export function accountChoice({ accounts }, wanted) {
+export function accountChoice(overview, wanted) {
+  const accounts = overview.accounts.filter((one) => !one.is_closed);
   const chosen = accounts.find((one) => one.id === wanted) ?? accounts.at(-1);
   return radios(
     t("withdraw.to"),

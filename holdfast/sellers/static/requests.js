@@ -80,7 +80,7 @@ export async function findMissingStep(overview, { needsAccount = false } = {}) {
   if (obstacle) return [obstacle];
   if (mustEnrol(overview))
     return [notice("info", t("enrol.needed")), button(t("enrol.title"), href("/enrol"))];
-  if (!needsAccount || overview.accounts.length) return null;
+  if (!needsAccount || overview.accounts.some((one) => !one.is_closed)) return null;
   return [notice("info", t("accounts.needed")), button(t("accounts.add"), href("/accounts/add"))];
 }
 

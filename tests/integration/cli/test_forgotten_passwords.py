@@ -238,22 +238,47 @@ def test_an_enrolment_that_is_being_checked_when_the_reset_is_cancelled_sets_no_
     assert tries(harness, platform, seller, PASSWORD) == GOES
 
 
-def test_a_reset_that_nobody_used_ends_by_itself(
-    harness: Harness, platform: SellersPlatform, seller: str, opened: str
-) -> None:
-    over = "clock_timestamp() - interval '1 second'"
-    harness.execute(f"UPDATE password_resets SET valid_until = {over} WHERE event_id = :e", e=opened)
+def let_lapse(harness, seller, event_id):
+    harness.execute("UPDATE password_resets SET valid_until = now() WHERE event_id = :e", e=event_id)
     harness.execute(
         "UPDATE sellers SET password_reset_until = (SELECT valid_until FROM password_resets"
         " WHERE event_id = :e) WHERE seller_id = :s",
-        e=opened,
+        e=event_id,
         s=seller,
     )
-    assert (
-        said(harness.send_seller_requests(platform.enrols(seller, password=NEW_PASSWORD)))[1]
-        == "wrong_password"
-    )
-    assert tries(harness, platform, seller, PASSWORD) == GOES
+
+
+def test_after_an_unused_reset_no_password_works_until_a_new_one(
+    harness, platform, *, seller, opened, reset, set_up
+):
+    let_lapse(harness, seller, opened)
+    assert "no password works" in set_up("seller", "show", platform.shop, seller).out
+    assert tries(harness, platform, seller, PASSWORD) == REFUSED
+    assert "nothing is changed" in reset("ada", "--cancel").out
+    asks = [platform.enrols(seller, password=one) for one in (PASSWORD, NEW_PASSWORD)]
+    assert [said(harness.send_seller_requests(one))[1] for one in asks] == ["wrong_password"] * 2
+
+    for name in ("ada", "grace"):
+        assert reset(name, "--event", asks[0].envelope.id).exit_code == 0
+    assert "stays invalid" in reset("ada", "--cancel").out
+    assert tries(harness, platform, seller, PASSWORD) == REFUSED
+
+    for name in ("ada", "grace"):
+        assert reset(name, "--event", asks[1].envelope.id).exit_code == 0
+    assert said(harness.send_seller_requests(platform.enrols(seller, password=NEW_PASSWORD)))[1] is None
+    assert tries(harness, platform, seller, NEW_PASSWORD) == ("withdrawal.pending", "cooling_off")
+
+
+def test_an_enrolment_that_is_being_checked_when_the_reset_lapses_sets_no_password(
+    harness, platform, seller, opened
+):
+    harness.book_seller_requests(platform.enrols(seller, password=NEW_PASSWORD))
+    attempts = command_of(harness.commands[0]).attempt_ids
+    [turn], _ = password_handlers._count(harness.transactions, attempts, harness.password_tools)
+    checked = password_handlers._check(turn, harness.password_tools)
+    let_lapse(harness, seller, opened)
+    password_handlers._decide(harness.transactions, [checked], harness.password_tools)
+    assert said(harness.emitted[-1:]) == ("seller.rejected", "wrong_password")
 
 
 def test_a_proposal_that_was_cancelled_opens_nothing(asked: str, reset: Reset) -> None:

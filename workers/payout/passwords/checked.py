@@ -20,16 +20,18 @@ class Turn:
     An attempt that is due for checking, and the hash to verify it against.
 
     `stored_hash` is None if the seller is unknown or a reset has invalidated the old password.
+    `is_reset_open` is whether that reset may still be used; after that, no password is right.
     """
 
     attempt: store.Attempt
     seller_known: bool
     stored_hash: str | None
+    is_reset_open: bool = False
 
     @property
     def sets_password(self) -> bool:
         """Whether this is the first enrolment, or one after an operator's password reset."""
-        return self.stored_hash is None and self.attempt.purpose is Purpose.ENROLMENT
+        return (self.is_reset_open or not self.seller_known) and self.attempt.purpose is Purpose.ENROLMENT
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,5 +60,9 @@ class Requests(Protocol):
 def take_turn(attempt: store.Attempt, seller: store.Seller | None, *, now: datetime) -> Turn:
     if seller is None:
         return Turn(attempt, seller_known=False, stored_hash=None)
-    anew = may_enrol_again(password_reset_until=seller.password_reset_until, now=now)
-    return Turn(attempt, seller_known=True, stored_hash=None if anew else seller.password_hash)
+    return Turn(
+        attempt,
+        seller_known=True,
+        stored_hash=seller.password_hash if seller.password_reset_until is None else None,
+        is_reset_open=may_enrol_again(password_reset_until=seller.password_reset_until, now=now),
+    )

@@ -66,7 +66,8 @@ class ResetPassword(Command):
 
     After the second operator's approval the old password is invalid, payout schedules end, and pending
     withdrawals go to manual review. The shop then sends seller.enrolled again, which sets the password and
-    starts a cooling-off period for withdrawals. An erased seller comes back the same way.
+    starts a cooling-off period for withdrawals. If that does not happen within 72 hours, no password works
+    until a new reset. An erased seller comes back the same way.
     """
 
     policy = Policy(
@@ -109,7 +110,10 @@ class ResetPassword(Command):
             if not (ended := store.cancel_resets(connection, self.shop, self.seller, now=now)):
                 return self._result("none", "no reset is proposed or open; nothing is changed")
             context.record("password_reset_cancelled", subject, {"ended": ended})
-            return self._result("cancelled", "the reset is cancelled; the old password is valid")
+            seller = find_seller(connection, self.shop, self.seller)
+            is_valid = seller is not None and not seller["password_reset_lapsed"]
+            old = "is valid" if is_valid else "stays invalid, because an earlier reset has lapsed"
+            return self._result("cancelled", f"the reset is cancelled; the old password {old}")
         reset = self._find_proposal(connection, self.event, lockout, now)
         maker = None if reset is None else context.first_approver(reset.proposed_by)
         if reset is None or maker is None:

@@ -87,6 +87,6 @@ def may_enrol_again(*, password_reset_until: datetime | None, now: datetime) -> 
     """
     Return whether operators have allowed this seller to enrol again to reset a lost password.
 
-    The old password is disabled during the reset window, and works again if the window expires unused.
+    The old password stays disabled if that time passes unused, since it may have been stolen.
     """
     return password_reset_until is not None and now < password_reset_until

@@ -244,11 +244,11 @@ def _decide(transactions: Transactions, checked: Sequence[Checked], tools: Passw
 def _apply_reset(
     result: Checked, sellers: Mapping[store.SellerKey, store.Seller], *, now: datetime
 ) -> Checked:
-    """Treat a password as wrong if operators reset or erased it during the check."""
+    """Treat a password as wrong if operators reset or erased it, or its reset ended, during the check."""
     turn = result.turn
     if result.ok and turn.seller_known:
         today = take_turn(turn.attempt, sellers.get(turn.attempt.seller_key), now=now)
-        return replace(result, ok=today.stored_hash == turn.stored_hash)
+        return replace(result, ok=today == turn)
     return result
 
 

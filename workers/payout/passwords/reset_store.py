@@ -150,12 +150,12 @@ def open_reset(
 
 def cancel_resets(connection: Connection, shop_id: ShopId, seller_id: SellerId, *, now: datetime) -> int:
     """
-    Cancel the proposed or open resets of a seller (row locked), so that the old password is valid again.
+    Cancel the proposed or open resets of a seller (row locked); return how many.
 
-    Returns how many were ended.
+    The old password is valid again, unless an earlier reset of it has lapsed.
     """
-    _update_seller(connection, shop_id, seller_id, password_reset_until=None)
-    return connection.execute(
+    values = {"shop": shop_id, "seller": seller_id, "now": now}
+    cancelled = connection.execute(
         text("""
             UPDATE password_resets AS r SET cancelled_at = :now
             FROM sellers AS s
@@ -163,8 +163,19 @@ def cancel_resets(connection: Connection, shop_id: ShopId, seller_id: SellerId, 
               AND (r.shop_id, r.seller_id) = (s.shop_id, s.seller_id) AND r.cancelled_at IS NULL
               AND (r.decided_at IS NULL OR (r.valid_until > :now AND s.password_changed_at < r.decided_at))
         """),
-        {"shop": shop_id, "seller": seller_id, "now": now},
+        values,
     ).rowcount
+    connection.execute(
+        text("""
+            UPDATE sellers AS s SET password_reset_until = (
+                SELECT max(r.valid_until) FROM password_resets AS r
+                WHERE (r.shop_id, r.seller_id) = (s.shop_id, s.seller_id) AND r.cancelled_at IS NULL
+                  AND r.decided_at > s.password_changed_at)
+            WHERE (s.shop_id, s.seller_id) = (:shop, :seller) AND s.password_reset_until > :now
+        """),
+        values,
+    )
+    return cancelled
 
 
 def find_proposals(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> list[dict[str, Any]]:

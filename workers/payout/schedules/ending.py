@@ -1,14 +1,19 @@
 """End schedules inside the transaction that makes it necessary, and notify their shops."""
 
 from collections.abc import Iterable, Mapping
+from typing import Final
 from uuid import UUID
 
 from accounting.journal.unit_of_work import UnitOfWork
+from infra.postgres.deployment import PROMISES, is_contracted
 from ledger.ids import SellerId, ShopId
 from ledger.states import ScheduleEnd
 from schemas.outgoing import SellerScheduleEnded
 from workers.payout.schedules import store
 from workers.payout.schedules.decisions import ScheduleKey, ended_event_id
+
+# Workers from before `PROMISES` cannot read a schedule that ended for one of these reasons.
+_NEWER_REASONS: Final = frozenset({ScheduleEnd.PAYOUT_REJECTED, ScheduleEnd.DESTINATION_CLOSED})
 
 
 def end_schedules(
@@ -34,7 +39,7 @@ def end_schedules(
 
 
 def end_schedules_of_payouts(work: UnitOfWork, reasons: Mapping[UUID, ScheduleEnd]) -> None:
-    """End the schedules whose runs these failed or returned payouts are; ignore other payouts."""
+    """End the schedules whose runs these failed, returned or rejected payouts are; ignore other payouts."""
     of_runs = store.find_schedules_of_runs(work.connection, reasons)
     end_by_key(work, {key: reasons[payout_id] for payout_id, key in of_runs.items()})
 
@@ -52,6 +57,8 @@ def end_by_key(work: UnitOfWork, reasons: Mapping[ScheduleKey, ScheduleEnd]) -> 
 
 def _end(work: UnitOfWork, keys: Iterable[ScheduleKey], reason: ScheduleEnd) -> None:
     ended = list(keys)
+    if reason in _NEWER_REASONS and not is_contracted(work.connection, PROMISES):
+        reason = ScheduleEnd.PAYOUT_FAILED
     store.mark_ended(work.connection, ended, reason, now=work.now)
     for key in ended:
         work.emit(

@@ -27,6 +27,7 @@ from workers.refusals import UNKNOWN_DESTINATION, Refused
 NOTHING_TO_CANCEL: Final = Refused(
     Reason.UNKNOWN_SCHEDULE, "the seller has no such schedule, and none can be set under this id any more"
 )
+_CLOSED: Final = Refused(Reason.UNKNOWN_DESTINATION, "the bank has reported that the account is closed")
 
 
 def signing_day(work: UnitOfWork, event: InboundEvent) -> date:
@@ -51,6 +52,8 @@ def set_schedule(
     known = seller_store.find_destinations(work.connection, [destination]).get(destination)
     if known is None or known.is_removed:
         return UNKNOWN_DESTINATION
+    if known.is_closed:
+        return _CLOSED
     recurrence = Recurrence(content.interval, content.day)
     start = store.find_signing_day(work.connection, attempt.attempt_id) or utc_date(work.now)
     new = Schedule(

@@ -1,19 +1,25 @@
-"""Pure rules for a destination that is not stored yet. Stored ones stay payable whatever they contain."""
+"""Pure rules for destinations: which new ones are valid, which have the same number, and which are closed."""
 
 import re
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final
+
+from schwifty import IBAN
+from schwifty.exceptions import SchwiftyException
 
 from schemas.bank_numbers import find_bank_code_problem, is_bic
 from schemas.seller_enrolled import BankAccountDestination, IbanDestination
 
 # Older connectors refuse a transfer whose destination has `bic` or `account_type`.
 DESTINATION_DETAILS: Final = "0079"
+# ISO 20022's ClosedAccountNumber and ClosedCreditorAccountNumber.
+CLOSED_ACCOUNT_CODES: Final = ("AC04", "AC07")
 
 
 def find_destination_problem(
     destination: IbanDestination | BankAccountDestination, *, is_finalized: bool
 ) -> str | None:
-    """Return `FIELD: problem` if a new destination must be refused."""
+    """Return `FIELD: problem` if a new destination must be refused; a stored one stays payable."""
     for name in () if is_finalized else ("bic", "account_type"):
         if getattr(destination, name, None) is not None:
             return f"{name}: not supported until Holdfast's upgrade is finalized"
@@ -24,3 +30,22 @@ def find_destination_problem(
     if destination.country == "GB" and not re.fullmatch(r"[0-9]{8}", destination.account_number):
         return "account_number: Input should have 8 digits; put zeros before a shorter number"
     return None
+
+
+def normalise_number(destination: Mapping[str, Any]) -> tuple[str, str]:
+    """
+    Return a stored destination's country and account number, in a form that is the same for its IBAN.
+
+    The bank is left out, because it can be named by its BIC or by a national code.
+    """
+    number = re.sub(r"[^A-Z0-9]", "", (destination.get("iban") or destination["account_number"]).upper())
+    try:
+        iban = IBAN(number)
+    except SchwiftyException:
+        return destination.get("country", ""), number.lstrip("0")
+    return iban.country_code, (iban.account_code or str(iban.bban)).lstrip("0")
+
+
+def is_closed_account(reason: str | None) -> bool:
+    """Return whether a bank's reason, which is a code and perhaps a text, means a closed account."""
+    return (reason or "").partition(" ")[0] in CLOSED_ACCOUNT_CODES

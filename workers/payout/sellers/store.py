@@ -1,11 +1,12 @@
 """SQL for sellers' and shops' destinations; `sellers` itself is written by passwords/."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any
+from typing import Any, Final
+from uuid import UUID
 
-from sqlalchemy import Connection, select, text, update
+from sqlalchemy import Connection, Row, select, text, update
 
 from infra.crypto.destinations import ERASED_MASK
 from infra.postgres.bulk import insert_rows
@@ -14,11 +15,14 @@ from ledger.ids import SellerId, ShopId
 
 DestinationKey = tuple[str, str, str]  # shop id, seller id, destination id
 
+_IS_GIVEN: Final = "(shop_id, seller_id, destination_id) = (:shop_id, :seller_id, :destination_id)"
+
 
 @dataclass(frozen=True, slots=True)
 class StoredDestination:
     details_encrypted: bytes
     is_removed: bool
+    is_closed: bool
 
 
 def find_destinations(
@@ -28,11 +32,12 @@ def find_destinations(
     ordered = sorted(set(keys))
     return {
         (row.shop_id, row.seller_id, row.destination_id): StoredDestination(
-            bytes(row.details_encrypted), row.removed_at is not None
+            bytes(row.details_encrypted), row.removed_at is not None, row.closed_at is not None
         )
         for row in connection.execute(
             text("""
-                SELECT shop_id, seller_id, destination_id, details_encrypted, removed_at FROM destinations
+                SELECT shop_id, seller_id, destination_id, details_encrypted, removed_at, closed_at
+                FROM destinations
                 WHERE (shop_id, seller_id, destination_id) IN (
                     SELECT * FROM unnest(
                         CAST(:shops AS text[]), CAST(:sellers AS text[]), CAST(:destinations AS text[])
@@ -60,6 +65,66 @@ def insert_destination(
 
 def mark_destination_removed(connection: Connection, key: DestinationKey, *, now: datetime) -> None:
     connection.execute(update(destinations).filter_by(**_columns(key)).values(removed_at=now))
+
+
+def mark_closed(connection: Connection, key: DestinationKey, *, now: datetime) -> None:
+    """
+    Record that the bank reports an account as closed.
+
+    The caller has locked transfers, for which a removal waits while it holds this row. A locked row is
+    therefore skipped; if it stays in use, the next payout that comes back marks it.
+    """
+    connection.execute(
+        text(f"""
+            UPDATE destinations SET closed_at = :now
+            WHERE {_IS_GIVEN} AND closed_at IS NULL
+              AND EXISTS (SELECT FROM destinations WHERE {_IS_GIVEN} FOR NO KEY UPDATE SKIP LOCKED)
+        """),
+        {**_columns(key), "now": now},
+    )
+
+
+def mark_refused(connection: Connection, key: DestinationKey, payout_id: UUID) -> None:
+    """
+    Mark a locked seller's destination as refused because of a payout; an earlier refusal stays.
+
+    Operators' commands may lack the encryption key, so the seller's other destinations are compared by their
+    masks here. `accounts.find_refused` compares the whole numbers for each new withdrawal.
+    """
+    connection.execute(
+        text(f"""
+            UPDATE destinations AS d SET refused_payout_id = coalesce(given.refused_payout_id, :payout_id)
+            FROM (SELECT masked, refused_payout_id FROM destinations WHERE {_IS_GIVEN}) AS given
+            WHERE (d.shop_id, d.seller_id, d.masked) = (:shop_id, :seller_id, given.masked)
+              AND d.refused_payout_id IS NULL
+        """),
+        {**_columns(key), "payout_id": payout_id},
+    )
+
+
+def lift_refusal(connection: Connection, key: DestinationKey) -> None:
+    """End any refusal of a locked seller's account number, because operators have approved a payout to it."""
+    connection.execute(
+        text(f"""
+            UPDATE destinations SET refused_payout_id = NULL
+            WHERE (shop_id, seller_id) = (:shop_id, :seller_id)
+              AND refused_payout_id = (SELECT refused_payout_id FROM destinations WHERE {_IS_GIVEN})
+        """),
+        _columns(key),
+    )
+
+
+def find_with_refused(connection: Connection, key: DestinationKey) -> Sequence[Row[Any]]:
+    """Return a destination and its seller's refused ones, except those that an erasure has overwritten."""
+    return connection.execute(
+        text("""
+            SELECT destination_id, details_encrypted, refused_payout_id FROM destinations
+            WHERE (shop_id, seller_id) = (:shop_id, :seller_id) AND details_encrypted <> ''
+              AND (destination_id = :destination_id OR refused_payout_id IS NOT NULL)
+            ORDER BY destination_id
+        """),
+        _columns(key),
+    ).all()
 
 
 def mark_destinations_erased(
@@ -93,11 +158,13 @@ def _columns(key: DestinationKey) -> dict[str, str]:
     return dict(zip(("shop_id", "seller_id", "destination_id"), key, strict=True))
 
 
-def list_destinations(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> list[dict[str, Any]]:
-    """Return the destinations that are not removed, masked; with `NO_SELLER`, the shop's own."""
+def list_destinations(
+    connection: Connection, shop_id: ShopId, seller_id: SellerId, *more: str
+) -> list[dict[str, Any]]:
+    """Return the destinations that are not removed, masked, with `more` columns; `NO_SELLER` is the shop."""
     d = destinations.c
     query = (
-        select(d.destination_id, d.masked.label("destination"), d.added_at)
+        select(d.destination_id, d.masked.label("destination"), d.added_at, *(d[name] for name in more))
         .filter_by(shop_id=shop_id, seller_id=seller_id, removed_at=None)
         .order_by(d.added_at, d.destination_id)
     )
@@ -131,7 +198,8 @@ def find_seller(connection: Connection, shop_id: ShopId, seller_id: SellerId) ->
                        coalesce(locked_by_failures OR locked_until > clock_timestamp(), false) AS locked,
                        CASE WHEN NOT locked_by_failures THEN locked_until END AS locked_until,
                        CASE WHEN password_reset_until > clock_timestamp() THEN password_reset_until
-                       END AS password_reset_until
+                       END AS password_reset_until,
+                       coalesce(password_reset_until <= clock_timestamp(), false) AS password_reset_lapsed
                 FROM (VALUES (CAST(:shop AS text), CAST(:seller AS text))) AS wanted(shop_id, seller_id)
                 LEFT JOIN sellers USING (shop_id, seller_id)
                 WHERE enrolled_at IS NOT NULL
@@ -145,4 +213,5 @@ def find_seller(connection: Connection, shop_id: ShopId, seller_id: SellerId) ->
     )
     if row is None:
         return None
-    return {**row, "destinations": list_destinations(connection, shop_id, seller_id)}
+    marks = ("refused_payout_id", "closed_at", "is_by_operators")
+    return {**row, "destinations": list_destinations(connection, shop_id, seller_id, *marks)}

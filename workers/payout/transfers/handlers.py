@@ -23,6 +23,7 @@ from workers.payout.earlier_events import defer_approved_transfers, defer_for_ve
 from workers.payout.instructions import BankStatus, TransferAnswer, TransferInstruction
 from workers.payout.pauses.store import may_have_lost_data
 from workers.payout.schedules.ending import end_schedules_of_payouts
+from workers.payout.sellers.accounts import close_accounts
 from workers.payout.transfers import life_cycle, store
 from workers.payout.transfers.decisions import Source, own_kind
 from workers.payout.transfers.life_cycle import RESULTS, Booked, LifeCycle, TransferTools, book_answers
@@ -179,6 +180,14 @@ def _follow(work: UnitOfWork, booked: Sequence[Booked[store.Transfer]]) -> None:
         end_schedules_of_payouts(
             work,
             {one.row.payout_id: _why_schedule_ends(one.row) for one in booked if one.change.state in _BACK},
+        )
+        close_accounts(
+            work,
+            (
+                (one.row.destination_key, one.answer.reason)
+                for one in booked
+                if one.change.state in _BACK and one.row.source is Source.SELLER
+            ),
         )
 
 

@@ -50,6 +50,7 @@ from workers.payout.withdrawals.processing import (
     emit_cooling_off,
     find_needed_for_debts,
 )
+from workers.payout.withdrawals.refusals import refuse_account
 from workers.recovery.restore_reconciliation import may_have_been_paid
 from workers.refusals import Refused
 from workers.runtime.errors import CannotImport
@@ -110,6 +111,9 @@ class _ReviewWithdrawal(Command):
 
     def _lock(self, connection: Connection) -> store.PendingWithdrawal:
         payout_id, _ = _find_withdrawal(connection, self.shop, self.withdrawal)
+        # The verdict also applies to the seller's other withdrawals, which are decided under this lock.
+        if (row := store.find_withdrawal(connection, self.shop, self.withdrawal)) is not None:
+            password_store.lock_sellers(connection, [(self.shop, row.seller_id)])
         locked = store.lock_pending(connection, [payout_id])
         if not locked:
             _, state = _find_withdrawal(connection, self.shop, self.withdrawal)
@@ -165,6 +169,9 @@ class RejectWithdrawal(_ReviewWithdrawal):
 
     The first operator's rejection already stops the withdrawal from continuing automatically. It then waits
     for two operators to agree, even if that proposal is rejected or expires.
+
+    The seller's other payouts to that account number then go to review, until operators approve one. If the
+    withdrawal is a scheduled payout, its schedule ends.
     """
 
     policy = _review_policy("withdrawal reject")
@@ -312,6 +319,7 @@ def _lock_known(work: UnitOfWork, lost: LostPayout) -> Row[Any] | None:
 
 def execute_approval(work: UnitOfWork, pending: store.PendingWithdrawal) -> bool:
     """Resume a locked withdrawal approved under dual control; return False if it is still cooling off."""
+    seller_store.lift_refusal(work.connection, pending.withdrawal.destination)
     decision = decide_resumption(
         reason=Reason.COOLING_OFF,
         until=pending.until or work.certain_now,
@@ -329,3 +337,4 @@ def execute_approval(work: UnitOfWork, pending: store.PendingWithdrawal) -> bool
 def execute_rejection(work: UnitOfWork, pending: store.PendingWithdrawal) -> None:
     """Cancel a locked withdrawal rejected under dual control; its funds pay debts or become withdrawable."""
     cancel(work, pending.withdrawal, Refused(pending.reason, "refused in review"))
+    refuse_account(work, pending.withdrawal)

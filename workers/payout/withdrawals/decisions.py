@@ -14,6 +14,8 @@ from workers.refusals import Refused
 
 # Why a withdrawal is in review, or a transfer failed: the account is not in the seller's verified name.
 NAME_MISMATCH: Final = "name_mismatch"
+# Why a withdrawal is in review: operators have rejected another payout to its account number.
+ACCOUNT_REFUSED: Final = "account_refused"
 
 
 class Limit(StrEnum):
@@ -90,8 +92,8 @@ class Reserve:
 @dataclass(frozen=True, slots=True)
 class Pend:
     """
-    The funds are reserved and the withdrawal waits: for review (over a limit, account in another name, or
-    seller frozen) or for its cooling-off.
+    The funds are reserved and the withdrawal waits: for review (over a limit, account refused or in another
+    name, or seller frozen) or for its cooling-off.
 
     If both apply, the review comes first, and `until` is kept for the remaining cooling-off.
     """
@@ -100,23 +102,26 @@ class Pend:
     until: datetime | None
     freeze: Freeze | None = None
     mismatched_verdict: UUID | None = None
+    is_account_refused: bool = False
 
     @property
     def review_cause(self) -> str | None:
         """Why operators must approve it; None if it continues by itself after the freeze or cooling-off."""
-        return self.over_limit or (NAME_MISMATCH if self.mismatched_verdict else None)
+        if self.over_limit or self.mismatched_verdict:
+            return self.over_limit or NAME_MISMATCH
+        return ACCOUNT_REFUSED if self.is_account_refused else None
 
     @property
     def reason(self) -> Reason:
         """The reason given to the shop; a silent freeze is reported as over the limit."""
-        if self.review_cause == NAME_MISMATCH:
+        if self.review_cause in {NAME_MISMATCH, ACCOUNT_REFUSED}:
             return Reason.UNDER_REVIEW
         if self.over_limit is not None or self.freeze is Freeze.SILENT:
             return Reason.OVER_LIMIT
         return Reason.COOLING_OFF if self.freeze is None else Reason.UNDER_REVIEW
 
 
-def decide_withdrawal(  # noqa: PLR0911 - one return and one fact for each rule
+def decide_withdrawal(
     *,
     password_ok: bool,
     amount_minor: int,
@@ -128,6 +133,7 @@ def decide_withdrawal(  # noqa: PLR0911 - one return and one fact for each rule
     conditions: Conditions = Conditions(),  # noqa: B008 - immutable
     is_unverified: bool = False,
     mismatched_verdict: UUID | None = None,
+    is_account_refused: bool = False,
 ) -> Reserve | Pend | Refused:
     """Decide a withdrawal whose password was checked."""
     if not password_ok:
@@ -143,9 +149,8 @@ def decide_withdrawal(  # noqa: PLR0911 - one return and one fact for each rule
     if amount_minor < conditions.minimum_minor:
         return Refused(Reason.BELOW_MINIMUM, f"amount: must be at least {conditions.minimum_minor}")
     until = cooling_until if cooling_until is not None and now < cooling_until else None
-    if over_limit is None and until is None and freeze is None and mismatched_verdict is None:
-        return Reserve()
-    return Pend(over_limit, until, freeze, mismatched_verdict)
+    pend = Pend(over_limit, until, freeze, mismatched_verdict, is_account_refused)
+    return pend if pend.review_cause or until or freeze else Reserve()
 
 
 class Verdict(StrEnum):

@@ -15,7 +15,7 @@ from workers.payout.sellers.freeze_store import find_freeze
 from workers.payout.sellers.store import find_seller
 from workers.payout.verification.store import find_verdict, find_verification
 from workers.payout.withdrawals import store
-from workers.payout.withdrawals.decisions import NAME_MISMATCH, Limits
+from workers.payout.withdrawals.decisions import ACCOUNT_REFUSED, NAME_MISMATCH, Limits
 from workers.payout.withdrawals.limit_store import find_limits_of
 
 _OTHER_HOLDER = "not the verified name; an approval also allows later withdrawals to this account"
@@ -34,6 +34,8 @@ def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id
         state = "in review, because the password was changed after the request"
     elif row.over_limit == NAME_MISMATCH and row.pending_reason == "over_limit":
         state = "in review, because of the account's holder"
+    elif row.over_limit == ACCOUNT_REFUSED and row.pending_reason == "over_limit":
+        state = "in review, because operators rejected another payout to this account"
     elif row.over_limit is not None and row.pending_reason == "over_limit":
         state = f"in review, because it is over the limit {row.over_limit.replace('_', ' ')}"
     else:
@@ -63,24 +65,33 @@ def read_seller_facts(
     if find_verification(connection, shop_id, seller_id) is not None:
         facts.append(("Verification", describe_verdict(find_verdict(connection, shop_id, seller_id))))
     if destination_id is not None:
-        masked = next(
-            (one["destination"] for one in accounts if one["destination_id"] == destination_id), None
-        )
-        facts.append(
-            ("Destination", f"{destination_id}: {'unknown or removed' if masked is None else masked}")
-        )
+        account = next((one for one in accounts if one["destination_id"] == destination_id), None)
+        described = "unknown or removed" if account is None else describe_account(account)
+        facts.append(("Destination", f"{destination_id}: {described}"))
     changed_at = seller["password_changed_at"]
     password = f"changed {utc(changed_at)}" if changed_at > enrolled_at else "unchanged since enrolment"
     if seller["erased_at"] is not None:
         password = f"erased {utc(seller['erased_at'])}"
     if seller["password_reset_until"] is not None:
         password += "; a reset is open"
+    if seller["password_reset_lapsed"]:
+        password += "; invalid since a reset that was not used"
     added = [
         f"{one['destination_id']} added {utc(one['added_at'])}"
         for one in accounts
         if one["added_at"] > enrolled_at
     ]
     return [*facts, ("Password", password), ("Accounts", "; ".join(added) or "none added since enrolment")]
+
+
+def describe_account(account: Mapping[str, Any]) -> str:
+    """Describe one of `find_seller`'s destinations for operators: its masked number, and any warnings."""
+    warnings = [
+        account["is_by_operators"] and "registered by operators, not by the seller",
+        account["closed_at"] and f"reported closed {utc(account['closed_at'])}",
+        account["refused_payout_id"] and "operators rejected a payout to it, and an approval lifts that",
+    ]
+    return "; ".join(filter(None, [account["destination"], *warnings]))
 
 
 def describe_verdict(verdict: Mapping[str, Any] | None) -> str:

@@ -6,7 +6,7 @@ twice, so resuming checks only for a debt incurred meanwhile. See docs/decisions
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import Final
 from uuid import UUID
@@ -33,12 +33,14 @@ from workers.payout.passwords.checked import Checked
 from workers.payout.pauses.store import find_frozen, may_have_lost_data
 from workers.payout.schedules.ending import end_schedules
 from workers.payout.sellers import store as seller_store
+from workers.payout.sellers.accounts import find_refused
 from workers.payout.transfers import store as transfer_store
 from workers.payout.transfers.handlers import fail_unsent_transfers
 from workers.payout.verification.names import find_mismatches
 from workers.payout.verification.store import find_unverified
 from workers.payout.withdrawals import limit_store, store
 from workers.payout.withdrawals.decisions import (
+    ACCOUNT_REFUSED,
     NAME_MISMATCH,
     Limit,
     Limits,
@@ -46,7 +48,6 @@ from workers.payout.withdrawals.decisions import (
     Reserve,
     Usage,
     WaitUntil,
-    cooling_off_until,
     decide_withdrawal,
     find_exceeded,
 )
@@ -64,6 +65,12 @@ from workers.refusals import REMOVED_DESTINATION, UNKNOWN_DESTINATION, UNKNOWN_S
 _REVIEW_DETAILS: Final = {
     Reason.OVER_LIMIT: "over the withdrawal limit; awaiting manual review",
     Reason.UNDER_REVIEW: "payouts to this seller are on hold; awaiting manual review",
+}
+# The same, for the causes of review that are all reported as `under_review`.
+_CAUSE_DETAILS: Final = {
+    NAME_MISMATCH: "the account is not in the seller's verified name; awaiting manual review",
+    ACCOUNT_REFUSED: "operators rejected another payout to this account; awaiting manual review",
+    store.PASSWORD_CHANGED: "the password was changed; awaiting manual review",
 }
 
 
@@ -187,6 +194,8 @@ def decide_withdrawals(
     conditions = find_conditions(work.connection, balances, now=work.certain_now)
     unverified = _find_unverified(work, checked)
     mismatched = find_mismatches(work.connection, vault, (w.destination for w in checked))
+    suspect = {w.destination for w in checked} & {key for key, one in changes.items() if one.has_refusals}
+    refused = find_refused(work.connection, vault, suspect)
     used_by_shops = dict(spending.used_by_shops)
     decisions: dict[UUID, Reserve | Pend | Refused] = {}
     for withdrawal in withdrawals:
@@ -202,14 +211,13 @@ def decide_withdrawals(
             amount_minor=withdrawal.amount_minor,
             available_minor=balances.get(key, 0),
             over_limit=_find_exceeded(spending, used_by_shops, withdrawal),
-            cooling_until=cooling_off_until(
-                **asdict(changed), cooling_off=timedelta(seconds=cooling_off_seconds)
-            ),
+            cooling_until=changed.cooling_until(timedelta(seconds=cooling_off_seconds)),
             now=work.certain_now,
             freeze=frozen.get(withdrawal.seller),
             conditions=conditions.get(key, Conditions()),
             is_unverified=withdrawal.seller in unverified,
             mismatched_verdict=mismatched.get(withdrawal.destination),
+            is_account_refused=withdrawal.destination in refused,
         )
         if shop in spending.of_shops and not (
             isinstance(decision, Refused) or (isinstance(decision, Pend) and decision.review_cause)
@@ -289,9 +297,8 @@ def pend(work: UnitOfWork, waiting: Sequence[tuple[store.Withdrawal, Pend]]) -> 
     for withdrawal, decision in waiting:
         if decision.reason is Reason.COOLING_OFF and decision.until is not None:
             emit_cooling_off(work, withdrawal, WaitUntil(decision.until))
-        elif decision.review_cause == NAME_MISMATCH:
-            detail = "the account is not in the seller's verified name; awaiting manual review"
-            _emit_pending(work, withdrawal, decision.reason, detail)
+        elif decision.review_cause in _CAUSE_DETAILS:
+            _emit_pending(work, withdrawal, decision.reason, _CAUSE_DETAILS[decision.review_cause])
         else:
             _emit_pending(work, withdrawal, decision.reason, _REVIEW_DETAILS[decision.reason])
 
@@ -302,15 +309,17 @@ def send_to_review(work: UnitOfWork, seller: password_store.SellerKey) -> int:
 
     Call it when the password is replaced: whoever requested them may have stolen the old one.
     """
-    payout_ids = store.find_pending_of_seller(work.connection, seller)
+    return put_in_review(work, store.find_pending_of_seller(work.connection, seller), store.PASSWORD_CHANGED)
+
+
+def put_in_review(work: UnitOfWork, payout_ids: Collection[UUID], cause: str) -> int:
+    """Put those of a locked seller's withdrawals that are pending into manual review; return how many."""
     if not payout_ids:
         return 0
     pending = [one.withdrawal for one in store.lock_pending(work.connection, payout_ids)]
-    store.mark_password_changed(work.connection, [withdrawal.payout_id for withdrawal in pending])
+    store.mark_in_review(work.connection, [withdrawal.payout_id for withdrawal in pending], cause)
     for withdrawal in pending:
-        _emit_pending(
-            work, withdrawal, Reason.UNDER_REVIEW, "the password was changed; awaiting manual review"
-        )
+        _emit_pending(work, withdrawal, Reason.UNDER_REVIEW, _CAUSE_DETAILS[cause])
     return len(pending)
 
 

@@ -25,11 +25,11 @@ from ledger.states import SellerPayoutState
 from schemas.outgoing import SellerPayoutProposed
 from workers.payout.passwords import store as password_store
 from workers.payout.pauses.store import find_frozen
-from workers.payout.sellers.store import find_destinations
+from workers.payout.sellers.store import find_destinations, lift_refusal
 from workers.payout.verification import store as verification_store
 from workers.payout.verification.names import find_mismatches
 from workers.payout.withdrawals import store
-from workers.payout.withdrawals.decisions import Proposed, cooling_off_until, find_objection
+from workers.payout.withdrawals.decisions import Proposed, find_objection
 from workers.payout.withdrawals.facts import read_seller_facts, utc
 from workers.payout.withdrawals.processing import accept, reserve
 from workers.payout.withdrawals.store import Withdrawal, find_changes
@@ -302,6 +302,7 @@ def approve_seller_payout(
         withdrawal = _write_withdrawal(work, payee, payout_id, one, mismatched_verdict)
         reserve(work, [withdrawal])
         accept(work, [withdrawal])
+    lift_refusal(work.connection, (*payee.seller, payee.destination_id))
     return paid
 
 
@@ -377,13 +378,7 @@ def _refuse_fresh_destination(work: UnitOfWork, payee: Payee, cooling_off: timed
     changes = find_changes(work.connection, [asked]).get((*payee.seller, payee.destination_id))
     if changes is None:
         raise CommandFailed(f"seller {payee.seller_id} has no destination {payee.destination_id}")
-    until = cooling_off_until(
-        enrolled_at=changes.enrolled_at,
-        password_changed_at=changes.password_changed_at,
-        destination_added_at=changes.destination_added_at,
-        money_waited=changes.money_waited,
-        cooling_off=cooling_off,
-    )
+    until = changes.cooling_until(cooling_off)
     if until is not None and work.certain_now < until:
         raise CommandFailed(
             f"destination {payee.destination_id} is in its cooling-off period until"

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass, fields
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Final
 from uuid import UUID
 
@@ -17,7 +17,15 @@ from ledger.states import SellerPayoutState, WithdrawalState
 from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING
-from workers.payout.withdrawals.decisions import NAME_MISMATCH, Pend, Proposal, Proposed, Verdict
+from workers.payout.withdrawals.decisions import (
+    ACCOUNT_REFUSED,
+    NAME_MISMATCH,
+    Pend,
+    Proposal,
+    Proposed,
+    Verdict,
+    cooling_off_until,
+)
 from workers.payout.withdrawals.terms_store import deduct_holdbacks
 
 # The `over_limit` of a withdrawal whose seller's password was changed while it was pending. It is stored like
@@ -26,7 +34,8 @@ PASSWORD_CHANGED: Final = "password_changed"  # noqa: S105 - a cause, not a secr
 
 # For a withdrawal `w`: the reason for waiting that its shop receives.
 REPORTED_REASON: Final = (
-    f"CASE WHEN w.pending_reason = 'over_limit' AND w.over_limit IN ('{PASSWORD_CHANGED}', '{NAME_MISMATCH}')"
+    "CASE WHEN w.pending_reason = 'over_limit'"
+    f" AND w.over_limit IN ('{PASSWORD_CHANGED}', '{NAME_MISMATCH}', '{ACCOUNT_REFUSED}')"
     " THEN 'under_review' ELSE w.pending_reason END"
 )
 
@@ -174,13 +183,24 @@ class Changes:
     """
     The inputs to a withdrawal's cooling-off: when password and destination last changed.
 
-    `money_waited` is whether money was held for the seller before they enrolled.
+    `money_waited` is whether money was held for the seller before they enrolled, and `has_refusals` whether
+    operators have refused any of the seller's accounts.
     """
 
     enrolled_at: datetime
     password_changed_at: datetime
     destination_added_at: datetime
     money_waited: bool
+    has_refusals: bool
+
+    def cooling_until(self, cooling_off: timedelta) -> datetime | None:
+        return cooling_off_until(
+            enrolled_at=self.enrolled_at,
+            password_changed_at=self.password_changed_at,
+            destination_added_at=self.destination_added_at,
+            money_waited=self.money_waited,
+            cooling_off=cooling_off,
+        )
 
 
 def find_changes(
@@ -190,12 +210,14 @@ def find_changes(
     keys = sorted({(w.shop_id, w.seller_id, w.destination_id) for w in withdrawals})
     return {
         (row.shop_id, row.seller_id, row.destination_id): Changes(
-            row.enrolled_at, row.password_changed_at, row.added_at, row.money_waited
+            row.enrolled_at, row.password_changed_at, row.added_at, row.money_waited, row.has_refusals
         )
         for row in connection.execute(
             text("""
                 SELECT d.shop_id, d.seller_id, d.destination_id, d.added_at, s.enrolled_at,
-                       s.password_changed_at, s.money_waited
+                       s.password_changed_at, s.money_waited,
+                       (SELECT bool_or(refused_payout_id IS NOT NULL) FROM destinations
+                        WHERE (shop_id, seller_id) = (d.shop_id, d.seller_id)) AS has_refusals
                 FROM destinations AS d JOIN sellers AS s USING (shop_id, seller_id)
                 WHERE d.removed_at IS NULL AND (d.shop_id, d.seller_id, d.destination_id) IN (
                     SELECT * FROM unnest(
@@ -264,6 +286,21 @@ def find_pending_of_seller(connection: Connection, seller: tuple[str, str]) -> l
     )
 
 
+def find_unreviewed_to_refused(connection: Connection, seller: tuple[str, str]) -> list[UUID]:
+    """Return a seller's pending withdrawals to refused accounts that would continue without operators."""
+    return list(
+        connection.scalars(
+            text("""
+                SELECT payout_id FROM withdrawals JOIN destinations USING (shop_id, seller_id, destination_id)
+                WHERE (shop_id, seller_id) = (:shop, :seller) AND reserved_at IS NOT NULL
+                  AND state = 'pending' AND refused_payout_id IS NOT NULL
+                  AND (over_limit IS NULL OR pending_reason = 'cooling_off')
+            """),
+            {"shop": seller[0], "seller": seller[1]},
+        )
+    )
+
+
 def find_open_to_destination(connection: Connection, key: tuple[str, str, str]) -> list[UUID]:
     """Return the reserved withdrawals to (shop, seller, destination) that have no final outcome yet."""
     return list(
@@ -294,14 +331,14 @@ def find_requested_after_data_loss(connection: Connection, payout_ids: Sequence[
     )
 
 
-def mark_password_changed(connection: Connection, payout_ids: Sequence[UUID]) -> None:
-    """Put locked pending withdrawals into manual review; see `PASSWORD_CHANGED`."""
+def mark_in_review(connection: Connection, payout_ids: Sequence[UUID], cause: str) -> None:
+    """Put locked pending withdrawals into manual review; the cause is stored as for `PASSWORD_CHANGED`."""
     connection.execute(
         text("""
             UPDATE withdrawals SET pending_reason = 'over_limit', over_limit = :cause
             WHERE payout_id = ANY(CAST(:ids AS uuid[]))
         """),
-        {"ids": list(payout_ids), "cause": PASSWORD_CHANGED},
+        {"ids": list(payout_ids), "cause": cause},
     )
 
 

@@ -181,6 +181,12 @@ export async function enrol(overview) {
   return { ...screen, body: [form(content, t("enrol.submit"), submit), footnote] };
 }
 
+function describeAccount({ is_closed, cooling_until, added_at }) {
+  if (is_closed) return t("accounts.closed");
+  if (cooling_until) return t("accounts.cooling", { until: moment(cooling_until) });
+  return t("accounts.added", { date: day(added_at) });
+}
+
 function accountRow(account) {
   const name = accountName(account.masked);
   const remove = {
@@ -190,9 +196,7 @@ function accountRow(account) {
   return row({
     lead: emblem("bank"),
     title: name,
-    detail: account.cooling_until
-      ? t("accounts.cooling", { until: moment(account.cooling_until) })
-      : t("accounts.added", { date: day(account.added_at) }),
+    detail: describeAccount(account),
     value: h("a.action", remove, t("accounts.remove")),
   });
 }

@@ -81,6 +81,9 @@ export async function showBalance(overview, parameters) {
   const notices = [
     obstacle ?? verificationNotice(overview),
     overview.password?.is_reset && notice("info", t("enrol.reset")),
+    !obstacle &&
+      overview.password?.is_reset_lapsed &&
+      notice("bad", t("enrol.reset_lapsed", { shop: overview.shop.name })),
   ];
   if (!balance) {
     const setUp = !obstacle && mustEnrol(overview) && button(t("enrol.title"), href("/enrol"));

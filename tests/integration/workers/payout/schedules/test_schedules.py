@@ -24,7 +24,7 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     set_limits,
     withdrawal_answers,
 )
-from tests.workflow_support.banks import REJECTED, SETTLED, ScriptedBank
+from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     PASSWORD,
@@ -40,6 +40,7 @@ from tests.workflow_support.links import by_agent
 from tests.workflow_support.races import side_by_side
 from tests.workflow_support.schedules import a_run, allow_schedules
 from workers.ordering.handlers import record_failure
+from workers.payout.instructions import BankStatus, TransferAnswer
 from workers.payout.passwords.commands import ResetPassword
 from workers.payout.sellers.commands import freeze_seller
 from workers.query.withdrawal_history import trace_withdrawal
@@ -50,6 +51,7 @@ from workers.shops.terms.commands import AddShop
 ENDED = ("withdrawal.rejected", "unknown_schedule")
 INVALID = ("withdrawal.rejected", "invalid_data")
 DAY = timedelta(days=1)
+BLOCKED = TransferAnswer(BankStatus.REJECTED, "AC06")
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -275,7 +277,7 @@ def test_a_cancellation_ends_one_schedule_once_even_for_a_suspended_shop(harness
     assert endings(emitted) == [("sch-1", "cancelled")]
 
 
-@pytest.mark.parametrize("script", [REJECTED, SETTLED], ids=["failed", "returned"])
+@pytest.mark.parametrize("script", [BLOCKED, SETTLED], ids=["failed", "returned"])
 def test_a_run_that_comes_back_ends_its_schedule_and_another_payout_does_not(make_harness, script):
     harness = make_harness(ScriptedBank(submit=[script]))
     platform = harness.platform(harness.a_shop())
@@ -288,7 +290,7 @@ def test_a_run_that_comes_back_ends_its_schedule_and_another_payout_does_not(mak
     ):
         harness.seller_withdraws(event)
         if script is SETTLED:
-            harness.bank.sends_back(harness.bank.submitted[-1].end_to_end_id)
+            harness.bank.sends_back(harness.bank.submitted[-1].end_to_end_id, "AC06")
             harness.collect_returns()
         assert [reason for _, reason in endings(harness.emitted)] == ended
     assert money(harness, platform, seller) == (10_000, 0)

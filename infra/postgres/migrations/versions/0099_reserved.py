@@ -1,8 +1,0 @@
-"""Reserved."""
-
-revision = "0099"
-down_revision = "0098"
-
-
-def upgrade() -> None:
-    pass

@@ -1,0 +1,206 @@
+"""A payout that operators rejected, or that found its account closed, is not simply made again."""
+
+import pytest
+from msgspec.structs import replace
+
+from accounting.audit.run import run_audit
+from infra.postgres.deployment import ensure_day_length
+from tests.integration.workers.payout.withdrawals.withdrawal_support import (
+    ACCEPTED,
+    COOLING_OFF,
+    OVER_LIMIT,
+    let_time_pass,
+    money,
+    set_limits,
+    withdrawal_answers,
+)
+from tests.workflow_support.banks import REJECTED, SETTLED, ScriptedBank
+from tests.workflow_support.commands import execute
+from tests.workflow_support.events import fresh, register_signers
+from tests.workflow_support.harness import DAY_SECONDS
+from tests.workflow_support.races import side_by_side
+from tests.workflow_support.schedules import a_run, allow_schedules
+from workers.payout.sellers.commands import FreezeSeller, UnfreezeSeller
+from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal
+from workers.payout.withdrawals.facts import read_withdrawal_facts
+from workers.query.status import find_withdrawal_statuses
+
+IN_REVIEW = ("withdrawal.pending", "under_review")
+STRANGERS = {"type": "iban", "iban": "GB82WEST12345698765432", "holder_name": "Eve Stranger"}
+RENAMED = STRANGERS | {"iban": "gb82 west 1234 5698 7654 32", "holder_name": "Ada Seller"}
+NATIONAL = {"type": "bank_account", "country": "GB", "bank_code": "123456", "account_number": "98765432"}
+NATIONAL |= {"holder_name": "Ada Seller"}
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _audit_passes(engine):
+    with engine.begin() as connection:
+        ensure_day_length(connection, DAY_SECONDS)
+    yield
+    with engine.begin() as connection:
+        register_signers(connection)
+    with engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
+        failed = {one.check.name: one.examples for one in run_audit(connection) if one.violations}
+    # No relay extends the chain here.
+    assert failed.keys() <= {"postings_are_chained_in_time"}, failed
+
+
+class Seller:
+    """A seller with 100.00, whose withdrawals above 10.00 need review."""
+
+    def __init__(self, harness, platform):
+        self.harness, self.platform = harness, platform
+        self.id = harness.a_seller(platform, available=10_000)
+        set_limits(harness, platform.shop, self.id, per_withdrawal=1_000)
+        allow_schedules(harness, platform.shop)
+
+    def sends(self, event):
+        return [(one.type, one.data.get("reason")) for one in self.harness.send_seller_requests(event)]
+
+    def adds(self, destination_id, destination):
+        event = self.platform.enrols(self.id, destination_id=destination_id, destination=destination)
+        assert self.sends(event) == [("seller.accepted", None)]
+
+    def request(self, name, amount, to="d-1"):
+        return self.platform.withdraws(self.id, amount, withdrawal_id=name, destination_id=to)
+
+    def withdraws(self, name, amount, to="d-1"):
+        [answer] = withdrawal_answers(self.harness.seller_withdraws(self.request(name, amount, to)))
+        return answer
+
+    def reviewed(self, command, name):
+        for operator in ("ada", "ben"):
+            verdict = command(shop=self.platform.shop, withdrawal=name, why="checked")
+            execute(self.harness, verdict, operator=operator)
+        self.harness.run()
+
+    def paid(self):
+        """Let every cooling-off end; return the amounts that the bank was asked to pay."""
+        let_time_pass(self.harness, self.id)
+        self.harness.fire_timers("resume_withdrawal")
+        return sorted(one.amount_minor for one in self.harness.bank.submitted)
+
+    def endings(self):
+        return [one.data["reason"] for one in self.harness.emitted if one.type == "seller.schedule_ended"]
+
+
+@pytest.fixture
+def seller(harness, platform):
+    return Seller(harness, platform)
+
+
+@pytest.mark.parametrize(("finalized", "reason"), [(True, "payout_rejected"), (False, "payout_failed")])
+def test_a_rejected_run_ends_its_schedule(harness, platform, seller, finalized, reason):
+    seller.sends(platform.sets_schedule(seller.id))
+    run = a_run(platform.shop, seller.id, 10_000)
+    assert withdrawal_answers(harness.seller_withdraws(run)) == [OVER_LIMIT]
+    code = harness.value("SELECT oldest_code FROM deployment")
+    harness.execute("UPDATE deployment SET oldest_code = :code", code=code if finalized else "0090")
+    try:
+        seller.reviewed(RejectWithdrawal, run.data.withdrawal_id)
+    finally:
+        harness.execute("UPDATE deployment SET oldest_code = :code", code=code)
+    assert (seller.endings(), money(harness, platform, seller.id)) == ([reason], (10_000, 0))
+
+    seller.sends(platform.sets_schedule(seller.id, schedule_id="sch-2"))
+    again = a_run(platform.shop, seller.id, 1_000, schedule_id="sch-2")
+    assert withdrawal_answers(harness.seller_withdraws(again)) == [IN_REVIEW]
+    assert seller.paid() == []
+
+
+@pytest.mark.parametrize("same", [RENAMED, NATIONAL], ids=["renamed", "national"])
+@pytest.mark.parametrize("added", ["before", "after", "after removal"])
+def test_the_same_number_needs_review_until_one_payout_is_approved(harness, platform, seller, same, added):
+    seller.adds("d-2", STRANGERS)
+    if added == "before":
+        seller.adds("d-3", same)
+    assert seller.withdraws("w-1", 5_000, "d-2") == OVER_LIMIT
+    seller.reviewed(RejectWithdrawal, "w-1")
+    if added == "after removal":
+        seller.sends(platform.removes_destination(seller.id, "d-2"))
+    if added != "before":
+        seller.adds("d-3", same)
+    assert seller.withdraws("w-2", 200, "d-3") == IN_REVIEW
+    assert seller.withdraws("w-3", 300, "d-1") == ACCEPTED
+    assert seller.paid() == [300]
+
+    seller.reviewed(ApproveWithdrawal, "w-2")
+    assert seller.withdraws("w-4", 400, "d-3") == COOLING_OFF
+    assert seller.paid() == [200, 300, 400]
+
+
+def test_an_approval_for_another_account_lifts_nothing_and_other_sellers_are_paid(harness, platform, seller):
+    seller.adds("d-2", STRANGERS)
+    assert seller.withdraws("w-1", 2_000) == seller.withdraws("w-2", 3_000, "d-2") == OVER_LIMIT
+    seller.reviewed(RejectWithdrawal, "w-1")
+    seller.reviewed(ApproveWithdrawal, "w-2")
+    assert seller.withdraws("w-3", 100) == IN_REVIEW
+    other = harness.a_seller(platform, available=700)
+    harness.seller_withdraws(platform.withdraws(other, 700))
+    assert seller.paid() == [700, 3_000]
+
+
+@pytest.mark.parametrize("waits", ["cooling off", "approved", "frozen"])
+def test_a_waiting_withdrawal_to_the_same_number_goes_to_review(harness, platform, seller, waits):
+    whose = {"shop": platform.shop, "seller": seller.id, "why": "a tip"}
+    seller.adds("d-2", STRANGERS)
+    seller.adds("d-3", RENAMED)
+    seller.withdraws("w-1", 5_000, "d-2")
+    if waits == "frozen":
+        execute(harness, FreezeSeller(**whose, reason="review"))
+    amount = 2_000 if waits == "approved" else 200
+    seller.withdraws("w-2", amount, "d-3")
+    if waits == "approved":
+        seller.reviewed(ApproveWithdrawal, "w-2")
+    seller.reviewed(RejectWithdrawal, "w-1")
+    execute(harness, UnfreezeSeller(**whose))
+    harness.run()
+    assert seller.paid() == []
+
+    key = (platform.shop, "w-2")
+    with harness.engine.connect() as connection:
+        assert find_withdrawal_statuses(connection, [key])[key].why == "under_review"
+        assert find_withdrawal_statuses(connection, [key], for_operators=True)[key].why == "account_refused"
+        assert "rejected a payout to it" in dict(read_withdrawal_facts(connection, *key))["Destination"]
+    seller.reviewed(ApproveWithdrawal, "w-2")
+    assert seller.paid() == [amount]
+
+
+def test_a_withdrawal_that_races_the_rejection_is_not_paid(harness, platform, seller):
+    seller.adds("d-2", STRANGERS)
+    seller.withdraws("w-1", 5_000, "d-2")
+    reject = RejectWithdrawal(shop=platform.shop, withdrawal="w-1", why="theft")
+    execute(harness, reject, operator="ada")
+    harness.book_withdrawals(seller.request("w-2", 200, "d-2"))
+    side_by_side(harness.run, lambda: execute(harness, reject, operator="ben"))
+    harness.run()
+    assert seller.paid() == []
+
+
+def test_a_replayed_withdrawal_is_reviewed_too(harness, seller):
+    seller.withdraws("w-1", 5_000)
+    seller.reviewed(RejectWithdrawal, "w-1")
+    replayed = replace(seller.request("w-2", 200), is_replayed=True)
+    assert withdrawal_answers(harness.seller_withdraws(replayed)) == [IN_REVIEW]
+    assert seller.paid() == []
+
+
+@pytest.mark.parametrize("script", [REJECTED, SETTLED], ids=["failed", "returned"])
+def test_a_closed_account_ends_its_schedule_and_gets_no_other(make_harness, script):
+    harness = make_harness(ScriptedBank(submit=[script]))
+    platform = harness.platform(harness.a_shop())
+    seller = Seller(harness, platform)
+    seller.sends(platform.sets_schedule(seller.id))
+    seller.withdraws(fresh("w"), 100)
+    if script is SETTLED:
+        harness.bank.sends_back(harness.bank.submitted[-1].end_to_end_id)
+        harness.collect_returns()
+    assert seller.endings() == ["destination_closed"]
+    harness.seller_withdraws(a_run(platform.shop, seller.id, 1_000))
+    assert seller.paid() == [100]
+
+    refused = seller.sends(platform.sets_schedule(seller.id, schedule_id="sch-2"))
+    assert refused == [("seller.rejected", "unknown_destination")]
+    seller.adds("d-2", RENAMED)
+    elsewhere = platform.sets_schedule(seller.id, schedule_id="sch-3", destination_id="d-2")
+    assert seller.sends(elsewhere) == [("seller.accepted", None)]

@@ -1,0 +1,49 @@
+"""Sellers' bank accounts that operators have refused, or that the bank has reported closed."""
+
+import json
+from collections.abc import Iterable
+
+from sqlalchemy import Connection
+
+from accounting.journal.unit_of_work import UnitOfWork
+from infra.crypto.destinations import destination_context
+from infra.crypto.encryption import Vault
+from ledger.ids import SellerId, ShopId
+from ledger.states import ScheduleEnd
+from workers.payout.schedules.ending import end_schedules
+from workers.payout.sellers import store
+from workers.payout.sellers.decisions import is_closed_account, normalise_number
+from workers.payout.sellers.store import DestinationKey
+
+
+def find_refused(connection: Connection, vault: Vault, keys: Iterable[DestinationKey]) -> set[DestinationKey]:
+    """
+    Return the destinations whose account number operators have refused. Their sellers must be locked.
+
+    One that has the number of a refused destination, even of a removed one, is marked as refused too.
+    """
+    refused: set[DestinationKey] = set()
+    for shop, seller, destination in sorted(set(keys)):
+        owner = ShopId(shop), SellerId(seller)
+        rows = store.find_with_refused(connection, (*owner, destination))
+        numbers = {
+            row.destination_id: normalise_number(
+                json.loads(
+                    vault.decrypt(row.details_encrypted, destination_context(*owner, row.destination_id))
+                )
+            )
+            for row in rows
+        }
+        for row in rows:
+            if row.refused_payout_id and numbers[row.destination_id] == numbers.get(destination):
+                store.mark_refused(connection, (*owner, destination), row.refused_payout_id)
+                refused.add((*owner, destination))
+                break
+    return refused
+
+
+def close_accounts(work: UnitOfWork, came_back: Iterable[tuple[DestinationKey, str | None]]) -> None:
+    """Take the bank's reasons for payouts that came back; mark each closed account and end its schedules."""
+    for key in sorted({key for key, reason in came_back if is_closed_account(reason)}):
+        store.mark_closed(work.connection, key, now=work.now)
+        end_schedules(work, key[:2], ScheduleEnd.DESTINATION_CLOSED, destination_id=key[2])
