@@ -1196,7 +1196,10 @@ CREATE TABLE public.destinations (
     masked text NOT NULL,
     added_at timestamp with time zone NOT NULL,
     removed_at timestamp with time zone,
-    erased_at timestamp with time zone
+    erased_at timestamp with time zone,
+    refused_payout_id uuid,
+    closed_at timestamp with time zone,
+    is_by_operators boolean DEFAULT false NOT NULL
 );
 
 CREATE TABLE public.dispute_holds (
