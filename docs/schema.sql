@@ -108,6 +108,30 @@ CREATE FUNCTION public.end_sender_key(kind text, sender text, which uuid, until 
             RETURN FOUND;
         END $$;
 
+CREATE FUNCTION public.follow_funding() RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path TO 'pg_catalog', 'pg_temp'
+    AS $$ DECLARE
+        funded_at timestamptz := (SELECT p.funded_at FROM public.payments AS p
+                                  WHERE p.payment_id = OLD.payment_id);
+        period interval := make_interval(secs => OLD.protection_days * OLD.day_seconds);
+    BEGIN
+        NEW.period_started_at := OLD.period_started_at;
+        IF OLD.released_at IS NOT NULL THEN
+            RETURN NEW;
+        END IF;
+        IF NEW.released_at IS NOT NULL THEN
+            IF (NEW.released_at >= funded_at + period) IS NOT TRUE THEN
+                RAISE EXCEPTION 'the order has not been funded for its protection period'
+                    USING ERRCODE = 'restrict_violation';
+            END IF;
+        ELSIF funded_at + period > OLD.release_at THEN
+            NEW.period_started_at := funded_at;
+            NEW.release_at := funded_at + period;
+        END IF;
+        RETURN NEW;
+    END $$;
+
 CREATE FUNCTION public.forget_witness() RETURNS trigger
     LANGUAGE plpgsql
     AS $$ BEGIN
@@ -418,9 +442,11 @@ CREATE FUNCTION public.start_period() RETURNS trigger
             RAISE EXCEPTION 'a hold is delivered once' USING ERRCODE = 'restrict_violation';
         END IF;
         NEW.delivered_at := greatest(pg_catalog.clock_timestamp(), OLD.held_at);
-        NEW.release_at := least(
-            OLD.release_at,
-            NEW.delivered_at + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds));
+        IF OLD.delivery_days IS NOT NULL THEN
+            NEW.release_at := least(
+                OLD.release_at,
+                NEW.delivered_at + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds));
+        END IF;
         RETURN NEW;
     END $$;
 
@@ -1291,13 +1317,20 @@ CREATE TABLE public.holds (
     refund_days smallint,
     allowed_at timestamp with time zone,
     was_blocked boolean,
+    starts_at_funding boolean,
+    period_started_at timestamp with time zone,
     CONSTRAINT holds_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint))),
     CONSTRAINT holds_delivery_check CHECK ((((delivery_days >= 1) AND (delivery_days <= 90)) AND (delivered_at >= held_at))),
     CONSTRAINT holds_fee_check CHECK (((fee_minor >= 0) AND (fee_minor <= (amount_minor - refunded_minor)))),
     CONSTRAINT holds_never_early_check CHECK ((released_at >= release_at)),
+    CONSTRAINT holds_period_from_funding_check CHECK (
+CASE
+    WHEN starts_at_funding THEN ((funding = 'confirmed'::text) AND (delivery_days IS NULL))
+    ELSE (period_started_at IS NULL)
+END),
     CONSTRAINT holds_protection_days_check CHECK (((protection_days >= 3) AND (protection_days <= 7))),
     CONSTRAINT holds_refunded_check CHECK (((refunded_minor >= 0) AND (refunded_minor <= amount_minor))),
-    CONSTRAINT holds_release_at_check CHECK ((release_at = (LEAST(delivered_at, (held_at + make_interval(secs => ((COALESCE((delivery_days)::integer, 0) * day_seconds))::double precision))) + make_interval(secs => ((protection_days * day_seconds))::double precision)))),
+    CONSTRAINT holds_release_at_check CHECK ((release_at = (GREATEST(period_started_at, LEAST(delivered_at, (held_at + make_interval(secs => ((COALESCE((delivery_days)::integer, 0) * day_seconds))::double precision)))) + make_interval(secs => ((protection_days * day_seconds))::double precision)))),
     CONSTRAINT holds_released_at_check CHECK (((state = 'released'::text) = (released_at IS NOT NULL))),
     CONSTRAINT holds_split_fee_check CHECK (((split_fee_minor >= 0) AND (split_fee_minor <= amount_minor))),
     CONSTRAINT holds_state_check CHECK ((state = ANY (ARRAY['held'::text, 'frozen'::text, 'released'::text, 'refunded'::text, 'cancelled'::text])))
@@ -2125,7 +2158,8 @@ CREATE TABLE public.shops (
     CONSTRAINT shops_delivery_days_check CHECK (((delivery_days >= 1) AND (delivery_days <= 90))),
     CONSTRAINT shops_fee_bps_check CHECK (((fee_bps >= 0) AND (fee_bps <= 10000))),
     CONSTRAINT shops_funding_check CHECK ((funding = ANY (ARRAY['confirmed'::text, 'announced'::text]))),
-    CONSTRAINT shops_period_starts_check CHECK ((period_starts = ANY (ARRAY['payment'::text, 'delivery'::text]))),
+    CONSTRAINT shops_period_from_funding_check CHECK (((period_starts <> 'funding'::text) OR (funding = 'confirmed'::text))),
+    CONSTRAINT shops_period_starts_check CHECK ((period_starts = ANY (ARRAY['payment'::text, 'funding'::text, 'delivery'::text]))),
     CONSTRAINT shops_protection_days_check CHECK (((protection_days >= 3) AND (protection_days <= 7))),
     CONSTRAINT shops_refund_days_check CHECK (((refund_days >= 0) AND (refund_days <= 3650))),
     CONSTRAINT shops_shop_id_check CHECK ((shop_id ~ '^[a-z0-9-]{1,64}$'::text)),
@@ -2990,6 +3024,8 @@ CREATE TRIGGER forgotten_logged AFTER INSERT OR DELETE OR UPDATE ON public.forgo
 CREATE TRIGGER holdfast_keys_logged AFTER INSERT OR DELETE OR UPDATE ON public.holdfast_keys FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{kid}', '{private_encrypted}');
 
 CREATE TRIGGER holds_delivered BEFORE UPDATE OF delivered_at ON public.holds FOR EACH ROW EXECUTE FUNCTION public.start_period();
+
+CREATE TRIGGER holds_funded BEFORE UPDATE OF period_started_at, released_at ON public.holds FOR EACH ROW WHEN (old.starts_at_funding) EXECUTE FUNCTION public.follow_funding();
 
 CREATE TRIGGER operators_logged AFTER INSERT OR DELETE OR UPDATE ON public.operators FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{operator_id}', '{}');
 

@@ -11,7 +11,7 @@ import secrets
 import struct
 import time
 from collections.abc import Iterable, Sequence
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from hashlib import sha256
 from typing import NewType
 from uuid import UUID
@@ -118,6 +118,16 @@ def order_closed_id(shop_id: ShopId, order_id: OrderId) -> UUID:
 def hold_scheduled_id(hold_id: UUID) -> UUID:
     """Compute the id of the single `hold.scheduled` of a delivered hold."""
     return derive_id("hold_scheduled", hold_id)
+
+
+def period_started_id(hold_id: UUID, funded_at: datetime) -> UUID:
+    """
+    Compute the id of the `hold.scheduled` that reports a period from this funding.
+
+    A credit that is booked again after a restore starts a later period, whose event must not be a duplicate.
+    """
+    microseconds = (funded_at - datetime.fromtimestamp(0, UTC)) // timedelta(microseconds=1)
+    return derive_id(f"hold_scheduled:{microseconds}", hold_id)
 
 
 def each_once(ids: Iterable[UUID]) -> list[UUID]:

@@ -5,9 +5,10 @@ from enum import StrEnum
 
 
 class PeriodStart(StrEnum):
-    """When a shop's protection periods start: when the order is held, or when it is delivered."""
+    """When a shop's protection periods start: when the order is held, funded or delivered."""
 
     PAYMENT = "payment"
+    FUNDING = "funding"
     DELIVERY = "delivery"
 
 

@@ -389,7 +389,11 @@ class RefundFailed(RefundAccepted):
 
 
 class HoldScheduled(OutgoingData):
-    """The answer to a delivery, one per hold. `release_at` is final."""
+    """The answer to a delivery, one per hold; or a hold's period has started with its order's funding.
+
+    After a funding, it answers no request, and `event_id` is its own id. Only a period from funding can get
+    several of these events; the latest `release_at` applies.
+    """
 
     TYPE: ClassVar[str] = "hold.scheduled"
     hold_id: str

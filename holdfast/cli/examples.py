@@ -26,7 +26,7 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "balances": "--shop acme --seller s-1",
     "statement": f"--shop acme --seller s-1 --from 2026-11-01T00:00:00Z --to {_T}",
     "trace": "--shop acme --order o-1",
-    "shop add": "acme --protection-days 5 --fee-bps 250 --reference-prefix ACME",
+    "shop add": "acme --protection-days 5 --period-starts funding --fee-bps 250 --reference-prefix ACME",
     "shop onboard": "acme --reference-prefix ACME --ed25519 6kpsY+KcUgq+9VB7Ey7F+ZVHdq6+vnuSQh7qaRRG0iw=",
     "shop suspend": f"acme {_WHY}",
     "shop resume": f"acme {_WHY}",

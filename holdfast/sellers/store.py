@@ -53,6 +53,7 @@ def find_holds(connection: Connection, link: LiveLink, currency: str, after: str
             h.split_fee_minor,
         ),
         and_(h.delivery_days.is_not(None), h.delivered_at.is_(None)).label("awaits_delivery"),
+        h.starts_at_funding,
     ).where(
         *(h.shop_id == link.shop_id, h.seller_id == link.seller_id, h.currency == currency),
         # The predicate of `holds_of_seller_idx`.

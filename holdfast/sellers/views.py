@@ -216,6 +216,7 @@ def show_holds(visit: Visit) -> Response:
             "release_at": one["release_at"],
             "is_due": one["release_at"] <= visit.now,
             "awaits_delivery": one["awaits_delivery"],
+            "starts_at_funding": bool(one["starts_at_funding"]),
             "waits_for": HOLD_WAITS[whys[one["hold_id"]]],
         }
         for one in page.items

@@ -42,11 +42,11 @@ _PART_OF_LINE: Final = (
 )
 _CREDIT_STATE: Final = _all_but("bank_credits", "credit_id", "assigned_payment_id", *_LINE_CONTENT)
 _DEBIT_STATE: Final = _all_but("bank_debits", "debit_id", "reason", *_LINE_CONTENT)
-# The agreed terms of a hold. They are immutable, even for the owner; only a delivery moves `release_at`.
+# The agreed terms of a hold. They are immutable, even for the owner; only triggers move `release_at`.
 HOLD_TERMS: Final = (
     *("hold_id", "payment_id", "shop_id", "order_id", "seller_id", "amount_minor", "fee_bps", "currency"),
     *("protection_days", "day_seconds", "held_at", "release_at", "funding"),
-    *("split_fee_minor", "delivery_days", "refund_days"),
+    *("split_fee_minor", "delivery_days", "refund_days", "starts_at_funding"),
 )
 _PAYMENT_STATE: Final = _all_but(
     *("payments", "payment_id", "state", "reason", "buyer_id", "amount_minor", "currency", "bank_reference"),

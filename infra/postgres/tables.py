@@ -205,7 +205,8 @@ shops = Table(
     _moment("verification_since", nullable=True),
     # Whether its sellers may set payout schedules, and whether those run.
     Column("scheduled_payouts", Boolean, nullable=False, server_default=text("false")),
-    CheckConstraint("period_starts IN ('payment', 'delivery')", name="period_starts"),
+    CheckConstraint("period_starts IN ('payment', 'funding', 'delivery')", name="period_starts"),
+    CheckConstraint("period_starts <> 'funding' OR funding = 'confirmed'", name="period_from_funding"),
     CheckConstraint("delivery_days BETWEEN 1 AND 90", name="delivery_days"),
     CheckConstraint("refund_days BETWEEN 0 AND 3650", name="refund_days"),
     CheckConstraint("shop_id ~ '^[a-z0-9-]{1,64}$'", name="shop_id"),
@@ -993,6 +994,15 @@ holds = Table(
     _moment("allowed_at", nullable=True),
     # It was due but could not be released. The next attempt that finds it releasable sets `allowed_at`.
     Column("was_blocked", Boolean, nullable=True),
+    # The period starts whenever the order becomes funded. Null for other terms, and for card orders.
+    Column("starts_at_funding", Boolean, nullable=True),
+    # The last funding after `held_at`. The trigger `holds_funded` sets it, and moves `release_at`.
+    _moment("period_started_at", nullable=True),
+    CheckConstraint(
+        "CASE WHEN starts_at_funding THEN funding = 'confirmed' AND delivery_days IS NULL"
+        " ELSE period_started_at IS NULL END",
+        name="period_from_funding",
+    ),
     CheckConstraint("split_fee_minor BETWEEN 0 AND amount_minor", name="split_fee"),
     CheckConstraint("delivery_days BETWEEN 1 AND 90 AND delivered_at >= held_at", name="delivery"),
     CheckConstraint(_is_one_of("state", HoldState), name="state"),
@@ -1001,8 +1011,8 @@ holds = Table(
     CheckConstraint("fee_minor BETWEEN 0 AND amount_minor - refunded_minor", name="fee"),
     CheckConstraint("protection_days BETWEEN 3 AND 7", name="protection_days"),
     CheckConstraint(
-        "release_at = least(delivered_at,"
-        " held_at + make_interval(secs => coalesce(delivery_days, 0) * day_seconds))"
+        "release_at = greatest(period_started_at, least(delivered_at,"
+        " held_at + make_interval(secs => coalesce(delivery_days, 0) * day_seconds)))"
         " + make_interval(secs => protection_days * day_seconds)",
         name="release_at",
     ),

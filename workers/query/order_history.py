@@ -18,6 +18,7 @@ from ledger.ids import (
     match_undone_id,
     order_answer_id,
     order_closed_id,
+    period_started_id,
     refund_part_id,
 )
 from ledger.postings import PostingKind
@@ -33,7 +34,7 @@ _OF_CREDITS: Final = ("order_funded", "order_payment_differs")
 # Columns of optional features; an order that does not use them does not show them.
 _OPTIONAL: Final = frozenset(
     {"cancelled_at", "split_fee_minor", "delivery_days", "delivered_at", "refund_days"}
-    | {"provider", "provider_reference"}
+    | {"provider", "provider_reference", "starts_at_funding", "period_started_at"}
 )
 
 _PAYMENTS: Final = """
@@ -45,7 +46,8 @@ _PAYMENTS: Final = """
 _HOLDS: Final = """
     SELECT hold_id, seller_id, state, amount_minor, refunded_minor - taken_back_minor AS refunded_minor,
            taken_back_minor, fee_minor, currency, protection_days, held_at, release_at, released_at,
-           rearmed_at, split_fee_minor, delivery_days, delivered_at, refund_days
+           rearmed_at, split_fee_minor, delivery_days, delivered_at, refund_days, starts_at_funding,
+           period_started_at
     FROM holds WHERE payment_id = ANY(CAST(:payments AS uuid[])) ORDER BY seller_id
 """
 # The credits matched to these payments, including those since reversed or unmatched by operators. Also
@@ -297,6 +299,13 @@ def _event_ids(
     hold_ids = values_of(states["holds"], "hold_id")
     ids = [order_answer_id(shop_id, order_id), order_closed_id(shop_id, order_id)]
     ids += [derive_id("hold_scheduled", hold_id) for hold_id in hold_ids]
+    credited = [row["received_at"] for row in states["bank_credits"]]
+    ids += [
+        period_started_id(row["hold_id"], funded_at)
+        for row in states["holds"]
+        if "period_started_at" in row
+        for funded_at in {row["period_started_at"], *credited}
+    ]
     ids += [derive_id(told, cause) for cause in matches.booked for told in _OF_CREDITS]
     ids += [derive_id("order_unfunded", id_) for id_ in matches.undone]
     ids += [derive_id("order_unfunded", row["debit_id"]) for row in states["bank_debits"]]

@@ -135,13 +135,17 @@ class History:
                 )
         return entries
 
+    @property
+    def _is_unfunded(self) -> bool:
+        return self.states["payments"][0]["funded_at"] is None
+
     def _remark(self, table: str, column: str, row: Row) -> str:
         """Return what qualifies an entry, in brackets. A reason belongs only to the step it explains."""
         remark = ""
         match table, column:
             case "bank_credits", "received_at" if row["matched_at"] is None and row["taken_back_at"] is None:
                 remark = "not matched to this order"
-            case "holds", "held_at" if self.states["payments"][0]["funded_at"] is None:
+            case "holds", "held_at" if self._is_unfunded:
                 remark = "without money at the bank for it"
             case "holds", "release_at" if row["released_at"] is None and row["why"] not in _NO_OBSTACLE:
                 remark = f"but {WAITS[row['why']]}"
@@ -165,7 +169,10 @@ class History:
             case "holds", "release_at" if "delivery_days" in row and "delivered_at" not in row:
                 amount_minor -= row["refunded_minor"] + row["taken_back_minor"]
                 return f"{money(amount_minor, currency)}, if no delivery is reported"
-            case "holds", "delivered_at" | "release_at" | "rearmed_at":
+            case "holds", "release_at" if "starts_at_funding" in row and self._is_unfunded:
+                amount_minor -= row["refunded_minor"] + row["taken_back_minor"]
+                return f"{money(amount_minor, currency)}, at the earliest"
+            case "holds", "delivered_at" | "period_started_at" | "release_at" | "rearmed_at":
                 amount_minor -= row["refunded_minor"] + row["taken_back_minor"]
             case "refunds", "ended_at" if row["state"] == RefundState.SETTLED:
                 amount_minor -= sum(
@@ -297,6 +304,7 @@ _CHANGES: dict[str, tuple[tuple[str, str], ...]] = {
     "holds": (
         ("held_at", "held for {seller_id}"),
         ("delivered_at", "delivered by {seller_id}"),
+        ("period_started_at", "protection period started for {seller_id}"),
         ("release_at", "due for {seller_id}"),
         ("released_at", "released to {seller_id}"),
         ("rearmed_at", "release timer reset for {seller_id}"),

@@ -6,18 +6,27 @@ from accounting.audit.invariants.check import BOUND, OVERLAP, Check, derived_id
 from ledger.postings import PostingKind
 
 _SCHEDULED: Final = derived_id("'hold_scheduled'", "h.hold_id")
+_STARTED: Final = derived_id(
+    "'hold_scheduled' || chr(58) || CAST(extract(epoch FROM h.period_started_at) * 1000000 AS bigint)",
+    "h.hold_id",
+)
 
 # The evidence of a delivery is its answer, which is in the hash chain, and the shop's event in the inbox.
+# That of a start at funding is its event. It may come after the delivery's, and is then the later date.
 _PROTECTION_PERIOD_IS_EXACT = f"""
     SELECT h.hold_id::text AS example,
            NOT (h.protection_days BETWEEN 3 AND 7
                 AND h.protection_days = p.protection_days
                 AND h.day_seconds = d.protection_day_seconds
-                AND h.release_at = least(h.delivered_at, h.held_at
-                        + make_interval(secs => coalesce(h.delivery_days, 0) * d.protection_day_seconds))
+                AND h.release_at = greatest(h.period_started_at, least(h.delivered_at, h.held_at
+                        + make_interval(secs => coalesce(h.delivery_days, 0) * d.protection_day_seconds)))
                     + make_interval(secs => h.protection_days * d.protection_day_seconds)
+                AND CASE WHEN h.period_started_at IS NULL THEN true ELSE coalesce((
+                    SELECT h.starts_at_funding AND CAST(e.data ->> 'release_at' AS timestamptz) = h.release_at
+                    FROM events AS e WHERE e.event_id = {_STARTED}), false) END
                 AND CASE WHEN h.delivered_at IS NULL THEN true ELSE h.delivered_at >= h.held_at AND coalesce((
-                    SELECT CAST(e.data ->> 'release_at' AS timestamptz) = h.release_at
+                    SELECT CAST(e.data ->> 'release_at' AS timestamptz) BETWEEN h.release_at
+                               - coalesce(h.period_started_at - h.held_at, interval '0') AND h.release_at
                            AND (SELECT type = 'order.delivered' FROM inbox
                                 WHERE source = '/shops/' || h.shop_id AND event_id = e.data ->> 'event_id')
                     FROM events AS e WHERE e.event_id = {_SCHEDULED}), false) END) AS broken
@@ -26,11 +35,37 @@ _PROTECTION_PERIOD_IS_EXACT = f"""
     LEFT JOIN deployment AS d ON d.deployment_id = 1
 """
 
+# For a released hold `h` whose period starts at funding: at the start of the period before its release, or
+# after a reversal since, the order's credits did not exceed their reversals. The evidence is their postings.
+_WAS_UNFUNDED_IN_PERIOD = f"""EXISTS (
+    WITH moved AS (
+        SELECT given.booked_at, given.amount_minor AS minor FROM (
+            SELECT coalesce(match_id, credit_id) AS cause_id FROM bank_credits WHERE payment_id = h.payment_id
+            UNION
+            SELECT coalesce(c.match_id, c.credit_id) FROM bank_debits AS d
+            JOIN bank_credits AS c ON c.credit_id = d.credit_id WHERE d.payment_id = h.payment_id
+        ) AS c
+        JOIN postings AS given ON given.cause_id = c.cause_id AND given.kind = '{PostingKind.PAYMENT_FUNDED}'
+        UNION ALL
+        SELECT lost.booked_at, -lost.amount_minor FROM bank_debits AS d
+        JOIN postings AS lost ON lost.cause_id = d.debit_id AND lost.kind = '{PostingKind.PAYMENT_UNFUNDED}'
+        WHERE d.payment_id = h.payment_id AND lost.booked_at < h.released_at - {OVERLAP}
+    ),
+    period AS (SELECT h.released_at - make_interval(secs => h.protection_days * h.day_seconds) AS began_at)
+    SELECT FROM (
+        SELECT began_at FROM period
+        UNION ALL
+        SELECT booked_at FROM moved, period WHERE minor < 0 AND booked_at > began_at
+    ) AS moments(at)
+    WHERE (SELECT coalesce(sum(minor), 0) FROM moved WHERE booked_at <= moments.at) <= 0
+)"""
+
 # Checks both the hold's timestamp and the posting's, as independent evidence.
 _NO_HOLD_RELEASED_EARLY = f"""
     SELECT h.hold_id::text AS example,
            h.released_at < h.release_at OR coalesce(p.booked_at < h.release_at, false)
-           OR coalesce(p.booked_at <> h.released_at, false) AS broken
+           OR coalesce(p.booked_at <> h.released_at, false)
+           OR CASE WHEN h.starts_at_funding THEN {_WAS_UNFUNDED_IN_PERIOD} ELSE false END AS broken
     FROM holds AS h
     LEFT JOIN postings AS p ON p.cause_id = h.hold_id AND p.kind = '{PostingKind.RELEASED}'
     WHERE h.state = 'released'
@@ -151,7 +186,7 @@ CHECKS: Final = (
     Check(
         5,
         "protection_period_is_exact",
-        "every hold lasts 3 to 7 whole days of the stored day length, from its start or its delivery",
+        "every hold lasts 3 to 7 whole days of the stored day length, from its start, funding or delivery",
         _PROTECTION_PERIOD_IS_EXACT,
     ),
     Check(5, "no_hold_released_early", "no hold was released early", _NO_HOLD_RELEASED_EARLY),

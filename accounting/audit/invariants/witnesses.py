@@ -41,11 +41,16 @@ _HOLDS_ARE_SPLITS = f"""
 
 
 def _days_of(terms: str) -> str:
-    """SQL for the delivery and refund days that a hold gets under JSON `terms`, as an array; 0 means none."""
+    """
+    SQL for a hold's days under JSON `terms`, as an array.
+
+    These are the delivery days, the refund days (0 means none), and 1 if the period starts at funding.
+    """
     return f"""ARRAY[
         CASE {terms} ->> 'period_starts' WHEN 'delivery' THEN CAST({terms} ->> 'delivery_days' AS integer)
                                          ELSE 0 END,
-        coalesce(CAST({terms} ->> 'refund_days' AS integer), 0)]"""
+        coalesce(CAST({terms} ->> 'refund_days' AS integer), 0),
+        CASE {terms} ->> 'period_starts' WHEN 'funding' THEN 1 ELSE 0 END]"""
 
 
 # Rounded half to even, as `ledger.money.fee_minor` does. While terms change, a hold may have either.
@@ -59,26 +64,32 @@ _FEES_ARE_OF_THE_TERMS = f"""
     ),
     fee_holds AS (
         SELECT h.*, s.fee_bps AS terms_bps,
-               ARRAY[CASE s.period_starts WHEN 'delivery' THEN s.delivery_days ELSE 0 END, s.refund_days]
-                   AS terms_days,
-               ARRAY[coalesce(h.delivery_days, 0), coalesce(h.refund_days, 0)] AS days,
+               ARRAY[CASE s.period_starts WHEN 'delivery' THEN s.delivery_days ELSE 0 END, s.refund_days,
+                     CASE s.period_starts WHEN 'funding' THEN 1 ELSE 0 END] AS terms_days,
+               ARRAY[coalesce(h.delivery_days, 0), coalesce(h.refund_days, 0)]
+                   || CASE WHEN h.starts_at_funding THEN ARRAY[1] WHEN p.provider IS NULL THEN ARRAY[0] END
+                   AS days,
+               -- A card order's period starts at once, so the last of its shop's terms does not apply.
+               CASE WHEN p.provider IS NULL THEN 3 ELSE 2 END AS width,
                (h.amount_minor - h.refunded_minor) * CAST(coalesce(h.split_fee_minor, h.fee_bps) AS numeric)
                    AS parts,
                CASE WHEN h.split_fee_minor IS NULL THEN {BASIS_POINTS} ELSE h.amount_minor END AS whole
         FROM holds AS h JOIN shops AS s ON s.shop_id = h.shop_id
+        LEFT JOIN payments AS p ON p.payment_id = h.payment_id
     )
     SELECT 'hold ' || hold_id AS example,
            (state = 'released' AND fee_minor <> div(parts, whole)
                 + CASE WHEN 2 * mod(parts, whole) > whole
                             OR (2 * mod(parts, whole) = whole AND mod(div(parts, whole), 2) = 1)
                        THEN 1 ELSE 0 END)
-           OR (days <> coalesce(
+           OR (days <> (coalesce(
                    (SELECT old_days FROM changes
                     WHERE changes.shop_id = fee_holds.shop_id AND acted_at > held_at
-                    ORDER BY acted_at LIMIT 1), terms_days)
+                    ORDER BY acted_at LIMIT 1), terms_days))[1 : width]
                AND NOT EXISTS (
                    SELECT FROM changes
-                   WHERE changes.shop_id = fee_holds.shop_id AND days IN (old_days, new_days)
+                   WHERE changes.shop_id = fee_holds.shop_id
+                     AND days IN (old_days[1 : width], new_days[1 : width])
                      AND acted_at BETWEEN held_at - {OVERLAP} AND held_at + {OVERLAP}))
            OR (fee_bps <> coalesce(
                    (SELECT old FROM changes WHERE changes.shop_id = fee_holds.shop_id AND acted_at > held_at

@@ -193,7 +193,8 @@ class Stage:
         self._registered.append(shop.shop_id)
         terms = ("--protection-days", str(shop.protection_days), "--funding", shop.funding.value)
         prefix = ("--reference-prefix", reference_prefix(shop.shop_id))
-        command("shop", "add", shop.shop_id, *terms, *prefix)
+        start = ("--period-starts", "funding") if shop.funding == "confirmed" else ()
+        command("shop", "add", shop.shop_id, *terms, *start, *prefix)
         self._broker_urls[shop.shop_id] = self._installation.shop_broker_url(shop.shop_id)
         scopes = ("--scope", "orders", "--scope", "sellers")
         if shop.signing is Signing.HMAC:
@@ -211,9 +212,8 @@ class Stage:
         """Register a shop that has no broker user; return its API key and its webhook secret."""
         command = self._installation.run_command
         self._registered.append(shop_id)
-        command(
-            "shop", "add", shop_id, "--protection-days", "3", "--reference-prefix", reference_prefix(shop_id)
-        )
+        terms = ("--protection-days", "3", "--period-starts", "funding")
+        command("shop", "add", shop_id, *terms, "--reference-prefix", reference_prefix(shop_id))
         key = json.loads(
             command("shop", "api-key", "add", shop_id, "--scope", "orders", "--scope", "sellers", "--json")
         )

@@ -119,9 +119,9 @@ class Story:
             self._stage.add_client_account(account, currency)
         self._signs = {shop.shop_id: sign for shop, sign in zip(shops, signs, strict=True)}
         for shop in shops:
-            word = "a bank credit" if shop.funding == "confirmed" else "the order alone"
+            word = "the bank's credit" if shop.funding == "confirmed" else "the order alone"
             self._report(
-                f"`holdfast shop add {shop.shop_id}`: {shop.protection_days} days of protection, released on"
+                f"`holdfast shop add {shop.shop_id}`: {shop.protection_days} days of protection from"
                 f" {word}, signs with {shop.signing.value}"
             )
 

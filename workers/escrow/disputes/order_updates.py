@@ -26,7 +26,7 @@ from workers.refusals import Refused
 
 
 def deliver(work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data: OrderDelivered) -> None:
-    """Book the first delivery of each hold and answer with its release time, which is then final."""
+    """Book the first delivery of each hold and answer with its release time."""
     order = _find_order(work, working_set, event, data.order_id)
     if order is None:
         return

@@ -44,6 +44,8 @@ class Payment(Struct, frozen=True, gc=False):
     delivery_days: int | None = None
     refund_days: int | None = None
     has_chargeback: bool = False
+    # True if the period starts again whenever the order becomes funded; else None.
+    starts_at_funding: bool | None = None
 
     @property
     def most_days(self) -> int:
@@ -70,10 +72,11 @@ class NewHold(Struct, frozen=True, gc=False):
     split_fee_minor: int | None
     delivery_days: int | None
     refund_days: int | None
+    starts_at_funding: bool | None
 
 
 def decide_holds(payments: Sequence[Payment], *, now: datetime, day_seconds: int) -> list[list[NewHold]]:
-    """Create one hold per seller for each payment; `release_at` is the latest end of its period."""
+    """Create one hold per seller for each payment; a delivery or the funding may move `release_at`."""
     most_days = [payment.most_days for payment in payments]
     ends = {days: ends_at(now, days, day_seconds=day_seconds) for days in set(most_days)}
     ids = iter(
@@ -102,6 +105,7 @@ def decide_holds(payments: Sequence[Payment], *, now: datetime, day_seconds: int
                 part.fee,
                 payment.delivery_days,
                 payment.refund_days,
+                payment.starts_at_funding,
             )
             for part in payment.parts
         ]

@@ -20,7 +20,7 @@ from infra.observability.metrics import (
     observe_repeated,
 )
 from infra.rabbitmq.topology import ESCROW_HOLD, ESCROW_RELEASE
-from ledger.ids import derive_ids, each_once, order_answer_ids
+from ledger.ids import derive_ids, each_once, order_answer_ids, period_started_id
 from ledger.postings import Posting, PostingKind
 from ledger.protection_period import ends_at
 from ledger.states import HoldState
@@ -31,6 +31,7 @@ from schemas.outgoing import (
     FastHoldReleased,
     FastOrderHeld,
     HoldReleased,
+    HoldScheduled,
     OrderHeld,
     encode_fast,
 )
@@ -45,6 +46,7 @@ from workers.escrow.holds.release_conditions import (
     LeaveAlone,
     Release,
     ReleaseDecision,
+    StartPeriod,
     Wait,
     decide_release,
     last_allowed_at,
@@ -138,6 +140,7 @@ class _Released:
     clock_unconfirmed: list[UUID] = field(default_factory=list)
     over_limit: list[UUID] = field(default_factory=list)
     early: dict[UUID, datetime] = field(default_factory=dict)
+    newly_funded: list[UUID] = field(default_factory=list)
 
     def add(self, decision: ReleaseDecision) -> None:
         match decision:
@@ -145,6 +148,8 @@ class _Released:
                 self.releases.append(decision)
             case Wait(hold_id, until):
                 self.early[hold_id] = until
+            case StartPeriod(hold_id):
+                self.newly_funded.append(hold_id)
             case AwaitClock(hold_id):
                 self.clock_unconfirmed.append(hold_id)
             case AwaitCredit(hold_id):
@@ -185,6 +190,8 @@ def _release_due(work: UnitOfWork, hold_ids: Sequence[UUID]) -> _Released:
     done.releases[:] = _defer_newly_allowed(work, deferrer, done.releases)
     _release(work, done.releases)
     store.mark_blocked(work.connection, [*done.unfunded, *done.over_limit])
+    if done.newly_funded:
+        _start_periods(work, done.newly_funded)
     if done.early:
         _reschedule_early(work, done.early)
     if done.clock_unconfirmed:
@@ -213,6 +220,25 @@ def _defer_newly_allowed(
     ]
     store.mark_allowed(work.connection, unblocked, now=work.now)
     return [release for release in releases if release.hold.hold_id not in deferred]
+
+
+def _start_periods(work: UnitOfWork, hold_ids: Sequence[UUID]) -> None:
+    """Count the periods of locked holds from their order's funding; report and time their new end."""
+    by_end: dict[datetime, list[UUID]] = {}
+    for hold in store.start_periods(work.connection, hold_ids):
+        event_id = period_started_id(hold.hold_id, hold.period_started_at)
+        scheduled = HoldScheduled(
+            hold_id=str(hold.hold_id),
+            order_id=hold.order_id,
+            seller_id=hold.seller_id,
+            release_at=hold.release_at,
+            # With the id of `order.paid`, a client could take it for that event's answer.
+            event_id=str(event_id),
+        )
+        work.emit(event_id, hold.shop_id, scheduled)
+        by_end.setdefault(hold.release_at, []).append(hold.hold_id)
+    for release_at, ids in by_end.items():
+        set_timer(work, ids, at=release_at)
 
 
 def _find_over_limit(work: UnitOfWork, holds: Sequence[Hold]) -> Collection[UUID]:

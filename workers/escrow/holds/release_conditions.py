@@ -4,7 +4,8 @@ Every condition for releasing a hold, as pure rules.
 A hold is released when all of these are true:
 
 1. It is `held`: not frozen by a dispute, refunded in full, cancelled or already released.
-2. Its protection period is over by the database's clock, and a second clock confirms that.
+2. Its protection period is over by the database's clock, and a second clock confirms that. A period that
+   starts at funding counts from the order's last funding.
 3. Every event that could reduce it, and that reached the broker before the last of the other conditions was
    met, has been processed. No replay of lost events is still behind its release time.
 4. The bank has credited the order, or the hold's funding policy is `announced`.
@@ -53,6 +54,7 @@ class Hold(Struct, frozen=True, gc=False):
     taken_back_minor: int = 0
     allowed_at: datetime | None = None
     was_blocked: bool = False
+    must_start_period: bool = False
 
 
 class Release(Struct, frozen=True, gc=False):
@@ -70,6 +72,13 @@ class Wait:
 
     hold_id: UUID
     until: datetime
+
+
+@dataclass(frozen=True, slots=True)
+class StartPeriod:
+    """The period starts at funding, and the order became funded after `release_at` was set."""
+
+    hold_id: UUID
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +109,7 @@ class LeaveAlone:
     hold_id: UUID
 
 
-ReleaseDecision = Release | Wait | AwaitClock | AwaitCredit | AwaitExposureLimit | LeaveAlone
+ReleaseDecision = Release | Wait | StartPeriod | AwaitClock | AwaitCredit | AwaitExposureLimit | LeaveAlone
 
 
 def decide_release(
@@ -128,8 +137,8 @@ def decide_release(
         again_at: when to retry a hold that the replay delays.
         within_limit: whether a release without a credit stays within the shop's exposure limit.
     """
-    if hold.state is not HoldState.HELD:
-        return LeaveAlone(hold.hold_id)
+    if hold.must_start_period or hold.state is not HoldState.HELD:
+        return StartPeriod(hold.hold_id) if hold.must_start_period else LeaveAlone(hold.hold_id)
     if now < hold.release_at:
         return Wait(hold.hold_id, until=hold.release_at)
     if due_until is not None and _due_in_replay(hold, restored_to) > due_until:

@@ -8,6 +8,12 @@ def funding_sql(hold: str, shop: str) -> str:
     return f"coalesce({hold}.funding, {shop}.funding)"
 
 
+def must_start_period_sql(hold: str, funded_at: str) -> str:
+    """The open hold's period starts at funding, and `release_at` does not count from `funded_at` yet."""
+    return f"""CASE WHEN {hold}.starts_at_funding AND {hold}.state IN ('held', 'frozen')
+        THEN ({funded_at} > coalesce({hold}.period_started_at, {hold}.held_at)) IS TRUE ELSE false END"""
+
+
 def is_backed_sql(hold: str, payment: str, shop: str) -> str:
     """The rule of `ledger.release_conditions.is_backed`."""
     return f"""(

@@ -26,16 +26,17 @@ def wake(work: UnitOfWork, payment_ids: Sequence[UUID]) -> set[UUID]:
     """
     Enqueue the releases and refunds of these payments that waited only for the bank's credit.
 
+    A hold whose period starts with the credit gets a release command too, which moves its `release_at`.
     Returns the payments with a hold that was released without a credit.
     """
     if not payment_ids:
         return set()
     found = store.find_due_of_payments(work.connection, payment_ids, due_by=work.now + _WAKE_WINDOW)
     due = [hold for hold in found if not hold.is_released]
-    soon = [hold for hold in due if hold.release_at > work.now]
+    soon = [hold for hold in due if hold.release_at > work.now and not hold.must_start_period]
     work.command_for_each(
         ESCROW_RELEASE,
-        [hold.hold_id for hold in due if hold.release_at <= work.now],
+        [hold.hold_id for hold in due if hold.release_at <= work.now or hold.must_start_period],
         lambda ids: ReleaseHold(hold_ids=ids),
     )
     if soon:

@@ -19,14 +19,16 @@ from ledger.money import hold_rate_bps
 from ledger.states import HoldState
 from workers.escrow.holds.decisions import Funding, NewHold, Part, Payment
 from workers.escrow.holds.release_conditions import Hold, Release
-from workers.escrow.holds.release_conditions_store import funding_sql
+from workers.escrow.holds.release_conditions_store import funding_sql, must_start_period_sql
 
 # An enum lookup by value costs more than constructing the whole row.
 _STATES = {state.value: state for state in HoldState}
 _FUNDINGS = {funding.value: funding for funding in Funding}
 _SPLITS = Decoder(tuple[Part, ...])
 _OF_PAYMENTS = lookup_sql(
-    "holds", "hold_id, release_at, payment_id, state, is_unbacked", {"payment_id": "CAST(:ids AS uuid[])"}
+    "holds",
+    "hold_id, release_at, payment_id, state, is_unbacked, starts_at_funding, held_at, period_started_at",
+    {"payment_id": "CAST(:ids AS uuid[])"},
 )
 # By key, in the order given; see `find_payments`.
 _LOCK_HOLDS = text("""
@@ -63,7 +65,8 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
             SELECT position - 1, p.shop_id, order_id, event_id, currency, p.protection_days,
                    CAST(splits AS text), funded_at IS NOT NULL, fee_bps, funding,
                    CASE period_starts WHEN 'delivery' THEN delivery_days END, nullif(refund_days, 0),
-                   charged_back_at IS NOT NULL OR missing_minor <> shared_minor
+                   charged_back_at IS NOT NULL OR missing_minor <> shared_minor,
+                   nullif(period_starts = 'funding' AND p.provider IS NULL, false)
             FROM unnest(CAST(:ids AS uuid[])) WITH ORDINALITY AS given(id, position)
             -- Forces index lookups: with stale statistics the planner would choose a sequential scan.
             CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = given.id LIMIT 1) AS p
@@ -88,6 +91,7 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
             delivery_days,
             refund_days,
             has_chargeback,
+            starts_at_funding,
         )
         for (
             index,
@@ -103,6 +107,7 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
             delivery_days,
             refund_days,
             has_chargeback,
+            starts_at_funding,
         ) in rows
     ]
 
@@ -135,6 +140,7 @@ def insert_holds(connection: Connection, rows: Sequence[NewHold], *, optimistic:
                 "split_fee_minor",
                 "delivery_days",
                 "refund_days",
+                "starts_at_funding",
             ),
         )
     }
@@ -177,6 +183,7 @@ def lock_holds(connection: Connection, hold_ids: Sequence[UUID]) -> list[Hold]:
             taken_back_minor,
             allowed_at,
             was_blocked,
+            must_start_period,
         )
         for (
             hold_id,
@@ -197,13 +204,15 @@ def lock_holds(connection: Connection, hold_ids: Sequence[UUID]) -> list[Hold]:
             amount_minor,
             allowed_at,
             was_blocked,
+            must_start_period,
         ) in connection.execute(
             text(f"""
                 SELECT h.hold_id, h.shop_id, h.order_id, h.seller_id, h.currency, h.state,
                        h.amount_minor - h.refunded_minor, h.fee_bps, h.release_at, {funding_sql("h", "s")},
                        p.funded_at IS NOT NULL, p.charged_back_at IS NOT NULL, {awaits_debit_sql("p")},
                        h.taken_back_minor, h.split_fee_minor, h.amount_minor,
-                       greatest(h.allowed_at, p.funded_at), h.was_blocked IS TRUE
+                       greatest(h.allowed_at, p.funded_at), h.was_blocked IS TRUE,
+                       {must_start_period_sql("h", "p.funded_at")}
                 FROM unnest(CAST(:ids AS uuid[])) AS given(id)
                 CROSS JOIN LATERAL (SELECT * FROM holds WHERE hold_id = given.id LIMIT 1) AS h
                 CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = h.payment_id LIMIT 1) AS p
@@ -339,6 +348,27 @@ def mark_delivered(connection: Connection, hold_ids: Sequence[UUID]) -> dict[UUI
     return {row.hold_id: row.release_at for row in rows}
 
 
+def start_periods(
+    connection: Connection, hold_ids: Sequence[UUID]
+) -> Sequence[Row[UUID, str, str, str, datetime, datetime]]:
+    """
+    Start the periods of locked holds at their order's funding, and return the holds.
+
+    The trigger `holds_funded` takes the time from the payment. It changes nothing after a new chargeback.
+    """
+    return connection.execute(
+        text("""
+            WITH started AS (
+                UPDATE holds SET period_started_at = period_started_at
+                WHERE hold_id = ANY(CAST(:ids AS uuid[])) RETURNING *
+            )
+            SELECT hold_id, shop_id, order_id, seller_id, period_started_at, release_at
+            FROM started WHERE period_started_at IS NOT NULL ORDER BY hold_id
+        """),
+        {"ids": uuid_array(hold_ids)},
+    ).all()
+
+
 def write_charged_back(connection: Connection, changed: Sequence[ChargedBackHold]) -> None:
     connection.execute(
         text("""
@@ -395,13 +425,19 @@ def mark_unbacked(connection: Connection, shop_id: ShopId, currency: str) -> Non
 
 def find_due_of_payments(
     connection: Connection, payment_ids: Sequence[UUID], *, due_by: datetime
-) -> Sequence[Row[UUID, datetime, UUID, bool]]:
-    """Return the payments' due holds that are held, or were released without a credit, in release order."""
+) -> Sequence[Row[UUID, datetime, UUID, bool, bool]]:
+    """
+    Return the payments' holds that a credit concerns, in release order.
+
+    These are due and held, were released without a credit, or have a period that must start now.
+    """
+    funded_at = "(SELECT funded_at FROM payments WHERE payment_id = h.payment_id)"
     return connection.execute(
         text(f"""
-            SELECT hold_id, release_at, payment_id, state = 'released' AS is_released
+            SELECT hold_id, release_at, payment_id, state = 'released' AS is_released, must_start_period
             FROM ({_OF_PAYMENTS}) AS h
-            WHERE release_at <= :due_by AND (state = 'held' OR is_unbacked)
+            CROSS JOIN LATERAL (SELECT {must_start_period_sql("h", funded_at)} AS must_start_period) AS period
+            WHERE release_at <= :due_by AND (state = 'held' OR is_unbacked) OR must_start_period
             ORDER BY release_at, hold_id
         """),
         {"ids": uuid_array(each_once(payment_ids)), "due_by": due_by},

@@ -69,7 +69,7 @@ class AssignCredit(_MatchCommand):
     Match an incoming transfer that has a wrong payment reference to its order.
 
     Amount and currency must equal the order's. As with an automatic match, the shop receives order.funded,
-    and money whose protection period has ended is released to the sellers.
+    and money whose protection period has ended is released to the sellers. A period from funding starts now.
     """
 
     policy = Policy("suspense assign", Approval.TWO_ABOVE_LIMIT, "an assignment")

@@ -12,7 +12,7 @@ from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from accounting.amounts import common_currency, money
-from infra.postgres.deployment import ORDER_LIFECYCLE, SELLER_FEATURES
+from infra.postgres.deployment import ORDER_LIFECYCLE, PROMISES, SELLER_FEATURES
 from infra.rabbitmq.declaring import declare_shop_queue
 from infra.rabbitmq.topology import shop_queue
 from infra.settings import Environment
@@ -103,7 +103,11 @@ class AddShop(Command):
     currency: fields.AmountCurrencyOption = None
     period_starts: Annotated[
         PeriodStart | None,
-        Option(help="Start the protection period at payment, or at delivery.", show_default="payment"),
+        Option(
+            help="Start the protection period when the shop reports the order (payment), when the buyer's"
+            " transfer arrives (funding), or at delivery.",
+            show_default="payment",
+        ),
     ] = None
     delivery_days: Annotated[
         int | None,
@@ -217,6 +221,8 @@ class AddShop(Command):
         described = [f"{terms.protection_days} days", f"funding {terms.funding}", f"fee {terms.fee_bps} bps"]
         if terms.period_starts == PeriodStart.DELIVERY:
             described.append(f"period from delivery, at the latest after {terms.delivery_days} days")
+        if terms.period_starts == PeriodStart.FUNDING:
+            described.append("period from funding")
         if terms.refund_days:
             described.append(f"refunds for {terms.refund_days} days after release")
         if terms.scheduled_payouts:
@@ -242,6 +248,14 @@ class AddShop(Command):
             known.refund_days if self.refund_days is None else self.refund_days,
             known.scheduled_payouts if self.scheduled_payouts is None else self.scheduled_payouts,
         )
+        if terms.period_starts == PeriodStart.FUNDING:
+            if terms.funding == Funding.ANNOUNCED:
+                raise CommandFailed(
+                    "--period-starts funding needs the bank's credit, and --funding announced releases"
+                    " without one: use --funding confirmed, or another --period-starts"
+                )
+            if known.period_starts != PeriodStart.FUNDING:
+                context.require_finalized(PROMISES, "would start the period before the money arrives")
         if terms.scheduled_payouts and not known.scheduled_payouts:
             context.require_finalized(SELLER_FEATURES, "would not know payout schedules")
         if terms.optional() and terms.optional() != known.optional():

@@ -24,6 +24,7 @@ const SOON_MS = 60_000;
 
 function describeWait(hold) {
   const date = moment(hold.release_at);
+  if (hold.waits_for === "payment" && hold.starts_at_funding) return t("hold.after_payment");
   if (hold.waits_for === "payment" && !hold.is_due) return t("hold.from_if_paid", { date });
   if (hold.waits_for) return t(`hold.${hold.waits_for}`);
   if (hold.is_due) return t("hold.now");
