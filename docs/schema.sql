@@ -578,6 +578,12 @@ CREATE TABLE connector.payment_files (
     missing_since timestamp with time zone,
     lost_at timestamp with time zone,
     service_level text,
+    upload_stage text,
+    upload_step integer DEFAULT 0 NOT NULL,
+    upload_problem text,
+    upload_changed_at timestamp with time zone,
+    may_resend boolean DEFAULT false NOT NULL,
+    resolution text,
     CONSTRAINT payment_files_stage_check CHECK ((stage = ANY (ARRAY['decided'::text, 'kept'::text, 'handed_over'::text])))
 );
 
@@ -1557,6 +1563,21 @@ CREATE TABLE public.inbox (
     received_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     proof_id uuid
 );
+
+CREATE VIEW public.open_data_losses AS
+ SELECT 'unresolved'::text AS state
+  WHERE (EXISTS ( SELECT
+           FROM public.forgotten
+          WHERE (forgotten.state <> 'ended'::text)))
+UNION ALL
+ SELECT 'unchecked'::text AS state
+  WHERE ((EXISTS ( SELECT
+           FROM public.high_water_marks
+          WHERE (high_water_marks.forgotten_id IS NULL))) AND (NOT (EXISTS ( SELECT
+           FROM public.high_water_marks
+          WHERE ((high_water_marks.forgotten_id IS NULL) AND (high_water_marks.server_started_at = pg_postmaster_start_time()) AND (high_water_marks.database_oid = ( SELECT (pg_database.oid)::bigint AS oid
+                   FROM pg_database
+                  WHERE (pg_database.datname = current_database()))))))));
 
 CREATE TABLE public.operator_actions (
     action_id bigint NOT NULL,

@@ -41,6 +41,7 @@ _SET_BY = {
     "Bank connector": (
         metrics.BANK_FILES_REFUSED,
         metrics.BANK_FILES_UNANSWERED,
+        metrics.BANK_FILES_UNKNOWN,
         metrics.BANK_PAYMENTS_HELD,
         metrics.BANK_REJECTIONS_UNMATCHED,
         metrics.BANK_ROUND_FAILS,

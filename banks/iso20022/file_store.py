@@ -1,10 +1,12 @@
-"""SQL for operators' commands on the connector's bank files: list, retry, cancel and give up."""
+"""SQL for operators' commands on the connector's bank files: list, retry, cancel, resolve and give up."""
 
 from collections.abc import Sequence
 from typing import Any
 
 from sqlalchemy import Connection, text
 
+from banks.iso20022.upload_stages import Resolution
+from banks.iso20022.upload_store import is_answered_sql
 from banks.settlements.store import find_settlements
 
 # Incoming and outgoing files in one list. Payment files in stage `decided` have no bytes yet and are omitted.
@@ -14,10 +16,15 @@ _FILES = """
            statements, entries, received_at AS at
     FROM connector.received_files
     UNION ALL
-    SELECT f.message_id, 'out', CASE WHEN f.answered_at IS NULL THEN 'written' ELSE 'answered' END,
+    SELECT f.message_id, 'out',
+           CASE WHEN f.upload_stage IN ('unknown', 'cancelled') THEN f.upload_stage
+                WHEN f.answered_at IS NULL THEN 'written' ELSE 'answered' END,
            CASE WHEN f.lost_at IS NOT NULL THEN 'its bytes are lost, two operators said'
                 WHEN f.missing_since IS NOT NULL THEN 'its bytes are missing from the folder of kept files'
-                ELSE coalesce(f.sentence, '') END,
+                WHEN f.resolution IS NOT NULL THEN 'resolved; waits for the connector'
+                WHEN f.upload_stage = 'not_started' THEN 'not uploaded yet'
+                WHEN f.upload_stage IN ('started', 'uploaded') THEN 'its upload is not complete'
+                ELSE coalesce(f.upload_problem, f.sentence, '') END,
            0, (SELECT count(*) FROM connector.transfers AS t WHERE t.message_id = f.message_id), f.created_at
     FROM connector.payment_files AS f WHERE f.stage <> 'decided'
 """
@@ -85,6 +92,32 @@ def cancel_held_payments(connection: Connection, file: str, end_to_end_ids: Sequ
         {"file": file, "ids": list(end_to_end_ids)},
     )
     return sorted(cancelled.scalars())
+
+
+def lock_unresolved_file(connection: Connection, file: str) -> dict[str, Any] | None:
+    """Lock a payment file whose outcome is unknown, or that the bank has not answered for a day."""
+    rows = connection.execute(
+        text(f"""
+            SELECT upload_stage, upload_step, upload_problem, may_resend, currency, pending.*
+            FROM connector.payment_files AS f, LATERAL (
+                SELECT count(*) AS payments, CAST(sum(amount_minor) AS bigint) AS amount_minor
+                FROM connector.transfers WHERE message_id = f.message_id AND state = 'pending'
+            ) AS pending
+            WHERE message_id = :file AND lost_at IS NULL AND resolution IS NULL AND NOT {is_answered_sql("f")}
+              AND (upload_stage = 'unknown' OR handed_over_at < clock_timestamp() - interval '1 day')
+            FOR UPDATE OF f
+        """),
+        {"file": file},
+    )
+    return next((dict(row) for row in rows.mappings()), None)
+
+
+def resolve_file(connection: Connection, file: str, resolution: Resolution) -> None:
+    """Store operators' decision, which the connector records in its archive and then applies."""
+    connection.execute(
+        text("UPDATE connector.payment_files SET resolution = :resolution WHERE message_id = :file"),
+        {"file": file, "resolution": resolution.value},
+    )
 
 
 def give_up_bank_files(connection: Connection) -> list[str]:

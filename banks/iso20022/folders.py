@@ -5,11 +5,12 @@ import re
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import Protocol
 
 from banks.iso20022.formats import decode
-from banks.iso20022.kept_files import sync_folder, write_unfinished
+from banks.iso20022.kept_files import sync_file, sync_folder
 from banks.iso20022.profile import Folders
 
 # Names under which files are still being written, here and in most programs that copy.
@@ -18,22 +19,34 @@ _CLAIMED = ".reading"
 # File systems take 255 bytes, and the connector adds prefixes and suffixes of its own.
 _MAX_NAME_BYTES = 180
 _MAX_SUFFIX = 10
-# The bank's client may run as another user, so only the umask restricts who reads a payment file.
-_BY_UMASK = 0o666
+
+
+class NothingSent(OSError):
+    """An upload failed before its first byte."""
+
+
+class Refused(OSError):
+    """The bank's side answered a request with an error, so repeating it would not help."""
+
+
+class Session(Protocol):
+    """A login to the folder where the bank collects payment files. Any method may raise `OSError`."""
+
+    def upload(self, name: str, content: bytes) -> None:
+        """Write a file from its first byte to its last, or raise `NothingSent` if it can't be opened."""
+
+    def size(self, name: str) -> int | None:
+        """Return a file's size, None if it does not exist, or raise `Refused`."""
+
+    def rename(self, name: str, new_name: str) -> None:
+        """Rename a file atomically, or raise `Refused`."""
 
 
 class BankSide(Protocol):
-    """Where the bank collects payment files. A file appears there atomically under its final name."""
+    """Where the bank collects payment files and delivers its own."""
 
-    @property
-    def place(self) -> str:
-        """The name of this upload location; a file uploaded here cannot be submitted at another."""
-
-    def prepare(self, prepared: str, content: bytes) -> None:
-        """Upload a file under a temporary name that the bank ignores."""
-
-    def release(self, prepared: str, name: str) -> None:
-        """Submit an uploaded file by renaming it to its final name; a missing one counts as submitted."""
+    def login(self) -> AbstractContextManager[Session]:
+        """Open a session for uploads, or raise `OSError`."""
 
     def fetch(self, incoming: Path) -> None:
         """Download the bank's files into the incoming folder."""
@@ -45,21 +58,31 @@ class OutFolder:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
 
-    @property
-    def place(self) -> str:
-        return str(self._folder)
+    def login(self) -> AbstractContextManager[Session]:
+        if not os.access(self._folder, os.W_OK | os.X_OK):
+            raise OSError(f"the folder {self._folder} is missing or can't be written")
+        return nullcontext(self)
 
-    def prepare(self, prepared: str, content: bytes) -> None:
-        write_unfinished(self._folder / unfinished_name(prepared), content, _BY_UMASK)
-        # Sync the directory too: a file lost in a power cut would be mistaken for a released one.
+    def upload(self, name: str, content: bytes) -> None:
+        try:
+            # The bank's client may run as another user, so only the umask restricts who reads the file.
+            file = (self._folder / name).open("wb")
+        except OSError as error:
+            raise NothingSent(str(error)) from error
+        # After a failure the incomplete file stays, as proof that the bank has not collected it.
+        with file:
+            file.write(content)
+            sync_file(file)
         sync_folder(self._folder)
 
-    def release(self, prepared: str, name: str) -> None:
-        unfinished = self._folder / unfinished_name(prepared)
-        if unfinished.exists():
-            unfinished.replace(self._folder / name)
-        # Raises if the folder itself is missing, so that the file does not count as released.
-        sync_folder(self._folder)
+    def size(self, name: str) -> int | None:
+        try:
+            return (self._folder / name).stat().st_size
+        except FileNotFoundError:
+            return None
+
+    def rename(self, name: str, new_name: str) -> None:
+        move(self._folder / name, self._folder / new_name)
 
     def fetch(self, incoming: Path) -> None:
         """Do nothing: the bank delivers its files into the local incoming folder itself."""

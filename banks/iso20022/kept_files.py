@@ -1,20 +1,22 @@
 """The `kept` folder: an archive of sent payment files, which a database restore cannot roll back.
 
-Each file is on disk here before the bank can take it. The folder must be on a different disk from the
-database and be backed up; see docs/guides/banks.md.
+Each file is on disk here before its first byte leaves, beside the record of its upload. The folder must be on
+a different disk from the database and be backed up; see docs/guides/banks.md.
 """
 
 import fcntl
 import os
 import re
 import secrets
-from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import IO
 
+import msgspec
+
 from banks.iso20022.messages import Unreadable
 from banks.iso20022.pain001 import KeptFile, read_payment_file
+from banks.iso20022.upload_stages import Stage, Upload
 from banks.startup_errors import CannotStart
 
 _OWNER_ONLY = 0o600
@@ -60,9 +62,24 @@ class KeptFiles:
         return self.path(message_id).exists()
 
     def keep(self, message_id: str, content: bytes) -> None:
-        """Store a file durably and permanently; never overwrite an existing one."""
+        """Store a file that has not been uploaded, durably and permanently; never overwrite one."""
         if not self.has(message_id):
+            # The record comes first, because a file without one is never uploaded.
+            self.record_upload(message_id, Upload(Stage.NOT_STARTED))
             write_durably(self.path(message_id), content)
+
+    def find_upload(self, message_id: str) -> Upload | None:
+        """Return the record of a file's upload; None if it is missing or damaged."""
+        try:
+            return msgspec.json.decode(self._upload_path(message_id).read_bytes(), type=Upload)
+        except (FileNotFoundError, msgspec.DecodeError):
+            return None
+
+    def record_upload(self, message_id: str, upload: Upload) -> None:
+        write_durably(self._upload_path(message_id), msgspec.json.encode(upload) + b"\n")
+
+    def _upload_path(self, message_id: str) -> Path:
+        return self.path(message_id).with_suffix(".upload")
 
     def replace(self, message_id: str, content: bytes) -> None:
         """
@@ -81,23 +98,6 @@ class KeptFiles:
         finally:
             unfinished.unlink(missing_ok=True)
         sync_folder(self._folder)
-
-    def settle_at(self, place: str, waiting: Sequence[str]) -> None:
-        """Record the location that payment files are submitted to, and refuse an unsafe change of it.
-
-        Raises:
-            CannotStart: prepared files still wait at the previous location; here they would look released.
-        """
-        note = self._folder / ".place"
-        before = note.read_text(encoding="utf-8") if note.exists() else place
-        if before != place and waiting:
-            raise CannotStart(
-                f"{len(waiting)} payment files wait at {before}, and the profile now says {place}: "
-                "submit them from the old location first; if none of them is there any more, "
-                f"remove {note}"
-            )
-        if before != place or not note.exists():
-            write_durably(note, place.encode())
 
     def close(self) -> None:
         os.close(self._lock)
@@ -123,9 +123,9 @@ def write_durably(path: Path, content: bytes) -> None:
     sync_folder(path.parent)
 
 
-def write_unfinished(path: Path, content: bytes, mode: int = _OWNER_ONLY) -> None:
-    """Write and fsync a file under its temporary name; the umask applies to `mode`."""
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
+def write_unfinished(path: Path, content: bytes) -> None:
+    """Write and fsync a file under its temporary name."""
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, _OWNER_ONLY)
     try:
         with os.fdopen(descriptor, "wb") as file:
             file.write(content)

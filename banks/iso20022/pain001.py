@@ -272,6 +272,7 @@ class KeptFile:
     instant: bool
     execution_day: date
     payments: Sequence[KeptPayment]
+    service_level: str | None = None
 
 
 def read_payment_file(path: Path) -> KeptFile:
@@ -291,6 +292,7 @@ def read_payment_file(path: Path) -> KeptFile:
                 instant=fields.first("PmtTpInf/LclInstrm/Cd") == "INST",
                 execution_day=date.fromisoformat(fields.first("ReqdExctnDt/Dt", "ReqdExctnDt")),
                 payments=payments,
+                service_level=fields.first("PmtTpInf/SvcLvl/Cd") or None,
             )
         currency = fields.first("Amt/InstdAmt@Ccy")
         try:

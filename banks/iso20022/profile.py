@@ -275,6 +275,8 @@ class Sftp(_Part):
     out: str = "out"
     incoming: Annotated[str, Field(alias="in")] = "in"
     every_seconds: PositiveInt = 60
+    # Upload under a temporary name and rename, or once under the final name.
+    submit: Literal["rename", "direct"] = "rename"
 
     @model_validator(mode="after")
     def _has_a_credential(self) -> Self:

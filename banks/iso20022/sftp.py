@@ -1,13 +1,13 @@
 """The bank's SFTP server: uploads payment files and downloads the bank's files.
 
-The server is authenticated only by the host key in the profile. A file is uploaded under a temporary name
-that the bank ignores; only the atomic rename submits it.
+The server is authenticated only by the host key in the profile.
 """
 
 import asyncio
 import contextlib
 import re
 import secrets
+import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
@@ -18,11 +18,21 @@ from typing import Any, TypeVar, cast
 import asyncssh
 import structlog
 
-from banks.iso20022.folders import free_path, is_being_written, move, safe_name, unfinished_name
+from banks.iso20022.folders import (
+    NothingSent,
+    Refused,
+    Session,
+    free_path,
+    is_being_written,
+    move,
+    safe_name,
+    unfinished_name,
+)
 from banks.iso20022.formats import MAX_FILE_BYTES
 from banks.iso20022.kept_files import sync_file
 from banks.iso20022.profile import Sftp
 from banks.startup_errors import CannotStart
+from infra.backoff import backoff_seconds
 from infra.files import BadText, read_text
 
 log = structlog.get_logger(__name__)
@@ -31,6 +41,11 @@ _CONNECT_SECONDS = 20
 _TRANSFER_SECONDS = 600
 _KEEPALIVE_SECONDS = 15
 _CHUNK_BYTES = 1 << 20
+# Every server takes a write of this size in one request.
+_WRITE_BYTES = 1 << 14
+_BACKOFF_SECONDS = {"first": 10, "most": 300}
+# Banks lock an account after a few refused logins.
+_REFUSED_BACKOFF_SECONDS = {"first": 2 * 3600, "most": 24 * 3600}
 # A download under its temporary name; earlier releases wrote no attempt's id into it.
 _DOWNLOAD = re.compile(r"\.(.+?)(?:\.[0-9a-f]{8}\.sftp)?\.part", re.DOTALL)
 
@@ -38,8 +53,88 @@ Result = TypeVar("Result")
 _State = tuple[int | None, int | None]
 
 
+class LoginRefused(OSError):
+    """The server does not accept the key or password."""
+
+
+class _Backoff:
+    """Delays the next attempt after a failure, and meanwhile fails with its cause."""
+
+    def __init__(self) -> None:
+        self._failures = 0
+        self._until = 0.0
+        self._cause = ""
+
+    @contextmanager
+    def attempt(self) -> Iterator[None]:
+        if (left := self._until - time.monotonic()) > 0:
+            raise OSError(f"{self._cause}; the next attempt is in {left:.0f} s")
+        try:
+            yield
+        except Exception as error:
+            delays = _REFUSED_BACKOFF_SECONDS if isinstance(error, LoginRefused) else _BACKOFF_SECONDS
+            self._until = time.monotonic() + backoff_seconds(self._failures, **delays)
+            # A database error's text may quote a row.
+            self._cause = str(error) if isinstance(error, OSError) else type(error).__name__
+            self._failures += 1
+            raise
+        self._failures = 0
+
+
+class _Session:
+    """A login to the server, for synchronous callers."""
+
+    def __init__(self, runner: asyncio.Runner, sftp: asyncssh.SFTPClient, out: str) -> None:
+        self._runner = runner
+        self._sftp = sftp
+        self._out = PurePosixPath(out)
+
+    def run(self, work: Callable[[asyncssh.SFTPClient], Awaitable[Result]]) -> Result:
+        async def in_time() -> Result:
+            async with asyncio.timeout(_TRANSFER_SECONDS):
+                return await work(self._sftp)
+
+        with _as_os_error():
+            return self._runner.run(in_time())
+
+    def check_folder(self) -> None:
+        """Raise if the folder for uploads is missing; otherwise every file would seem to have vanished."""
+        with contextlib.suppress(Refused):
+            if self.run(lambda sftp: _stat(sftp, str(self._out))) is None:
+                raise OSError(f"SFTP: the server has no folder {self._out}; check sftp.out")
+
+    def upload(self, name: str, content: bytes) -> None:
+        try:
+            file = self.run(lambda sftp: sftp.open(str(self._out / name), "wb"))
+        except OSError as error:
+            raise NothingSent(str(error)) from error
+
+        async def write(at: int, _sftp: asyncssh.SFTPClient) -> None:
+            await file.write(content[at : at + _WRITE_BYTES], at)
+
+        async def close(_sftp: asyncssh.SFTPClient) -> None:
+            # Few bank servers support fsync; a file that a server loses shows up as unanswered.
+            with contextlib.suppress(asyncssh.SFTPOpUnsupported, asyncssh.SFTPPermissionDenied):
+                await file.fsync()
+            await file.close()
+
+        # One write at a time, so that a file of the full size has no hole.
+        for at in range(0, len(content), _WRITE_BYTES):
+            self.run(partial(write, at))
+        self.run(close)
+
+    def size(self, name: str) -> int | None:
+        attributes = self.run(lambda sftp: _stat(sftp, str(self._out / name)))
+        if attributes is not None and attributes.size is None:
+            raise Refused("SFTP: no size")
+        return None if attributes is None else attributes.size
+
+    def rename(self, name: str, new_name: str) -> None:
+        self.run(lambda sftp: sftp.rename(str(self._out / name), str(self._out / new_name)))
+
+
 class SftpSide:
-    """Opens one connection per operation, since there are only a few an hour."""
+    """Logs in once for each poll and each round of uploads. Each of the two may have its own thread."""
 
     def __init__(self, terms: Sftp) -> None:
         """
@@ -50,42 +145,19 @@ class SftpSide:
         """
         self._terms = terms
         self._options = _options(terms)
+        self._logging_in = threading.Lock()
+        self._logins, self._uploads = _Backoff(), _Backoff()
         self._next_fetch = 0.0
         self._failure: OSError | None = None
         # Size and mtime of each remote file: at the last poll, and when it was downloaded.
         self._seen: dict[str, _State] = {}
         self._brought: dict[str, _State] = {}
 
-    @property
-    def place(self) -> str:
-        terms = self._terms
-        return f"sftp://{terms.user}@{terms.host}:{terms.port}/{terms.out}"
-
-    def prepare(self, prepared: str, content: bytes) -> None:
-        async def send(sftp: asyncssh.SFTPClient) -> None:
-            async with sftp.open(self._out(unfinished_name(prepared)), "wb") as file:
-                await file.write(content)
-                # Few bank servers support fsync; a file that a server loses shows up as unanswered.
-                with contextlib.suppress(asyncssh.SFTPOpUnsupported):
-                    await file.fsync()
-
-        self._do(send)
-
-    def release(self, prepared: str, name: str) -> None:
-        """Submit a prepared file by renaming it.
-
-        A failed rename counts as done if the prepared file is gone while its folder still exists.
-        """
-
-        async def rename(sftp: asyncssh.SFTPClient) -> None:
-            unfinished = self._out(unfinished_name(prepared))
-            try:
-                await sftp.rename(unfinished, self._out(name))
-            except asyncssh.SFTPError:
-                if await _is_there(sftp, unfinished) or not await _is_there(sftp, self._terms.out):
-                    raise
-
-        self._do(rename)
+    @contextmanager
+    def login(self) -> Iterator[Session]:
+        with self._uploads.attempt(), self._connected() as session:
+            session.check_folder()
+            yield session
 
     def fetch(self, incoming: Path) -> None:
         """
@@ -101,7 +173,8 @@ class SftpSide:
             return
         self._next_fetch = time.monotonic() + self._terms.every_seconds
         try:
-            self._do(lambda sftp: self._bring(sftp, incoming))
+            with self._connected() as session:
+                session.run(lambda sftp: self._bring(sftp, incoming))
         except OSError as error:
             self._failure = error
             raise
@@ -156,20 +229,25 @@ class SftpSide:
             with contextlib.suppress(asyncssh.SFTPPermissionDenied, asyncssh.SFTPNoSuchFile):
                 await sftp.remove(there)
 
-    def _out(self, name: str) -> str:
-        return str(PurePosixPath(self._terms.out) / name)
+    @contextmanager
+    def _connected(self) -> Iterator[_Session]:
+        opened = contextlib.AsyncExitStack()
 
-    def _do(self, work: Callable[[asyncssh.SFTPClient], Awaitable[Result]]) -> Result:
-        async def connected() -> Result:
-            async with (
-                asyncio.timeout(_TRANSFER_SECONDS),
-                asyncssh.connect(self._terms.host, self._terms.port, **self._options) as connection,
-                connection.start_sftp_client(path_errors="surrogateescape") as sftp,
-            ):
-                return await work(sftp)
+        async def connect() -> asyncssh.SFTPClient:
+            terms = self._terms
+            async with asyncio.timeout(2 * _CONNECT_SECONDS):
+                connecting = asyncssh.connect(terms.host, terms.port, **self._options)
+                connection = await opened.enter_async_context(connecting)
+                return await connection.start_sftp_client(path_errors="surrogateescape")
 
-        with _as_os_error():
-            return asyncio.run(connected())
+        with asyncio.Runner() as runner:
+            try:
+                with self._logging_in, self._logins.attempt(), _as_os_error():
+                    sftp = runner.run(connect())
+                yield _Session(runner, sftp, self._terms.out)
+            finally:
+                with contextlib.suppress(OSError, asyncssh.Error):
+                    runner.run(asyncio.wait_for(opened.aclose(), _CONNECT_SECONDS))
 
 
 def _read_private_key(path: Path) -> asyncssh.SSHKey:
@@ -212,6 +290,15 @@ def _as_os_error() -> Iterator[None]:
     """Convert SSH errors to `OSError`: like a full disk, they may be transient."""
     try:
         yield
+    except asyncssh.PermissionDenied as error:
+        raise LoginRefused(
+            "SFTP: the server refused the login; fix the key or password and restart the connector"
+        ) from error
+    except (asyncssh.SFTPConnectionLost, asyncssh.SFTPNoConnection) as error:
+        raise OSError(f"SFTP: {type(error).__name__}: {error}") from error
+    except asyncssh.SFTPError as error:
+        # Operators see this text, and the server chooses part of it.
+        raise Refused(f"SFTP: {type(error).__name__}: {safe_name(str(error))}") from error
     except asyncssh.Error as error:
         raise OSError(f"SFTP: {type(error).__name__}: {error}") from error
 
@@ -255,10 +342,9 @@ async def _state(sftp: asyncssh.SFTPClient, path: str) -> _State:
     return attributes.size, attributes.mtime
 
 
-async def _is_there(sftp: asyncssh.SFTPClient, path: str) -> bool:
-    """Tell whether a path exists; unlike `exists`, raise if the server gives no definite answer."""
+async def _stat(sftp: asyncssh.SFTPClient, path: str) -> asyncssh.SFTPAttrs | None:
+    """Return None if a path does not exist; raise if the server gives no definite answer."""
     try:
-        await sftp.stat(path)
+        return await sftp.stat(path)
     except (asyncssh.SFTPNoSuchFile, asyncssh.SFTPNoSuchPath):
-        return False
-    return True
+        return None

@@ -139,14 +139,18 @@ def mark_missing(connection: Connection, message_ids: Sequence[str]) -> None:
 
 
 def import_file(connection: Connection, file: Row, payments: Sequence[Row]) -> None:
-    """Import a kept file that is missing from the journal, with all its payments."""
+    """Import a kept file that is missing from the journal, with all its payments.
+
+    A restored journal may have a payment in a file that was abandoned later.
+    """
     insert_rows(connection, "payment_files", [file], returning="message_id")
     insert_rows(connection, "transfers", payments, returning="end_to_end_id")
     connection.execute(
         text("""
             UPDATE connector.transfers SET message_id = :message_id, payee = NULL, payee_location = NULL,
                 state = 'pending', reason = NULL, changed_at = clock_timestamp()
-            WHERE end_to_end_id = ANY(:ids) AND message_id IS NULL
+            WHERE end_to_end_id = ANY(:ids) AND (message_id IS NULL OR message_id IN (
+                SELECT message_id FROM connector.payment_files WHERE stage = 'decided'))
         """),
         {"message_id": file["message_id"], "ids": [payment["end_to_end_id"] for payment in payments]},
     )
@@ -187,13 +191,13 @@ def decide_file(connection: Connection, file: Row, *, at_most: int) -> int:
     return given.rowcount
 
 
-def find_unfinished(connection: Connection, folder: str) -> list[Row]:
-    """Return the payment files of this archive folder that are not yet submitted to the bank."""
+def find_decided(connection: Connection, folder: str) -> list[Row]:
+    """Return the payment files of this archive folder that the journal does not have as archived yet."""
     rows = connection.execute(
         text("""
-            SELECT message_id, account, currency, instant, service_level, execution_day, stage, created_at
+            SELECT message_id, account, currency, instant, service_level, execution_day, created_at
             FROM connector.payment_files
-            WHERE stage <> 'handed_over' AND folder = :folder AND lost_at IS NULL ORDER BY created_at
+            WHERE stage = 'decided' AND folder = :folder AND lost_at IS NULL ORDER BY created_at
         """),
         {"folder": folder},
     )
@@ -241,16 +245,6 @@ def abandon_files(connection: Connection, message_ids: Sequence[str]) -> None:
             WHERE message_id IN (SELECT message_id FROM given_up)
         """),
         {"ids": list(message_ids)},
-    )
-
-
-def mark_submitted(connection: Connection, message_id: str) -> None:
-    connection.execute(
-        text("""
-            UPDATE connector.payment_files SET stage = 'handed_over', handed_over_at = clock_timestamp()
-            WHERE message_id = :id AND stage = 'kept'
-        """),
-        {"id": message_id},
     )
 
 

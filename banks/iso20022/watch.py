@@ -11,9 +11,11 @@ from sqlalchemy import Connection, text
 from banks.iso20022 import reading_store
 from banks.iso20022.continuity import Break, Problem, ReadStatement, find_problems
 from banks.iso20022.profile import Profile
+from banks.iso20022.upload_store import is_unknown_sql
 from infra.observability.metrics import (
     BANK_FILES_REFUSED,
     BANK_FILES_UNANSWERED,
+    BANK_FILES_UNKNOWN,
     BANK_PAYMENTS_HELD,
     BANK_REJECTIONS_UNMATCHED,
     BANK_STATEMENT_BREAKS,
@@ -34,8 +36,9 @@ def report_problems(connection: Connection, profile: Profile, now: datetime) -> 
     for problem in problems:
         log.warning("bank_statement_break", what=problem.what, sentence=problem.message)
     counts = connection.execute(
-        text("""
+        text(f"""
             SELECT (SELECT count(*) FROM connector.received_files WHERE state = 'refused') AS refused,
+                   (SELECT count(*) FROM connector.payment_files AS f WHERE {is_unknown_sql("f")}) AS unknown,
                    (SELECT count(*) FROM connector.payment_files AS f
                     WHERE stage = 'handed_over' AND answered_at IS NULL AND lost_at IS NULL
                         AND handed_over_at < clock_timestamp() - interval '1 day'
@@ -51,6 +54,7 @@ def report_problems(connection: Connection, profile: Profile, now: datetime) -> 
     ).one()
     BANK_FILES_REFUSED.set(counts.refused)
     BANK_FILES_UNANSWERED.set(counts.unanswered)
+    BANK_FILES_UNKNOWN.set(counts.unknown)
     BANK_PAYMENTS_HELD.set(counts.held)
     BANK_REJECTIONS_UNMATCHED.set(counts.unmatched)
 

@@ -1,8 +1,7 @@
-"""Outgoing payments: batched into files, each written once and submitted once.
+"""Outgoing payments: batched into files, each written once.
 
-A file is first prepared at the bank's side under a temporary name that the bank ignores, then archived
-("kept") in a folder that no restore touches, and only then renamed. So after any crash or database restore, a
-kept file whose temporary name is gone has been submitted, and a file that is not kept has not.
+A file is archived ("kept") in a folder that no restore touches before its first byte leaves, and keeps its id
+from then on. `uploading.py` takes it from there.
 
 Only the process that decided on a file writes its bytes. Its successor abandons files that were not kept and
 puts their payments in a new file. So neither a copied folder nor a process presumed dead pays anything twice.
@@ -17,7 +16,7 @@ from typing import Any
 import structlog
 from sqlalchemy import Connection, Engine
 
-from banks.iso20022 import store
+from banks.iso20022 import store, upload_store
 from banks.iso20022.calendars import last_due
 from banks.iso20022.folders import BankSide
 from banks.iso20022.kept_files import KeptFiles
@@ -31,6 +30,8 @@ from banks.iso20022.pain001 import (
 )
 from banks.iso20022.profile import Account, Profile
 from banks.iso20022.schemes import Refusal, Route, choose_route
+from banks.iso20022.upload_stages import Stage, Upload
+from banks.iso20022.uploading import Uploader
 from banks.startup_errors import CannotStart
 from infra.crypto.encryption import Vault
 from infra.failpoints import failpoint
@@ -66,6 +67,7 @@ class PaymentWriter:
         self._profile = profile
         self._kept = kept
         self._bank_side = bank_side
+        self._uploader = Uploader(engine, profile, kept)
         # Payment files that this process has created in the journal but not archived yet.
         self._decided: set[str] = set()
 
@@ -104,6 +106,7 @@ class PaymentWriter:
                 "stage": "kept",
                 "folder": self._kept.id,
                 "execution_day": file.execution_day,
+                "service_level": file.service_level,
                 **terms,
             },
             [
@@ -120,15 +123,21 @@ class PaymentWriter:
         log.warning("payment_file_recalled", message_id=message_id, payments=len(file.payments))
 
     def start(self) -> None:
-        """Recover lost journal rows from the kept files, and check that unfinished files can be submitted.
+        """Recover lost journal rows from the kept files.
 
         Raises:
             FilesMissing: see `recall`.
-            CannotStart: prepared files wait at a location that the profile no longer names.
         """
+        self._catch_up()
+        self._uploader.reconcile()
+
+    def _catch_up(self) -> None:
+        """Record in the journal every file that the archive has."""
         with self._recalling() as connection:
-            waiting = [file["message_id"] for file in store.find_unfinished(connection, self._kept.id)]
-        self._kept.settle_at(self._bank_side.place, waiting)
+            decided = store.find_decided(connection, self._kept.id)
+        for file in decided:
+            if self._kept.has(file["message_id"]):
+                self._mark_kept(file["message_id"])
 
     @contextmanager
     def _recalling(self) -> Iterator[Connection]:
@@ -140,8 +149,8 @@ class PaymentWriter:
         try:
             with self._engine.begin() as connection:
                 self.recall(connection)
-                unfinished = [file["message_id"] for file in store.find_unfinished(connection, self._kept.id)]
-                store.abandon_files(connection, [file for file in unfinished if not self._can_leave(file)])
+                decided = [file["message_id"] for file in store.find_decided(connection, self._kept.id)]
+                store.abandon_files(connection, [file for file in decided if not self._can_leave(file)])
                 yield connection
         except FilesMissing as error:
             with self._engine.begin() as connection:
@@ -152,28 +161,48 @@ class PaymentWriter:
         return message_id in self._decided or self._kept.has(message_id)
 
     def write_due(self, now: datetime) -> int:
-        """Write and submit the payment files that are due; return how many.
+        """Write and upload the payment files that are due; return how many were submitted.
 
         Raises:
             FilesMissing: see `recall`.
         """
-        with self._recalling() as connection:
-            # Recall and decide in one transaction, so that both see the same database.
-            # In batches, so that the transaction is never idle for long.
-            while unrouted := store.lock_unrouted(connection, limit=_ROUTED_AT_ONCE):
-                self._route(connection, unrouted)
-            for waiting in store.find_waiting(connection):
-                if self._is_due(waiting, now):
-                    self._decide(connection, waiting, now)
+        self._catch_up()
+        uploads = self._uploader.reconcile()
         with self._engine.begin() as connection:
-            unfinished = [
-                file
-                for file in store.find_unfinished(connection, self._kept.id)
-                if self._can_leave(file["message_id"])
-            ]
-        for file in unfinished:
-            self._finish(file)
-        return len(unfinished)
+            has_work = self._find_due(connection, now) or self._decided or uploads
+            if not has_work or upload_store.has_open_data_loss(connection):
+                return 0
+        # Log in first: while the bank is unreachable, payments stay out of files and can still be stopped.
+        with self._bank_side.login() as session:
+            self._commit_files(now)
+            return sum(self._uploader.send(session, *waiting) for waiting in self._uploader.reconcile())
+
+    def _find_due(self, connection: Connection, now: datetime) -> list[Mapping[str, Any]]:
+        """Return the groups of waiting payments that are due for a file."""
+        # In batches, so that the transaction is never idle for long.
+        while unrouted := store.lock_unrouted(connection, limit=_ROUTED_AT_ONCE):
+            self._route(connection, unrouted)
+        return [waiting for waiting in store.find_waiting(connection) if self._is_due(waiting, now)]
+
+    def _commit_files(self, now: datetime) -> None:
+        """Put the payments that are due into files, and archive those."""
+        # Recall and decide in one transaction, so that both see the same database.
+        with self._recalling() as connection:
+            if upload_store.has_open_data_loss(connection):
+                return
+            for waiting in self._find_due(connection, now):
+                self._decide(connection, waiting, now)
+        with self._engine.begin() as connection:
+            decided = store.find_decided(connection, self._kept.id)
+        self._decided &= {file["message_id"] for file in decided}
+        for file in decided:
+            if (message_id := file["message_id"]) not in self._decided:
+                continue
+            failpoint("payments: decided")
+            self._kept.keep(message_id, write_payment_file(self._describe(file), self._profile.payments))
+            failpoint("payments: kept")
+            self._mark_kept(message_id)
+            failpoint("payments: noted")
 
     def _route(self, connection: Connection, unrouted: Sequence[Mapping[str, Any]]) -> None:
         """Choose the service level of waiting transfers that an earlier release accepted."""
@@ -222,41 +251,16 @@ class PaymentWriter:
             self._decided.add(message_id)
             log.info("payment_file_decided", message_id=message_id, payments=payments)
 
-    def _finish(self, file: Mapping[str, Any]) -> None:
-        """Run the remaining stages of submitting a payment file: upload, archive and rename."""
-        message_id = file["message_id"]
-        # Independent of the final name, because the profile's name pattern may change before the rename.
-        prepared = f"{message_id}.xml"
-        failpoint("payments: decided")
-        if file["stage"] == "decided":
-            if not self._kept.has(message_id):
-                content = write_payment_file(self._describe(file), self._profile.payments)
-                self._bank_side.prepare(prepared, content)
-                failpoint("payments: prepared")
-                self._kept.keep(message_id, content)
-            failpoint("payments: kept")
-            with self._engine.begin() as connection:
-                is_ours = store.mark_kept(connection, message_id)
-            self._decided.discard(message_id)
-            if not is_ours:
-                self._kept.path(message_id).unlink()
-                raise CannotStart(
-                    f"another connector has taken over and will send the payments of {message_id}"
-                )
-            failpoint("payments: noted")
-        self._bank_side.release(prepared, self._name(file))
-        failpoint("payments: released")
+    def _mark_kept(self, message_id: str) -> None:
+        upload = self._kept.find_upload(message_id)
         with self._engine.begin() as connection:
-            store.mark_submitted(connection, message_id)
-        log.info("payment_file_handed_over", message_id=message_id)
-
-    def _name(self, file: Mapping[str, Any]) -> str:
-        return self._profile.folders.name.format(
-            message_id=file["message_id"],
-            account="".join(filter(str.isalnum, file["account"])),
-            day=f"{file['execution_day']:%Y%m%d}",
-            service_level=file["service_level"] or self._profile.payments.service_level or "",
-        )
+            is_ours = store.mark_kept(connection, message_id)
+            if is_ours and upload == Upload(Stage.NOT_STARTED):
+                upload_store.catch_up(connection, message_id, Upload(Stage.NOT_STARTED))
+        self._decided.discard(message_id)
+        if not is_ours and upload == Upload(Stage.NOT_STARTED):
+            self._kept.path(message_id).unlink()
+            raise CannotStart(f"another connector has taken over and will send the payments of {message_id}")
 
     def _describe(self, file: Mapping[str, Any]) -> PaymentFile:
         with self._engine.begin() as connection:

@@ -14,6 +14,7 @@ EFFECTS: Final[Mapping[str, str]] = {
     "bank account payouts": "pay out from this account",
     "bank files cancel": "fail the payments",
     "bank files lost": "declare the files lost",
+    "bank files resolve": "resolve the file",
     "bank key add": "add the bank's key",
     "book charge": "book the charge",
     "book difference": "book the difference",

@@ -95,6 +95,7 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "bank files retry": f"camt053-2026-11-23.xml {_WHY}",
     "bank files lost": _WHY,
     "bank files cancel": "HFNR6JLFHCQEWMJW --payment 27b25d14 --evidence 'the bank, by letter'",
+    "bank files resolve": "HFNR6JLFHCQEWMJW --outcome resend --evidence 'the bank, by letter'",
     "bank key add": "house --ed25519 6kpsY+KcUgq+9VB7Ey7F+ZVHdq6+vnuSQh7qaRRG0iw=",
     "bank key list": "house",
     "bank key expire": f"house {_KEY} --at 2035-01-01T00:00:00Z",

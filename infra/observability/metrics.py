@@ -248,6 +248,10 @@ BANK_FILES_UNANSWERED = Gauge(
     "holdfast_bank_files_unanswered",
     "Payment files submitted more than a day ago with no status from the bank. Normal: 0.",
 )
+BANK_FILES_UNKNOWN = Gauge(
+    "holdfast_bank_files_unknown",
+    "Payment files that the bank may or may not have received. Normal: 0.",
+)
 BANK_PAYMENTS_HELD = Gauge(
     "holdfast_bank_payments_held",
     "Payments that the bank has neither accepted nor rejected, as after a Verification of Payee mismatch."

@@ -2,10 +2,10 @@
 
 from typing import Final
 
-# The connector has full access to its own schema; operators read it, and retry or cancel files.
+# The connector has full access to its own schema; operators read it, and retry, cancel or resolve files.
 DECIDED_ABOUT_FILES: Final = (
     "GRANT UPDATE (state) ON connector.received_files TO {role}",
-    "GRANT UPDATE (lost_at) ON connector.payment_files TO {role}",
+    "GRANT UPDATE (lost_at, resolution) ON connector.payment_files TO {role}",
     "GRANT UPDATE (state, reason, changed_at) ON connector.transfers TO {role}",
 )
 CONNECTOR: Final = (

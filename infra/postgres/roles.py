@@ -92,6 +92,7 @@ _BOOKS: Final = {
 _VIEWS: Final = (
     *("entries", "balance_lines", "cash_lines", "credit_owners", "payouts", "stopped_payouts"),
     *("entry_needs", "seller_verifications", "unverified_transfers"),
+    "open_data_losses",
 )
 _EVERYTHING_READ: Final = dict.fromkeys(("alembic_version", *metadata.tables, *_VIEWS), "r")
 _KEYS: Final = {"signing_keys": "r", "sealing_keys": "r"}
@@ -362,7 +363,13 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "webhook_processes": "riud",
     },
     # The bank connector works in its own schema and cannot read shops' or sellers' money.
-    "bank": {"alembic_version": "r", "deployment": "r", "entry_needs": "r", "unverified_transfers": "r"},
+    "bank": {
+        "alembic_version": "r",
+        "deployment": "r",
+        "entry_needs": "r",
+        "unverified_transfers": "r",
+        "open_data_losses": "r",
+    },
     # Executes operators' proposals.
     "approvals": {**_EVERYTHING_READ, **_KEYS, **_WRITTEN_FOR_OPERATORS, **WRITTEN_ABOUT_OPERATORS},
     # The `holdfast` command, except `migrate`, `recover` and `retention`, which need the owner. It writes

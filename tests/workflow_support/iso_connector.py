@@ -2,6 +2,7 @@
 
 import json
 import threading
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -18,6 +19,7 @@ from banks.iso20022.pain001 import read_payment_file
 from banks.iso20022.profile import Profile, read_profile
 from banks.iso20022.reading import FileReader
 from banks.iso20022.retention import RetentionPass
+from banks.iso20022.sftp import SftpSide
 from banks.iso20022.watch import statement_problems
 from banks.iso20022.writing import PaymentWriter
 from banks.wire import TransferRequest
@@ -44,6 +46,18 @@ TABLES = (
 )
 
 
+class Died(BaseException):
+    """Ends what is under way as the end of the process would."""
+
+
+def dying_at(place: str) -> Callable[[str], None]:
+    def end(reached: str) -> None:
+        if reached == place:
+            raise Died(place)
+
+    return end
+
+
 @dataclass
 class Connector:
     """A connector without its threads: the test triggers each step."""
@@ -58,10 +72,17 @@ class Connector:
 
     def open(self) -> None:
         self.kept = KeptFiles(self.profile.folders.kept)
-        side = OutFolder(self.profile.folders.out)
+        side = SftpSide(self.profile.sftp) if self.profile.sftp else OutFolder(self.profile.folders.out)
         self.writer = PaymentWriter(self.engine, self.vault, self.profile, self.kept, side)
         self.book = JournalBook(self.engine, self.vault, self.profile, self.writer.recall)
         self.reader = FileReader(self.engine, self.vault, self.profile, side, self.writer.recall)
+
+    def restart(self, **changes: Any) -> None:
+        """Start again as a new process would, with these parts of the profile replaced."""
+        self.kept.close()
+        self.profile = self.profile.model_copy(update=changes)
+        self.open()
+        self.writer.start()
 
     def pay(self, end_to_end_id: str, amount: int = 1000, **destination: Any) -> dict[str, Any]:
         there = destination or {"type": "iban", "iban": iso.BUYERS, "holder_name": "A Seller"}

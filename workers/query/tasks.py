@@ -13,6 +13,7 @@ from accounting.day_close.store import NEWEST_RECORDS
 from accounting.reconciliation.open_transfers import is_sent_transfer_sql
 from accounting.reconciliation.settlement_store import IS_REPLACED
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
+from banks.iso20022.upload_store import is_unknown_sql
 from workers.query.deposits import MissingDeposit, find_missing_deposits
 from workers.query.paging import Page, read_page
 
@@ -277,6 +278,20 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         detail="'refused: ' || coalesce(sentence, '')",
         variant="'refused'",
         target=_object(file="file"),
+    )
+    + " UNION ALL "
+    + _cases(
+        f"connector.payment_files AS f WHERE {is_unknown_sql('f')}",
+        "upload_changed_at",
+        "message_id",
+        what="'file'",
+        id="message_id",
+        amount="""(SELECT CAST(sum(amount_minor) AS bigint) FROM connector.transfers
+                   WHERE message_id = f.message_id)""",
+        currency="currency",
+        detail="'outcome unknown: ' || upload_problem",
+        variant="'unknown'",
+        target=_object(file="message_id"),
     )
     + " UNION ALL "
     + _cases(

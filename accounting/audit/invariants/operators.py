@@ -23,6 +23,7 @@ ALWAYS: Final = {
     "bank account assign": "cash_assigned",
     "bank files cancel": "bank_payments_cancelled",
     "bank files lost": "bank_files_lost",
+    "bank files resolve": "bank_file_resolved",
     "book charge": "line_booked",
     "book difference": "difference_booked",
     "book funding": "line_booked",

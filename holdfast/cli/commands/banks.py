@@ -29,7 +29,12 @@ from workers.shops.bank_accounts.commands import (
     EndBankAccount,
 )
 from workers.shops.bank_accounts.store import find_accounts_with_cash
-from workers.shops.bank_files.commands import CancelHeldPayments, DeclareFilesLost, RetryBankFile
+from workers.shops.bank_files.commands import (
+    CancelHeldPayments,
+    DeclareFilesLost,
+    ResolveBankFile,
+    RetryBankFile,
+)
 from workers.shops.keys.commands import AddBankKey, ExpireBankKey, RevokeBankKey, describe_keys
 from workers.shops.store import is_bank
 
@@ -55,6 +60,7 @@ add_command(account_app, "end", EndBankAccount)
 add_command(account_app, "payouts", ChoosePayoutAccount)
 add_command(files_app, "retry", RetryBankFile)
 add_command(files_app, "cancel", CancelHeldPayments)
+add_command(files_app, "resolve", ResolveBankFile)
 add_command(files_app, "lost", DeclareFilesLost)
 
 FileArgument = Annotated[

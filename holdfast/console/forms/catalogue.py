@@ -237,6 +237,11 @@ FORMS: Final[Mapping[str, Form]] = {
     "resume": Form("payouts resume", "Resume payouts"),
     "bank-account-assign": Form("bank account assign", "Attribute cash to a bank account"),
     "bank-files-retry": Form("bank files retry", "Read a refused bank file again"),
+    "bank-files-resolve": Form(
+        "bank files resolve",
+        "Resolve a payment file",
+        "Ask the bank first. If it has the file after all, resending or cancelling can pay twice.",
+    ),
     "bank-files-cancel": Form("bank files cancel", "Fail payments that the bank cancelled"),
     "replay": Form(
         "quarantine replay",

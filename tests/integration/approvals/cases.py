@@ -186,6 +186,16 @@ def a_missing_file(world):
     return ()
 
 
+@case("bank files resolve")
+def a_file_with_an_unknown_outcome(world):
+    world.harness.execute(
+        "UPDATE connector.payment_files SET upload_stage = 'unknown', upload_problem = 'it has vanished'"
+        " WHERE message_id = :file",
+        file=(file := _a_payment_file(world, "NULL")),
+    )
+    return file, "--outcome", "cancel", "--evidence", "a letter"
+
+
 @case("bank key add")
 def a_banks_key(_world):
     return "sim", "--ed25519", a_public_key()

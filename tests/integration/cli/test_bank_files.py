@@ -68,6 +68,29 @@ def test_two_operators_cancel_a_held_payment_and_no_other(set_up, harness):
     assert states() == ["rejected", "pending", "settled"]
 
 
+def test_two_operators_resolve_only_a_file_that_is_unknown_or_long_unanswered(set_up, harness):
+    def resolve(change, outcome):
+        harness.execute(
+            "INSERT INTO connector.payment_files (message_id, account, currency, instant, execution_day,"
+            " stage, folder, may_resend) VALUES (:file, 'ACC', 'EUR', false, now(), 'kept', '', true)",
+            file=(file := fresh("HF")),
+        )
+        harness.execute(f"UPDATE connector.payment_files SET {change} WHERE message_id = :file", file=file)
+        command = ("bank", "files", "resolve", file, f"--outcome={outcome}", "--evidence=letter")
+        done = set_up(*command, "--by=ada", "--second-operator=grace")
+        stored = harness.value("SELECT resolution FROM connector.payment_files WHERE message_id = :f", f=file)
+        assert (done.exit_code, stored) in ((0, outcome), (1, None))
+        return done.err if done.exit_code else "resolved"
+
+    unknown, submitted = "upload_stage = 'unknown'", "upload_stage = 'submitted', handed_over_at = now()"
+    assert resolve(unknown, "resend") == resolve(unknown, "received") == "resolved"
+    assert resolve(f"{submitted} - interval '25 hours'", "cancel") == "resolved"
+    assert "already recorded" in resolve(f"{submitted} - interval '25 hours'", "received")
+    assert "never uploaded again" in resolve(f"{unknown}, may_resend = false", "resend")
+    for change in (submitted, "upload_stage = 'started'", f"{unknown}, answered_at = now()"):
+        assert "not a payment file that is unknown" in resolve(change, "cancel")
+
+
 def test_files_are_paged_newest_first_and_then_by_name(set_up, harness):
     for file, day in (("b", 2), ("a", 1), ("d", 1), ("c", 2)):
         harness.execute(

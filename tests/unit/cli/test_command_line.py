@@ -111,6 +111,7 @@ def test_bad_usage_is_exit_2_and_one_line(run: Run, arguments: tuple[str, ...]) 
 _TWO_NAMES = {
     "actions accept": ("shops/acme",),
     "bank files cancel": ("HF-1", "--payment=p-1", "--evidence=letter"),
+    "bank files resolve": ("HF-1", "--outcome=cancel", "--evidence=letter"),
     "bank files lost": (),
     "clawback add": ("--shop=acme", "--seller=s-1", "--amount=1", "--currency=EUR", "--id=c-1"),
     "clawback undo": ("c-1", "--shop=acme"),

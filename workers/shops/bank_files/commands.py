@@ -12,6 +12,7 @@ from accounting.actions.fields import Argument, Option
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, command_line
 from banks.iso20022 import file_store
+from banks.iso20022.upload_stages import Resolution, Stage
 
 _FileArgument = Annotated[str, Argument("FILE", "The file name, as `bank files list` shows it.")]
 
@@ -68,6 +69,65 @@ class CancelHeldPayments(Command):
             {"file": file, "cancelled": cancelled},
             f"payments cancelled: {len(cancelled)}; they fail at the next status check, within an hour",
         )
+
+
+class ResolveBankFile(Command):
+    """
+    Record whether the bank has a payment file whose outcome is unknown. Needs two operators.
+
+    Ask the bank about the file's id first, and have it delete any incomplete or temporary copy. If the bank
+    has the file after all, `resend` or `cancel` can pay its payments twice. The command also takes a file
+    that the bank has not answered for a day.
+    """
+
+    policy = Policy("bank files resolve", Approval.TWO, "resolving a payment file")
+
+    file: _FileArgument
+    outcome: Annotated[
+        Resolution,
+        Option(
+            help="received: the bank has the file. resend: it does not; upload it again with the same id."
+            " cancel: it does not; fail the payments."
+        ),
+    ]
+    evidence: Annotated[fields.Text, Option(help="The bank's evidence, such as a letter or a ticket number.")]
+
+    @property
+    def reason_given(self) -> str:
+        return self.why or self.evidence
+
+    def execute(self, context: Context) -> Result:
+        file, outcome = self.file, self.outcome
+        found = file_store.lock_unresolved_file(context.connection, file)
+        if found is None:
+            raise CommandFailed(
+                f"{file} is not a payment file that is unknown, or unanswered for a day;"
+                " see `holdfast bank files list`"
+            )
+        if outcome is Resolution.RECEIVED and found["upload_stage"] != Stage.UNKNOWN:
+            raise CommandFailed(
+                f"{file} is already recorded as submitted; ask the bank for its status report"
+            )
+        if outcome is Resolution.RESEND and not found["may_resend"]:
+            raise CommandFailed(
+                f"{file} has no record of its upload, so it is never uploaded again; use `--outcome cancel`"
+            )
+        file_store.resolve_file(context.connection, file, outcome)
+        details = {
+            "outcome": outcome.value,
+            "payments": found["payments"],
+            "amount": found["amount_minor"] or 0,
+            "currency": found["currency"],
+            "step": found["upload_step"],
+            "evidence": self.evidence,
+        }
+        context.record("bank_file_resolved", file, details)
+        effect = {
+            Resolution.RECEIVED: "counts as submitted",
+            Resolution.RESEND: "will be uploaded again with the same id",
+            Resolution.CANCEL: "will be cancelled; its payments fail at the next status check",
+        }[outcome]
+        return Result({"file": file, "outcome": outcome.value}, f"{file} {effect}")
 
 
 class DeclareFilesLost(Command):

@@ -2,6 +2,7 @@ import pytest
 
 from banks.iso20022.profile import read_profile
 from tests.workflow_support.iso_connector import PROFILE, Bank, Connector
+from tests.workflow_support.sftp_server import Server
 
 
 @pytest.fixture
@@ -21,3 +22,10 @@ def bank(engine, tmp_path):
     bank.configure()
     yield bank
     bank.kept.close()
+
+
+@pytest.fixture
+def server(tmp_path):
+    server = Server(tmp_path / "server")
+    yield server
+    server.close()

@@ -1,10 +1,7 @@
 """After a crash at any point, payments are sent and entries published once, by folders and by SFTP."""
 
-import asyncio
 import os
 import re
-import threading
-from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import asyncssh
@@ -14,40 +11,20 @@ from hypothesis import strategies as st
 from sqlalchemy import Engine
 
 import banks.iso20022
-from banks.iso20022.profile import Sftp, read_profile
+from banks.iso20022.profile import read_profile
 from banks.iso20022.sftp import SftpSide
 from banks.startup_errors import CannotStart
 from infra import failpoints
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.child_processes import wait_until
-from tests.workflow_support.iso_connector import PROFILE, Connector
+from tests.workflow_support.iso_connector import PROFILE, Connector, Died, dying_at
+from tests.workflow_support.sftp_server import Server
 
 PLACES = sorted(
     place
     for path in Path(banks.iso20022.__path__[0]).glob("*.py")
-    for place in re.findall(r'failpoint\("([^"]+)"\)', path.read_text())
+    for place in re.findall(r'failpoint\("(statements: [^"]+)"\)', path.read_text())
 )
-
-
-class Died(BaseException):
-    """Ends what is under way as the end of the process would."""
-
-
-@pytest.fixture
-def connector(engine: Engine, tmp_path: Path) -> Iterator[Connector]:
-    (tmp_path / "bank.toml").write_text(PROFILE)
-    connector = Connector(engine, read_profile(tmp_path / "bank.toml"))
-    connector.forget_everything()
-    yield connector
-    connector.kept.close()
-
-
-def dying_at(place: str) -> Callable[[str], None]:
-    def end(reached: str) -> None:
-        if reached == place:
-            raise Died(place)
-
-    return end
 
 
 @pytest.mark.parametrize("forgets", [False, True], ids=["", "and the database is restored"])
@@ -103,79 +80,6 @@ def test_any_order_of_files_gives_the_same_books(
     assert sorted(line["amount"] for line in connector.emitted()) == [100, 200, 300]
 
 
-class Server:
-    """An SFTP server in a thread, with the bank's two folders."""
-
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        # What it lets nobody do.
-        self.forbidden: set[str] = set()
-        # Called with the path of each file that a client has opened.
-        self.on_open: Callable[[Path], object] = lambda _: None
-        for name in ("out", "in"):
-            (folder / name).mkdir(parents=True)
-        self.key = asyncssh.generate_private_key("ssh-ed25519")
-        self.client_key = asyncssh.generate_private_key("ssh-ed25519")
-        self.client_key.write_private_key(folder / "client.key")
-        self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
-        self._thread.start()
-        self._listener = asyncio.run_coroutine_threadsafe(self._listen(), self._loop).result(20)
-        self.port = self._listener.get_port()
-
-    async def _listen(self) -> asyncssh.SSHAcceptor:
-        return await asyncssh.listen(
-            "127.0.0.1",
-            0,
-            server_host_keys=[self.key],
-            authorized_client_keys=asyncssh.import_authorized_keys(
-                self.client_key.export_public_key("openssh").decode()
-            ),
-            sftp_factory=self._serve,
-        )
-
-    def _serve(self, channel: asyncssh.SSHServerChannel[bytes]) -> asyncssh.SFTPServer:
-        served = asyncssh.SFTPServer(channel, chroot=str(self.folder).encode())
-
-        def refuse(*_: object) -> None:
-            raise asyncssh.SFTPPermissionDenied("not for you")
-
-        def open_file(path: bytes, flags: int, attributes: asyncssh.SFTPAttrs) -> object:
-            file = asyncssh.SFTPServer.open(served, path, flags, attributes)
-            self.on_open(Path(os.fsdecode(served.map_path(path))))
-            return file
-
-        setattr(served, "open", open_file)  # noqa: B010 - replaces a method
-        for name in self.forbidden:
-            setattr(served, name, refuse)
-        return served
-
-    def terms(self, host_key: asyncssh.SSHKey) -> Sftp:
-        written = host_key.export_public_key("openssh").decode()
-        return Sftp.model_validate(
-            {
-                "host": "127.0.0.1",
-                "port": self.port,
-                "user": "house",
-                "host_key": " ".join(written.split()[:2]),
-                "key_file": self.folder / "client.key",
-                "every_seconds": 1,
-            }
-        )
-
-    def close(self) -> None:
-        self._loop.call_soon_threadsafe(self._listener.close)
-        self._loop.call_soon_threadsafe(self._loop.stop)
-        self._thread.join(10)
-
-
-@pytest.fixture
-def server(tmp_path: Path) -> Iterator[Server]:
-    server = Server(tmp_path / "server")
-    yield server
-    server.close()
-
-
 def fetched(side: SftpSide, incoming: Path, count: int) -> list[str]:
     """Look until so many files are here."""
     incoming.mkdir(exist_ok=True)
@@ -188,44 +92,18 @@ def fetched(side: SftpSide, incoming: Path, count: int) -> list[str]:
     return sorted(path.name for path in incoming.iterdir())
 
 
-def test_files_go_to_the_banks_server_whole_and_to_no_other(server: Server, tmp_path: Path) -> None:
-    side = SftpSide(server.terms(server.key))
-    out, there = server.folder / "out", server.folder / "in"
-    side.prepare("HF-1.xml", b"payments")
-    assert [path.name for path in out.iterdir()] == [".HF-1.xml.part"]
-    side.release("HF-1.xml", "pay.xml")
-    assert (out / "pay.xml").read_bytes() == b"payments"
-    (out / "pay.xml").unlink()
-    side.release("HF-1.xml", "pay.xml")
-    assert list(out.iterdir()) == [], "what the bank has taken is not put there again"
-
+def test_files_come_from_the_banks_server_and_go_to_no_other(server: Server, tmp_path: Path) -> None:
+    side, there = SftpSide(server.terms(server.key)), server.folder / "in"
     (there / "statement.xml").write_bytes(b"entries")
     assert fetched(side, tmp_path / "incoming", 1) == ["statement.xml"]
     assert (tmp_path / "incoming/statement.xml").read_bytes() == b"entries"
     assert list(there.iterdir()) == []
 
     somebody = SftpSide(server.terms(asyncssh.generate_private_key("ssh-ed25519")))
-    with pytest.raises(OSError, match="HostKeyNotVerifiable"):
-        somebody.prepare("pay.xml", b"payments")
+    with pytest.raises(OSError, match="HostKeyNotVerifiable"), somebody.login():
+        pass
     with pytest.raises(CannotStart, match="key can't be read"):
         SftpSide(server.terms(server.key).model_copy(update={"key_file": tmp_path / "none"}))
-
-
-def test_payment_file_is_sent_only_once_the_server_confirms(server: Server) -> None:
-    """A server that answers nobody, or has lost its folder for an hour, has not taken a payment."""
-    side = SftpSide(server.terms(server.key))
-    out, away = server.folder / "out", server.folder / "away"
-    side.prepare("HF-1.xml", b"payments")
-    server.forbidden = {"rename", "stat"}
-    with pytest.raises(OSError, match="PermissionDenied"):
-        side.release("HF-1.xml", "pay.xml")
-    server.forbidden = set()
-    out.rename(away)
-    with pytest.raises(OSError, match="NoSuchFile"):
-        side.release("HF-1.xml", "pay.xml")
-    away.rename(out)
-    side.release("HF-1.xml", "pay.xml")
-    assert [path.name for path in out.iterdir()] == ["pay.xml"]
 
 
 def test_incomplete_files_are_skipped_and_retained_files_fetched_once(server: Server, tmp_path: Path) -> None:

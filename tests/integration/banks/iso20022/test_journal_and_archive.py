@@ -48,7 +48,7 @@ def test_payouts_lost_in_a_restore_are_never_paid_again(connector: Connector) ->
     # The payout worker says it again; and asks for what it had said before.
     assert connector.pay("w-1")["state"] == "pending"
     connector.pay("w-2", 500)
-    assert connector.write() == 2, "the file that is known again has left already"
+    assert connector.write() == 1, "the file that is known again has left already"
     assert sorted(connector.paid()) == ["w-1", "w-2"]
     connector.forget_everything()
     assert connector.state("w-2") == ("pending", None)
@@ -81,7 +81,7 @@ def test_missing_archived_files_block_writing_until_operators_decide(connector: 
         assert connector.writer.recall(connection) == 0, "what was lost and is found again is nothing new"
 
 
-@pytest.mark.parametrize("place", ["decided", "prepared", "kept", "noted", "released"])
+@pytest.mark.parametrize("place", ["decided", "kept", "noted", "started", "prepared", "uploaded", "released"])
 def test_two_connectors_on_copies_of_one_folder_submit_a_payment_once(
     connector: Connector, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, place: str
 ) -> None:
@@ -101,7 +101,7 @@ def test_two_connectors_on_copies_of_one_folder_submit_a_payment_once(
 
     connector.pay("w-1")
     monkeypatch.setattr(failpoints, "_at_each", begin_another)
-    with suppress(CannotStart):
+    with suppress(CannotStart, OSError):
         connector.write()
     connector.kept.close()
     connector.open()

@@ -10,7 +10,6 @@ from lxml import etree
 from sqlalchemy import Engine
 
 from banks.iso20022.profile import Profile, read_profile
-from banks.startup_errors import CannotStart
 from infra import failpoints
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.iso_connector import PROFILE, Connector
@@ -117,13 +116,13 @@ def test_a_file_that_nobody_foresaw_is_refused_and_those_behind_it_are_read(
     assert "OverflowError" in (connector.profile.folders.refused / "1.xml.reason.txt").read_text()
 
 
-def test_payment_uses_the_profiles_current_file_name_and_folder(
-    connector: Connector, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+def test_payment_uses_the_profiles_current_file_name(
+    connector: Connector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A bank refuses a name, somebody corrects the profile: what was prepared before must not stay there."""
 
     def fail(place: str) -> None:
-        if place == "payments: noted":
+        if place == "payments: uploaded":
             raise OSError("the server takes no such name")
 
     connector.writer.start()
@@ -133,18 +132,10 @@ def test_payment_uses_the_profiles_current_file_name_and_folder(
         with pytest.raises(OSError, match="no such name"):
             connector.write()
     reopened(connector, name="PAY.{message_id}.xml")
-    there = connector.profile.folders.out
-    (tmp_path / "elsewhere").mkdir()
-    reopened(connector, out=tmp_path / "elsewhere")
-    with pytest.raises(CannotStart, match="1 payment files wait at"):
-        connector.writer.start()
-    reopened(connector, out=there)
     connector.writer.start()
     connector.write()
     assert connector.paid() == ["w-1"]
     assert connector.out()[0].name.startswith("PAY.HF")
-    reopened(connector, out=tmp_path / "elsewhere")
-    connector.writer.start()
 
 
 def test_a_restored_journal_knows_its_payments_before_it_reads_what_became_of_them(

@@ -91,6 +91,7 @@ def test_every_table_has_a_line_and_every_line_a_table() -> None:
         "balance_lines",
         "payouts",
         "stopped_payouts",
+        "open_data_losses",
         "credit_owners",
         "cash_lines",
     }

@@ -37,6 +37,14 @@ groups:
           summary: 'The bank has sent no status for {{ $value | humanize }} payment files for a day'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-bank-does-not-answer-a-payment-file'
 
+      - alert: HoldfastBankFileOutcomeUnknown
+        expr: max(holdfast_bank_files_unknown) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'It is unknown whether the bank has {{ $value | humanize }} payment files'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-outcome-of-an-upload-is-unknown'
+
       - alert: HoldfastBankPaymentsHeld
         expr: max(holdfast_bank_payments_held) > 0
         for: 15m

@@ -112,6 +112,32 @@ tests:
         alertname: HoldfastBankFilesUnanswered
         exp_alerts: []
 
+  - name: HoldfastBankFileOutcomeUnknown fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_bank_files_unknown'
+        values: '1x40'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: HoldfastBankFileOutcomeUnknown
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: 'It is unknown whether the bank has 1 payment files'
+              runbook_url: 'https://docs.example.com/runbook.html#the-outcome-of-an-upload-is-unknown'
+
+  - name: HoldfastBankFileOutcomeUnknown stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_bank_files_unknown'
+        values: '0x40'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: HoldfastBankFileOutcomeUnknown
+        exp_alerts: []
+
   - name: HoldfastBankPaymentsHeld fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}

@@ -1,0 +1,45 @@
+"""The stages of a payment file's upload, and the decisions with which operators end an unknown outcome."""
+
+from enum import StrEnum
+
+from msgspec import Struct
+
+
+class Stage(StrEnum):
+    """How far an archived payment file has got."""
+
+    # The bank provably has nothing.
+    NOT_STARTED = "not_started"
+    # Bytes may have left.
+    STARTED = "started"
+    # The file is complete under its temporary name.
+    UPLOADED = "uploaded"
+    # The bank has it under its final name, or has answered it.
+    SUBMITTED = "submitted"
+    # The bank may or may not have it. Only its answer or two operators end this.
+    UNKNOWN = "unknown"
+    # Operators have established that the bank will not execute it; its payments fail.
+    CANCELLED = "cancelled"
+
+
+class Resolution(StrEnum):
+    """What two operators decide after asking the bank about a file."""
+
+    RECEIVED = "received"
+    RESEND = "resend"
+    CANCEL = "cancel"
+
+
+class Upload(Struct, frozen=True):
+    """The record of a payment file's upload, as stored in the folder `kept`."""
+
+    stage: Stage
+    # Increases with each change, which shows whether the archive or the journal is the older copy.
+    step: int = 1
+    # The mode and size of the latest attempt.
+    is_direct: bool = False
+    size_bytes: int = 0
+    # Why the outcome is unknown.
+    problem: str | None = None
+    # False for a file that was archived without a record.
+    may_resend: bool = True
