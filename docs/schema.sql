@@ -1564,6 +1564,21 @@ CREATE TABLE public.inbox (
     proof_id uuid
 );
 
+CREATE TABLE public.losses (
+    shop_id text NOT NULL,
+    order_id text NOT NULL,
+    loss_id text NOT NULL,
+    shares json,
+    assigned_at timestamp with time zone,
+    assignment_event_id text,
+    withdrawn_at timestamp with time zone,
+    withdrawal_event_id text,
+    booked_as text,
+    waits_since timestamp with time zone,
+    cover_minor bigint,
+    CONSTRAINT losses_booked_as_check CHECK ((booked_as = ANY (ARRAY['standing'::text, 'withdrawn'::text])))
+);
+
 CREATE VIEW public.open_data_losses AS
  SELECT 'unresolved'::text AS state
   WHERE (EXISTS ( SELECT
@@ -2129,6 +2144,7 @@ CREATE TABLE public.settlement_lines (
     settles_refund boolean DEFAULT false NOT NULL,
     bookings integer DEFAULT 0 NOT NULL,
     changed_at timestamp with time zone,
+    cancels_out boolean DEFAULT false NOT NULL,
     CONSTRAINT settlement_lines_state_check CHECK ((state = ANY (ARRAY['waiting'::text, 'review'::text, 'applied'::text]))),
     CONSTRAINT settlement_lines_suspended_check CHECK (((state = 'review'::text) OR (NOT is_suspended)))
 );
@@ -2557,6 +2573,9 @@ ALTER TABLE ONLY public.holds
 ALTER TABLE ONLY public.inbox
     ADD CONSTRAINT inbox_pkey PRIMARY KEY (source, event_id);
 
+ALTER TABLE ONLY public.losses
+    ADD CONSTRAINT losses_pkey PRIMARY KEY (shop_id, order_id, loss_id);
+
 ALTER TABLE ONLY public.operator_actions
     ADD CONSTRAINT operator_actions_pkey PRIMARY KEY (action_id);
 
@@ -2902,6 +2921,8 @@ CREATE INDEX holds_unbacked_idx ON public.holds USING btree (shop_id, currency) 
 
 CREATE INDEX inbox_received_at_idx ON public.inbox USING brin (received_at) WITH (autosummarize='on');
 
+CREATE INDEX losses_waiting_idx ON public.losses USING btree (waits_since) WHERE (waits_since IS NOT NULL);
+
 CREATE INDEX operator_actions_in_full_idx ON public.operator_actions USING btree (acted_at) WHERE (action = 'audited_in_full'::text);
 
 CREATE INDEX operator_actions_subject_idx ON public.operator_actions USING btree (subject);
@@ -2979,6 +3000,8 @@ CREATE INDEX seller_links_undrained_idx ON public.seller_links USING btree (expi
 CREATE UNIQUE INDEX seller_payouts_proposed_key ON public.seller_payouts USING btree (shop_id, seller_id, currency) WHERE (state = 'proposed'::text);
 
 CREATE INDEX sender_keys_sender_kind_sender_id_idx ON public.sender_keys USING btree (sender_kind, sender_id);
+
+CREATE INDEX settlement_lines_cancelled_idx ON public.settlement_lines USING btree (provider, order_reference) WHERE cancels_out;
 
 CREATE INDEX settlement_lines_open_idx ON public.settlement_lines USING btree (settlement_key) WHERE ((state <> 'applied'::text) OR is_fee_open);
 

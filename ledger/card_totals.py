@@ -6,9 +6,31 @@ with a request. Each order has three sums, and everything that is booked follows
 
     order 100.00, declared 50.00, deducted 30.00: 30.00 is settled, 20.00 stays reserved; sellers bear 50.00
     order 100.00, declared 50.00, deducted 80.00: 50.00 is settled, 30.00 is a chargeback; sellers bear 80.00
+    order 100.00, declared 40.00, paid 60.00: the missing 40.00 counts as deducted, and settles the refund
+
+The shop may assign what is deducted beyond its refunds to some sellers. With splits of 60.00 and 40.00, and a
+share of 60.00 for the first seller:
+
+    deducted 60.00: the first seller bears 60.00
+    declared 60.00 for that seller, deducted 120.00: the shop bears 60.00, and the second seller nothing
 """
 
+from collections.abc import Mapping, Sequence
+
 from msgspec import Struct
+
+from ledger.ids import SellerId
+from ledger.money import share_out
+
+
+class Share(Struct, frozen=True, gc=False):
+    """The sum of the losses that are assigned to one seller of an order; minor units."""
+
+    seller_id: SellerId
+    # The seller's split, less refunds.
+    room_minor: int
+    standing_minor: int
+    withdrawn_minor: int
 
 
 class Totals(Struct, frozen=True, gc=False):
@@ -24,10 +46,15 @@ class Totals(Struct, frozen=True, gc=False):
     # Refunds that the shop paid another way. Sellers bear them in addition.
     reimbursed_minor: int = 0
     is_cancelled: bool = False
+    # Ordered by seller.
+    shares: tuple[Share, ...] = ()
+    # False while workers may run that expect a paid order's payments to reach its amount.
+    may_be_short: bool = True
 
     @property
     def is_paid(self) -> bool:
-        return self.paid_minor >= self.amount_minor and not self.is_cancelled
+        excused_minor = self.declared_minor if self.may_be_short else 0
+        return self.paid_minor >= max(1, self.amount_minor - excused_minor) and not self.is_cancelled
 
 
 class Position(Struct, frozen=True, gc=False):
@@ -56,7 +83,53 @@ def decide_position(totals: Totals) -> Position:
     surplus_minor = totals.paid_minor - totals.amount_minor
     returned_minor = max(0, totals.deducted_minor - surplus_minor)
     settled_minor = min(totals.declared_minor, returned_minor)
+    loss_minor = returned_minor - settled_minor
+    if totals.shares:
+        assigned = zip(totals.shares, _assign(loss_minor, totals.shares), strict=True)
+        loss_minor -= sum(max(0, minor - share.room_minor) for share, minor in assigned)
     undeclared_minor = totals.amount_minor - totals.declared_minor - totals.reimbursed_minor
-    credited_minor = totals.amount_minor - min(returned_minor - settled_minor, undeclared_minor)
+    credited_minor = totals.amount_minor - min(loss_minor, undeclared_minor)
     net_minor = totals.paid_minor - totals.deducted_minor
     return Position(credited_minor, settled_minor, net_minor - credited_minor + settled_minor)
+
+
+def divide_chargeback(
+    totals: Totals, position: Position, rooms_minor: Mapping[SellerId, int]
+) -> dict[SellerId, int]:
+    """
+    Divide a paid order's chargeback: first by its shares, then in proportion to what each seller has left.
+
+    `rooms_minor` is what each seller would have of the order without the chargeback. Operators' clawbacks
+    lower it, and cover what does not fit. `position` is the booked one, which may be waiting for the shop to
+    take a part over. That part stays with the named sellers as far as their shares reach.
+    """
+    chargeback_minor = totals.amount_minor - position.credited_minor
+    loss_minor = chargeback_minor + position.excess_minor
+    shares, assigned = totals.shares, _assign(loss_minor, totals.shares)
+    borne = _fill(
+        chargeback_minor, [min(minor, one.room_minor) for one, minor in zip(shares, assigned, strict=True)]
+    )
+    spare = [
+        min(one.standing_minor + one.withdrawn_minor, one.room_minor) - minor
+        for one, minor in zip(shares, borne, strict=True)
+    ]
+    kept = _fill(max(0, chargeback_minor - sum(borne) - (loss_minor - sum(assigned))), spare)
+    named = dict.fromkeys(rooms_minor, 0)
+    for one, minor, more_minor in zip(shares, borne, kept, strict=True):
+        named[one.seller_id] = min(minor + more_minor, rooms_minor[one.seller_id])
+    rest = _fill(
+        chargeback_minor - sum(borne) - sum(kept), [rooms_minor[id_] - minor for id_, minor in named.items()]
+    )
+    return {id_: minor + more for (id_, minor), more in zip(named.items(), rest, strict=True)}
+
+
+def _assign(loss_minor: int, shares: Sequence[Share]) -> list[int]:
+    """Return what falls on each share: standing losses come first, then withdrawn ones."""
+    standing = _fill(loss_minor, [share.standing_minor for share in shares])
+    withdrawn = _fill(loss_minor - sum(standing), [share.withdrawn_minor for share in shares])
+    return [sum(pair) for pair in zip(standing, withdrawn, strict=True)]
+
+
+def _fill(minor: int, limits_minor: Sequence[int]) -> list[int]:
+    """Divide an amount in proportion to some limits, and up to their sum."""
+    return share_out(min(minor, sum(limits_minor)), limits_minor)

@@ -110,6 +110,11 @@ def order_answer_id(shop_id: ShopId, order_id: OrderId) -> UUID:
     return order_answer_ids([(shop_id, order_id)])[0]
 
 
+def loss_answer_id(type_: str, shop_id: str, order_id: str, loss_id: str) -> UUID:
+    """Return the id of the `loss.accepted` that answers a loss event of this type."""
+    return key_id(f"answer:{type_}", shop_id, order_id, loss_id)
+
+
 def order_closed_id(shop_id: ShopId, order_id: OrderId) -> UUID:
     """Compute the id of the single `order.closed` of a cancelled order."""
     return key_id("order_closed", shop_id, order_id)

@@ -64,6 +64,8 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     },
     "order.delivered": {"order_id": "o-1", "seller_ids": ["s-1"]},
     "order.cancelled": {"order_id": "o-1"},
+    "loss.assigned": {"loss_id": "dp_1", "order_id": "o-1", "shares": [{"seller_id": "s-1", "amount": 400}]},
+    "loss.withdrawn": {"loss_id": "dp_1", "order_id": "o-1"},
     "seller.enrolled": {"seller_id": "s-1", "destination_id": "d-1", "sealed": _SEALED},
     "seller.password_changed": {"seller_id": "s-1", "sealed": _SEALED},
     "seller.destination_removed": {"seller_id": "s-1", "destination_id": "d-2", "sealed": _SEALED},
@@ -198,6 +200,14 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "owed": 0,
         "currency": "EUR",
         "order_id": "o-7",
+    },
+    "loss.accepted": {"loss_id": "dp_1", "order_id": "o-1", "event_id": "e-12"},
+    "loss.rejected": {
+        "loss_id": "dp_1",
+        "order_id": "o-1",
+        "event_id": "e-12",
+        "reason": "unknown_seller",
+        "detail": "shares: s-9 is not a seller of this order",
     },
     "hold.scheduled": {**_OF_HOLD, "release_at": "2026-12-01T14:20:05.118Z", "event_id": "e-10"},
     "delivery.rejected": {

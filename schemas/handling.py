@@ -41,6 +41,8 @@ class Blocks(Enum):
     """The requests that the seller page sends for the seller `seller_id`."""
     REFUNDED_SELLERS = auto()
     """The withdrawals of the sellers in `refunds`."""
+    ORDER_SELLERS = auto()
+    """The withdrawals of all sellers of the order `order_id`."""
     CREDITED_ORDERS = auto()
     """The reversals of a bank credit, and the cancellations and late refunds of the orders it may pay."""
     DEBITED_ORDERS = auto()

@@ -20,6 +20,7 @@ from schemas.envelope import MAX_EVENT_BYTES, AmbiguousData, OversizedData
 from schemas.event_data import EventData
 from schemas.fields import EXTERNAL_ID_PATTERN
 from schemas.handling import Asset
+from schemas.losses import LossAssigned, LossWithdrawn
 from schemas.order_paid import OrderPaid
 from schemas.order_updates import OrderCancelled, OrderDelivered
 from schemas.provider_settled import ProviderSettled
@@ -73,6 +74,8 @@ INBOUND = by_type(
     RefundRequested,
     OrderDelivered,
     OrderCancelled,
+    LossAssigned,
+    LossWithdrawn,
     BalanceRequested,
     StatementRequested,
     OrderStatusRequested,

@@ -98,6 +98,11 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
         "Each `seller_id` in `refunds` appears once.",
         "No amount exceeds what is held for that seller or, after the release, what is still refundable.",
     ),
+    "loss.assigned": (
+        "The order is paid through a provider.",
+        "Each `seller_id` in `shares` appears once, and no amount exceeds that seller's split.",
+    ),
+    "loss.withdrawn": ("The order is paid through a provider. The assignment may still be on its way.",),
     "order.delivered": ("Each seller in `seller_ids` appears once and belongs to the order.",),
     "order.cancelled": ("The order has never had a credit, and none of its holds is released.",),
     "balance.requested": ("`as_of` is not in the future.", _PAGED),

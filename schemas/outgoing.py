@@ -45,7 +45,7 @@ class OrderFunded(OutgoingData):
     """The order is funded.
 
     `credited` is present if the bank credited a different amount, or if a payment provider has reversed only
-    some of its deductions.
+    some of its deductions, or the shop bears only some of them.
     """
 
     TYPE: ClassVar[str] = "order.funded"
@@ -59,7 +59,8 @@ class OrderFunded(OutgoingData):
 class OrderUnfunded(OutgoingData):
     """The bank reversed `amount` of the order's credit; `remaining` is still funded.
 
-    `reason` is the bank's reason, or the kind of the provider's line.
+    `reason` is the bank's reason, the kind of the provider's line, or `loss_assigned` if sellers take a loss
+    over from the shop.
     """
 
     TYPE: ClassVar[str] = "order.unfunded"
@@ -388,6 +389,20 @@ class RefundFailed(RefundAccepted):
     TYPE: ClassVar[str] = "refund.failed"
 
 
+class LossAccepted(_Answer):
+    """The assignment or withdrawal is recorded. Money that it moves has its own events, now or later."""
+
+    TYPE: ClassVar[str] = "loss.accepted"
+    loss_id: str
+    order_id: str | None = None
+
+
+class LossRejected(LossAccepted):
+    """Nothing is recorded, and the `loss_id` can be used again."""
+
+    TYPE: ClassVar[str] = "loss.rejected"
+
+
 class HoldScheduled(OutgoingData):
     """The answer to a delivery, one per hold; or a hold's period has started with its order's funding.
 
@@ -508,6 +523,8 @@ OUTGOING: dict[str, type[OutgoingData]] = {
         RefundRejected,
         RefundSettled,
         RefundFailed,
+        LossAccepted,
+        LossRejected,
         HoldScheduled,
         DeliveryRejected,
         OrderClosed,

@@ -289,7 +289,7 @@ _UNCOVERED: Final = f"""
                    WHERE p.payment_id = orders.payment_id AND s.counted_at < {_END} AND NOT l.is_for_shop
                      AND l.kind = 'payment'
                      AND (l.state = 'waiting' OR l.state = 'applied' AND l.changed_at >= {_END})
-                   HAVING sum(l.gross_minor) >= max(p.amount_minor)
+                   HAVING sum(l.gross_minor) + orders.refundable >= max(p.amount_minor)
                ) THEN gone.minor ELSE least(gone.minor, (
                    -- A refund in a reversed settlement: `clearing` has it, although the provider paid it.
                    SELECT coalesce(-sum(l.gross_minor), 0) FROM payments AS p

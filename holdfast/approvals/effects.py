@@ -30,6 +30,8 @@ EFFECTS: Final[Mapping[str, str]] = {
     "operator production": "switch dual control for settings",
     "payouts resume": "resume payouts",
     "provider add": "register the provider",
+    "loss assign": "assign the loss",
+    "loss withdraw": "withdraw the loss",
     "provider correct": "correct the card order",
     "provider match": "match the settlement",
     "provider resolve": "book the provider's line",

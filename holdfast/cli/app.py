@@ -62,6 +62,7 @@ _SECTIONS: Final = {
         "payouts": ("payouts", "app"),
         "refund": ("refunds", "app"),
         "dispute": ("disputes", "dispute_app"),
+        "loss": ("losses", "app"),
         "clawback": ("clawbacks", "app"),
         "suspense": ("suspense", "app"),
         "book": ("suspense", "book_app"),

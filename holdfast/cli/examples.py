@@ -56,6 +56,8 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "provider settlements": "--shop acme",
     "provider list": "--shop acme",
     "provider overcharges": "--shop acme",
+    "loss assign": f"acme dp_1 --order o-1 --part 's-1=60.00 EUR' {_WHY}",
+    "loss withdraw": f"acme dp_1 --order o-1 {_WHY}",
     "provider correct": f"acme o-1 {_WHY}",
     "provider lines": "--shop acme",
     "shop payout list": "acme",

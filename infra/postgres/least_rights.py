@@ -106,7 +106,10 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "settlements": {"u": ("lines_received", "received_minor", *_SETTLEMENT_MATCH)},
         "settlement_lines": {
             "i": _all_but("settlement_lines", "is_for_shop"),
-            "u": ("state", "is_fee_open", "is_suspended", "settles_refund", "bookings", "changed_at"),
+            "u": (
+                *("state", "is_fee_open", "is_suspended", "settles_refund", "cancels_out", "bookings"),
+                "changed_at",
+            ),
         },
     },
     "escrow": {
@@ -217,6 +220,9 @@ KINDS: Final[Mapping[str, tuple[str, Mapping[str, tuple[str, ...]]]]] = {
                 *(_K.HELD_TAKEN_BACK, _K.HELD_RESTORED, _K.PART_RELEASED, _K.PART_FEE_TAKEN),
                 *(_K.REFUND_TAKEN_BACK, _K.REFUND_RESTORED, _K.SHORTAGE_REPAID),
                 *(_K.REFUND_RECOVERED, _K.HOLD_CANCELLED, _K.REFUND_CANCELLED, _K.CARD_REFUND_OFFSET),
+                # A loss moves between sellers and shop, or a refund completes a short payment.
+                *(_K.CARD_FUNDED, _K.CARD_UNFUNDED, _K.CARD_REFUND_SETTLED, _K.CARD_SURPLUS_RETURNED),
+                *(_K.CARD_EXCESS_BORNE, _K.CARD_EXCESS_RETURNED),
             ),
             "payout": (
                 *(_K.PAYOUT_RESERVED, _K.PAYOUT_SETTLED, _K.PAYOUT_FAILED, _K.PAYOUT_RETURNED),

@@ -2208,6 +2208,8 @@ settlement_lines = Table(
     # Operators decided that its amount is the shop's own gain or cost.
     Column("is_for_shop", Boolean, nullable=False, server_default=text("false")),
     Column("settles_refund", Boolean, nullable=False, server_default=text("false")),
+    # It is applied to no order, because the lines of its reference add up to 0.
+    Column("cancels_out", Boolean, nullable=False, server_default=text("false")),
     # How often it was booked; the ids of its postings derive from this number.
     Column("bookings", Integer, nullable=False, server_default="0"),
     _moment("changed_at", nullable=True),
@@ -2215,6 +2217,10 @@ settlement_lines = Table(
     CheckConstraint("state = 'review' OR NOT is_suspended", name="suspended"),
     Index(None, "settlement_key"),  # the lines of a settlement
     Index(None, "provider", "order_reference"),  # the lines of an order
+    # The overdue scan looks for their orders.
+    Index(
+        "settlement_lines_cancelled_idx", "provider", "order_reference", postgresql_where=text("cancels_out")
+    ),
     # Lines with something left to book.
     Index(
         "settlement_lines_open_idx",
@@ -2252,6 +2258,30 @@ card_adjustments = Table(
     _moment("booked_at"),
     CheckConstraint("amount_minor > 0", name="amount"),
     Index(None, "payment_id"),  # the adjustments of an order
+)
+
+# Which sellers bear a card order's refund or chargeback. The withdrawal may arrive before the assignment.
+losses = Table(
+    "losses",
+    metadata,
+    Column("shop_id", Text, primary_key=True),
+    Column("order_id", Text, primary_key=True),
+    Column("loss_id", Text, primary_key=True),
+    Column("shares", JSON, nullable=True),
+    _moment("assigned_at", nullable=True),
+    # The two event ids are null if operators acted for the shop.
+    Column("assignment_event_id", Text, nullable=True),
+    _moment("withdrawn_at", nullable=True),
+    Column("withdrawal_event_id", Text, nullable=True),
+    # How the shares count in what is booked; null until they do.
+    Column("booked_as", Text, nullable=True),
+    # Set while the order has to be booked again, which may wait for the shop's platform balance.
+    _moment("waits_since", nullable=True),
+    # How much of that balance the order waits for; the same in all its rows.
+    Column("cover_minor", BigInteger, nullable=True),
+    CheckConstraint("booked_as IN ('standing', 'withdrawn')", name="booked_as"),
+    # The overdue scan retries these.
+    Index("losses_waiting_idx", "waits_since", postgresql_where=text("waits_since IS NOT NULL")),
 )
 
 # One file of rows that retention archived: those of the table `kind`, from `since` to before `until`.

@@ -32,6 +32,7 @@ OWNERS = {
         queue_progress recorded_messages set_aside_events signed_messages
     """,
     "infra/postgres/": "deployment sweep_marks",
+    "workers/escrow/card_orders/": "losses",
     "workers/escrow/clawbacks/": "claims taken_parts",
     "workers/escrow/disputes/": "dispute_holds disputes",
     "workers/escrow/holds/": "holds",

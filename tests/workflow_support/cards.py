@@ -39,6 +39,17 @@ def provider_settled(data):
     return an_event("/banks/sim", "provider.settled", data)
 
 
+def loss_assigned(shop, order, loss_id, shares, **event):
+    listed = [{"seller_id": seller_id, "amount": minor} for seller_id, minor in shares.items()]
+    data = {"loss_id": loss_id, "order_id": order["order_id"], "shares": listed}
+    return an_event(f"/shops/{shop}", "loss.assigned", data, **event)
+
+
+def loss_withdrawn(shop, order, loss_id, **event):
+    data = {"loss_id": loss_id, "order_id": order["order_id"]}
+    return an_event(f"/shops/{shop}", "loss.withdrawn", data, **event)
+
+
 def finalize(harness):
     """Mark the database as one that no older release uses."""
     harness.execute(
@@ -102,6 +113,12 @@ class CardShop:
 
     def deposit(self, amount):
         self.command(BookDeposit(bank="sim", line=self.entry(amount, fresh("deposit")), shop=self.id))
+
+    def assign(self, order, loss_id, shares):
+        return self.harness.send_buyer_requests(loss_assigned(self.id, order, loss_id, shares))
+
+    def withdraw(self, order, loss_id):
+        return self.harness.send_buyer_requests(loss_withdrawn(self.id, order, loss_id))
 
     def scan(self):
         """Retry open lines, as the relay's overdue scan does."""

@@ -145,6 +145,15 @@ def find_pending_subjects(connection: Connection, subjects: Collection[str]) -> 
     )
 
 
+def find_sellers_of_order(connection: Connection, shop_id: str, order_id: str) -> list[str]:
+    """Return the sellers who have a hold of an order."""
+    query = text("""
+        SELECT h.seller_id FROM payments AS p JOIN holds AS h USING (payment_id)
+        WHERE (p.shop_id, p.order_id) = (:shop, :order)
+    """)
+    return list(connection.scalars(query, {"shop": shop_id, "order": order_id}))
+
+
 def find_holds_of_entry(
     connection: Connection,
     bank_id: str,

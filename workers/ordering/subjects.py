@@ -47,6 +47,9 @@ def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> 
             return [link_subject(sender_id, data.seller_id)]
         case Blocks.REFUNDED_SELLERS:
             return [balance_subject(sender_id, part.seller_id) for part in data.refunds]
+        case Blocks.ORDER_SELLERS:
+            sellers = store.find_sellers_of_order(connection, sender_id, data.order_id)
+            return [balance_subject(sender_id, seller_id) for seller_id in sellers]
         case Blocks.CREDITED_ORDERS:
             reference = comparable(data.bank_reference)
             holds = store.find_holds_of_entry(connection, sender_id, reference=reference)

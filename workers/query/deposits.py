@@ -1,4 +1,4 @@
-"""Shops whose providers' settlements wait for a deposit, and how much each must pay in."""
+"""Shops whose providers' settlements or assigned losses wait for a deposit, and how much each must pay in."""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -35,6 +35,13 @@ _COSTS: Final = f"""
     WHERE s.counted_at IS NOT NULL
     GROUP BY v.shop_id, s.currency HAVING NOT bool_and(l.in_review) ORDER BY since
 """
+_OF_LOSSES: Final = """
+    SELECT shop_id, currency, min(since) AS since, sum(minor) AS minor FROM (
+        SELECT shop_id, order_id, min(waits_since) AS since, max(cover_minor) AS minor FROM losses
+        WHERE waits_since IS NOT NULL AND cover_minor IS NOT NULL GROUP BY shop_id, order_id
+    ) AS waiting JOIN payments USING (shop_id, order_id)
+    GROUP BY shop_id, currency
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,4 +70,19 @@ def find_missing_deposits(connection: Connection) -> list[MissingDeposit]:
         amount = max(int(needed) - there for needed, there in needs if needed > 0)
         if amount > 0:
             missing.append(MissingDeposit(row.shop_id, row.currency, amount, row.since))
-    return missing
+    return _with_losses(connection, missing)
+
+
+def _with_losses(connection: Connection, of_lines: list[MissingDeposit]) -> list[MissingDeposit]:
+    """Add what assigned losses wait for. Waiting lines use up the balance first."""
+    missing = {(one.shop, one.currency): one for one in of_lines}
+    for row in connection.execute(text(_OF_LOSSES)).all():
+        amount, since = int(row.minor), row.since
+        if lines := missing.get((row.shop_id, row.currency)):
+            amount, since = amount + lines.amount, min(since, lines.since)
+        else:
+            balance = find_platform_balance(connection, row.shop_id, row.currency)
+            amount -= min(balance.fees_minor, balance.left_minor)
+        if amount > 0:
+            missing[row.shop_id, row.currency] = MissingDeposit(row.shop_id, row.currency, amount, since)
+    return sorted(missing.values(), key=lambda one: one.since)

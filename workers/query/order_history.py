@@ -15,6 +15,7 @@ from ledger.ids import (
     attempt_suffix,
     derive_id,
     key_id,
+    loss_answer_id,
     match_undone_id,
     order_answer_id,
     order_closed_id,
@@ -107,6 +108,15 @@ _CARD_ADJUSTMENTS: Final = """
     SELECT a.adjustment_id, a.kind, r.refund_id, a.amount_minor, p.currency, a.booked_at
     FROM card_adjustments AS a JOIN payments AS p USING (payment_id) LEFT JOIN refunds AS r USING (refund_key)
     WHERE a.payment_id = ANY(CAST(:payments AS uuid[])) ORDER BY a.booked_at, a.adjustment_id
+"""
+_LOSSES: Final = """
+    SELECT l.loss_id, l.assigned_at, l.withdrawn_at, l.waits_since, p.currency, shared.*
+    FROM losses AS l JOIN payments AS p USING (shop_id, order_id)
+    CROSS JOIN LATERAL (
+        SELECT string_agg(seller_id, ', ') AS sellers, CAST(sum(amount) AS bigint) AS amount_minor
+        FROM json_to_recordset(l.shares) AS share(seller_id text, amount bigint)
+    ) AS shared
+    WHERE l.shop_id = :shop AND l.order_id = :order ORDER BY l.assigned_at, l.loss_id
 """
 _DISPUTES: Final = """
     SELECT dispute_key, dispute_id, event_id, complaint, state, reason, opened_at, resolved_at
@@ -203,11 +213,12 @@ def _find_states(connection: Connection, shop_id: ShopId, order_id: OrderId) -> 
     keys["refunds"] = values_of(refunds, "refund_key")
     debits = read(_DEBITS)
     instructions = values_of([*refunds, *read(_REFUND_INSTRUCTIONS)], "end_to_end_id")
-    lines, adjustments = read(_SETTLEMENT_LINES), read(_CARD_ADJUSTMENTS)
+    lines, adjustments, losses = read(_SETTLEMENT_LINES), read(_CARD_ADJUSTMENTS), read(_LOSSES)
     return {
         "payments": payments,
         **({"settlement_lines": lines, "card_movements": read(_CARD_MOVEMENTS)} if lines else {}),
         **({"card_adjustments": adjustments} if adjustments else {}),
+        **({"losses": losses} if losses else {}),
         "bank_credits": credits_,
         "bank_debits": debits,
         "holds": holds,
@@ -331,6 +342,11 @@ def _event_ids(
             "refund_failed",
         )
         for row in states["taken_parts"]
+    ]
+    ids += [
+        loss_answer_id(type_, shop_id, order_id, row["loss_id"])
+        for type_ in ("loss.assigned", "loss.withdrawn")
+        for row in states.get("losses", ())
     ]
     for row in states["disputes"]:
         ids += [

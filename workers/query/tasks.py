@@ -37,6 +37,7 @@ class TaskKind(StrEnum):
     REVIEWS = "reviews"
     FAILED_REFUNDS = "failed_refunds"
     CARD_REFUNDS = "card_refunds"
+    WON_DISPUTES = "won_disputes"
     DEPOSITS = "deposits"
     SETTLEMENTS = "settlements"
     SUSPENSE = "suspense"
@@ -101,6 +102,13 @@ def _without_outcome(table: str, since: str, **given: str) -> str:
 
 _MONEY: Final = {"shop": "shop_id", "amount": "amount_minor", "currency": "currency"}
 _IS_LIVE: Final = "expires_at > statement_timestamp()"
+# For a dispute's refund `t` of the payment `p`: the provider's newest reversal of a chargeback of the order.
+_DISPUTE_REVERSAL: Final = """
+    SELECT l.line_id, l.changed_at FROM settlement_lines AS l
+    WHERE t.origin = 'dispute' AND (l.provider, l.order_reference) = (p.provider, p.provider_reference)
+      AND l.kind = 'chargeback_reversal' AND l.state = 'applied' AND NOT l.is_for_shop
+    ORDER BY l.changed_at DESC LIMIT 1
+"""
 _REFUND: Final = "jsonb_build_object('shop', t.shop_id, t.origin, t.refund_id)"
 _SETTLEMENT: Final = {
     "what": "'settlement'",
@@ -212,9 +220,10 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         **_MONEY | {"amount": "coalesce(open_minor, amount_minor)"},
     ),
     TaskKind.CARD_REFUNDS: _cases(
-        """refunds AS t JOIN payments AS p USING (payment_id)
+        f"""refunds AS t JOIN payments AS p USING (payment_id)
            WHERE t.state IN ('waiting', 'ready') AND coalesce(t.open_minor, 1) > 0 AND p.provider IS NOT NULL
-             AND p.charged_back_at IS NULL AND t.requested_at < statement_timestamp() - interval '14 days'""",
+             AND p.charged_back_at IS NULL AND t.requested_at < statement_timestamp() - interval '14 days'
+             AND NOT EXISTS ({_DISPUTE_REVERSAL})""",
         "t.requested_at",
         "refund_key",
         what="'order'",
@@ -223,6 +232,20 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         amount="coalesce(t.open_minor, t.amount_minor)",
         currency="t.currency",
         detail="'refund ' || refund_id || ' at ' || provider",
+        target=_REFUND,
+    ),
+    TaskKind.WON_DISPUTES: _cases(
+        f"""refunds AS t JOIN payments AS p USING (payment_id) CROSS JOIN LATERAL ({_DISPUTE_REVERSAL}) AS won
+            WHERE t.state IN ('waiting', 'ready') AND coalesce(t.open_minor, 1) > 0
+              AND p.charged_back_at IS NULL""",
+        "won.changed_at",
+        "refund_key",
+        what="'order'",
+        shop="t.shop_id",
+        id="t.order_id",
+        amount="coalesce(t.open_minor, t.amount_minor)",
+        currency="t.currency",
+        detail="'dispute ' || refund_id || ': ' || provider || ' reversed its chargeback, line ' || line_id",
         target=_REFUND,
     ),
     TaskKind.SETTLEMENTS: _cases(

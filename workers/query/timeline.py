@@ -301,6 +301,11 @@ _CHANGES: dict[str, tuple[tuple[str, str], ...]] = {
     ),
     "card_movements": (("moved_at", "order {what}"),),
     "card_adjustments": (("booked_at", ""),),
+    "losses": (
+        ("assigned_at", "loss {loss_id} assigned to {sellers}"),
+        ("withdrawn_at", "loss {loss_id} withdrawn"),
+        ("waits_since", "loss {loss_id} waits for the shop's platform balance"),
+    ),
     "holds": (
         ("held_at", "held for {seller_id}"),
         ("delivered_at", "delivered by {seller_id}"),

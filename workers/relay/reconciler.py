@@ -107,8 +107,10 @@ def sweep(transactions: Transactions, *, grace_seconds: float, queue_depth: Queu
             found["overdue_holds"] = _resume_holds(work, grace_seconds)
             _resume_holds_within_limit(work)
             found["unsettled_claims"] = _resume_clawbacks(work, grace_seconds)
+            _resume_card_orders(work)
         if quiet[PAYMENT_MATCH]:
             found["matchable_credits"] = _resume_credits(work, grace_seconds)
+            _resume_shortages(work)
             # Not overdue: a release may have earned the fees that a settlement's lines wait for.
             resume_settlements(work, with_lines=True)
         if quiet[PAYOUT_PASSWORD]:
@@ -250,6 +252,18 @@ def _resume_clawbacks(work: UnitOfWork, grace_seconds: float) -> int:
     ids = store.find_unsettled_clawbacks(work.connection, grace_seconds=grace_seconds, limit=_LIMIT)
     work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: SettleClawbacks(payment_ids=chunk))
     return len(ids)
+
+
+def _resume_card_orders(work: UnitOfWork) -> None:
+    """Retry the losses that wait for a shop's platform balance; they are not overdue."""
+    ids = store.find_orders_to_rebook(work.connection, limit=_LIMIT)
+    work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: SettleClawbacks(payment_ids=chunk))
+
+
+def _resume_shortages(work: UnitOfWork) -> None:
+    """Match the short credits that later refunds cover; the escrow worker cannot ask for that itself."""
+    ids = overdue_store.find_refunded_shortages(work.connection, limit=_LIMIT)
+    work.command_for_each(PAYMENT_MATCH, ids, lambda chunk: MatchCredits(credit_ids=chunk))
 
 
 def _resume_refunds(work: UnitOfWork, grace_seconds: float) -> int:

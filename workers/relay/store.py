@@ -16,7 +16,7 @@ from accounting.journal.debts import CHARGEBACKS, MAKES_A_CLAWBACK, OVER_NETTED
 from accounting.reconciliation.open_transfers import is_open_refund_sql, is_open_transfer_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
-from infra.postgres.deployment import CARD_TOTALS
+from infra.postgres.deployment import CARD_TOTALS, PROMISES
 from infra.postgres.sweep_marks import ALL_TIME, Window, next_window, set_mark
 from workers.escrow.holds.release_conditions_store import is_releasable_sql
 from workers.ordering.replay_store import find_release_limit, waits_for_replay
@@ -264,6 +264,27 @@ def find_unsettled_clawbacks(connection: Connection, *, grace_seconds: float, li
             {"grace": grace_seconds, "limit": limit},
         )
     ]
+
+
+def find_orders_to_rebook(connection: Connection, *, limit: int) -> list[UUID]:
+    """Return the card orders with a loss that waits, or with a short payment that refunds have completed."""
+    query = text(f"""
+        SELECT p.payment_id FROM losses AS l JOIN payments AS p USING (shop_id, order_id)
+        WHERE l.waits_since IS NOT NULL
+        UNION
+        SELECT p.payment_id FROM refunds AS r JOIN payments AS p USING (payment_id)
+        CROSS JOIN LATERAL (
+            SELECT sum(l.gross_minor) AS minor FROM settlement_lines AS l
+            WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
+              AND l.kind IN ('payment', 'capture_reversal') AND l.state = 'applied' AND NOT l.is_for_shop
+        ) AS paid
+        WHERE r.state IN ('waiting', 'ready') AND p.funded_at IS NULL AND p.card_rest_minor IS NOT NULL
+          AND (SELECT oldest_code >= '{PROMISES}' FROM deployment) AND paid.minor > 0
+        GROUP BY p.payment_id, paid.minor
+        HAVING paid.minor + sum(coalesce(r.open_minor, r.amount_minor)) >= p.amount_minor
+        LIMIT :limit
+    """)
+    return list(connection.scalars(query, {"limit": limit}))
 
 
 def count_stale_disputes(connection: Connection, *, older_than_seconds: float) -> int:

@@ -3,6 +3,7 @@
 from typing import Final
 
 from accounting.audit.invariants.check import Check, key_id
+from accounting.audit.invariants.signed_content import LOSSES_ARE_AUTHORIZED
 from accounting.retention.horizon_store import Kind, removed_before_sql
 
 # Before these times retention has deleted the signed messages, and the inbox rows of orders and credits.
@@ -75,6 +76,8 @@ _EFFECTS_COME_FROM_EVENTS = f"""
                              AND o.details ->> 'refund_key' = r.refund_key::text)
     FROM refunds AS r
     LEFT JOIN inbox AS i ON (i.source, i.event_id) = ('/shops/' || r.shop_id, r.event_id)
+    UNION ALL
+    {LOSSES_ARE_AUTHORIZED}
 """
 
 # Rows without an event id are matched by content hash. Hashed once, since every bank line is looked up.

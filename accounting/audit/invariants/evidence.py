@@ -106,6 +106,7 @@ _WITHDRAWAL: Final = _by_key("withdrawals", "withdrawal_id")
 _HOLD_ID: Final = "CAST(e.data ->> 'hold_id' AS uuid)"
 _SAME_ORDER: Final = "r.order_id = e.data ->> 'order_id'"
 _SAME_REJECTION: Final = "r.state = 'rejected' AND r.reason = e.data ->> 'reason'"
+_LOSS_WITHDRAWN: Final = key_id("answer:loss.withdrawn", "r.shop_id", "r.order_id", "r.loss_id")
 _RESOLUTION: Final = key_id("answer:dispute.resolved", "r.shop_id", "r.dispute_id")
 
 # Accepted orders and holds are left to their postings, which are cheaper to compare.
@@ -146,6 +147,12 @@ _SUBJECTS: Final = (
     ),
     _Subject(("refund.accepted",), "refund_id", _REFUND, f"{_SAME_ORDER} AND r.state <> 'rejected'"),
     _Subject(("refund.rejected",), "refund_id", _REFUND, _SAME_REJECTION, answer="answer:refund.requested"),
+    _Subject(
+        ("loss.accepted",),
+        "loss_id",
+        f"{_by_key('losses', 'loss_id')} AND {_SAME_ORDER}",
+        f"CASE e.event_id WHEN {_LOSS_WITHDRAWN} THEN r.withdrawn_at ELSE r.assigned_at END IS NOT NULL",
+    ),
     # Operators can import a rejected withdrawal after a restore, so only its existence is certain.
     _Subject(
         ("withdrawal.rejected",),

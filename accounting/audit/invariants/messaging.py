@@ -99,6 +99,12 @@ _EVERY_FACT_HAS_ITS_EVENT = f"""
         SELECT d.shop_id, {derived_id("'hold_frozen:' || f.hold_id", "f.dispute_key")}, 'hold.frozen'
         FROM dispute_holds AS f JOIN disputes AS d ON d.dispute_key = f.dispute_key
         UNION ALL
+        SELECT shop_id, {key_id("answer:loss.assigned", "shop_id", "order_id", "loss_id")}, 'loss.accepted'
+        FROM losses WHERE shares IS NOT NULL
+        UNION ALL
+        SELECT shop_id, {key_id("answer:loss.withdrawn", "shop_id", "order_id", "loss_id")}, 'loss.accepted'
+        FROM losses WHERE withdrawn_at IS NOT NULL
+        UNION ALL
         SELECT shop_id, {key_id("answer:refund.requested", "shop_id", "refund_id")},
                CASE state WHEN 'rejected' THEN 'refund.rejected' ELSE 'refund.accepted' END
         FROM refunds WHERE origin = 'refund'

@@ -31,6 +31,8 @@ ALWAYS: Final = {
     "book write-off": "line_booked",
     "claim undo": "claim_undone",
     "dispute resolve": "dispute_resolved",
+    "loss assign": "loss_assigned",
+    "loss withdraw": "loss_withdrawn",
     "provider correct": "card_order_corrected",
     "provider match": "settlement_matched",
     "provider resolve": "settlement_line_resolved",

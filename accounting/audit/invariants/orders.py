@@ -182,7 +182,7 @@ _CREDITS_ADD_UP = f"""
     WHERE c.taken_back_at IS NULL
 """
 
-# A shortage charged to a shop is within a tolerance that the shop had, or was accepted under dual control.
+# A shortage is within the order's earlier refunds or a tolerance that its shop had, or operators accepted it.
 _SHORTAGES_ADD_UP = f"""
     SELECT concat_ws('/', shop_id, currency) AS example,
            coalesce(booked.minor, 0) <> coalesce(standing.minor, 0) AS broken
@@ -205,6 +205,9 @@ _SHORTAGES_ADD_UP = f"""
            OR (o.action, o.subject) = ('shop_tolerance_changed', p.shop_id)
               AND o.details ->> 'currency' = p.currency
               AND CAST(o.details ->> 'after' AS bigint) >= p.short_minor)
+        AND p.short_minor > (SELECT coalesce(sum(r.amount_minor), 0) FROM refunds AS r
+                             WHERE r.payment_id = p.payment_id AND r.state <> 'rejected'
+                               AND r.requested_at <= p.funded_at)
     FROM payments AS p WHERE p.short_minor <> 0
 """
 
@@ -428,7 +431,7 @@ CHECKS: Final = (
     Check(
         4,
         "shortages_add_up",
-        "shops bore each shortage, within a tolerance or under dual control",
+        "each shortage is within refunds or a tolerance, or was accepted under dual control",
         _SHORTAGES_ADD_UP,
     ),
     Check(

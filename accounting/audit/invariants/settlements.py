@@ -91,7 +91,7 @@ _CARD_PAYMENTS_ADD_UP = f"""
                FROM settlement_lines AS l JOIN settlements AS s USING (settlement_key)
                WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
                  AND s.currency = p.currency AND l.state = 'applied' AND l.kind <> 'reserve'
-                 AND NOT l.is_for_shop AND NOT l.settles_refund
+                 AND NOT l.is_for_shop AND NOT l.settles_refund AND NOT l.cancels_out
                  AND (l.gross_minor < 0 OR s.counted_at IS NOT NULL))
            OR NOT EXISTS (SELECT FROM providers AS v WHERE (v.provider, v.shop_id) = (p.provider, p.shop_id))
            OR EXISTS (SELECT FROM refunds AS r WHERE (r.shop_id, r.order_id) = (p.shop_id, p.order_id)
@@ -111,20 +111,49 @@ _CARD_PAYMENTS_ADD_UP = f"""
 """
 
 _K: Final = PostingKind
-# The rule of `ledger.card_totals`, stated again from the rows. `lost` is what sellers bear beside what the
-# shop paid itself: the larger of declared and deducted, up to the order's amount.
+# For each hold `h` of the order `p`: what falls on its seller's shares of `lost.minor`, before rounding,
+# what the hold has left after refunds, and what it bears.
+_OF_SELLERS: Final = """
+    SELECT coalesce(least(lost.minor, total.standing) * own.standing / nullif(total.standing, 0), 0)
+           + coalesce(least(greatest(lost.minor - total.standing, 0), total.withdrawn) * own.withdrawn
+                      / nullif(total.withdrawn, 0), 0) AS assigned,
+           h.amount_minor - (
+               SELECT coalesce(sum(part.amount_minor - part.cancelled_minor), 0)
+               FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
+               WHERE (r.shop_id, r.order_id, part.hold_id) = (p.shop_id, p.order_id, h.hold_id)) AS room,
+           h.taken_back_minor + clawed.minor AS borne, clawed.by_operators
+    FROM holds AS h
+    CROSS JOIN LATERAL (
+        SELECT sum(amount) FILTER (WHERE booked_as = 'standing') AS standing,
+               sum(amount) FILTER (WHERE booked_as = 'withdrawn') AS withdrawn
+        FROM losses AS l CROSS JOIN json_to_recordset(l.shares) AS share(seller_id text, amount bigint)
+        WHERE (l.shop_id, l.order_id, share.seller_id) = (p.shop_id, p.order_id, h.seller_id)
+    ) AS own
+    CROSS JOIN LATERAL (
+        SELECT coalesce(sum(amount_minor + fee_minor) FILTER (WHERE cause = 'chargeback'), 0) AS minor,
+               coalesce(sum(amount_minor) FILTER (WHERE cause = 'operator'), 0) AS by_operators
+        FROM claims WHERE hold_id = h.hold_id AND returned_at IS NULL
+    ) AS clawed
+    WHERE h.payment_id = p.payment_id AND lost.minor > 0
+"""
+# The rule of `ledger.card_totals`, stated again from the rows. `lost` is what is deducted beyond the declared
+# refunds. Sellers bear it, up to the order's amount, except what does not fit the named ones. Each share may
+# be rounded twice. An order whose losses wait for cover is only checked for adding up.
 _CARD_LOSSES_COUNT_ONCE = f"""
     SELECT 'order ' || p.shop_id || '/' || p.order_id AS example,
            lines.is_unmatched
-           OR credited.minor <> CASE WHEN back.is_paid THEN p.amount_minor - due.chargeback ELSE 0 END
-           OR asked.declared - asked.open
-              <> CASE WHEN back.is_paid THEN least(asked.declared, back.minor) ELSE 0 END
+           OR NOT back.is_paid AND (credited.minor, asked.declared - asked.open) <> (0, 0)
+           OR back.is_paid AND NOT total.is_waiting AND (
+               abs(booked.chargeback - due.chargeback) > 2 * total.shares
+               OR asked.declared - asked.open <> least(asked.declared, back.minor))
            OR p.card_rest_minor <> lines.paid - lines.deducted - credited.minor + asked.declared - asked.open
            OR (greatest(p.card_rest_minor, 0), greatest(-p.card_rest_minor, 0))
               <> (adjusted.surplus, adjusted.excess)
            -- Once the chargeback is divided. Operators' clawbacks from the order count towards it.
-           OR back.is_paid AND due.chargeback > 0 AND p.shared_minor = due.chargeback
-              AND due.chargeback NOT BETWEEN borne.minor AND borne.minor + borne.by_operators AS broken
+           OR back.is_paid AND booked.chargeback > 0 AND p.shared_minor = booked.chargeback AND (
+               booked.chargeback NOT BETWEEN sellers.borne AND sellers.borne + sellers.by_operators
+               OR NOT total.is_waiting AND sellers.most_missed > 2
+           ) AS broken
     FROM payments AS p
     CROSS JOIN LATERAL (
         SELECT CASE WHEN p.funded_at IS NULL THEN 0 ELSE p.amount_minor - p.missing_minor END AS minor
@@ -138,6 +167,7 @@ _CARD_LOSSES_COUNT_ONCE = f"""
         FROM settlement_lines AS l JOIN settlements AS s USING (settlement_key)
         WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
           AND s.currency = p.currency AND l.state = 'applied' AND l.kind <> 'reserve' AND NOT l.is_for_shop
+          AND NOT l.cancels_out
     ) AS lines
     CROSS JOIN LATERAL (
         SELECT coalesce(sum(part.amount_minor - part.cancelled_minor - {reimbursed_sql("r", "part")}), 0)
@@ -149,13 +179,32 @@ _CARD_LOSSES_COUNT_ONCE = f"""
           AND p.cancelled_at IS NULL
     ) AS asked
     CROSS JOIN LATERAL (
-        SELECT lines.paid >= p.amount_minor AND p.cancelled_at IS NULL AS is_paid,
+        -- A refund that completes a short payment is booked before the order is funded.
+        SELECT p.cancelled_at IS NULL AND lines.paid >= greatest(
+                   1, p.amount_minor - CASE WHEN p.funded_at IS NULL THEN 0 ELSE asked.declared END
+               ) AS is_paid,
                greatest(lines.deducted - (lines.paid - p.amount_minor), 0) AS minor
     ) AS back
+    CROSS JOIN LATERAL (SELECT greatest(back.minor - asked.declared, 0) AS minor) AS lost
     CROSS JOIN LATERAL (
-        SELECT least(greatest(asked.declared, back.minor), p.amount_minor - asked.reimbursed) AS minor
-    ) AS lost
-    CROSS JOIN LATERAL (SELECT lost.minor - asked.declared AS chargeback) AS due
+        SELECT coalesce(sum(amount) FILTER (WHERE booked_as = 'standing'), 0) AS standing,
+               coalesce(sum(amount) FILTER (WHERE booked_as = 'withdrawn'), 0) AS withdrawn,
+               count(DISTINCT share.seller_id) AS shares,
+               coalesce(bool_or(waits_since IS NOT NULL), false) AS is_waiting
+        FROM losses AS l CROSS JOIN json_to_recordset(l.shares) AS share(seller_id text, amount bigint)
+        WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id)
+    ) AS total
+    CROSS JOIN LATERAL (
+        SELECT coalesce(sum(borne), 0) AS borne, coalesce(sum(by_operators), 0) AS by_operators,
+               coalesce(sum(greatest(assigned - room, 0)), 0) AS unborne,
+               coalesce(max(least(assigned, room) - borne - by_operators), 0) AS most_missed
+        FROM ({_OF_SELLERS}) AS seller
+    ) AS sellers
+    CROSS JOIN LATERAL (
+        SELECT least(lost.minor - sellers.unborne, p.amount_minor - asked.declared - asked.reimbursed)
+            AS chargeback
+    ) AS due
+    CROSS JOIN LATERAL (SELECT p.amount_minor - credited.minor AS chargeback) AS booked
     CROSS JOIN LATERAL (
         SELECT coalesce(sum(CASE kind WHEN '{_K.CARD_SURPLUS_RECEIVED}' THEN amount_minor
                                       WHEN '{_K.CARD_SURPLUS_RETURNED}' THEN -amount_minor END), 0)
@@ -164,16 +213,6 @@ _CARD_LOSSES_COUNT_ONCE = f"""
                                       WHEN '{_K.CARD_EXCESS_RETURNED}' THEN -amount_minor END), 0) AS excess
         FROM card_adjustments WHERE payment_id = p.payment_id
     ) AS adjusted
-    CROSS JOIN LATERAL (
-        SELECT sum(h.taken_back_minor + clawed.minor) AS minor, sum(clawed.by_operators) AS by_operators
-        FROM holds AS h
-        CROSS JOIN LATERAL (
-            SELECT coalesce(sum(amount_minor + fee_minor) FILTER (WHERE cause = 'chargeback'), 0) AS minor,
-                   coalesce(sum(amount_minor) FILTER (WHERE cause = 'operator'), 0) AS by_operators
-            FROM claims WHERE hold_id = h.hold_id AND returned_at IS NULL
-        ) AS clawed
-        WHERE h.payment_id = p.payment_id AND due.chargeback > 0
-    ) AS borne
     WHERE p.card_rest_minor IS NOT NULL
     UNION ALL
     SELECT 'adjustment ' || a.adjustment_id,

@@ -139,6 +139,37 @@ _VERDICTS_WERE_SIGNED: Final = f"""
     WHERE v.event_id IS NOT NULL
 """
 
+_LOSS: Final = (_text("loss_id", "loss_id"), _text("order_id", "order_id"))
+_SHARES: Final = f"""'[' || (
+    SELECT string_agg('{{' || {_text("seller_id", "seller_id")} || ','
+                      || {_number("amount", "amount")} || '}}', ',' ORDER BY place)
+    FROM ROWS FROM (json_to_recordset(shares) AS (seller_id text, amount bigint))
+        WITH ORDINALITY AS share(seller_id, amount, place)
+) || ']'"""
+_ASSIGNMENT: Final = _content_hash("loss.assigned", *_LOSS, _number("shares", _SHARES))
+# Both steps of a loss come from a signed event with this content, or from operators.
+LOSSES_ARE_AUTHORIZED: Final = f"""
+    SELECT step.type || ' ' || concat_ws('/', l.shop_id, l.order_id, l.loss_id) AS example,
+           CASE WHEN step.event_id IS NOT NULL THEN i.content_hash IS DISTINCT FROM step.content_hash
+                ELSE NOT EXISTS (
+                    SELECT FROM operator_actions AS o
+                    WHERE (o.action, o.subject, o.details ->> 'loss')
+                        = (replace(step.type, '.', '_'), l.shop_id || '/' || l.order_id, l.loss_id)
+                      AND (step.type = 'loss.withdrawn' OR CAST(o.details -> 'parts' AS jsonb) = (
+                          SELECT jsonb_object_agg(seller_id, amount)
+                          FROM json_to_recordset(l.shares) AS share(seller_id text, amount bigint)))) END
+           OR l.waits_since IS NULL AND l.booked_as IS DISTINCT FROM
+               CASE WHEN l.withdrawn_at IS NULL THEN 'standing' ELSE 'withdrawn' END AS broken
+    FROM losses AS l
+    CROSS JOIN LATERAL (VALUES
+        ('loss.assigned', shares IS NOT NULL, assignment_event_id, {_ASSIGNMENT}),
+        ('loss.withdrawn', withdrawn_at IS NOT NULL, withdrawal_event_id,
+         {_content_hash("loss.withdrawn", *_LOSS)})
+    ) AS step(type, is_taken, event_id, content_hash)
+    LEFT JOIN inbox AS i ON (i.source, i.event_id) = ('/shops/' || l.shop_id, step.event_id)
+    WHERE step.is_taken
+"""
+
 CHECKS: Final = (
     Check(
         6,

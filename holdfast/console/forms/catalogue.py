@@ -175,6 +175,8 @@ FORMS: Final[Mapping[str, Form]] = {
         omit=("line", "order", "kind", "partial"),
     ),
     "provider-correct": Form("provider correct", "Correct an overcharged card order"),
+    "loss-assign": Form("loss assign", "Assign a card order's loss"),
+    "loss-withdraw": Form("loss withdraw", "Withdraw an assigned loss"),
     # Shops
     "shop-add": Form(
         "shop add",

@@ -81,6 +81,12 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
         "No provider has reported them after 14 days. Ask the shop to make them.",
         forms={None: {"refund-settle": "Settle by hand", "refund-cancel": "Cancel"}},
     ),
+    TaskKind.WON_DISPUTES: _Wording(
+        "Cancel refunds of won disputes",
+        "The provider has reversed the chargeback. Unless the buyer is still owed the money, return it to the"
+        " sellers with `holdfast refund cancel --dispute`.",
+        forms={None: {"refund-cancel": "Cancel"}},
+    ),
     TaskKind.DEPOSITS: _Wording(
         "Ask shops for a deposit",
         "Their card orders wait until the provider's fees are covered.",

@@ -14,6 +14,7 @@ from schemas.inbound import INBOUND
 from tests.integration.accounting.retention_support import catch_up, failing, sign_chain
 from tests.integration.cli.proven import runner
 from tests.workflow_support import cards
+from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     PASSWORD,
     WRONG_PASSWORD,
@@ -37,6 +38,7 @@ from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness,
 from tests.workflow_support.links import link_requested
 from tests.workflow_support.schedules import allow_schedules
 from tests.workflow_support.stepped_clock import stepped_clock
+from workers.payment.settlements.commands import AddProvider
 from workers.query.handlers import QueryTools, answer_questions
 from workers.query.snapshots import Snapshots
 
@@ -50,7 +52,7 @@ _SETTINGS = {
 _EFFECTS = (
     *("postings", "payments", "holds", "bank_credits", "bank_debits", "bank_statements", "disputes"),
     *("refunds", "withdrawals", "transfers", "sellers", "destinations", "password_attempts", "settlements"),
-    *("settlement_lines", "available_balances", "recorded_messages", "payout_schedules"),
+    *("settlement_lines", "available_balances", "recorded_messages", "payout_schedules", "losses"),
 )
 
 
@@ -114,6 +116,11 @@ def _live_through_every_type(shop, clock):
         bank_debited(debit_data(orders.reversed)),
         statement_closed(statement_data("ACC", "2026-11-23", 0)),
         *map(cards.provider_settled, cards.parts_of("other", "po_1", [cards.line("fee", gross=-5)])),
+    )
+    execute(shop.harness, AddProvider(name="psp", shop=shop.id, format="generic"))
+    card = shop.order(funded=False, provider="psp", provider_reference="pi_2")
+    shop.send(
+        cards.loss_assigned(shop.id, card, "dp_1", {"s-1": 100}), cards.loss_withdrawn(shop.id, card, "dp_1")
     )
     clock.step(4 * DAY_SECONDS)
     shop.harness.fire_timers()

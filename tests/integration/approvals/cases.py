@@ -269,6 +269,21 @@ def a_pause(world):
     return "--shop", world.shop
 
 
+@case("loss assign")
+def a_chargeback_that_two_sellers_share(world):
+    shop = CardShop(world.harness)
+    shop.settle(line("payment", order := shop.order(splits={"s-1": 6_000, "s-2": 4_000})))
+    shop.settle(line("chargeback", order, -6_000))
+    return shop.id, "dp_1", "--order", order["order_id"], "--part", "s-1=6000"
+
+
+@case("loss withdraw")
+def an_assigned_loss(world):
+    shop = CardShop(world.harness)
+    shop.assign(order := shop.order(), "dp_1", {"s-1": 6_000})
+    return shop.id, "dp_1", "--order", order["order_id"]
+
+
 @case("provider add")
 def a_provider(world):
     return fresh("psp"), "--shop", world.shop, "--format", "generic"

@@ -14,7 +14,7 @@ import random
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
-from tests.workflow_support.cards import line, parts_of, provider_settled
+from tests.workflow_support.cards import line, loss_assigned, loss_withdrawn, parts_of, provider_settled
 from tests.workflow_support.events import (
     PASSWORD,
     SellersPlatform,
@@ -131,6 +131,9 @@ class History:
             return
         if order.is_credited and self.chance(0.1):
             self.debit(order, in_part=len(sellers) == 1 and self.chance(0.5))
+        if order.is_card and not order.is_debited:
+            self.add(loss_assigned(self.shop, order.data, "dp_1", {sellers[0]: 100}))
+            self.add(loss_withdrawn(self.shop, order.data, "dp_1"))
         # No refund here exceeds what a partial debit and the other refund leave.
         part = {sellers[0]: self.random.randint(1, 100)}
         if self.chance(0.4):

@@ -119,6 +119,8 @@ _TWO_NAMES = {
     "quarantine discard": ("--reason=not_json",),
     "recover import payout": ("--shop=acme", "--withdrawal=w-1", "--seller=s-1", "--destination=d-1"),
     "recover import refund": ("--shop=acme", "--refund=r-1", "--order=o-1", "--part=s-1=1"),
+    "loss assign": ("acme", "dp_1", "--order=o-1", "--part=s-1=1"),
+    "loss withdraw": ("acme", "dp_1", "--order=o-1"),
     "provider correct": ("acme", "o-1"),
     "provider match": ("psp", "po-1", "line-1"),
     "provider resolve": ("psp", "po-1", "txn-1", "--to-shop"),

@@ -329,6 +329,14 @@ TABLE: dict[str, dict[str, Kind]] = {
     },
     "order.delivered": {"order_id": ID, "seller_ids": SELLERS},
     "order.cancelled": {"order_id": ID},
+    "loss.assigned": {
+        "loss_id": ID,
+        "order_id": ID,
+        "shares": PARTS,
+        "shares.0.seller_id": ID,
+        "shares.0.amount": AMOUNT,
+    },
+    "loss.withdrawn": {"loss_id": ID, "order_id": ID},
     "balance.requested": {
         "request_id": ID,
         "seller_id": ID,

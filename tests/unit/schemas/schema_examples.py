@@ -129,6 +129,8 @@ VALID_DATA: dict[str, dict[str, Any]] = {
     },
     "order.delivered": {"order_id": "o-1", "seller_ids": ["s-1", "s-2"]},
     "order.cancelled": {"order_id": "o-1"},
+    "loss.assigned": {"loss_id": "dp_1", "order_id": "o-1", "shares": [{"seller_id": "s-1", "amount": 1}]},
+    "loss.withdrawn": {"loss_id": "dp_1", "order_id": "o-1"},
     "balance.requested": {
         "request_id": "q-1",
         "seller_id": "s-1",

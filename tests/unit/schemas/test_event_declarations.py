@@ -37,6 +37,7 @@ _FIELDS = {
     Blocks.SELLER: {"seller_id"},
     Blocks.LINK: {"seller_id"},
     Blocks.REFUNDED_SELLERS: {"refunds"},
+    Blocks.ORDER_SELLERS: {"order_id"},
     Blocks.CREDITED_ORDERS: {"bank_reference"},
     Blocks.DEBITED_ORDERS: {"bank_reference", "kind", "takes_back"},
     Blocks.REPORTED_ORDERS: {"provider", "lines"},

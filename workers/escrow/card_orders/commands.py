@@ -1,18 +1,19 @@
-"""Operator actions that return money to the sellers of a card order."""
+"""Operator actions on what the sellers of a card order bear."""
 
 from typing import Annotated
 from uuid import UUID
 
 from msgspec import structs
+from sqlalchemy import Connection
 
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.errors import CommandFailed
-from accounting.actions.fields import Argument
+from accounting.actions.fields import Argument, Option
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
-from accounting.amounts import money
+from accounting.amounts import AMOUNT_HELP, money
 from accounting.journal.debts import lock_debts
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
@@ -21,14 +22,21 @@ from ledger.card_totals import decide_position
 from ledger.ids import derive_id, refund_clawback_id
 from ledger.postings import PostingKind
 from ledger.states import RefundState
+from schemas.losses import LossAssigned, LossShare, LossWithdrawn
+from workers.escrow.card_orders import store
+from workers.escrow.card_orders.assignments import LossEvent, Recorded, record_loss
 from workers.escrow.card_orders.losses import Losses
+from workers.escrow.card_orders.rebooking import rebook_orders
 from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
 from workers.escrow.clawbacks.decisions import fee_in
 from workers.escrow.clawbacks.sharing import put_back, return_to_hold
 from workers.escrow.clawbacks.store import ActiveClawback, BookedClawback, Clawback, find_clawback
+from workers.escrow.disputes.commands import valid_event
 from workers.escrow.disputes.store import lock_orders
+from workers.escrow.disputes.working_set import NotHeldYet
 from workers.escrow.holds.resume import wake
 from workers.escrow.holds.store import lock_holds_of_payments, mark_backing
+from workers.payment.orders.store import find_order_currency
 from workers.payment.settlements.handlers import resume_settlements
 from workers.payment.settlements.order_booking import Cause, OrderBooking, emit_refund_failed
 from workers.payment.settlements.order_decisions import CardOrder
@@ -37,6 +45,7 @@ from workers.payout.refunds import card_store
 from workers.payout.refunds.card_store import CardPart
 from workers.payout.refunds.commands import RefundCommand
 from workers.payout.refunds.store import LockedRefund, lock_with_payment
+from workers.refusals import Refused
 
 
 def _lock_losses(work: UnitOfWork, payment_id: UUID) -> Losses:
@@ -182,7 +191,7 @@ class CorrectCardOrder(Command):
         order = next(iter(find_orders(work.connection, [one.payment_id for one in locked]).values()), None)
         if order is None:
             raise CommandFailed(f"shop {self.shop} has no card order {self.order}")
-        if order.follows_totals or not order.totals.is_paid:
+        if order.follows_totals or not order.is_paid:
             raise CommandFailed(
                 f"order {self.order} needs no correction: see `holdfast provider overcharges`"
             )
@@ -190,10 +199,11 @@ class CorrectCardOrder(Command):
         _restore_refunds(work, losses, order)
         booking = OrderBooking(work)
         cause = Cause(derive_id("corrected", order.payment_id), "correction", work.now)
-        booking.rebook(order, order.totals, cause, is_offset=True)
+        position = decide_position(order.totals)
+        booking.rebook(order, order.totals, cause, offset_to=position)
         booking.finish()
         mark_backing(work.connection, [order.payment_id])
-        losses.allocate([structs.replace(order, position=decide_position(order.totals))])
+        losses.allocate([structs.replace(order, position=position)])
         resume_settlements(work, with_lines=True)
         details = {"order": self.order, "amount": order.overcharged_minor, "currency": order.currency}
         context.record("card_order_corrected", f"{self.shop}/{self.order}", details)
@@ -216,3 +226,80 @@ def _restore_refunds(work: UnitOfWork, losses: Losses, order: CardOrder) -> None
     card_store.write_open(work.connection, list(parts.values()), now=work.now)
     # The allocation's own copy of these refunds is for bank transfers, and is not saved.
     losses.reload()
+
+
+class _LossCommand(Command):
+    """Books the loss event that the shop would have sent. A repeat changes nothing."""
+
+    shop: fields.ShopArgument
+    loss: Annotated[fields.ExternalId, Argument("LOSS", "The provider's id of the refund or dispute.")]
+    order: Annotated[fields.Order, Option(help="The order's id.")]
+    why: fields.RequiredWhyOption
+
+    def _book(self, context: Context, data: LossEvent, done: str, details: dict[str, object]) -> Result:
+        work, shop, loss = context.work, self.shop, self.loss
+        orders = list(lock_orders(work.connection, [(shop, self.order)], exclusive=True).values())
+        try:
+            outcome = record_loss(work, next(iter(orders), None), data, event_id=None)
+        except NotHeldYet:
+            raise CommandFailed("the order is not held yet: try again in a moment") from None
+        if isinstance(outcome, Refused):
+            raise CommandFailed(f"{outcome.reason}: {outcome.detail}")
+        if outcome is Recorded.CONFLICT:
+            raise CommandFailed(
+                f"loss {loss} has other shares: withdraw it with `holdfast loss withdraw`, and use a new id"
+            )
+        if outcome is Recorded.NEW:
+            rebook_orders(work, orders)
+            context.record(f"loss_{done}", f"{shop}/{self.order}", {"loss": loss} | details)
+        is_waiting = store.find_losses(work.connection, shop, self.order)[loss].is_waiting
+        return Result(
+            {"shop": shop, "order": self.order, "loss": loss, "waiting": is_waiting},
+            f"loss {loss} of order {self.order} is {done}"
+            + ("; moving the money waits until the shop's platform balance covers it" if is_waiting else ""),
+        )
+
+
+class AssignLoss(_LossCommand):
+    """
+    Name the sellers who bear a refund or chargeback of a card order. Needs two operators.
+
+    It causes no loss, and moves one that the provider has already deducted. That can create a debt.
+    """
+
+    policy = Policy("loss assign", Approval.TWO, "assigning a loss")
+
+    parts: Annotated[
+        fields.Parts,
+        Option("--part", metavar="SELLER=AMOUNT", help=f"One seller's share; repeatable. {AMOUNT_HELP}"),
+    ]
+
+    def find_currency(self, connection: Connection) -> str | None:
+        return find_order_currency(connection, self.shop, self.order)
+
+    def execute(self, context: Context) -> Result:
+        context.require_shop(self.shop)
+        currency = self.find_currency(context.work.connection)
+        if currency is None:
+            raise CommandFailed(f"shop {self.shop} has no order {self.order}")
+        parts = {seller: amount.minor_in(currency) for seller, amount in self.parts.items()}
+        with valid_event():
+            shares = tuple(LossShare(seller_id=seller, amount=minor) for seller, minor in parts.items())
+            data = LossAssigned(loss_id=self.loss, order_id=self.order, shares=shares)
+        return self._book(context, data, "assigned", {"parts": parts, "currency": currency})
+
+
+class WithdrawLoss(_LossCommand):
+    """
+    Withdraw the assignment of a loss, because its dispute is won or it was a mistake. Needs two operators.
+
+    Its sellers keep bearing the loss until the provider reverses it, or another assignment takes it over.
+    """
+
+    policy = Policy("loss withdraw", Approval.TWO, "withdrawing a loss")
+
+    def execute(self, context: Context) -> Result:
+        context.require_shop(self.shop)
+        if self.loss not in store.find_losses(context.work.connection, self.shop, self.order):
+            raise CommandFailed(f"order {self.order} has no loss {self.loss}: see `holdfast trace order`")
+        return self._book(context, LossWithdrawn(loss_id=self.loss, order_id=self.order), "withdrawn", {})

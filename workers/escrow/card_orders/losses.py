@@ -1,5 +1,5 @@
 """
-Divide a card order's chargeback among its sellers, in proportion to what each has left after refunds.
+Divide a card order's chargeback among its sellers, as `ledger.card_totals.divide_chargeback` decides.
 
 Held and released money count alike, and each change is divided anew from the whole chargeback. The shares
 therefore depend neither on the order of events nor on the parts in which the provider reports them.
@@ -9,9 +9,14 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from uuid import UUID
 
+from accounting.journal.debts import lock_debts
+from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
-from ledger.money import share_out
+from ledger.card_totals import divide_chargeback
+from ledger.ids import SellerId
+from ledger.money import fee_minor
 from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
+from workers.escrow.clawbacks.decisions import fee_in
 from workers.escrow.clawbacks.part_store import AdjustableHold, PartialChargebackOrder, find_last_reasons
 from workers.escrow.clawbacks.sharing import Allocation, clawback_of, put_back, take_from_hold
 from workers.escrow.clawbacks.store import ActiveClawback, find_chargeback_clawbacks
@@ -19,11 +24,6 @@ from workers.escrow.holds.resume import set_timer, wake
 from workers.escrow.holds.store import find_release_times
 from workers.payment.orders.store import mark_card_chargebacks_allocated
 from workers.payment.settlements.order_decisions import CardOrder
-
-
-def divide(chargeback_minor: int, rooms_minor: Sequence[int]) -> list[int]:
-    """Divide a chargeback; what operators have clawed back from the order already covers any remainder."""
-    return share_out(min(chargeback_minor, sum(rooms_minor)), rooms_minor)
 
 
 class Losses:
@@ -64,6 +64,46 @@ class Losses:
             return hold.left_minor + hold.taken_back_minor
         return max(0, hold.unrecovered_minor + hold.fee_to_return_minor + self.borne_minor(hold))
 
+    def returned_minor(self, hold: AdjustableHold) -> tuple[int, int]:
+        """Return what the seller and the shop get back if a released hold's share is lifted."""
+        fee = fee_minor(hold.left_minor + hold.taken_back_minor, hold.fee_bps) - hold.fee_minor
+        fee += sum(clawback.fee_minor for clawback in self.clawbacks[hold.hold_id])
+        return self.borne_minor(hold) - fee, fee
+
+    def divide(self, order: CardOrder, refunds_minor: Mapping[SellerId, int] = {}) -> dict[UUID, int]:
+        """Return each hold's share of a paid order's chargeback, once `refunds_minor` have left the holds."""
+        holds = {hold.key.seller_id: hold for hold in self.allocation.holds_of[order.payment_id]}
+        rooms = {id_: self.room_minor(hold) - refunds_minor.get(id_, 0) for id_, hold in holds.items()}
+        shares = divide_chargeback(order.totals, order.position, rooms)
+        return {holds[id_].hold_id: minor for id_, minor in shares.items()}
+
+    def find_gain_minor(self, order: CardOrder) -> int:
+        """Return by how much `allocate` would raise the sum of the sellers' held and withdrawable money."""
+        keys = [hold.key for hold in self.released]
+        debts, available = (
+            lock_debts(self._work.connection, keys),
+            lock_available(self._work.connection, keys),
+        )
+        gain_minor = 0
+        for hold_id, share in self.divide(order).items():
+            hold = self.allocation.holds[hold_id]
+            more_minor = share - self.borne_minor(hold)
+            if hold.state != "released":
+                gain_minor -= more_minor
+            elif more_minor > 0:
+                gain_minor -= min(clawback_of(hold, more_minor, "").amount_minor, available[hold.key])
+            elif more_minor < 0:
+                # The whole share is returned and pays the seller's debt first. Then the new one is taken.
+                returned, fee = self.returned_minor(hold)
+                retaken = share - fee_in(
+                    share,
+                    left_minor=max(0, hold.unrecovered_minor + returned),
+                    fee_left_minor=hold.fee_to_return_minor + fee,
+                    fee_bps=hold.fee_bps,
+                )
+                gain_minor += max(-available[hold.key], max(0, returned - debts[hold.key]) - retaken)
+        return gain_minor
+
     def lift(self, hold_ids: Collection[UUID]) -> None:
         """Give these holds back all that they bear."""
         allocation = self.allocation
@@ -94,9 +134,7 @@ class Losses:
         work.book_postings()
         shares: dict[UUID, int] = {}
         for order in orders:
-            holds = self.allocation.holds_of[order.payment_id]
-            divided = divide(order.chargeback_minor, [self.room_minor(hold) for hold in holds])
-            shares |= zip((hold.hold_id for hold in holds), divided, strict=True)
+            shares |= self.divide(order)
         self.lift(
             {id_ for id_, share in shares.items() if share < self.borne_minor(self.allocation.holds[id_])}
         )

@@ -9,18 +9,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 from uuid import UUID
 
-from msgspec import structs
-
 from accounting.journal.debts import lock_debts
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
-from ledger.card_totals import decide_position
 from ledger.ids import SellerId, derive_id
-from ledger.money import fee_minor
 from ledger.states import HoldState
-from workers.escrow.card_orders.losses import Losses, divide
+from workers.escrow.card_orders.losses import Losses
 from workers.escrow.clawbacks.decisions import fee_in
-from workers.escrow.clawbacks.part_store import AdjustableHold
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import ProtectedHold, RefundOf, ReleasedShare
 from workers.escrow.disputes.working_set import WorkingSet
@@ -64,7 +59,7 @@ class Takeover:
     def released_share(self, hold_id: UUID) -> ReleasedShare:
         """Return what is refundable of a released hold without the chargeback."""
         hold = self._losses.allocation.holds[hold_id]
-        seller_minor, fee = self._returned(hold)
+        seller_minor, fee = self._losses.returned_minor(hold)
         return ReleasedShare(
             max(0, hold.unrecovered_minor + seller_minor), hold.fee_to_return_minor + fee, hold.fee_bps
         )
@@ -72,22 +67,17 @@ class Takeover:
     @property
     def returned_fees_minor(self) -> int:
         """The fees that the chargeback has cost the shop, and that the refund can therefore use."""
-        return sum(self._returned(hold)[1] for hold in self._losses.released)
+        return sum(self._losses.returned_minor(hold)[1] for hold in self._losses.released)
 
     def find_spendable(self, parts: Sequence[RefundOf]) -> dict[SellerId, int]:
         """Return how much the refund may take from each released seller without creating a debt."""
-        holds, asked = self._losses.allocation.holds, {part.hold.hold_id: part for part in parts}
-        rooms = [
-            self._losses.room_minor(hold) - (asked[id_].amount_minor if id_ in asked else 0)
-            for id_, hold in holds.items()
-        ]
-        left_minor = max(0, self._card.chargeback_minor - sum(part.amount_minor for part in parts))
-        shares = dict(zip(holds, divide(left_minor, rooms), strict=True))
+        holds, asked = self._losses.allocation.holds, _by_seller(parts)
+        shares = self._losses.divide(self._card.with_refund(asked), asked)
         debts = lock_debts(self._work.connection, [hold.key for hold in self._losses.released])
         spendable = {}
         for part in (part for part in parts if part.is_late):
             hold, share = holds[part.hold.hold_id], self.released_share(part.hold.hold_id)
-            returned_minor, retaken_minor = self._returned(hold)[0], shares[hold.hold_id]
+            returned_minor, retaken_minor = self._losses.returned_minor(hold)[0], shares[hold.hold_id]
             retaken_minor -= fee_in(
                 retaken_minor,
                 left_minor=share.seller_minor - part.seller_minor,
@@ -105,19 +95,17 @@ class Takeover:
         """Give the sellers that the refund names their share of the chargeback back."""
         self._losses.lift({part.hold.hold_id for part in parts})
 
-    def finish(self, refund_key: UUID, amount_minor: int) -> None:
+    def finish(self, refund_key: UUID, parts: Sequence[RefundOf]) -> None:
         """Settle the refund that was booked since `lift_chargeback`, and divide the remaining chargeback."""
         work, card, working_set = self._work, self._card, self._working_set
         self._write_holds()
-        totals = structs.replace(card.totals, declared_minor=card.totals.declared_minor + amount_minor)
-        booking = OrderBooking(work)
-        booking.rebook(
-            card, totals, Cause(derive_id("takeover", refund_key), "refund", work.now), is_offset=True
-        )
+        after, booking = card.with_refund(_by_seller(parts)), OrderBooking(work)
+        cause = Cause(derive_id("takeover", refund_key), "refund", work.now)
+        booking.rebook(card, after.totals, cause, offset_to=after.position)
         booking.finish()
         mark_backing(work.connection, [card.payment_id])
         self._losses.reload()
-        self._losses.allocate([structs.replace(card, totals=totals, position=decide_position(totals))])
+        self._losses.allocate([after])
         # Later events of the round read these.
         working_set.holds |= store.lock_holds_of(work.connection, [card.payment_id])
         working_set.orders[card.shop_id, card.order_id] = replace(self._order, funded=True)
@@ -130,11 +118,9 @@ class Takeover:
         ids = [hold_id for hold_id in self._working_set.holds[self._order.payment_id] if hold_id in changed]
         write_refunded(self._work.connection, [changed.pop(hold_id) for hold_id in ids])
 
-    def _returned(self, hold: AdjustableHold) -> tuple[int, int]:
-        """Return what the seller and the shop get back if a released hold's share is lifted."""
-        fee = fee_minor(hold.left_minor + hold.taken_back_minor, hold.fee_bps) - hold.fee_minor
-        fee += sum(clawback.fee_minor for clawback in self._losses.clawbacks[hold.hold_id])
-        return self._losses.borne_minor(hold) - fee, fee
+
+def _by_seller(parts: Sequence[RefundOf]) -> dict[SellerId, int]:
+    return {part.hold.seller_id: part.amount_minor for part in parts}
 
 
 def _without_chargeback(hold: ProtectedHold) -> ProtectedHold:

@@ -11,10 +11,13 @@ from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.observability.metrics import REFUNDS, begin_at_zero
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from workers.escrow.card_orders.losses import Losses
+from workers.escrow.card_orders.rebooking import rebook_orders
+from workers.escrow.card_orders.store import find_orders_to_rebook
 from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
 from workers.escrow.clawbacks.part_store import lock_partial_chargebacks, lock_refund_parts
 from workers.escrow.clawbacks.sharing import Allocation
 from workers.escrow.clawbacks.store import find_clawbacks_to_book, find_obsolete
+from workers.escrow.disputes.store import lock_orders
 from workers.escrow.holds.resume import wake
 from workers.escrow.holds.store import lock_holds_of_payments, mark_backing
 from workers.messages import SettleClawbacks
@@ -40,6 +43,7 @@ def settle_clawbacks(transactions: Transactions, commands: Sequence[SettleClawba
     """
     payment_ids = sorted({payment_id for command in commands for payment_id in command.payment_ids})
     with transactions.begin("settle_claims") as work:
+        to_rebook = find_orders_to_rebook(work.connection, payment_ids)
         # Orders before holds, as refunds lock them.
         parted = lock_partial_chargebacks(work.connection, payment_ids)
         lock_holds_of_payments(work.connection, payment_ids)
@@ -67,6 +71,10 @@ def settle_clawbacks(transactions: Transactions, commands: Sequence[SettleClawba
         if losses:
             losses.allocate(list(cards.values()))
             made += losses.clawbacks_made
+    # It locks platform balances, which come before debts, so it needs a transaction of its own.
+    if to_rebook:
+        with transactions.begin("settle_claims") as work:
+            rebook_orders(work, lock_orders(work.connection, to_rebook, exclusive=True).values())
     if made:
         log.warning("charged_back_money_claimed", claims=made)
     if obsolete:
@@ -79,7 +87,7 @@ def settle_clawbacks(transactions: Transactions, commands: Sequence[SettleClawba
 def _find_paid_cards(work: UnitOfWork, payment_ids: Sequence[UUID]) -> dict[UUID, CardOrder]:
     """Return the card orders whose chargeback follows from their totals, and is divided by `Losses`."""
     orders = find_reversed_orders(work.connection, payment_ids)
-    return {id_: order for id_, order in orders.items() if order.follows_totals and order.totals.is_paid}
+    return {id_: order for id_, order in orders.items() if order.follows_totals and order.is_paid}
 
 
 def _reopen_netted_refunds(work: UnitOfWork, payment_ids: Sequence[UUID], parted: Sequence[UUID]) -> int:

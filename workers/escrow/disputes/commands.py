@@ -151,7 +151,7 @@ class ResolveDispute(_DecisionForShop):
         if opened is None:
             raise CommandFailed(f"shop {shop} has no dispute {dispute}")
         parts, currency = self._read_parts(work.connection, opened.order_id, self.parts or {})
-        with _valid_event():
+        with valid_event():
             data = DisputeResolved(dispute_id=dispute, refunds=_as_refunds(parts))
         overdue_at = opened.opened_at + timedelta(seconds=context.settings.dispute_alarm_seconds)
         if find_state(work.connection, shop) != "closing" and work.certain_now <= overdue_at:
@@ -192,7 +192,7 @@ class RequestRefund(_DecisionForShop):
         work, shop, refund = context.work, self.shop, self.refund
         context.require_shop(shop)
         parts, currency = self._read_parts(work.connection, self.order, self.parts)
-        with _valid_event():
+        with valid_event():
             data = RefundRequested(refund_id=refund, order_id=self.order, refunds=_as_refunds(parts))
         state = find_state(work.connection, shop)
         if state != "closing":
@@ -213,7 +213,7 @@ class RequestRefund(_DecisionForShop):
 
 
 @contextmanager
-def _valid_event() -> Iterator[None]:
+def valid_event() -> Iterator[None]:
     """Turn a schema validation error in the block into `BadUsage`, naming the first invalid field."""
     try:
         yield

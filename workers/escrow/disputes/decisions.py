@@ -89,10 +89,6 @@ class RefundOf:
 class GiveBack:
     parts: tuple[RefundOf, ...]
 
-    @property
-    def total_minor(self) -> int:
-        return sum(part.amount_minor for part in self.parts)
-
 
 def decide_dispute(
     holds: Sequence[ProtectedHold], seller_ids: Sequence[SellerId] | None, *, is_card: bool = False

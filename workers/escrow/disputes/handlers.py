@@ -1,5 +1,5 @@
 """
-Handlers for what a shop reports about a held order: disputes, refunds, deliveries and cancellations.
+Handlers for what a shop reports about a held order: disputes, refunds, deliveries, cancellations and losses.
 
 Each of them locks the hold's row first, as a release does, so each cent goes to only one of them.
 """
@@ -19,6 +19,7 @@ from ledger.states import DisputeState, HoldState
 from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
 from schemas.handling import Asset
 from schemas.inbound import queues_that_reduce
+from schemas.losses import LossAssigned, LossWithdrawn
 from schemas.order_updates import OrderCancelled, OrderDelivered
 from schemas.outgoing import (
     DisputeAccepted,
@@ -26,6 +27,7 @@ from schemas.outgoing import (
     HoldUnfrozen,
 )
 from schemas.reasons import Reason
+from workers.escrow.card_orders.assignments import receive_losses
 from workers.escrow.card_orders.takeover import holds_to_refund
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import (
@@ -62,6 +64,7 @@ from workers.runtime.rounds import in_rounds
 
 log = structlog.get_logger(__name__)
 
+_LOSS_TYPES = frozenset({LossAssigned.TYPE, LossWithdrawn.TYPE})
 # Refunds do not wait for each other.
 _BEFORE_LATE_REFUNDS = [queue for queue in queues_that_reduce(Asset.BALANCE) if queue != ESCROW_DISPUTE]
 
@@ -70,12 +73,20 @@ _BEFORE_LATE_REFUNDS = [queue for queue in queues_that_reduce(Asset.BALANCE) if 
 @batch_actor(queue=ESCROW_DISPUTE, message=InboundEvent, name="recourse_asked", max_events=256)
 def receive_recourse(transactions: Transactions, events: Sequence[InboundEvent]) -> list[Deferral]:
     """
-    Book disputes, resolutions, refunds, deliveries and cancellations; return the events that must wait.
+    Book disputes, resolutions, refunds, deliveries, cancellations and losses; return those that must wait.
 
     Each round is a transaction of its own. A second round in the same one would take its locks out of order.
     """
     deferrals: list[Deferral] = []
-    for round_ in in_rounds(events, _keys):
+    for mixed in in_rounds(events, _keys):
+        if losses := [event for event in mixed if event.envelope.type in _LOSS_TYPES]:
+            with transactions.begin("receive_recourse") as work:
+                deferred = _await_orders(work, losses)
+                receive_losses(work, leave_out(losses, deferred))
+                deferrals += deferred
+        round_ = [event for event in mixed if event.envelope.type not in _LOSS_TYPES]
+        if not round_:
+            continue
         with transactions.begin("receive_recourse") as work:
             deferred = [*_await_orders(work, round_), *_await_disputes(work, round_)]
             deferred += _await_credits(work, leave_out(round_, deferred))

@@ -10,6 +10,7 @@ from ledger.postings import Posting, PostingKind
 from schemas.disputes import DisputeResolved, RefundRequested
 from schemas.outgoing import HoldRefunded, RefundAccepted
 from schemas.reasons import Reason
+from workers.escrow.card_orders.rebooking import request_rebooking
 from workers.escrow.card_orders.takeover import find_takeover
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import GiveBack, give_back
@@ -118,9 +119,10 @@ def give_back_parts(
             ),
         )
     if takeover:
-        takeover.finish(row.refund_key, decision.total_minor)
+        takeover.finish(row.refund_key, decision.parts)
     elif row.state == "ready":
         work.command(PAYOUT_BANK, SubmitRefund(refund_keys=(row.refund_key,)))
+    request_rebooking(work, order)
 
 
 def _refund_row(

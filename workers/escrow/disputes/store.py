@@ -38,6 +38,9 @@ class Order:
     cancelled: bool
     # Its payment provider has taken some or all of it back.
     is_reduced_card: bool = False
+    is_card: bool = False
+    # Its settlement lines have left something other than a fully funded order.
+    has_card_difference: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,7 +171,10 @@ def lock_orders(
             text(f"""
                 SELECT payment_id, shop_id, order_id, currency, funded_at IS NOT NULL AS funded,
                        cancelled_at IS NOT NULL AS cancelled,
-                       provider IS NOT NULL AND (missing_minor > 0 OR charged_back_at IS NOT NULL)
+                       provider IS NOT NULL AND (missing_minor > 0 OR charged_back_at IS NOT NULL),
+                       provider IS NOT NULL,
+                       card_rest_minor IS NOT NULL
+                           AND (funded_at IS NULL OR missing_minor > 0 OR card_rest_minor < 0)
                 FROM payments
                 WHERE payment_id = ANY(ARRAY({_ORDERS})) AND {filter_sql("state = 'received'")}
                 ORDER BY payment_id FOR {"UPDATE" if exclusive else "SHARE"}

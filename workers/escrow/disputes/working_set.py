@@ -12,6 +12,7 @@ from infra.messaging.ingress import InboundEvent
 from ledger.ids import OrderId, ShopId, key_id
 from ledger.states import DisputeState
 from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
+from schemas.losses import LossAssigned, LossWithdrawn
 from schemas.order_updates import OrderCancelled, OrderDelivered
 from schemas.outgoing import CancellationRejected, DeliveryRejected, DisputeRejected, RefundRejected
 from schemas.reasons import Reason
@@ -22,7 +23,7 @@ from workers.refusals import Refused
 from workers.runtime.intake import Known, first_difference
 
 # The events that name their order; a resolution names only its dispute.
-NAMES_ORDER = (DisputeOpened, RefundRequested, OrderDelivered, OrderCancelled)
+NAMES_ORDER = (DisputeOpened, RefundRequested, OrderDelivered, OrderCancelled, LossAssigned, LossWithdrawn)
 _UPDATE_REJECTIONS = {OrderDelivered.TYPE: DeliveryRejected, OrderCancelled.TYPE: CancellationRejected}
 
 

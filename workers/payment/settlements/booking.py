@@ -116,6 +116,7 @@ def _apply_lines(
     work: UnitOfWork, shop_id: ShopId, currency: str, for_lines: Collection[UUID] | None
 ) -> bool:
     connection = work.connection
+    store.reopen_cancelled_lines(connection, shop_id, currency, now=work.now)
     lines = store.find_open_lines(connection, shop_id, currency, for_lines=for_lines)
     if not lines:
         return False
@@ -226,6 +227,10 @@ class _Booking:
             self._post(_K.LINE_SUSPENDED, line.cause_id, line.open_net_minor)
             line.is_suspended = True
             self._set(line, LineState.REVIEW)
+        for line in plan.cancelling:
+            self._reopen(line)
+            line.cancels_out = True
+            self._set(line, LineState.APPLIED)
         for line in plan.of_shop:
             self._move_for_shop(line, line.gross_minor)
             self._set(line, LineState.APPLIED, is_booked=True)
@@ -246,7 +251,7 @@ class _Booking:
             elif is_applied and line.gross_minor and (line.is_for_shop or line.kind is LineKind.RESERVE):
                 self._move_for_shop(line, -line.gross_minor)
                 self._set(line, LineState.WAITING, is_booked=True)
-            elif is_applied and line.gross_minor > 0 and line.payment_id is not None:
+            elif is_applied and line.gross_minor > 0 and line.payment_id and not line.cancels_out:
                 funded.add(line.payment_id)
             if line.fee_minor and not line.is_fee_open:
                 self._move_fee(line, is_open=True)

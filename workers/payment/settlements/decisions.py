@@ -153,6 +153,10 @@ class Line(Struct, gc=False):
     entry_id: UUID | None
     booked_at: datetime
     received_at: datetime
+    # It is applied to no order, together with other lines of its reference that add up to 0.
+    cancels_out: bool = False
+    # Its provider and order reference; None while workers may run that know no lines which cancel out.
+    reference: str | None = None
 
     @property
     def open_fee_minor(self) -> int:
@@ -180,6 +184,7 @@ class Plan:
     to_review: list[Line] = field(default_factory=list)
     to_waiting: list[Line] = field(default_factory=list)
     to_suspense: list[Line] = field(default_factory=list)
+    cancelling: list[Line] = field(default_factory=list)
     # Reserves, and lines that operators gave to the shop.
     of_shop: list[Line] = field(default_factory=list)
     fees: list[Line] = field(default_factory=list)
@@ -188,7 +193,8 @@ class Plan:
     reasons: dict[UUID, str] = field(default_factory=dict)
 
     def __bool__(self) -> bool:
-        return any((self.to_review, self.to_waiting, self.to_suspense, self.of_shop, self.fees, self.orders))
+        moved = (self.to_review, self.to_waiting, self.to_suspense, self.cancelling)
+        return any((*moved, self.of_shop, self.fees, self.orders))
 
 
 _MIN_ORDERS_AT_ONCE: Final = 20_000
@@ -212,7 +218,7 @@ def decide_lines(
     at_once = max(_MIN_ORDERS_AT_ONCE, len(changes) // 3)
     changes = [change for change in changes if only is None or change.order.payment_id in only]
     plan.orders = [change for change in changes if not change.funds][:at_once]
-    if plan.orders or plan.to_waiting:
+    if plan.orders or plan.to_waiting or plan.cancelling:
         return plan
     # The shop's gains come before its costs, which they may cover.
     for line in sorted(for_shop, key=lambda line: -line.gross_minor):
@@ -263,6 +269,8 @@ def _classify(
             of_order[line.payment_id].append(line)
         else:
             unexplained.append(line)
+    cancelling = _find_cancelling(unexplained)
+    unexplained = [line for line in unexplained if line.line_key not in cancelling]
     changes: list[OrderChange] = []
     reasons: dict[UUID, str] = {}
     for payment_id, its_lines in of_order.items():
@@ -275,6 +283,21 @@ def _classify(
     plan = Plan(
         to_review=[line for line in unexplained if line.state is LineState.WAITING],
         to_waiting=[line for line in explained if line.state is LineState.REVIEW],
+        cancelling=list(cancelling.values()),
         reasons=reasons,
     )
     return plan, changes, for_shop, unexplained
+
+
+def _find_cancelling(lines: Iterable[Line]) -> dict[UUID, Line]:
+    """Return the lines without an order whose reference adds up to 0, such as a refunded second charge."""
+    of_reference: dict[str, list[Line]] = defaultdict(list)
+    for line in lines:
+        if line.reference is not None and line.payment_id is None and line.kind in SIGN_OF_KIND:
+            of_reference[line.reference].append(line)
+    return {
+        line.line_key: line
+        for group in of_reference.values()
+        if not sum(line.gross_minor for line in group)
+        for line in group
+    }

@@ -11,10 +11,12 @@ from datetime import datetime
 from typing import Final
 from uuid import UUID
 
+from msgspec import structs
+
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from ledger.accounts import NO_SELLER
-from ledger.card_totals import Totals, decide_position
+from ledger.card_totals import Position, Totals, decide_position
 from ledger.ids import SellerId, attempt_suffix, derive_id, refund_part_id
 from ledger.postings import Posting, PostingKind
 from ledger.states import RefundState
@@ -56,7 +58,8 @@ class _Settling:
     cause_id: UUID
     minor: int
     offset_minor: int
-    is_paid: bool
+    # The provider has reversed a deduction, so a refund that reopens has failed.
+    has_failed: bool
 
 
 class OrderBooking:
@@ -79,22 +82,25 @@ class OrderBooking:
             self._pair(change)
             return
         order, lines = change.order, [effect.line for effect in change.effects]
-        before = order.position.credited_minor if order.totals.is_paid else order.totals.amount_minor
+        before = order.position.credited_minor if order.is_paid else order.totals.amount_minor
         is_loss = decide_position(change.totals).credited_minor < before
         named = next((line for line in lines[::-1] if (line.gross_minor < 0) == is_loss), lines[0])
         entry_id = next((line.entry_id for line in lines if line.kind is LineKind.PAYMENT), None)
         self.rebook(order, change.totals, Cause(named.cause_id, named.kind, named.booked_at, entry_id))
 
-    def rebook(self, order: CardOrder, totals: Totals, cause: Cause, *, is_offset: bool = False) -> None:
+    def rebook(
+        self, order: CardOrder, totals: Totals, cause: Cause, *, offset_to: Position | None = None
+    ) -> None:
         """
         Book the difference between an order's position and the one that follows from `totals`.
 
-        With `is_offset` the provider has reported nothing new, and refunds take the place of a chargeback.
+        With `offset_to` the provider has reported nothing new, and refunds take the place of a chargeback.
         """
-        before, after = order.position, decide_position(totals)
+        is_offset = offset_to is not None
+        before, after = order.position, offset_to or decide_position(totals)
         settled_minor = after.settled_minor - before.settled_minor
         credited_minor = before.credited_minor
-        if totals.is_paid and not order.totals.is_paid:
+        if totals.is_paid and not order.is_paid:
             credited_minor = totals.amount_minor
             paid = Cause(derive_id("paid", cause.cause_id), LineKind.PAYMENT, cause.booked_at)
             self._move(order, paid, credited_minor, credited_minor)
@@ -102,16 +108,15 @@ class OrderBooking:
         if moved_minor := after.credited_minor - credited_minor - offset_minor:
             self._move(order, cause, moved_minor, after.credited_minor)
         if settled_minor:
-            self._settling.append(
-                _Settling(order, cause.cause_id, settled_minor, offset_minor, totals.is_paid)
-            )
+            has_failed = settled_minor < 0 and _has_refund_failed(order.totals, totals)
+            self._settling.append(_Settling(order, cause.cause_id, settled_minor, offset_minor, has_failed))
         for minor, rises, falls in (
             (after.surplus_minor - before.surplus_minor, _K.CARD_SURPLUS_RECEIVED, _K.CARD_SURPLUS_RETURNED),
             (after.excess_minor - before.excess_minor, _K.CARD_EXCESS_BORNE, _K.CARD_EXCESS_RETURNED),
         ):
             if minor:
                 self.adjust(order, rises if minor > 0 else falls, cause.cause_id, abs(minor))
-        if order.totals.is_paid and not totals.is_paid:
+        if order.is_paid and not totals.is_paid:
             self._reversed.add(order.payment_id)
         self._positions.append(
             CardPosition(
@@ -203,8 +208,7 @@ class OrderBooking:
                 changed += parts
                 if one.minor > 0 and not any(part.open_minor for part in parts):
                     ended.append((one.order, parts[0], cause_id))
-                # If the order lost its funding instead, the buyer still has the refund.
-                elif one.minor < 0 and one.is_paid:
+                elif one.has_failed:
                     emit_refund_failed(work, one.order, parts[0], cause_id, REVERSED_BY_PROVIDER)
         card_store.write_open(work.connection, changed, now=work.now)
         emitted = find_emitted(work.connection, [_settled_id(part) for _, part, _ in ended])
@@ -267,6 +271,13 @@ class OrderBooking:
         self, order: CardOrder, kind: PostingKind, cause_id: UUID, minor: int, seller_id: SellerId = NO_SELLER
     ) -> None:
         self._work.post([Posting(kind, cause_id, order.shop_id, seller_id, order.currency, minor)])
+
+
+def _has_refund_failed(before: Totals, after: Totals) -> bool:
+    """Return whether refunds reopen for another reason than lost funding or the capture of a missing part."""
+    paid_minor = min(after.paid_minor, max(before.paid_minor, after.amount_minor))
+    captured = structs.replace(after, paid_minor=paid_minor, deducted_minor=before.deducted_minor)
+    return after.is_paid and decide_position(after).settled_minor < decide_position(captured).settled_minor
 
 
 def _settled_id(part: CardPart) -> UUID:

@@ -12,8 +12,8 @@ from uuid import UUID
 
 from msgspec import Struct, structs
 
-from ledger.card_totals import Position, Totals, decide_position
-from ledger.ids import OrderId, ShopId
+from ledger.card_totals import Position, Share, Totals, decide_position
+from ledger.ids import OrderId, SellerId, ShopId
 from schemas.provider_settled import SIGN_OF_KIND, LineKind
 
 if TYPE_CHECKING:
@@ -51,10 +51,38 @@ class CardOrder(Struct, frozen=True, gc=False):
     taken_from_refunds_minor: int
     # The id, kind and gross amount of each line that was applied to it.
     applied: tuple[tuple[str, str, int], ...]
+    # The shares of `totals` once the assignments and withdrawals that wait for cover are booked.
+    requested_shares: tuple[Share, ...] = ()
+
+    @property
+    def is_paid(self) -> bool:
+        """Whether it is booked as paid. A refund that completes a short payment precedes that booking."""
+        totals = self.totals
+        return totals.is_paid and (
+            totals.paid_minor >= totals.amount_minor or self.position.credited_minor > 0
+        )
 
     @property
     def chargeback_minor(self) -> int:
-        return _chargeback_minor(self.totals, self.position)
+        return _chargeback_minor(self.totals, self.position) if self.is_paid else 0
+
+    def with_refund(self, parts_minor: Mapping[SellerId, int]) -> "CardOrder":
+        """Return the order after a refund has taken over its chargeback; the shop's cost is unchanged."""
+        totals, position, minor = self.totals, self.position, sum(parts_minor.values())
+        shares = tuple(
+            structs.replace(one, room_minor=one.room_minor - parts_minor.get(one.seller_id, 0))
+            for one in totals.shares
+        )
+        offset_minor = min(minor, self.chargeback_minor)
+        return structs.replace(
+            self,
+            totals=structs.replace(totals, declared_minor=totals.declared_minor + minor, shares=shares),
+            position=Position(
+                position.credited_minor + offset_minor,
+                position.settled_minor + offset_minor,
+                position.rest_minor,
+            ),
+        )
 
     @property
     def overcharged_minor(self) -> int:
@@ -183,7 +211,7 @@ def _choose_lines(order: CardOrder, lines: Sequence["Line"]) -> tuple[list["Line
         lines = [line for line, _ in left]
     totals = entered.totals
     rest_minor = decide_position(totals).rest_minor
-    if not (totals.is_paid or order.totals.is_paid or abs(rest_minor) <= abs(order.position.rest_minor)):
+    if not (totals.is_paid or order.is_paid or abs(rest_minor) <= abs(order.position.rest_minor)):
         # Nothing can be funded, and the lines do not cancel out. They may belong to another order.
         cause = (
             "the order is cancelled" if totals.is_cancelled else "the order's payments are below its amount"
@@ -201,7 +229,8 @@ def _choose_lines(order: CardOrder, lines: Sequence["Line"]) -> tuple[list["Line
 
 def _may_repeat_reimbursement(totals: Totals, refund_minor: int) -> bool:
     """Return whether a refund line, which `totals` include, may be one that the shop has also paid itself."""
-    expected_minor = totals.declared_minor + max(0, totals.paid_minor - totals.amount_minor)
+    surplus_minor = totals.paid_minor - totals.amount_minor if totals.is_paid else 0
+    expected_minor = totals.declared_minor + surplus_minor
     return refund_minor <= totals.reimbursed_minor and totals.deducted_minor > expected_minor
 
 

@@ -15,11 +15,11 @@ from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmat
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import insert_rows
-from infra.postgres.deployment import CARD_TOTALS, is_contracted
+from infra.postgres.deployment import CARD_TOTALS, PROMISES, is_contracted
 from infra.postgres.lookups import filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables import card_adjustments, card_movements, providers, settlement_lines, settlements
-from ledger.card_totals import Position, Totals, decide_position
+from ledger.card_totals import Position, Share, Totals, decide_position
 from ledger.ids import ShopId
 from ledger.states import LineState
 from schemas.provider_settled import LineKind
@@ -124,6 +124,11 @@ _REVERSALS: Final = f"""
       AND c.booked_as = 'settlement' AND c.taken_back_at IS NULL
       AND (d.amount_minor, d.currency) = (c.amount_minor, c.currency)
 """
+# For a line `l` that has cancelled out, and its settlement `s`: its order has arrived after all.
+_HAS_ORDER: Final = """EXISTS (
+    SELECT FROM payments AS p
+    WHERE (p.provider, p.provider_reference) = (l.provider, l.order_reference) AND p.state = 'received'
+      AND p.currency = s.currency OFFSET 0)"""
 
 
 def find_unfinished(connection: Connection, *, with_lines: bool) -> list[UUID]:
@@ -137,6 +142,9 @@ def find_unfinished(connection: Connection, *, with_lines: bool) -> list[UUID]:
         SELECT settlement_key, provider, currency FROM settlements
         WHERE counted_at IS NOT NULL AND settlement_key IN (
             SELECT settlement_key FROM settlement_lines WHERE {IS_OPEN_LINE})
+        UNION ALL
+        SELECT s.settlement_key, s.provider, s.currency FROM settlement_lines AS l {_SETTLEMENT_OF_LINE}
+        WHERE l.cancels_out AND {_HAS_ORDER}
     """
     return list(
         connection.scalars(
@@ -317,13 +325,15 @@ def mark_reversed(connection: Connection, credit_id: UUID) -> None:
 # --- applying -------------------------------------------------------------------------------------
 
 # Lines `l` of settlements `s`, each with the order that it refers to. By key, so that no plan is quadratic.
-_LINE_COLUMNS: Final = """
+_LINE_COLUMNS: Final = f"""
     l.line_key, l.line_id, l.kind, l.gross_minor, l.fee_minor, l.state, l.is_fee_open, l.is_suspended,
     l.is_for_shop, l.settles_refund, l.bookings,
     (SELECT payment_id FROM payments AS p
      WHERE (p.provider, p.provider_reference) = (l.provider, l.order_reference) AND p.state = 'received'
        AND p.currency = s.currency),
-    s.entry_id, s.booked_at, s.received_at
+    s.entry_id, s.booked_at, s.received_at, l.cancels_out,
+    CASE WHEN (SELECT oldest_code >= '{PROMISES}' FROM deployment)
+         THEN l.provider || ' ' || l.order_reference END
 """
 _SETTLEMENT_OF_LINE: Final = (
     "CROSS JOIN LATERAL (SELECT * FROM settlements WHERE settlement_key = l.settlement_key OFFSET 0) AS s"
@@ -374,6 +384,22 @@ def find_open_lines(
     )
 
 
+def reopen_cancelled_lines(connection: Connection, shop_id: ShopId, currency: str, *, now: datetime) -> None:
+    """Reopen the lines that cancelled out if their order has arrived, or a credit of theirs is reversed."""
+    connection.execute(
+        text(f"""
+            UPDATE settlement_lines SET state = 'waiting', cancels_out = false, changed_at = :now
+            WHERE cancels_out AND line_key IN (
+                SELECT unnest(array_agg(l.line_key))
+                FROM settlement_lines AS l {_SETTLEMENT_OF_LINE}
+                JOIN providers AS v ON v.provider = s.provider
+                WHERE l.cancels_out AND {_OF_SHOP} GROUP BY l.provider, l.order_reference
+                HAVING bool_or(s.counted_at IS NULL OR {_HAS_ORDER}))
+        """),
+        {"shop": shop_id, "currency": currency, "now": now},
+    )
+
+
 def find_lines_of_credit(connection: Connection, credit_id: UUID) -> list[Line]:
     """Return all lines of the settlements that a credit pays."""
     return _lines(
@@ -395,6 +421,7 @@ _APPLIED_TO_PAYMENT: Final = f"""
     FROM settlement_lines
     WHERE (provider, order_reference) = (p.provider, p.provider_reference)
       AND {filter_sql("state = 'applied' AND gross_minor <> 0 AND kind <> 'reserve' AND NOT is_for_shop")}
+      AND NOT cancels_out
 """
 
 
@@ -417,6 +444,26 @@ _REFUNDS_OF_PAYMENT: Final = f"""
     FROM (SELECT * FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id) OFFSET 0) AS r
     CROSS JOIN LATERAL (SELECT * FROM refund_parts WHERE refund_key = r.refund_key OFFSET 0) AS part
     WHERE p.cancelled_at IS NULL
+"""
+# For each named seller: the split less refunds, and the standing and withdrawn sums, booked and requested.
+_SHARES_OF_PAYMENT: Final = """
+    SELECT json_agg(json_build_array(h.seller_id, h.amount_minor - (
+               SELECT coalesce(sum(part.amount_minor - part.cancelled_minor), 0)
+               FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
+               WHERE (r.shop_id, r.order_id, part.hold_id) = (p.shop_id, p.order_id, h.hold_id)
+           ), named.sums) ORDER BY h.seller_id)
+    FROM (
+        SELECT share.seller_id, ARRAY[
+                   sum(CASE WHEN booked_as = 'standing' THEN amount ELSE 0 END),
+                   sum(CASE WHEN booked_as = 'withdrawn' THEN amount ELSE 0 END),
+                   sum(CASE WHEN withdrawn_at IS NULL THEN amount ELSE 0 END),
+                   sum(CASE WHEN withdrawn_at IS NULL THEN 0 ELSE amount END)] AS sums
+        FROM losses AS l CROSS JOIN json_to_recordset(l.shares) AS share(seller_id text, amount bigint)
+        WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) GROUP BY share.seller_id
+    ) AS named
+    CROSS JOIN LATERAL (
+        SELECT * FROM holds WHERE (payment_id, seller_id) = (p.payment_id, named.seller_id) OFFSET 0
+    ) AS h
 """
 _ORDERS: Final = f"""
     SELECT p.payment_id, p.shop_id, p.order_id, p.currency, p.amount_minor, p.card_rest_minor,
@@ -443,7 +490,9 @@ _ORDERS: Final = f"""
            ) END AS taken,
            CASE WHEN coalesce(p.funded_at, p.charged_back_at) IS NOT NULL OR p.card_rest_minor IS NOT NULL
                 THEN (SELECT json_agg(json_build_array(line_id, kind, gross_minor)) {_APPLIED_TO_PAYMENT})
-           END AS applied
+           END AS applied,
+           ({_SHARES_OF_PAYMENT}) AS shares,
+           (SELECT oldest_code >= '{PROMISES}' FROM deployment) AS may_be_short
     FROM ({_PAYMENTS}) AS p CROSS JOIN LATERAL ({_REFUNDS_OF_PAYMENT}) AS asked
     WHERE p.provider IS NOT NULL AND p.state = 'received'
 """
@@ -460,7 +509,20 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
     applied = tuple(map(tuple, row.applied or ()))
     reimbursed_minor, taken_minor = int(row.reimbursed or 0), int(row.taken or 0)
     declared_minor = int(row.accepted or 0) - reimbursed_minor
-    totals = Totals(row.amount_minor, 0, declared_minor, 0, reimbursed_minor, row.is_cancelled)
+    shares = requested = tuple[Share, ...]()
+    if row.shares:
+        shares = tuple(Share(seller_id, room, *sums[:2]) for seller_id, room, sums in row.shares)
+        requested = tuple(Share(seller_id, room, *sums[2:]) for seller_id, room, sums in row.shares)
+    totals = Totals(
+        row.amount_minor,
+        0,
+        declared_minor,
+        0,
+        reimbursed_minor,
+        row.is_cancelled,
+        shares,
+        bool(row.may_be_short),
+    )
     if applied:
         totals = add_lines(totals, ((kind, gross_minor) for _, kind, gross_minor in applied))
     settled_minor = declared_minor - int(row.open or 0) - taken_minor
@@ -480,6 +542,7 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
         tuple((UUID(key), open_minor) for key, open_minor in row.refunds or ()),
         taken_minor,
         applied,
+        requested,
     )
 
 
@@ -537,6 +600,7 @@ _LINE_STATE: Final = {
     "is_fee_open": "boolean",
     "is_suspended": "boolean",
     "settles_refund": "boolean",
+    "cancels_out": "boolean",
     "bookings": "integer",
 }
 

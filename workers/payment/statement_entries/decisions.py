@@ -149,12 +149,13 @@ def decide_shortages(
     credits_: Iterable[OpenCredit],
     payments: Iterable[UnfundedPayment],
     tolerances: Mapping[tuple[str, str], int],
+    refunds_minor: Mapping[UUID, int] = {},
 ) -> list[Match]:
     """
     Pair payments with underpaying credits within the shop's tolerance, keyed by (shop, currency).
 
-    The smallest shortage wins. A credit that no account or reference assigns to a shop is skipped if it could
-    match payments of several shops.
+    A shortage is also excused by the payment's unsent refunds, `refunds_minor`. The smallest shortage wins. A
+    credit that no account or reference assigns to a shop is skipped if it could match payments of several.
     """
     waiting: dict[tuple[str, str], list[UnfundedPayment]] = defaultdict(list)
     for payment in payments:
@@ -173,7 +174,8 @@ def decide_shortages(
             continue
         [payment] = could_be
         short = payment.order_minor - credit.amount_minor
-        if 0 < short <= tolerances.get((payment.shop_id, payment.currency), 0):
+        tolerance = tolerances.get((payment.shop_id, payment.currency), 0)
+        if 0 < short <= max(tolerance, refunds_minor.get(payment.payment_id, 0)):
             taken.add(payment.payment_id)
             matches.append(Match(credit, payment, short))
     return matches

@@ -341,7 +341,7 @@ def lock_payable_fees(work: UnitOfWork, balances: Iterable[ShopCurrency]) -> dic
 
 def accept_small_shortages(work: UnitOfWork, credit_ids: Sequence[UUID]) -> None:
     """
-    Accept shortages within the shop's tolerance and payable fees; notify shops of the other credits.
+    Accept shortages that refunds cover, or the shop's tolerance and payable fees; report the other credits.
 
     Call it in a unit of work of its own, because the platform balance must be committed before it is checked.
     """
@@ -350,10 +350,15 @@ def accept_small_shortages(work: UnitOfWork, credit_ids: Sequence[UUID]) -> None
     payments = store.lock_unfunded_payments(work.connection, references) if credits_ else []
     tolerances = store.find_tolerances(work.connection, (payment.shop_id for payment in payments))
     credits_ = leave_out_freed(credits_, payments)
-    matches = decide_shortages(credits_, payments, tolerances)
-    payable = lock_payable_fees(work, (_balance_key(match) for match in matches))
+    refunds = store.find_unsent_refunds(work.connection, [one.payment_id for one in payments], now=work.now)
     borne: list[Match] = []
-    for match in matches:
+    tolerated: list[Match] = []
+    for match in decide_shortages(credits_, payments, tolerances, refunds):
+        # Refunds are netted against the shortage, so it costs the shop nothing.
+        is_refunded = match.short_minor <= refunds.get(match.payment.payment_id, 0)
+        (borne if is_refunded else tolerated).append(match)
+    payable = lock_payable_fees(work, (_balance_key(match) for match in tolerated))
+    for match in tolerated:
         if match.short_minor <= payable[_balance_key(match)]:
             payable[_balance_key(match)] -= match.short_minor
             borne.append(match)

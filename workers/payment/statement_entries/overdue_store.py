@@ -11,6 +11,7 @@ from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmat
 from infra.postgres.deployment import HAS_ENTRY_KINDS
 from infra.postgres.references import comparable_sql, payments_by_reference_sql
 from infra.postgres.sweep_marks import ALL_TIME, Window, next_window
+from workers.payment.statement_entries.store import unsent_refunds_sql
 
 _IN_SUSPENSE: Final = is_unmatched_credit_sql("bank_credits")
 _REFERENCE: Final = comparable_sql("bank_reference")
@@ -76,6 +77,21 @@ def find_matchable_credits(
             {"grace": grace_seconds, "limit": limit, "after": arrived.after, "until": arrived.until},
         )
     )
+
+
+def find_refunded_shortages(connection: Connection, *, limit: int) -> list[UUID]:
+    """Return the credits in suspense that underpay an unfunded order by no more than its refunds."""
+    query = text(f"""
+        SELECT DISTINCT c.credit_id
+        FROM (SELECT DISTINCT payment_id FROM refunds WHERE state = 'waiting') AS r
+        JOIN payments AS p USING (payment_id)
+        CROSS JOIN LATERAL (SELECT * FROM bank_credits WHERE {_REFERENCE} = p.reference_key OFFSET 0) AS c
+        WHERE p.funded_at IS NULL AND p.provider IS NULL AND c.currency = p.currency
+          AND {is_unmatched_credit_sql("c")} AND c.taken_minor = 0 AND p.payment_id <> ALL(c.freed_from)
+          AND p.amount_minor - c.amount_minor BETWEEN 1 AND {unsent_refunds_sql("p")}
+        LIMIT :limit
+    """)
+    return list(connection.scalars(query, {"limit": limit}))
 
 
 def find_credits_of_open_debits(connection: Connection, *, grace_seconds: float, limit: int) -> list[UUID]:

@@ -16,7 +16,7 @@ from accounting.reconciliation.store import lines_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import insert_rows
-from infra.postgres.deployment import HAS_ENTRY_KINDS
+from infra.postgres.deployment import HAS_ENTRY_KINDS, PROMISES
 from infra.postgres.lookups import filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql, payments_by_reference_sql
 from infra.postgres.tables import bank_credits, bank_debits, bank_statements, postings
@@ -649,16 +649,35 @@ _ON_REFERENCES: Final = f"""
 """
 
 
+def unsent_refunds_sql(p: str, by: str = "statement_timestamp()") -> str:
+    """The unsent refunds of the payment `p`, requested `by` a time; later ones are not netted."""
+    return f"""(
+        SELECT sum(coalesce(unsent.open_minor, unsent.amount_minor)) FROM refunds AS unsent
+        WHERE (unsent.shop_id, unsent.order_id) = ({p}.shop_id, {p}.order_id)
+          AND {filter_sql("unsent.state IN ('waiting', 'ready')")} AND unsent.requested_at <= {by}
+          AND (SELECT oldest_code >= '{PROMISES}' FROM deployment))"""
+
+
+def find_unsent_refunds(
+    connection: Connection, payment_ids: Collection[UUID], *, now: datetime
+) -> dict[UUID, int]:
+    """Return how much of a shortage the refunds of each locked, unfunded payment excuse; minor units."""
+    payments_ = lookup_sql("payments", "*", {"payment_id": "CAST(:ids AS uuid[])"})
+    query = text(f"SELECT payment_id, {unsent_refunds_sql('p', ':now')} FROM ({payments_}) AS p")
+    rows = connection.execute(query, {"ids": uuid_array(payment_ids), "now": now})
+    return {payment_id: int(minor) for payment_id, minor in rows if minor}
+
+
 def find_tolerable(connection: Connection, credit_ids: Collection[UUID]) -> list[UUID]:
-    """Return the credits that underpay an order by no more than its shop's tolerance."""
+    """Return the credits that underpay an order by no more than its shop's tolerance, or than its refunds."""
     return sorted(
         connection.execute(
             text(f"""
                 SELECT DISTINCT c.credit_id {_ON_REFERENCES}
                   AND c.payment_id IS NULL AND p.funded_at IS NULL AND p.payment_id <> ALL(c.freed_from)
-                  AND p.amount_minor - c.amount_minor BETWEEN 1 AND (
+                  AND p.amount_minor - c.amount_minor BETWEEN 1 AND greatest({unsent_refunds_sql("p")}, (
                       SELECT tolerance_minor FROM shop_tolerances AS t
-                      WHERE (t.shop_id, t.currency) = (p.shop_id, p.currency))
+                      WHERE (t.shop_id, t.currency) = (p.shop_id, p.currency)))
             """),
             {"ids": uuid_array(set(credit_ids))},
         ).scalars()

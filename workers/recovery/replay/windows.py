@@ -19,6 +19,7 @@ from schemas.envelope import TIMESTAMP_HEADER, Envelope, MalformedMessage, parse
 from schemas.fields import EXTERNAL_ID_PATTERN, unanchored
 from schemas.handling import ReplayKind
 from schemas.inbound import INBOUND
+from schemas.losses import LossAssigned
 from schemas.withdrawal_requested import WithdrawalRequested
 
 _EXTERNAL_ID = re.compile(unanchored(EXTERNAL_ID_PATTERN) + r"\Z")
@@ -26,6 +27,8 @@ _EXTERNAL_ID = re.compile(unanchored(EXTERNAL_ID_PATTERN) + r"\Z")
 _MOST_SECONDS = 253_402_300_799
 
 
+# The field that lists the sellers whose balances an event can lower.
+_SELLERS_IN = {RefundRequested.TYPE: "refunds", LossAssigned.TYPE: "shares"}
 _KINDS = {type_: model.HANDLING.replay for type_, model in INBOUND.items()}
 # For each kind, the kinds that may follow it in the same stage.
 _MAY_FOLLOW: dict[ReplayKind, set[ReplayKind]] = {
@@ -128,9 +131,9 @@ def _subjects(envelope: Envelope) -> Iterable[tuple[str, ...]]:
             value = envelope.data.get(name)
             if _is_id(value):
                 yield (name, envelope.source, value)
-        refunds = envelope.data.get("refunds")
-        if envelope.type == RefundRequested.TYPE and isinstance(refunds, list):
-            for part in refunds:
+        parts = envelope.data.get(_SELLERS_IN[envelope.type]) if envelope.type in _SELLERS_IN else None
+        if isinstance(parts, list):
+            for part in parts:
                 if isinstance(part, dict) and _is_id(seller_id := part.get("seller_id")):
                     yield ("seller_id", envelope.source, seller_id)
 

@@ -134,13 +134,14 @@ def test_two_resolutions_of_one_order_in_one_batch_take_over_its_chargeback(shop
     assert (of(shop), of(shop, "s-2")) == ({"available": 3_500}, {"available": 1_500})
 
 
-def test_after_the_refund_period_a_request_is_refused_and_the_loss_stays(shop):
+def test_after_the_refund_period_a_request_is_refused_and_an_assignment_moves_the_loss(shop):
     order = paid(shop, s_1=6_000, s_2=4_000)
     shop.release(order)
     shop.settle(line("refund", order, -3_000))
     request(shop, order, {"s-2": 3_000})
     assert [one["reason"] for one in emitted(shop, "refund.rejected")] == ["not_refundable"]
-    assert (of(shop), of(shop, "s-2")) == ({"available": 4_200}, {"available": 2_800})
+    shop.assign(order, "re_1", {"s-2": 3_000})
+    assert (of(shop), of(shop, "s-2")) == ({"available": 6_000}, {"available": 1_000})
 
 
 @pytest.mark.parametrize(("gone", "left"), [(1_000, ({"available": 6_000}, {})), (1_001, None)])

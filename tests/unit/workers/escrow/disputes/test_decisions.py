@@ -96,7 +96,7 @@ def test_a_refund_is_all_or_nothing() -> None:
     assert isinstance(decide_refund(holds, {"a": 100, "b": 101}), Refused)
     fits = decide_refund(holds, {"a": 100, "b": 1})
     assert isinstance(fits, GiveBack)
-    assert fits.total_minor == 101
+    assert sum(part.amount_minor for part in fits.parts) == 101
 
 
 def test_an_unknown_seller_comes_before_what_is_not_refundable() -> None:

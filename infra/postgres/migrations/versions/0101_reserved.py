@@ -1,8 +1,0 @@
-"""Reserved."""
-
-revision = "0101"
-down_revision = "0100"
-
-
-def upgrade() -> None:
-    pass

@@ -1,8 +1,0 @@
-"""Reserved."""
-
-revision = "0102"
-down_revision = "0101"
-
-
-def upgrade() -> None:
-    pass

@@ -1,0 +1,56 @@
+"""`loss.assigned` and `loss.withdrawn`: which sellers bear a refund or chargeback of a card order."""
+
+from typing import Annotated, ClassVar, Self
+
+from annotated_types import Len
+from pydantic import model_validator
+
+from schemas.disputes import refuse_repeats
+from schemas.event_data import EventData, Strict
+from schemas.fields import MAX_SPLITS, AmountMinor, ExternalId, JsonArray
+from schemas.handling import Asset, Blocks, Handling, ReplayKind
+
+
+class LossShare(Strict):
+    """The most that one seller bears of a loss, before commission, in minor units."""
+
+    seller_id: ExternalId
+    amount: AmountMinor
+
+
+class LossAssigned(EventData):
+    """The sellers in `shares` bear what the provider deducts from a card order beyond its refunds."""
+
+    TYPE: ClassVar[str] = "loss.assigned"
+    SCOPE: ClassVar[str | None] = "orders"
+    SUBJECT: ClassVar[str] = "loss_id"
+    REJECTED: ClassVar[str | None] = "loss.rejected"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="escrow.dispute",
+        answers=("loss.accepted",),
+        reduces=(Asset.HOLD, Asset.BALANCE),
+        blocks=(Blocks.ORDER, Blocks.ORDER_SELLERS),
+        replay=ReplayKind.DISPUTE_OR_REFUND,
+    )
+
+    loss_id: ExternalId
+    order_id: ExternalId
+    shares: Annotated[tuple[LossShare, ...], Len(1, MAX_SPLITS), JsonArray]
+
+    @model_validator(mode="after")
+    def _each_seller_once(self) -> Self:
+        refuse_repeats([share.seller_id for share in self.shares], "shares")
+        return self
+
+
+class LossWithdrawn(EventData):
+    """The dispute is won, or the assignment was a mistake. Its shares now come after all standing ones."""
+
+    TYPE: ClassVar[str] = "loss.withdrawn"
+    SCOPE: ClassVar[str | None] = "orders"
+    SUBJECT: ClassVar[str] = "loss_id"
+    REJECTED: ClassVar[str | None] = "loss.rejected"
+    HANDLING: ClassVar[Handling] = LossAssigned.HANDLING
+
+    loss_id: ExternalId
+    order_id: ExternalId

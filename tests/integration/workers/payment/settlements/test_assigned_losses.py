@@ -1,0 +1,320 @@
+"""Each seller of a card order bears only their own loss, in any order of events. Commission is 10 %."""
+
+import itertools
+import random
+from collections import Counter
+
+import pytest
+from sqlalchemy import text
+
+from accounting.actions.errors import CommandFailed
+from tests.integration.cli.test_every_table_is_audited import violations
+from tests.integration.workers.payment.settlements.test_card_payments import emitted, new_shop, payable
+from tests.integration.workers.payment.settlements.test_card_refunds import of, paid, refunds, request, send
+from tests.integration.workers.payment.settlements.test_card_totals_in_any_order import SIGNS, sellers_of
+from tests.workflow_support.books import find_violations
+from tests.workflow_support.cards import audit_findings, line, loss_assigned, loss_withdrawn
+from tests.workflow_support.events import fresh, order_data, order_paid, refund_requested
+from workers.escrow.card_orders.commands import AssignLoss, CancelRefund, WithdrawLoss
+from workers.query.deposits import find_missing_deposits
+from workers.query.order_history import trace_order
+from workers.query.tasks import Overdue, TaskKind, find_cases
+from workers.relay.reconciler import sweep
+
+__all__ = ["new_shop"]
+
+PAID, A_BACK = ("payment", 10_000), ("chargeback", 6_000)
+A, B = ("assign", "x", {"a": 6_000}), ("assign", "y", {"b": 4_000})
+# The facts of a cart of A 60.00 and B 40.00; then what A and B keep before commission, and the shop's cost.
+STORIES = {
+    "charged back": ([PAID, A_BACK, A], 0, 4_000, 0),
+    "refunded in the dashboard": ([PAID, ("refund", 2_000), ("assign", "x", {"a": 2_000})], 4_000, 4_000, 0),
+    "not deducted": ([PAID, A], 6_000, 4_000, 0),
+    "partly deducted": ([PAID, ("refund", 5_000), A, B], 3_000, 2_000, 0),
+    "more than was assigned": ([PAID, ("chargeback", 6_000), ("assign", "x", {"a": 2_000})], 2_000, 2_000, 0),
+    "won, not reversed yet": ([PAID, A_BACK, A, ("withdraw", "x")], 0, 4_000, 0),
+    "won": ([PAID, A_BACK, A, ("withdraw", "x"), ("chargeback_reversal", 6_000)], 6_000, 4_000, 0),
+    "a mistake": ([PAID, ("chargeback", 4_000), A, ("withdraw", "x"), B], 6_000, 0, 0),
+    "declared and charged back": (
+        [PAID, ("request", {"a": 6_000}), ("refund", 6_000), A_BACK, A],
+        0,
+        4_000,
+        6_000,
+    ),
+    "assigned twice": ([PAID, ("refund", 6_000), A_BACK, A, ("assign", "z", {"a": 6_000})], 0, 4_000, 6_000),
+    "beside another's refund": ([PAID, A_BACK, A, ("request", {"b": 1_000}), ("refund", 1_000)], 0, 3_000, 0),
+    "out of stock": ([("payment", 6_000), ("request", {"b": 4_000})], 6_000, 0, 0),
+    "captured after all": (
+        [("payment", 6_000), ("request", {"b": 4_000}), ("payment", 4_000), ("refund", 4_000)],
+        *(6_000, 0, 0),
+    ),
+    "capture reversed": ([PAID, ("capture_reversal", 4_000), ("request", {"b": 4_000})], 6_000, 0, 0),
+    "short and charged back": ([("payment", 7_000), ("request", {"b": 3_000}), A_BACK, A], 0, 1_000, 0),
+}
+
+
+def scan(shop):
+    sweep(shop.harness.transactions, grace_seconds=3_600, queue_depth=lambda _: 0)
+    shop.harness.run()
+
+
+def play(shop, runs):
+    """Give every order its next fact at once; each has sellers of its own."""
+    for step in range(max(len(facts) for _, _, facts in runs)):
+        lines, events, due = [], [], []
+        for _, order, facts in runs:
+            kind, *values = facts[step] if step < len(facts) else ("nothing",)
+            if kind in SIGNS:
+                lines.append(line(kind, order, SIGNS[kind] * values[0]))
+            elif kind == "request":
+                events.append(refund_requested(shop.id, order, named(order, values[0])))
+            elif kind == "assign":
+                events.append(loss_assigned(shop.id, order, values[0], named(order, values[1])))
+            elif kind == "withdraw":
+                events.append(loss_withdrawn(shop.id, order, values[0]))
+            elif kind == "release":
+                due.append(order)
+        if lines:
+            shop.settle(*lines)
+        if events:
+            shop.harness.send_buyer_requests(*events)
+        shop.release(*due)
+        scan(shop)
+        assert shop.surplus() == 0
+
+
+def named(order, parts):
+    return {f"{order['order_id']}-{name}": minor for name, minor in parts.items()}
+
+
+def orders_of(facts, chance):
+    """Return sequences of the facts and the release. A request after the release may be refused."""
+    sequences = [
+        one
+        for one in itertools.permutations([*facts, ("release",)])
+        if ("capture_reversal", 4_000) not in facts or one[-1] == ("release",)
+    ]
+    return chance.sample(sequences, min(10, len(sequences)))
+
+
+@pytest.mark.timeout(600)
+def test_sellers_end_with_the_same_money_in_any_order_of_events(new_shop):
+    shop, deposit, chance = new_shop(fee_bps=1_000, refund_days=30), 10_000_000, random.Random(1)  # noqa: S311
+    shop.deposit(deposit)
+    runs = []
+    for story, (facts, *_) in STORIES.items():
+        for sequence in orders_of(facts, chance):
+            id_ = {"order_id": fresh("o")}
+            runs.append(
+                (story, shop.order_data(splits=named(id_, {"a": 6_000, "b": 4_000}), **id_), sequence)
+            )
+    shop.harness.send_orders(*(order_paid(shop.id, order) for _, order, _ in runs))
+    play(shop, runs)
+
+    assert [one.data for one in shop.harness.emitted if one.shop == shop.id and "rejected" in one.type] == []
+    found, fees = sellers_of(shop), deposit
+    for story, order, sequence in runs:
+        _, a, b, cost = STORIES[story]
+        for seller_id, kept in named(order, {"a": a, "b": b}).items():
+            has = [found[seller_id][account] for account in ("available", "held", "receivable", "refundable")]
+            assert has == [kept * 9 // 10, 0, 0, 0], (story, sequence)
+        fees += (a + b) // 10 - cost
+    balances = Counter(shop.balances())
+    assert (balances["fees"], payable(shop), balances["clearing"], balances["suspense"]) == (fees, fees, 0, 0)
+    assert emitted(shop, "refund.failed") == []
+    assert (audit_findings(shop.harness.engine), find_violations(shop.harness.engine)) == ({}, {})
+
+
+@pytest.fixture
+def shop(new_shop):
+    return new_shop(fee_bps=1_000)
+
+
+def cart(shop, *, withdrawn=()):
+    """Return a released cart, of which the sellers in `withdrawn` have asked for all their money."""
+    order, platform = paid(shop, s_1=6_000, s_2=4_000), shop.harness.platform(shop.id)
+    shop.release(order)
+    for seller_id in withdrawn:
+        shop.harness.send_seller_requests(platform.enrols(seller_id))
+        amount = of(shop, seller_id)["available"]
+        shop.harness.book_withdrawals(platform.withdraws(seller_id, amount, currency=shop.currency))
+        shop.harness.run()
+        assert of(shop, seller_id) == {}
+    return order
+
+
+def both(shop):
+    return of(shop), of(shop, "s-2")
+
+
+def missing_deposit(shop):
+    with shop.harness.engine.connect() as connection:
+        return sum(one.amount for one in find_missing_deposits(connection) if one.shop == shop.id)
+
+
+def answers(emitted_):
+    return [(one.type, one.data.get("reason")) for one in emitted_ if one.type.startswith("loss.")]
+
+
+ACCEPTED = [("loss.accepted", None)]
+
+
+def test_a_loss_that_is_assigned_first_needs_no_cover_and_can_create_a_debt(shop):
+    order = cart(shop, withdrawn=["s-1"])
+    assert answers(shop.assign(order, "dp_1", {"s-1": 6_000})) == ACCEPTED
+    shop.settle(line("chargeback", order, -6_000))
+    assert both(shop) == ({"receivable": -5_400}, {"available": 3_600})
+    shop.withdraw(order, "dp_1")
+    shop.settle(line("chargeback_reversal", order, 6_000))
+    assert (both(shop), payable(shop)) == (({}, {"available": 3_600}), 1_000)
+
+
+def test_moving_a_booked_loss_waits_until_the_shop_covers_the_rise_in_debts(shop):
+    order = cart(shop, withdrawn=["s-1"])
+    shop.settle(line("chargeback", order, -6_000))
+    booked = {"receivable": -3_240}, {"available": 1_440}
+    assert answers(shop.assign(order, "dp_1", {"s-1": 6_000})) == ACCEPTED
+    assert (both(shop), missing_deposit(shop)) == (booked, 5_000)
+    assert audit_findings(shop.harness.engine) == {}
+    with shop.harness.engine.connect() as connection:
+        seen = [
+            one.what for one in trace_order(connection, shop.id, order["order_id"], outbox=False).timeline()
+        ]
+    assert {"loss dp_1 assigned to s-1", "loss dp_1 waits for the shop's platform balance"} <= set(seen)
+    shop.deposit(4_999)
+    scan(shop)
+    assert (both(shop), missing_deposit(shop)) == (booked, 1)
+    shop.deposit(1)
+    scan(shop)
+    assert both(shop) == ({"receivable": -5_400}, {"available": 3_600})
+    assert (payable(shop), missing_deposit(shop), shop.surplus()) == (0, 0, 0)
+
+
+@pytest.mark.parametrize(
+    ("withdrawn", "result"),
+    [
+        (["s-1", "s-2"], ({"receivable": -5_400}, {})),
+        (["s-2"], ({}, {})),
+        ([], ({}, {"available": 3_600})),
+    ],
+)
+def test_a_move_that_does_not_raise_the_total_of_debts_needs_no_cover(shop, withdrawn, result):
+    order = cart(shop, withdrawn=withdrawn)
+    shop.settle(line("chargeback", order, -6_000))
+    before = shop.surplus()
+    shop.assign(order, "dp_1", {"s-1": 6_000})
+    assert (both(shop), shop.surplus() >= before) == (result, True)
+
+
+def test_a_loss_that_its_seller_cannot_bear_waits_for_the_shop_or_for_its_reversal(shop):
+    order = paid(shop, s_1=6_000, s_2=4_000)
+    request(shop, order, 6_000)
+    shop.settle(line("refund", order, -6_000), line("chargeback", order, -3_000))
+    shop.assign(order, "dp_1", {"s-1": 3_000})
+    assert (both(shop), missing_deposit(shop), shop.surplus()) == (({}, {"held": 1_000}), 3_000, 0)
+    shop.settle(line("chargeback_reversal", order, 3_000))
+    scan(shop)
+    assert (both(shop), missing_deposit(shop), shop.surplus()) == (({}, {"held": 4_000}), 0, 0)
+
+
+def test_a_refund_never_charges_the_shop_more_than_it_covers(shop):
+    order = paid(shop, s_1=6_000, s_2=3_000, s_3=1_000)
+    shop.assign(order, "dp_1", {"s-1": 6_000, "s-2": 3_000})
+    shop.settle(line("chargeback", order, -9_000))
+    request(shop, order, 6_000)
+    assert (both(shop), of(shop, "s-3"), missing_deposit(shop)) == (({}, {}), {"held": 1_000}, 2_000)
+    assert (shop.surplus(), audit_findings(shop.harness.engine)) == (0, {})
+    shop.deposit(2_000)
+    scan(shop)
+    assert (both(shop), of(shop, "s-3"), payable(shop)) == (({}, {"held": 2_000}), {"held": 1_000}, 0)
+
+
+def test_repeats_change_nothing_and_a_rejection_does_not_use_up_the_id(shop):
+    order, transfer = cart(shop), order_data(currency=shop.currency)
+    shop.harness.send_orders(order_paid(shop.id, transfer))
+    shop.settle(line("chargeback", order, -2_000))
+    for of_order, shares, reason in (
+        ({"order_id": "none"}, {"s-1": 1}, "unknown_order"),
+        (transfer, {"s-1": 1}, "invalid_data"),
+        (order, {"s-3": 1}, "unknown_seller"),
+        (order, {"s-2": 4_001}, "invalid_data"),
+        (order, {}, "invalid_data"),
+    ):
+        assert answers(shop.assign(of_order, "dp_1", shares)) == [("loss.rejected", reason)]
+    event = loss_assigned(shop.id, order, "dp_1", {"s-2": 2_000})
+    for again in (event, event, loss_assigned(shop.id, order, "dp_1", {"s-2": 2_000})):
+        assert set(answers(shop.harness.send_buyer_requests(again))) == set(ACCEPTED)
+    assert answers(shop.assign(order, "dp_1", {"s-1": 2_000})) == [("loss.rejected", "conflicting_duplicate")]
+    assert [set(answers(shop.withdraw(order, "dp_1"))) for _ in range(2)] == [set(ACCEPTED)] * 2
+    assert both(shop) == ({"available": 5_400}, {"available": 1_800})
+
+
+def test_nothing_new_is_booked_while_older_workers_may_run(shop):
+    order, short = cart(shop), shop.order()
+    shop.harness.execute("UPDATE deployment SET oldest_code = '0090'")
+    try:
+        assert answers(shop.assign(order, "dp_1", {"s-1": 1})) == [("loss.rejected", "invalid_data")]
+        request(shop, short, 4_000)
+        shop.settle(line("payment", short, 6_000))
+        assert shop.credited(short) == [0]
+    finally:
+        shop.harness.execute("UPDATE deployment SET oldest_code = '9999'")
+    scan(shop)
+    assert shop.credited(short) == [10_000]
+
+
+def test_operators_assign_and_withdraw_for_the_shop(shop):
+    order = cart(shop)
+    shop.settle(line("chargeback", order, -4_000))
+    of_order = {"shop": shop.id, "order": order["order_id"], "why": "see the dispute"}
+    for _ in range(2):
+        assert shop.command(AssignLoss(loss="dp_1", parts=["s-1=4000"], **of_order)).data["waiting"] is False
+    for command, error in (
+        (AssignLoss(loss="dp_1", parts=["s-2=4000"], **of_order), "has other shares"),
+        (AssignLoss(loss="dp_2", parts=["s-2=4001"], **of_order), "exceeds the split"),
+        (WithdrawLoss(loss="dp_2", **of_order), "has no loss dp_2"),
+    ):
+        with pytest.raises(CommandFailed, match=error):
+            shop.command(command)
+    shop.command(WithdrawLoss(loss="dp_1", **of_order))
+    shop.command(AssignLoss(loss="dp_2", parts=["s-2=4000"], **of_order))
+    assert (both(shop), len(emitted(shop, "loss.accepted"))) == (({"available": 5_400}, {}), 3)
+    assert audit_findings(shop.harness.engine) == {}
+
+
+def test_a_dispute_that_is_won_after_its_resolution_is_a_task_until_its_refund_is_cancelled(shop):
+    order, dispute_id = paid(shop), fresh("d")
+
+    def cases():
+        with shop.harness.engine.connect() as connection:
+            found = find_cases(connection, TaskKind.WON_DISPUTES, Overdue(60, 60), None).items
+        return [(one["detail"], one["amount"], one["target"]) for one in found if one["shop"] == shop.id]
+
+    send(shop, "dispute.opened", dispute_id=dispute_id, order_id=order["order_id"], reason="fraud")
+    send(shop, "dispute.resolved", dispute_id=dispute_id, refunds=[{"seller_id": "s-1", "amount": 4_000}])
+    shop.settle(line("chargeback", order, -4_000))
+    assert cases() == []
+    shop.settle(line("chargeback_reversal", order, 4_000, line_id="txn_won"))
+    [(detail, amount, target)] = cases()
+    assert ("txn_won" in detail, amount, target) == (True, 4_000, {"shop": shop.id, "dispute": dispute_id})
+    shop.command(CancelRefund(**target, why="won on appeal"))
+    assert (cases(), of(shop), refunds(shop)) == ([], {"held": 10_000}, [("cancelled", 0)])
+
+
+def test_the_audit_finds_a_loss_that_is_changed_or_not_borne_as_assigned(shop):
+    order = cart(shop)
+    shop.assign(order, "dp_1", {"s-1": 3_000})
+    shop.settle(line("chargeback", order, -3_000))
+    other = """'[{"seller_id": "s-2", "amount": 3000}]'"""
+    for check, statement in (
+        ("effects_come_from_events", f"UPDATE losses SET shares = {other}"),
+        ("card_losses_count_once", f"UPDATE losses SET shares = {other}"),
+        ("effects_come_from_events", "UPDATE losses SET assignment_event_id = NULL"),
+        ("effects_come_from_events", "UPDATE losses SET booked_as = NULL"),
+        ("every_fact_has_its_event", "UPDATE losses SET withdrawn_at = now()"),
+        ("events_have_their_rows", "DELETE FROM losses"),
+    ):
+        with shop.harness.engine.connect() as connection:
+            assert violations(connection, check) == []
+            connection.execute(text(f"{statement} WHERE shop_id = :shop"), {"shop": shop.id})
+            assert violations(connection, check), statement

@@ -1,0 +1,127 @@
+"""Orders that are paid less than was announced, and second charges that are refunded."""
+
+import itertools
+
+import pytest
+
+from tests.integration.workers.payment.settlements.test_assigned_losses import scan
+from tests.integration.workers.payment.settlements.test_card_payments import (
+    emitted,
+    new_shop,
+    payable,
+    read,
+    shop,
+)
+from tests.integration.workers.payment.settlements.test_card_refunds import of, refunds, request
+from tests.workflow_support.banks import ScriptedBank
+from tests.workflow_support.books import find_violations
+from tests.workflow_support.cards import audit_findings, line
+from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
+from workers.query.settlements import find_open_lines
+
+__all__ = ["new_shop", "shop"]
+
+
+def test_a_later_capture_reserves_the_refund_again_without_failing_it(shop):
+    order = shop.order(splits={"s-1": 6_000, "s-2": 4_000})
+    request(shop, order, {"s-2": 4_000})
+    shop.settle(line("payment", order, 5_999))
+    assert shop.credited(order) == [0]
+    shop.settle(line("payment", order, 1))
+    assert (shop.credited(order), refunds(shop)) == ([10_000], [("settled", 0)])
+    shop.settle(line("payment", order, 1_000))
+    assert (of(shop, "s-2"), emitted(shop, "refund.failed"), shop.surplus()) == ({"refundable": 1_000}, [], 0)
+    shop.settle(line("refund", order, -1_000))
+    shop.settle(line("refund_reversal", order, 1_000))
+    assert len(emitted(shop, "refund.failed")) == 1
+
+
+def test_refunds_alone_do_not_pay_an_order(shop):
+    order = shop.order()
+    request(shop, order, 10_000)
+    shop.settle(line("payment", order), line("capture_reversal", order, -10_000))
+    scan(shop)
+    assert (shop.credited(order), emitted(shop, "refund.settled")) == ([0], [])
+
+
+def test_the_overdue_scan_funds_an_order_whose_refund_completed_it_earlier(shop):
+    order = shop.order()
+    shop.settle(line("payment", order))
+    shop.settle(line("capture_reversal", order, -4_000))
+    shop.harness.execute("UPDATE deployment SET oldest_code = '0090'")
+    request(shop, order, 4_000)
+    shop.harness.execute("UPDATE deployment SET oldest_code = '9999'")
+    assert (shop.credited(order), audit_findings(shop.harness.engine)) == ([0], {})
+    scan(shop)
+    shop.release(order)
+    assert (of(shop), shop.surplus()) == ({"available": 6_000}, 0)
+
+
+def test_a_released_short_order_that_waits_for_its_fee_is_not_counted_twice(new_shop):
+    shop = new_shop(funding="announced")
+    order = shop.order()
+    request(shop, order, 4_000)
+    shop.release(order)
+    shop.settle(line("payment", order, 6_000, fee=100))
+    assert (shop.credited(order), shop.surplus()) == ([0], -100)
+
+
+@pytest.mark.parametrize("sequence", [*itertools.permutations(["payment", "refund"]), ("both",)])
+def test_a_second_charge_under_its_own_reference_and_its_refund_cancel_out(new_shop, sequence):
+    shop = new_shop()
+    shop.deposit(200)
+    second, orders = shop.order_data(), [shop.order(20_000) for _ in sequence]
+    lines = {"payment": [line("payment", second, fee=200)], "refund": [line("refund", second, -10_000)]}
+    lines["both"] = lines["payment"] + lines["refund"]
+    for kind, order in zip(sequence, orders, strict=True):
+        shop.settle(*lines[kind], line("payment", order))
+    held = 20_000 * len(orders)
+    assert shop.credited(*orders) == [20_000] * len(orders)
+    assert (shop.balances(), read(shop, find_open_lines)) == ({"bank_cash": -held, "held": held}, [])
+
+
+def test_lines_that_cancelled_out_count_for_an_order_that_arrives_later(shop):
+    order = shop.order_data()
+    shop.settle(line("payment", order), line("refund", order, -10_000))
+    shop.harness.send_orders(order_paid(shop.id, order))
+    assert audit_findings(shop.harness.engine) == {}
+    scan(shop)
+    assert (of(shop), len(emitted(shop, "hold.reduced")), shop.surplus()) == ({}, 1, 0)
+
+
+def test_a_refund_cancels_out_only_while_its_charge_is_at_the_bank(shop):
+    second, settlement_id = shop.order_data(700), "po_twice"
+    shop.report(line("payment", second), settlement_id=settlement_id)
+    entry = shop.entry(700, settlement_id)
+    shop.settle(line("refund", second, -700))
+    shop.entry(-700, takes_back=entry)
+    assert (payable(shop), len(read(shop, find_open_lines)), shop.surplus()) == (300, 1, 0)
+    shop.entry(700, settlement_id)
+    assert (payable(shop), read(shop, find_open_lines), shop.surplus()) == (1_000, [], 0)
+
+
+@pytest.mark.parametrize(("paid", "sent"), [(6_000, 0), (7_000, 1_000), (5_999, None)])
+@pytest.mark.parametrize("sequence", ["order refund credit", "order credit refund", "credit order refund"])
+def test_a_short_transfer_is_accepted_once_refunds_cover_it(make_harness, new_shop, sequence, paid, sent):
+    shop, bank = new_shop(fee_bps=1_000), ScriptedBank()
+    harness = shop.harness = make_harness(bank)
+    order = order_data(splits={"s-1": 6_000, "s-2": 4_000}, currency=shop.currency)
+    steps = {
+        "order": lambda: harness.send_orders(order_paid(shop.id, order)),
+        "refund": lambda: [request(shop, order, {"s-2": minor}) for minor in (3_000, 1_000)],
+        "credit": lambda: harness.send_bank_events(bank_credited(credit_data(order, amount=paid))),
+    }
+    for step in sequence.split():
+        steps[step]()
+    if not sequence.endswith("credit"):
+        scan(shop)
+    shop.release(order)
+    if sent is None:
+        assert (of(shop), bank.submitted) == ({"held": 6_000}, [])
+    else:
+        assert shop.balances() == {"bank_cash": -6_000, "available": 5_400, "fees": 600}
+        assert sum(one.amount_minor for one in bank.submitted) == sent
+
+
+def test_the_audit_passes_after_all_of_this(shop):
+    assert (audit_findings(shop.harness.engine), find_violations(shop.harness.engine)) == ({}, {})

@@ -1,0 +1,104 @@
+"""SQL for the losses that shops assign. The caller has locked the order of each row that it writes."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+from uuid import UUID
+
+from sqlalchemy import Connection, text
+from sqlalchemy.dialects.postgresql import insert
+
+from infra.postgres.arrays import uuid_array
+from infra.postgres.lookups import lookup_sql
+from infra.postgres.tables import losses
+from ledger.ids import OrderId, SellerId, ShopId
+
+_PAYMENTS: Final = lookup_sql("payments", "*", {"payment_id": "CAST(:ids AS uuid[])"})
+_OF_ORDER: Final = "(shop_id, order_id) = (:shop, :order)"
+
+
+@dataclass(frozen=True, slots=True)
+class Loss:
+    """A stored loss; minor units. It has no `shares` while only its withdrawal has arrived."""
+
+    shares: Mapping[SellerId, int] | None
+    assignment_event_id: str | None
+    is_withdrawn: bool
+    is_waiting: bool
+
+
+def find_losses(connection: Connection, shop_id: ShopId, order_id: str) -> dict[str, Loss]:
+    """Return an order's losses by id."""
+    return {
+        row.loss_id: Loss(
+            row.shares and {share["seller_id"]: share["amount"] for share in row.shares},
+            row.assignment_event_id,
+            row.withdrawn_at is not None,
+            row.waits_since is not None,
+        )
+        for row in connection.execute(losses.select().filter_by(shop_id=shop_id, order_id=order_id))
+    }
+
+
+def write_loss(
+    connection: Connection, shop_id: ShopId, order_id: OrderId, loss_id: str, **values: object
+) -> None:
+    """Store a loss's assignment or withdrawal, whichever comes first."""
+    key = {"shop_id": shop_id, "order_id": order_id, "loss_id": loss_id}
+    connection.execute(
+        insert(losses).values(key | values).on_conflict_do_update(index_elements=list(key), set_=values)
+    )
+
+
+def mark_waiting(connection: Connection, shop_id: ShopId, order_id: OrderId, *, now: datetime) -> bool:
+    """Record that an order may have to be booked again for its losses; False if it has none."""
+    statement = text(f"UPDATE losses SET waits_since = coalesce(waits_since, :now) WHERE {_OF_ORDER}")
+    return bool(connection.execute(statement, {"shop": shop_id, "order": order_id, "now": now}).rowcount)
+
+
+def write_cover(connection: Connection, shop_id: ShopId, order_id: OrderId, cover_minor: int) -> None:
+    """Record how much payable platform balance an order's losses wait for."""
+    connection.execute(
+        text(
+            f"UPDATE losses SET cover_minor = :minor WHERE {_OF_ORDER}"
+            " AND cover_minor IS DISTINCT FROM :minor"
+        ),
+        {"shop": shop_id, "order": order_id, "minor": cover_minor},
+    )
+
+
+def mark_booked(connection: Connection, shop_id: ShopId, order_id: OrderId) -> None:
+    """Put all that is stored about an order's losses in force."""
+    connection.execute(
+        text(f"""
+            UPDATE losses SET waits_since = NULL, cover_minor = NULL,
+                booked_as = CASE WHEN withdrawn_at IS NULL THEN 'standing' ELSE 'withdrawn' END
+            WHERE {_OF_ORDER}
+        """),
+        {"shop": shop_id, "order": order_id},
+    )
+
+
+def find_orders_to_rebook(connection: Connection, payment_ids: Collection[UUID]) -> list[tuple[str, str]]:
+    """Return the (shop, order) keys of the card orders with a waiting loss, or with lines but no funding."""
+    rows = connection.execute(
+        text(f"""
+            SELECT shop_id, order_id FROM ({_PAYMENTS}) AS p
+            WHERE p.provider IS NOT NULL AND (
+                p.funded_at IS NULL AND p.card_rest_minor IS NOT NULL
+                OR EXISTS (SELECT FROM losses AS l WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id)
+                           AND l.waits_since IS NOT NULL))
+        """),
+        {"ids": uuid_array(payment_ids)},
+    )
+    return [(row.shop_id, row.order_id) for row in rows]
+
+
+def count_bookings(connection: Connection, payment_id: UUID) -> int:
+    """Return a number that rises with every change to a locked card order's position."""
+    query = text("""
+        SELECT (SELECT count(*) FROM card_movements WHERE payment_id = :id)
+             + (SELECT count(*) FROM card_adjustments WHERE payment_id = :id)
+    """)
+    return int(connection.execute(query, {"id": payment_id}).scalar_one())
