@@ -40,6 +40,12 @@ class PlatformBalance:
         # An unbooked line may be the cause of the overdraft, and must not count twice.
         return self.cover_minor - max(self.overdrawn_minor, self.unbooked_minor) - self.reimbursed_minor
 
+    def own_minor(self, source: str) -> int:
+        """Return the shop's part of the account `source`, payable once no debt or reserve blocks it."""
+        total_minor = max(0, self.fees_minor + self.recovered_minor - self.lost_minor)
+        fees_minor = max(0, min(self.fees_minor, total_minor))
+        return fees_minor if source == AccountKind.FEES else total_minor - fees_minor
+
     def payable_minor(self, source: str) -> int:
         """Return how much of the account `source` can be paid to the shop without using others' money."""
         own: dict[str, int] = {

@@ -1,10 +1,14 @@
-"""SQL for the money that must still be paid out before a closed shop is empty."""
+"""SQL for the money that must still be paid out, or in, before a closed shop is empty."""
 
 from typing import Any
 
 from sqlalchemy import Connection, text
 
+from accounting.journal.platform_balance import find_platform_balance
+from ledger.accounts import AccountKind
 from ledger.ids import ShopId
+
+_PLATFORM_ACCOUNTS = (AccountKind.FEES, AccountKind.RECOVERED)
 
 # Remaining balances. Counts money that is at the bank, not orders that the shop has only announced.
 _REMAINING = """
@@ -30,8 +34,13 @@ _REMAINING = """
 
 
 def find_remaining(connection: Connection, shop_id: ShopId) -> list[dict[str, Any]]:
-    """Return the money of a shop, its sellers and its buyers that is still here; minor units."""
-    return [
+    """
+    Return the money of a shop, its sellers and its buyers that is still here; minor units.
+
+    The shop's balances leave out what has gone back to buyers, or was never paid. After a chargeback of
+    100.00, the 100.00 in `recovered` are nobody's.
+    """
+    rows = [
         {
             "seller": row.seller_id or None,
             "what": row.what,
@@ -40,3 +49,19 @@ def find_remaining(connection: Connection, shop_id: ShopId) -> list[dict[str, An
         }
         for row in connection.execute(text(f"{_REMAINING} ORDER BY 2, 1, 3"), {"shop": shop_id})
     ]
+    for currency in {row["currency"] for row in rows if row["what"] in _PLATFORM_ACCOUNTS}:
+        own = find_platform_balance(connection, shop_id, currency).own_minor
+        for row in rows:
+            if row["currency"] == currency and row["what"] in _PLATFORM_ACCOUNTS:
+                row["amount"] = own(row["what"])
+    return [row for row in rows if row["amount"]]
+
+
+def find_shop_debts(connection: Connection, shop_id: ShopId) -> dict[str, int]:
+    """Return what a shop must pay in so that other clients' money covers none of its losses; minor units."""
+    currencies = connection.execute(
+        text("SELECT DISTINCT currency FROM balance_lines WHERE shop_id = :shop ORDER BY 1"),
+        {"shop": shop_id},
+    ).scalars()
+    left = {one: find_platform_balance(connection, shop_id, one).left_minor for one in currencies.all()}
+    return {currency: -minor for currency, minor in left.items() if minor < 0}

@@ -37,7 +37,7 @@ from workers.shops.collection.commands import AddCollection, EndCollection, desc
 from workers.shops.commands import CloseShop, ResumeShop, SuspendShop, describe_remaining
 from workers.shops.keys.commands import AddShopKey, ExpireShopKey, RevokeShopKey, Scope, describe_keys
 from workers.shops.pages.commands import DisablePage, EnablePage
-from workers.shops.remaining_store import find_remaining
+from workers.shops.remaining_store import find_remaining, find_shop_debts
 from workers.shops.store import is_shop
 from workers.shops.terms.commands import AddShop
 
@@ -116,12 +116,15 @@ def show_remaining(shop: ShopArgument, *, json: JsonOption = False) -> None:
     """Show what Holdfast still holds for a shop, its sellers and buyers, and what blocks its payout."""
     with _reading(shop) as connection:
         rest = find_remaining(connection, shop)
+        owes = find_shop_debts(connection, shop)
         disputes = find_open_disputes(connection, shop)
         proposed = find_proposed_payouts(connection, shop)
     if json:
-        print_json({"shop": shop, "rest": rest, "disputes": disputes, "proposed": proposed})
+        print_json({"shop": shop, "rest": rest, "owes": owes, "disputes": disputes, "proposed": proposed})
         return
     print_result(Result(rest, describe_remaining(shop, rest)), as_json=False)
+    for currency, minor in owes.items():
+        print_line(f"the shop owes {money(minor, currency)}; book its transfer with `holdfast shop deposit`")
     if disputes:
         print_line(f"open disputes: {', '.join(disputes)}")
     for one in proposed:

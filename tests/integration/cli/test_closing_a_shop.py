@@ -6,7 +6,9 @@ from tests.integration.cli.command_runs import Holdfast
 from tests.workflow_support.events import (
     SellersPlatform,
     bank_credited,
+    bank_debited,
     credit_data,
+    debit_data,
     dispute_opened,
     order_data,
     order_paid,
@@ -60,6 +62,24 @@ def test_remaining_money_of_a_closed_shop_reaches_its_owners(
     assert {"seller.payout_proposed", "withdrawal.accepted"} <= {event.type for event in harness.emitted}
     rest = {(row["seller"], row["what"]) for row in set_up("shop", "rest", shop, "--json").json["rest"]}
     assert (gone, "available") not in rest
+
+
+@pytest.mark.parametrize(("withdrawn", "owes"), [(0, {}), (7_000, {"CNY": 6_900})])
+def test_charged_back_money_does_not_remain_as_the_shops(set_up, harness, withdrawn, owes):
+    platform = harness.platform(harness.a_shop(fee_bps=1_000))
+    shop, seller = platform.shop, harness.a_seller(platform)
+    harness.released_order(shop, splits={"other": 1_000})
+    order = harness.released_order(shop, splits={seller: 10_000})
+    if withdrawn:
+        assert (
+            harness.seller_withdraws(platform.withdraws(seller, withdrawn))[0].type == "withdrawal.accepted"
+        )
+    harness.send_bank_events(bank_debited(debit_data(order)))
+
+    shown = set_up("shop", "remaining", shop, "--json").json
+    assert [(row["what"], row["amount"]) for row in shown["rest"] if not row["seller"]] == [("fees", 100)]
+    assert shown["owes"] == owes
+    assert ("the shop owes 69.00 CNY" in set_up("shop", "remaining", shop).out) == bool(owes)
 
 
 def test_a_payout_to_a_closed_shops_seller_leaves_time_to_object(
