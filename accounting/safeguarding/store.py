@@ -310,8 +310,35 @@ _UNCOVERED: Final = f"""
         GROUP BY shop_id
     )
 """
+# A provider's deduction leaves the bank on its settlement's day, and is clawed back when it is booked,
+# usually a day later. The shop bears the resulting debt and the returned commission from the bank's day.
+_BORNE_EARLIER: Final = f"""
+    borne_earlier AS (
+        SELECT shop_id, sum(least(clawed.minor, deducted.minor)) AS minor
+        FROM (
+            SELECT shop_id, payment_id, sum(minor) AS minor FROM (
+                SELECT DISTINCT ON (c.hold_id) h.shop_id, h.payment_id,
+                       c.amount_minor - c.taken_minor + c.fee_minor AS minor
+                FROM claims AS c JOIN holds AS h USING (hold_id)
+                WHERE c.currency = :currency AND c.cause = 'chargeback' AND c.made_at >= {_END}
+                  AND h.released_at < {_END}
+                ORDER BY c.hold_id, c.made_at, c.claim_id
+            ) AS first_of_hold
+            GROUP BY shop_id, payment_id
+        ) AS clawed
+        CROSS JOIN LATERAL (
+            SELECT coalesce(-sum(l.gross_minor), 0) AS minor FROM payments AS p
+            JOIN settlement_lines AS l ON (l.provider, l.order_reference) = (p.provider, p.provider_reference)
+            JOIN settlements AS s USING (settlement_key)
+            WHERE p.payment_id = clawed.payment_id AND l.state = 'applied' AND NOT l.is_for_shop
+              AND l.kind <> 'reserve' AND l.changed_at >= {_END} AND s.booked_at < {_END}
+              AND s.entry_id NOT IN (SELECT cause_id FROM late_lines)
+        ) AS deducted
+        WHERE deducted.minor > 0 GROUP BY shop_id
+    )
+"""
 _REQUIREMENT: Final = f"""
-    WITH {_LATE}, {_ORDERS}, {_ORDER_CAUSES}, {_LINE_CAUSES}, {_SUMS}, {_UNCOVERED},
+    WITH {_LATE}, {_ORDERS}, {_ORDER_CAUSES}, {_LINE_CAUSES}, {_SUMS}, {_UNCOVERED}, {_BORNE_EARLIER},
     -- A settlement's cash counts on the bank's day, and its lines when they are booked. If the two fall on
     -- different days, `clearing` is negative in between, and offsets what the other accounts show too much.
     in_transit AS (
@@ -331,9 +358,10 @@ _REQUIREMENT: Final = f"""
     ),
     -- Computed per shop, because one shop's surplus may not cover another's shortfall.
     own AS (
-        SELECT greatest(0, platform + least(0, clearing + coalesce(in_transit.minor, 0))) AS minor,
-               greatest(clearing, -coalesce(in_transit.minor, 0)) AS clearing
-        FROM of_shops LEFT JOIN in_transit USING (shop_id)
+        SELECT greatest(0, platform - borne + least(0, clearing + coalesce(in_transit.minor, 0))) AS minor,
+               greatest(clearing, -coalesce(in_transit.minor, 0)) + borne AS clearing
+        FROM of_shops LEFT JOIN in_transit USING (shop_id) LEFT JOIN borne_earlier USING (shop_id)
+        CROSS JOIN LATERAL (SELECT coalesce(borne_earlier.minor, 0) AS borne) AS moved
     )
     SELECT coalesce(sum(minor) FILTER (WHERE account = 'available'), 0) AS available,
            coalesce(sum(minor) FILTER (WHERE account = 'in_payout'), 0) AS in_payout,
