@@ -1579,6 +1579,12 @@ CREATE TABLE public.losses (
     CONSTRAINT losses_booked_as_check CHECK ((booked_as = ANY (ARRAY['standing'::text, 'withdrawn'::text])))
 );
 
+CREATE TABLE public.needed_deposits (
+    shop_id text NOT NULL,
+    currency text NOT NULL,
+    amount_minor numeric(38,0) NOT NULL
+);
+
 CREATE VIEW public.open_data_losses AS
  SELECT 'unresolved'::text AS state
   WHERE (EXISTS ( SELECT
@@ -2575,6 +2581,9 @@ ALTER TABLE ONLY public.inbox
 
 ALTER TABLE ONLY public.losses
     ADD CONSTRAINT losses_pkey PRIMARY KEY (shop_id, order_id, loss_id);
+
+ALTER TABLE ONLY public.needed_deposits
+    ADD CONSTRAINT needed_deposits_pkey PRIMARY KEY (shop_id, currency);
 
 ALTER TABLE ONLY public.operator_actions
     ADD CONSTRAINT operator_actions_pkey PRIMARY KEY (action_id);

@@ -296,6 +296,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     },
     "seller.schedule_ended": {**_OF_SCHEDULE, "reason": "password_changed"},
     "shop.closing": {"shop_id": "acme"},
+    "shop.deposit_needed": {"shop_id": "acme", "amount": 450, "currency": "EUR"},
     "payout.submitted": _PAYOUT,
     "payout.settled": _PAYOUT,
     "payout.failed": {**_PAYOUT, "reason": "AC04"},

@@ -258,6 +258,18 @@ class ShopClosing(OutgoingData):
     shop_id: str
 
 
+class ShopDepositNeeded(OutgoingData):
+    """Work waits for the shop's platform balance, and a deposit of `amount` lets all of it continue.
+
+    It is sent whenever that amount rises, and replaces earlier ones. New commission lowers the amount.
+    """
+
+    TYPE: ClassVar[str] = "shop.deposit_needed"
+    shop_id: str
+    amount: int
+    currency: str
+
+
 class WithdrawalAccepted(_Answer):
     TYPE: ClassVar[str] = "withdrawal.accepted"
     withdrawal_id: str
@@ -505,6 +517,7 @@ OUTGOING: dict[str, type[OutgoingData]] = {
         SellerPayoutProposed,
         SellerScheduleEnded,
         ShopClosing,
+        ShopDepositNeeded,
         WithdrawalAccepted,
         WithdrawalPending,
         WithdrawalRejected,

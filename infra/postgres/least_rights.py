@@ -68,6 +68,15 @@ _RETURN_STATE: Final = _all_but(
 )
 
 _CARD_FUNDING: Final = ("funded_at", "charged_back_at", "missing_minor", "card_rest_minor")
+_LINE_STATE: Final = (
+    "state",
+    "is_fee_open",
+    "is_suspended",
+    "settles_refund",
+    "cancels_out",
+    "bookings",
+    "changed_at",
+)
 _SETTLEMENT_MATCH: Final = ("counted_at", "entry_id", "booked_at")
 
 _OF_WORKERS: Final[Mapping[str, Mapping[str, Columns]]] = {
@@ -106,16 +115,14 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "settlements": {"u": ("lines_received", "received_minor", *_SETTLEMENT_MATCH)},
         "settlement_lines": {
             "i": _all_but("settlement_lines", "is_for_shop"),
-            "u": (
-                *("state", "is_fee_open", "is_suspended", "settles_refund", "cancels_out", "bookings"),
-                "changed_at",
-            ),
+            "u": _LINE_STATE,
         },
     },
     "escrow": {
         **_OF_WORKERS,
         # A refund that takes over a card order's chargeback changes the order's funding.
-        "payments": {"u": ("shared_minor", "cancelled_at", *_CARD_FUNDING)},
+        "payments": {"u": ("shared_minor", "cancelled_at", "settled_by", *_CARD_FUNDING)},
+        "settlement_lines": {"u": _LINE_STATE},
         "holds": {"u": _all_but("holds", *HOLD_TERMS)},
         "refunds": {"u": _REFUND_STATE},
         "refund_parts": {"u": _PART_STATE},
@@ -223,6 +230,9 @@ KINDS: Final[Mapping[str, tuple[str, Mapping[str, tuple[str, ...]]]]] = {
                 # A loss moves between sellers and shop, or a refund completes a short payment.
                 *(_K.CARD_FUNDED, _K.CARD_UNFUNDED, _K.CARD_REFUND_SETTLED, _K.CARD_SURPLUS_RETURNED),
                 *(_K.CARD_EXCESS_BORNE, _K.CARD_EXCESS_RETURNED),
+                # For a card order whose commission pays its provider's fee.
+                *(_K.PROVIDER_FEE, _K.PROVIDER_FEE_RETURNED),
+                _K.CARD_SURPLUS_RECEIVED,
             ),
             "payout": (
                 *(_K.PAYOUT_RESERVED, _K.PAYOUT_SETTLED, _K.PAYOUT_FAILED, _K.PAYOUT_RETURNED),

@@ -217,10 +217,12 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "receivables": "riu",
         "bank_debits": "r",
         "bank_credits": "r",
-        "card_movements": "ri",
         "card_adjustments": "ri",
         "losses": "riu",
         **_SETTLEMENTS,
+        # A release funds a card order whose commission pays its provider's fee.
+        "settlement_lines": "ru",
+        "card_movements": "ri",
         "exposure_bounds": "r",
         "credit_owners": "r",
         # To compute whether a shop can return its fee on a refund after the release.
@@ -322,6 +324,8 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "card_movements": "r",
         "card_adjustments": "r",
         "losses": "r",
+        "needed_deposits": "riu",
+        "balance_lines": "r",
         "day_records": "ri",
         "archives": "r",
         "credit_owners": "r",

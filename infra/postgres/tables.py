@@ -2229,6 +2229,15 @@ settlement_lines = Table(
     ),
 )
 
+# The deposit that a shop lacked at the last overdue scan. It is notified when the amount rises.
+needed_deposits = Table(
+    "needed_deposits",
+    metadata,
+    Column("shop_id", Text, primary_key=True),
+    Column("currency", Text, primary_key=True),
+    Column("amount_minor", Numeric(38, 0), nullable=False),
+)
+
 # Each change to the credited amount of a card payment, as `bank_credits` and `bank_debits` hold for others.
 card_movements = Table(
     "card_movements",

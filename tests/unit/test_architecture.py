@@ -53,6 +53,7 @@ OWNERS = {
     """,
     "workers/query/": "question_allowances",
     "workers/recovery/": "forgotten high_water_marks replays",
+    "workers/relay/": "needed_deposits",
     "workers/runtime/": "trace_contexts",
     "workers/webhooks/": """
         webhook_deliveries webhook_endpoints webhook_processes webhook_secrets webhook_states

@@ -1,18 +1,23 @@
 """Shops whose providers' settlements or assigned losses wait for a deposit, and how much each must pay in."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
+from uuid import UUID
 
 from sqlalchemy import Connection, text
 
 from accounting.journal.platform_balance import find_platform_balance
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE
 from ledger.ids import ShopId
+from workers.payment.settlements.decisions import sum_excess
+from workers.payment.settlements.store import find_open_lines, find_orders
 
 # What the open lines of matched settlements take from each shop that has one which is not in review.
 _COSTS: Final = f"""
     SELECT v.shop_id, s.currency, min(s.counted_at) AS since, sum(fee + cost) AS from_fees,
+           array_agg(l.line_key) FILTER (WHERE l.state = 'waiting' AND l.gross_minor < 0) AS deductions,
            -- Funding an order that is already released frees more than its fee.
            sum(cost + reserve + CASE WHEN fee > 0 AND l.kind = 'payment' AND EXISTS (
                SELECT FROM payments AS p JOIN holds AS h USING (payment_id)
@@ -63,10 +68,12 @@ def find_missing_deposits(connection: Connection) -> list[MissingDeposit]:
     """
     missing = []
     for row in connection.execute(text(_COSTS)).all():
-        if max(row.from_fees, row.from_cash) <= 0:
+        excess = _find_excess(connection, row.shop_id, row.currency, row.deductions) if row.deductions else 0
+        from_fees, from_cash = row.from_fees + excess, row.from_cash + excess
+        if max(from_fees, from_cash) <= 0:
             continue
         balance = find_platform_balance(connection, row.shop_id, row.currency)
-        needs = ((row.from_fees, balance.fees_minor), (row.from_cash, balance.cover_minor))
+        needs = ((from_fees, balance.fees_minor), (from_cash, balance.cover_minor))
         amount = max(int(needed) - there for needed, there in needs if needed > 0)
         if amount > 0:
             missing.append(MissingDeposit(row.shop_id, row.currency, amount, row.since))
@@ -86,3 +93,10 @@ def _with_losses(connection: Connection, of_lines: list[MissingDeposit]) -> list
         if amount > 0:
             missing[row.shop_id, row.currency] = MissingDeposit(row.shop_id, row.currency, amount, since)
     return sorted(missing.values(), key=lambda one: one.since)
+
+
+def _find_excess(connection: Connection, shop_id: ShopId, currency: str, line_keys: Sequence[UUID]) -> int:
+    """Return what the orders of these waiting lines will cost the shop beyond their fees; minor units."""
+    lines = find_open_lines(connection, shop_id, currency, for_lines=line_keys)
+    orders = find_orders(connection, {line.payment_id for line in lines if line.payment_id})
+    return sum_excess(lines, orders)

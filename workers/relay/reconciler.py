@@ -6,6 +6,7 @@ queue with a backlog, because the work may be queued rather than lost.
 """
 
 from collections.abc import Callable, Sequence
+from datetime import timedelta
 from uuid import UUID
 
 import structlog
@@ -32,6 +33,7 @@ from infra.rabbitmq.topology import (
     PAYOUT_PASSWORD,
 )
 from workers.escrow.holds.exposure_store import count_released_without_credit, find_fitting_again
+from workers.escrow.holds.provider_fee_store import find_to_retry
 from workers.escrow.holds.store import try_mark_rescheduled
 from workers.messages import (
     BookLines,
@@ -59,6 +61,7 @@ from workers.payout.refunds.store import REFUNDS
 from workers.payout.transfers.instruction_store import take_resolved_to_check
 from workers.payout.transfers.store import TRANSFERS
 from workers.relay import store
+from workers.relay.deposits import request_deposits
 
 log = structlog.get_logger(__name__)
 
@@ -106,6 +109,7 @@ def sweep(transactions: Transactions, *, grace_seconds: float, queue_depth: Queu
         if quiet[ESCROW_RELEASE]:
             found["overdue_holds"] = _resume_holds(work, grace_seconds)
             _resume_holds_within_limit(work)
+            _resume_holds_awaiting_fee(work, grace_seconds)
             found["unsettled_claims"] = _resume_clawbacks(work, grace_seconds)
             _resume_card_orders(work)
         if quiet[PAYMENT_MATCH]:
@@ -113,6 +117,7 @@ def sweep(transactions: Transactions, *, grace_seconds: float, queue_depth: Queu
             _resume_shortages(work)
             # Not overdue: a release may have earned the fees that a settlement's lines wait for.
             resume_settlements(work, with_lines=True)
+            request_deposits(work)
         if quiet[PAYOUT_PASSWORD]:
             found["resting_attempts"] = _resume_attempts(work, grace_seconds)
         if quiet[PAYOUT_BANK]:
@@ -192,6 +197,15 @@ def _resume_holds_within_limit(work: UnitOfWork) -> None:
     """Retry holds that now fit their shop's limit on releases without a credit; these are not overdue."""
     ids = leave_out_deferred(work.connection, ReleaseHold.NAME, find_fitting_again(work.connection))
     work.command_for_each(ESCROW_RELEASE, ids[:_LIMIT], lambda chunk: ReleaseHold(hold_ids=chunk))
+
+
+def _resume_holds_awaiting_fee(work: UnitOfWork, grace_seconds: float) -> None:
+    """Retry due holds whose commission could pay their provider's fee; these are not overdue."""
+    tried_before = work.now - timedelta(seconds=grace_seconds)
+    ids = find_to_retry(work.connection, now=work.now, tried_before=tried_before, limit=_LIMIT)
+    if ids := leave_out_deferred(work.connection, ReleaseHold.NAME, ids):
+        ids = try_mark_rescheduled(work.connection, ids, now=work.now)
+        work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: ReleaseHold(hold_ids=chunk))
 
 
 def _resume_credits(work: UnitOfWork, grace_seconds: float) -> int:

@@ -38,6 +38,8 @@ from schemas.outgoing import (
 from workers.escrow.holds import store
 from workers.escrow.holds.decisions import Funding, NewHold, Payment, decide_holds, group_by_period
 from workers.escrow.holds.exposure_store import ShopCurrency, find_over_limit
+from workers.escrow.holds.provider_fee_store import AwaitingFee, find_awaiting_fee
+from workers.escrow.holds.provider_fees import FeesFromCommission, group_by_balance
 from workers.escrow.holds.release_conditions import (
     AwaitClock,
     AwaitCredit,
@@ -87,6 +89,14 @@ def release_hold(transactions: Transactions, commands: Sequence[ReleaseHold]) ->
     """Release due holds. An early timer is rescheduled; a late or duplicate one changes nothing."""
     hold_ids = each_once(chain.from_iterable(command.hold_ids for command in commands))
     done = transactions.run("release_hold", lambda work: _release_due(work, hold_ids))
+    _report(done)
+    for holds in group_by_balance(done.awaiting_fee):
+        with transactions.begin("release_hold") as work:
+            paid = _release_due(work, [hold.hold_id for hold in holds], FeesFromCommission(work, holds))
+        _report(paid)
+
+
+def _report(done: "_Released") -> None:
     for release_at, holds in Counter([release.hold.release_at for release in done.releases]).items():
         observe_repeated(RELEASE_LAG_SECONDS, (done.at - release_at).total_seconds(), times=holds)
     if done.unfunded:
@@ -139,6 +149,7 @@ class _Released:
     unfunded: list[UUID] = field(default_factory=list)
     clock_unconfirmed: list[UUID] = field(default_factory=list)
     over_limit: list[UUID] = field(default_factory=list)
+    awaiting_fee: list[AwaitingFee] = field(default_factory=list)
     early: dict[UUID, datetime] = field(default_factory=dict)
     newly_funded: list[UUID] = field(default_factory=list)
 
@@ -162,7 +173,9 @@ class _Released:
                 assert_never(decision)
 
 
-def _release_due(work: UnitOfWork, hold_ids: Sequence[UUID]) -> _Released:
+def _release_due(
+    work: UnitOfWork, hold_ids: Sequence[UUID], fees: FeesFromCommission | None = None
+) -> _Released:
     """Release the holds that are due and reschedule the timers that fired early."""
     done = _Released(work.now)
     due = {
@@ -174,6 +187,7 @@ def _release_due(work: UnitOfWork, hold_ids: Sequence[UUID]) -> _Released:
     restored_to, limit = find_replay_position(work.connection) or (None, None)
     deferred = deferrer.defer(due, queue=ESCROW_RELEASE, command=ReleaseHold)
     locked = store.lock_holds(work.connection, [id_ for id_ in hold_ids if id_ not in deferred])
+    locked = fees.assume_funded(locked) if fees else locked
     over_bound = _find_over_limit(work, locked)
     for hold in locked:
         done.add(
@@ -187,7 +201,11 @@ def _release_due(work: UnitOfWork, hold_ids: Sequence[UUID]) -> _Released:
                 within_limit=hold.hold_id not in over_bound,
             )
         )
-    done.releases[:] = _defer_newly_allowed(work, deferrer, done.releases)
+    if fees:
+        done.releases[:] = fees.fund(_defer_newly_allowed(work, deferrer, fees.keep_covered(done.releases)))
+    else:
+        done.releases[:] = _defer_newly_allowed(work, deferrer, done.releases)
+        _set_aside_awaiting_fee(work, done)
     _release(work, done.releases)
     store.mark_blocked(work.connection, [*done.unfunded, *done.over_limit])
     if done.newly_funded:
@@ -199,6 +217,16 @@ def _release_due(work: UnitOfWork, hold_ids: Sequence[UUID]) -> _Released:
     if done.over_limit:
         store.mark_over_exposure_limit(work.connection, done.over_limit)
     return done
+
+
+def _set_aside_awaiting_fee(work: UnitOfWork, done: _Released) -> None:
+    """Leave the holds whose commission may pay their provider's fee to a transaction that can fund them."""
+    if blocked := [*done.unfunded, *done.over_limit]:
+        done.awaiting_fee[:] = find_awaiting_fee(work.connection, blocked, now=work.now)
+        set_aside = {hold.hold_id for hold in done.awaiting_fee}
+        done.unfunded[:] = [hold_id for hold_id in done.unfunded if hold_id not in set_aside]
+        store.mark_over_exposure_limit(work.connection, [id_ for id_ in done.over_limit if id_ in set_aside])
+        done.over_limit[:] = [hold_id for hold_id in done.over_limit if hold_id not in set_aside]
 
 
 def _defer_newly_allowed(

@@ -8,7 +8,8 @@ A hold is released when all of these are true:
    starts at funding counts from the order's last funding.
 3. Every event that could reduce it, and that reached the broker before the last of the other conditions was
    met, has been processed. No replay of lost events is still behind its release time.
-4. The bank has credited the order, or the hold's funding policy is `announced`.
+4. The bank has credited the order, or the hold's funding policy is `announced`. A card order may be funded
+   in the same transaction (`provider_fees`).
 5. The order is not charged back, and no unresolved bank debit may concern it.
 6. Without a credit, the shop stays within its exposure limit (`exposure_store`).
 

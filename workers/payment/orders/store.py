@@ -311,7 +311,7 @@ class CardPosition(Struct, frozen=True, gc=False):
 
 def write_card_positions(connection: Connection, changes: Sequence[CardPosition], *, now: datetime) -> None:
     """Record the positions of locked card payments; a paid one with nothing left is charged back."""
-    # Only the bank events worker has such credits, and the right to record them.
+    # Not every caller has such credits, or the right to record them.
     has_credits = any(one.credit_id for one in changes)
     connection.execute(
         text(f"""

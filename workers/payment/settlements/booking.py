@@ -5,7 +5,7 @@ Every function runs under `store.lock_clearing`. Further locks follow the order 
 credits, payments, refunds, and last the platform balance.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from uuid import UUID
 
@@ -28,12 +28,13 @@ from workers.payment.settlements.decisions import (
     Line,
     Plan,
     SettlementMatch,
+    decide_by_commission,
     decide_lines,
     decide_matches,
     ways_to_pay,
 )
 from workers.payment.settlements.order_booking import Cause, OrderBooking
-from workers.payment.settlements.order_decisions import OrderChange
+from workers.payment.settlements.order_decisions import CardOrder, OrderChange
 from workers.payment.statement_entries import store as entry_store
 from workers.payment.statement_entries.decisions import OpenCredit, OpenDebit, Reversal
 from workers.payment.statement_entries.matching import debit_posting, unblock_orders
@@ -178,6 +179,45 @@ def _read_cover(work: UnitOfWork, shop_id: ShopId, currency: str, among: Collect
     balance = find_platform_balance(work.connection, shop_id, currency, among=among)
     clearing_minor = store.find_clearing(work.connection, shop_id, currency)
     return Cover(clearing_minor, balance.fees_minor, balance.cover_minor)
+
+
+class FundingByCommission:
+    """
+    Funds card orders inside the transaction that releases them, so that their commission pays their fees.
+
+    Create it before locking the orders' holds, and call its methods afterwards.
+    """
+
+    def __init__(self, work: UnitOfWork, shop_id: ShopId, currency: str, payment_ids: Sequence[UUID]) -> None:
+        self._work, self._shop_id, self._currency = work, shop_id, currency
+        self._read: tuple[list[Line], dict[UUID, CardOrder], Cover] | None = None
+        store.lock_clearing(work.connection, shop_id, currency)
+        _lock_orders(work, payment_ids)
+
+    def find_covered(self, commissions: Mapping[UUID, int]) -> set[UUID]:
+        """Return the payments that `book` would fund; `commissions` has minor units by payment."""
+        return {change.order.payment_id for change in self._decide(commissions)}
+
+    def book(self, commissions: Mapping[UUID, int]) -> set[UUID]:
+        """Fund the covered payments and return them. The caller must take their commission."""
+        changes = self._decide(commissions)
+        if changes:
+            booking = _Booking(self._work, self._shop_id, self._currency)
+            booking.apply(Plan(orders=changes))
+            booking.finish()
+        return {change.order.payment_id for change in changes}
+
+    def _decide(self, commissions: Mapping[UUID, int]) -> list[OrderChange]:
+        if not commissions:
+            return []
+        if self._read is None:
+            connection, shop_id, currency = self._work.connection, self._shop_id, self._currency
+            lines = store.find_open_lines(connection, shop_id, currency)
+            orders = store.find_orders(connection, {line.payment_id for line in lines if line.payment_id})
+            lock_platform_balance(connection, shop_id, currency)
+            self._read = lines, orders, _read_cover(self._work, shop_id, currency, None)
+        lines, orders, cover = self._read
+        return decide_by_commission(lines, orders, replace(cover), commissions)
 
 
 def _reverse_credit(work: UnitOfWork, shop_id: ShopId, currency: str) -> bool:

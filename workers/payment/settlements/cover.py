@@ -2,7 +2,8 @@
 Pure rules for the money that a shop's settlement lines may draw on.
 
 Two rules keep other people's money out of a provider's hands. The provider's fees and reserves come out of
-the shop's own platform balance. And no line takes more out of `clearing` than is in it plus that balance.
+the shop's own platform balance, or out of commission that it earns in the same transaction. And no line takes
+more out of `clearing` than is in it plus that balance.
 
 For example, a settlement of 93.00 has a payment of 100.00 and a refund of 7.00 that is in manual review. With
 a platform balance of 10.00 the order is funded: `clearing` is then -7.00, and the shop can be paid 3.00.
@@ -74,6 +75,21 @@ class Cover:
         self.clearing_minor -= change.net_minor
         self.fees_minor -= fee_minor
         self.own_minor -= max(0, fee_minor - exposed_minor)
+        return True
+
+    def take_order_from_commission(self, change: Funding, commission_minor: int) -> bool:
+        """
+        Deduct the funding of an order that is released at once; False unless its commission covers its fee.
+
+        The platform balance may be negative. It does not fall, and sellers get no more than `clearing` loses.
+        """
+        if not 0 < change.fee_minor <= commission_minor:
+            return False
+        if not self._has(change.net_minor, self._payable_minor()):
+            return False
+        self.clearing_minor -= change.net_minor
+        self.fees_minor += commission_minor - change.fee_minor
+        self.own_minor += commission_minor - change.fee_minor
         return True
 
     def set_aside(self, amount_minor: int) -> bool:

@@ -15,6 +15,7 @@ from uuid import UUID
 
 from msgspec import Struct
 
+from ledger.card_totals import Position, decide_position
 from ledger.ids import ShopId, derive_id
 from ledger.states import LineState
 from schemas.provider_settled import SIGN_OF_KIND, LineKind
@@ -233,6 +234,46 @@ def decide_lines(
         if len(plan.orders) < at_once and cover.take_order(change):
             plan.orders.append(change)
     return plan
+
+
+def decide_by_commission(
+    lines: Sequence[Line], orders: Mapping[UUID, CardOrder], cover: Cover, commissions: Mapping[UUID, int]
+) -> list[OrderChange]:
+    """
+    Return the orders that their own commission lets be funded; `commissions` has minor units by payment.
+
+    Lines that belong to no order go first, because they decide how much of `clearing` is left for orders.
+    """
+    if decide_lines(lines, orders, cover, only=()):
+        return []
+    return [
+        change
+        for change in _classify(lines, orders)[1]
+        if change.order.payment_id in commissions
+        and _funds_in_full(change)
+        and cover.take_order_from_commission(change, commissions[change.order.payment_id])
+    ]
+
+
+def _funds_in_full(change: OrderChange) -> bool:
+    """Return whether the lines are an order's first funding, and leave its holds as they are."""
+    order = change.order
+    if change.totals is None or order.was_reversed or order.position != Position():
+        return False
+    after = decide_position(change.totals)
+    return after.credited_minor == change.totals.amount_minor and not after.excess_minor
+
+
+def sum_excess(lines: Sequence[Line], orders: Mapping[UUID, CardOrder]) -> int:
+    """Return what these open lines of orders will cost the shop beyond their fees; minor units."""
+    return sum(
+        max(
+            0,
+            change.fee_minor
+            - sum(one.line.open_fee_minor for one in change.effects if one.line.gross_minor > 0),
+        )
+        for change in _classify(lines, orders)[1]
+    )
 
 
 def _separate_fees(lines: Sequence[Line], changes: Iterable[OrderChange]) -> list[Line]:

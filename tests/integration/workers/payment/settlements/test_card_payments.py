@@ -73,17 +73,19 @@ def test_a_new_shop_funds_its_orders_only_as_far_as_it_covers_their_fees(new_sho
     shop.settle(*(line("payment", order, fee=200) for order in orders))
     assert (shop.credited(*orders), shop.balances()["clearing"], shop.surplus()) == ([0, 0, 0], 29_400, 0)
     assert {shop.why(order) for order in orders} == {"provider_fee"}
-    shop.release(*orders)
-    assert "available" not in shop.balances()
 
     shop.deposit(399)
-    # The first order is released at once, and its commission then covers the other fees.
+    assert sorted(shop.credited(*orders)) == [0, 0, 10_000]
+    shop.release(*(order for order in orders if shop.credited(order) == [10_000]))
+    # The first order's commission then covers the other fees.
     assert (sorted(shop.credited(*orders)), shop.balances()["fees"], shop.surplus()) == (
         [0, 0, 10_000],
         1_199,
         0,
     )
     shop.scan()
+    assert shop.credited(*orders) == [10_000] * 3
+    shop.release(*orders)
     assert shop.balances() == {"bank_cash": -29_799, "available": 27_000, "fees": 2_799}
     assert (len(emitted(shop, "order.funded")), states(shop), shop.surplus()) == (3, ["booked"], 0)
 

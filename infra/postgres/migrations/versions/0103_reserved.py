@@ -1,8 +1,0 @@
-"""Reserved."""
-
-revision = "0103"
-down_revision = "0102"
-
-
-def upgrade() -> None:
-    pass

@@ -1,0 +1,212 @@
+"""A due card order pays its provider's fee from its own commission, and a shop learns what else it lacks."""
+
+import itertools
+from contextlib import closing
+from functools import partial
+
+import pytest
+from sqlalchemy import event
+
+from infra.postgres.roles import grant_roles, role_name
+from infra.rabbitmq.topology import ESCROW_DISPUTE
+from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
+from tests.workflow_support.cards import CardShop, audit_findings, line
+from tests.workflow_support.events import dispute_opened, dispute_resolved, fresh, refund_requested
+from tests.workflow_support.harness import Harness, database_engine
+from tests.workflow_support.races import while_paused
+from workers.messages import ApplySettlements
+from workers.payment.settlements.handlers import apply_settlements
+from workers.relay.reconciler import sweep
+
+# Safeguarding is by currency, so each shop has its own.
+_CURRENCIES = iter(sorted(CURRENCY_DIGITS.keys() - WITHDRAWN_CURRENCIES))
+
+
+@pytest.fixture
+def shop(harness):
+    yield CardShop(harness, currency=next(_CURRENCIES), fee_bps=1_000)
+    assert audit_findings(harness.engine) == {}
+
+
+def scan(harness):
+    sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)
+    harness.run()
+
+
+def requested(shop):
+    events = [one for one in shop.harness.emitted if (one.shop, one.type) == (shop.id, "shop.deposit_needed")]
+    return [one.data["amount"] for one in events]
+
+
+def due_holds(shop, order):
+    shop.harness.pass_protection(shop.id, order["order_id"])
+    query = "SELECT hold_id FROM holds WHERE order_id = :order ORDER BY seller_id"
+    return [row.hold_id for row in shop.harness.execute(query, order=order["order_id"])]
+
+
+def lose_a_withdrawn_sale(shop):
+    """After a deposit of 50.00, a sale of 200.00 is paid out; return its chargeback line."""
+    harness, platform = shop.harness, shop.harness.platform(shop.id)
+    shop.deposit(5_000)
+    harness.send_seller_requests(platform.enrols("gone"))
+    sale = shop.order(splits={"gone": 20_000})
+    shop.settle(line("payment", sale))
+    shop.release(sale)
+    harness.seller_withdraws(platform.withdraws("gone", 18_000, currency=shop.currency))
+    harness.fire_timers("check_transfer")
+    assert shop.balances() == {"bank_cash": -7_000, "fees": 7_000}
+    return line("chargeback", sale, -20_000)
+
+
+@pytest.mark.parametrize("is_netted", [False, True], ids=["debited", "netted"])
+@pytest.mark.parametrize("is_due_first", [False, True], ids=["paid first", "due first"])
+def test_forty_orders_pay_their_own_fees_after_a_loss(shop, is_netted, is_due_first):
+    chargeback = lose_a_withdrawn_sale(shop)
+    orders = [shop.order(5_000) for _ in range(40)]
+    lines = [line("payment", order, fee=100) for order in orders]
+    if is_due_first:
+        shop.release(*orders)
+    for settlement in [[chargeback, *lines]] if is_netted else [[chargeback], lines]:
+        shop.settle(*settlement)
+    assert (shop.surplus(), shop.credited(*orders)) == (-13_000, [0] * 40)
+
+    scan(shop.harness)
+    assert requested(shop) == [17_000]
+    if not is_due_first:
+        shop.release(*orders[:10])
+        assert (shop.balances()["available"], shop.surplus()) == (45_000, -9_000)
+        shop.release(*orders[10:])
+    assert (shop.balances()["available"], shop.surplus()) == (180_000, 0)
+    assert "clearing" not in shop.balances()
+    scan(shop.harness)
+    assert requested(shop) == [17_000]
+
+
+@pytest.mark.parametrize(("fee", "seller_gets"), [(500, 4_500), (501, None)])
+def test_only_an_orders_own_commission_counts(shop, fee, seller_gets):
+    shop.settle(lose_a_withdrawn_sale(shop))
+    order, cheap = shop.order(splits={"a": 5_000}), shop.order(splits={"b": 5_000})
+    shop.settle(line("payment", order, fee=fee), line("payment", cheap, fee=1))
+    shop.release(order, cheap)
+    scan(shop.harness)
+    assert shop.balances()["available"] == 4_500 + (seller_gets or 0)
+    assert shop.why(order) == (None if seller_gets else "provider_fee")
+
+
+@pytest.mark.parametrize("unknown", [[-3_000], [6_000, -3_000]], ids=str)
+def test_an_order_is_not_paid_with_money_that_the_provider_kept_or_that_is_anothers(shop, unknown):
+    order = shop.order(5_000)
+    shop.settle(line("payment", order, fee=100), *(line("other", gross=gross) for gross in unknown))
+    before = shop.surplus()
+    shop.release(order)
+    scan(shop.harness)
+    assert (shop.credited(order), shop.surplus(), requested(shop)) == ([0], before, [3_100])
+
+
+@pytest.mark.parametrize("steps", list(itertools.permutations(["paid", "due", "resolved"])), ids="-".join)
+def test_a_cart_is_funded_once_its_released_holds_together_cover_the_fee(shop, steps):
+    harness, order, dispute = shop.harness, shop.order(splits={"a": 6_000, "b": 4_000}), fresh("d")
+    harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id=dispute, seller_ids=["b"]))
+    acts = {
+        "paid": lambda: shop.settle(line("payment", order, fee=700), line("refund", order, -1_000)),
+        "due": lambda: shop.release(order),
+        "resolved": lambda: harness.send_buyer_requests(dispute_resolved(shop.id, dispute, {"b": 1_000})),
+    }
+    for step in steps:
+        assert "available" not in shop.balances()
+        acts[step]()
+        scan(harness)
+        assert shop.surplus() == 0
+    assert shop.balances() == {"bank_cash": -8_300, "available": 8_100, "fees": 200}
+
+
+def test_a_frozen_hold_stays_while_the_other_pays_the_fee(shop):
+    order = shop.order(splits={"a": 6_000, "b": 4_000})
+    shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1", seller_ids=["b"]))
+    shop.settle(line("payment", order, fee=600))
+    shop.release(order)
+    assert shop.balances() == {"bank_cash": -9_400, "available": 5_400, "held": 4_000}
+
+
+def test_an_unbooked_chargeback_blocks_the_release(shop):
+    order = shop.order(5_000)
+    shop.settle(line("payment", order, fee=100), line("chargeback", order, -1_000))
+    shop.release(order)
+    scan(shop.harness)
+    assert (shop.credited(order), "available" in shop.balances()) == ([0], False)
+
+
+@pytest.mark.parametrize("is_disputed", [True, False])
+def test_the_release_waits_for_disputes_that_arrived_before_the_providers_payment(shop, is_disputed):
+    harness, order = shop.harness, shop.order(splits={"a": 3_000, "b": 2_000})
+    shop.release(order)
+    harness.processed_until = harness.value("SELECT clock_timestamp()")
+    shop.settle(line("payment", order, fee=400))
+    scan(harness)
+    assert shop.credited(order) == [0]
+    if is_disputed:
+        harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1"))
+    with harness.backlog(ESCROW_DISPUTE):
+        harness.processed_until = harness.value("SELECT clock_timestamp()")
+    assert shop.balances().get("available") == (None if is_disputed else 4_500)
+
+
+@pytest.mark.parametrize("rival", ["release", "settlement", "refund"])
+def test_two_at_once_fund_and_charge_once(shop, rival):
+    harness, order = shop.harness, shop.order(5_000)
+    shop.settle(line("payment", order, fee=100))
+    release = partial(harness.release, *due_holds(shop, order))
+    key = harness.value("SELECT settlement_key FROM settlements WHERE provider = :p", p=shop.provider)
+    rivals = {
+        "release": release,
+        "settlement": lambda: apply_settlements(
+            harness.transactions, [ApplySettlements(settlement_keys=(key,))]
+        ),
+        "refund": lambda: harness.receive_recourse(refund_requested(shop.id, order, {"s-1": 5_000})),
+    }
+    at = "workers.payment.settlements.booking.lock_platform_balance"
+    while_paused(harness.engine, at, release, rivals[rival])
+    harness.run()
+    assert shop.balances() == {"bank_cash": -4_900, "available": 4_500, "fees": 400}
+
+
+def test_the_shop_is_notified_each_time_that_more_is_missing(shop):
+    for _ in range(2):
+        shop.settle(line("payment", shop.order(), fee=200))
+        scan(shop.harness)
+        scan(shop.harness)
+    shop.deposit(400)
+    scan(shop.harness)
+    shop.settle(line("payment", shop.order(), fee=150))
+    scan(shop.harness)
+    assert requested(shop) == [200, 400, 150]
+
+
+def test_a_deduction_beyond_its_order_is_part_of_the_deposit(shop):
+    order = shop.order()
+    shop.settle(line("payment", order))
+    shop.settle(line("refund", order, -3_000), line("chargeback", order, -10_000))
+    scan(shop.harness)
+    assert requested(shop) == [3_000]
+    shop.deposit(3_000)
+    assert (shop.credited(order), "clearing" in shop.balances()) == ([0], False)
+
+
+def test_the_workers_have_the_rights(shop, database_url):
+    harness, order = shop.harness, shop.order(5_000)
+    harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 1_000}))
+    overpaid = shop.order(5_000)
+    paid = [line("payment", order, fee=100), line("payment", overpaid, 5_300, fee=100)]
+    shop.settle(*paid, line("refund", order, -1_000))
+    holds = due_holds(shop, order) + due_holds(shop, overpaid)
+    with harness.engine.begin() as connection:
+        grant_roles(connection)
+    for role, act in (
+        ("relay", lambda one: sweep(one.transactions, grace_seconds=0, queue_depth=lambda _: 0)),
+        ("escrow", lambda one: one.release(*holds)),
+    ):
+        with database_engine(database_url) as engine, closing(Harness(engine)) as restricted:
+            statement = f"SET LOCAL ROLE {role_name(role)}"
+            event.listen(engine, "begin", lambda one, statement=statement: one.exec_driver_sql(statement))
+            act(restricted)
+    assert shop.balances() == {"bank_cash": -9_100, "available": 8_100, "fees": 700, "received": 300}

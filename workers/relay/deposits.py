@@ -1,0 +1,23 @@
+"""Notify shops when work waits for their platform balance."""
+
+from accounting.journal.unit_of_work import UnitOfWork
+from ledger.ids import key_id
+from schemas.outgoing import ShopDepositNeeded
+from workers.query.deposits import find_missing_deposits
+from workers.relay.deposit_store import find_needed, write_needed
+
+
+def request_deposits(work: UnitOfWork) -> None:
+    """Emit `shop.deposit_needed` where more is missing than at the last scan. Needs the scan's lock."""
+    before = find_needed(work.connection)
+    missing = {(one.shop, one.currency): one.amount for one in find_missing_deposits(work.connection)}
+    for shop_id, currency in sorted(before.keys() | missing.keys()):
+        before_minor, amount_minor = before.get((shop_id, currency), 0), missing.get((shop_id, currency), 0)
+        if amount_minor != before_minor:
+            write_needed(work.connection, shop_id, currency, amount_minor)
+        if amount_minor > before_minor:
+            work.emit(
+                key_id("deposit_needed", shop_id, currency, work.now.isoformat()),
+                shop_id,
+                ShopDepositNeeded(shop_id=shop_id, amount=amount_minor, currency=currency),
+            )
