@@ -13,6 +13,7 @@ from infra.messaging.ingress import InboundEvent
 from infra.messaging.recorded_messages import record_refused_event
 from infra.messaging.signed_messages import has_sealed, write_signed_messages
 from ledger.ids import key_id, new_id
+from schemas.disputes import DisputeOpened
 from schemas.inbound import INBOUND, InvalidData
 from schemas.reasons import Reason
 from schemas.told import OutgoingData
@@ -166,7 +167,8 @@ def invalid_id(event: InboundEvent) -> UUID:
 
 def _refuse_if_invalid(work: UnitOfWork, event: InboundEvent, rejection: Rejection) -> None:
     if isinstance(event.data, InvalidData):
-        reason = Reason.INVALID_DATA if event.sender_active else Reason.SHOP_SUSPENDED
+        may_send = event.sender_active or event.envelope.type == DisputeOpened.TYPE
+        reason = Reason.INVALID_DATA if may_send else Reason.SHOP_SUSPENDED
         refuse(work, event, invalid_id(event), reason, event.data.detail, rejection=rejection)
 
 

@@ -17,9 +17,9 @@ from workers.shops.remaining_store import find_remaining
 
 class SuspendShop(Command):
     """
-    Suspend a shop: reject its orders, withdrawals, disputes and refunds until `shop resume`.
+    Suspend a shop: reject its orders, withdrawals, resolutions and refunds until `shop resume`.
 
-    The shop can still send queries. Money in escrow is still released when it is due.
+    The shop can still open disputes and send queries. Money in escrow is still released when it is due.
     """
 
     policy = Policy("shop suspend", Approval.STOP)

@@ -114,7 +114,8 @@ def _await_orders(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Defe
     asking = [
         (event, (event.sender_id, event.data.order_id))
         for event in events
-        if isinstance(event.data, NAMES_ORDER) and event.sender_active
+        if isinstance(event.data, NAMES_ORDER)
+        and (event.sender_active or isinstance(event.data, DisputeOpened))
     ]
     if not asking:
         return []
@@ -287,7 +288,7 @@ def _open_dispute(
         answer_again(work, event)
         return True
     order = working_set.order(event.shop_id, OrderId(data.order_id))
-    decision = _evaluate_dispute(event, working_set, order, data)
+    decision = _evaluate_dispute(working_set, order, data)
     dispute_key = key_id("dispute", event.sender_id, data.dispute_id)
     frozen = decision.holds if isinstance(decision, Freeze) else ()
     row = store.NewDispute(
@@ -330,10 +331,9 @@ def _open_dispute(
 
 
 def _evaluate_dispute(
-    event: InboundEvent, working_set: WorkingSet, order: store.Order | None, data: DisputeOpened
+    working_set: WorkingSet, order: store.Order | None, data: DisputeOpened
 ) -> Freeze | Refused:
-    if not event.sender_active:
-        return Refused(Reason.SHOP_SUSPENDED, "the shop is suspended")
+    """A suspended shop may open a dispute too: it moves no money, and the holds' periods keep running."""
     if order is None:
         return Refused(Reason.UNKNOWN_ORDER, "order_id: no such order")
     seller_ids = None if data.seller_ids is None else [SellerId(one) for one in data.seller_ids]

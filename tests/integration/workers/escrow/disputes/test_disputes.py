@@ -142,12 +142,22 @@ def test_a_known_dispute_id_with_other_content_is_a_conflict(harness: Harness) -
     assert state_of(harness, other) == "held"
 
 
-def test_a_suspended_shop_opens_no_dispute(harness: Harness) -> None:
+def test_a_suspended_shops_dispute_stops_the_release(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
-    [emitted] = harness.send_buyer_requests(dispute_opened(shop, order, dispute_id=fresh("d"), active=False))
-    assert (emitted.type, emitted.data["reason"]) == ("dispute.rejected", "shop_suspended")
-    assert state_of(harness, order) == "held"
+    emitted = harness.send_buyer_requests(dispute_opened(shop, order, dispute_id=fresh("d"), active=False))
+    assert sorted(one.type for one in emitted) == ["dispute.accepted", "hold.frozen"]
+    harness.pass_protection(shop, order["order_id"])
+    harness.fire_timers()
+    assert state_of(harness, order) == "frozen"
+
+
+def test_a_suspended_shops_dispute_waits_for_its_queued_order(harness: Harness) -> None:
+    shop = harness.a_shop()
+    with harness.backlog("payment.intake"):
+        dispute = dispute_opened(shop, order_data(), dispute_id=fresh("d"), active=False)
+        assert harness.send_buyer_requests(dispute) == []
+    harness.execute("DELETE FROM pending_events WHERE event_id = :id", id=dispute.envelope.id)
 
 
 def test_a_dispute_of_an_order_that_is_not_held_yet_is_tried_again(harness: Harness) -> None:
