@@ -308,6 +308,7 @@ class Settings(BaseSettings):
     mark_seconds: PositiveFloat = 1.0
     """
     How often a relay [checks for data loss](backup.md#how-data-loss-is-detected) and writes a checkpoint.
+    A shorter [outage](concepts.md#interruptions) can go unnoticed.
     """
 
     chain_head_seconds: PositiveFloat = 60.0

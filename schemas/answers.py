@@ -131,6 +131,12 @@ Waits = Literal[
 
 
 class HoldStatus(_Part):
+    """
+    `delayed_by` is given if an outage or a pause keeps the hold past `release_at`.
+
+    It can then be disputed until `delayed_until`, which is absent while the pause lasts.
+    """
+
     hold_id: str
     seller_id: str
     state: Literal["held", "frozen", "released", "refunded", "cancelled"]
@@ -138,6 +144,8 @@ class HoldStatus(_Part):
     refunded: int
     release_at: Moment
     why: Waits | None = None
+    delayed_by: Literal["outage", "pause"] | None = None
+    delayed_until: Moment | None = None
 
 
 class OrderStatusReported(Answer):

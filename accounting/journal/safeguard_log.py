@@ -110,6 +110,7 @@ SAFEGUARDS: Final[Mapping[str, Safeguard]] = {
     "seller_payouts": Safeguard(),
     # The relay pauses payouts when money is missing.
     "payout_pauses": Safeguard(routine="before IS NULL AND after ->> 'paused_by' = 'holdfast'"),
+    "release_pauses": Safeguard(),
     "ended_instructions": Safeguard(ignored=("asked_at",)),
     # Workers detect and replay a data loss, and end it only after a complete replay.
     "forgotten": Safeguard(

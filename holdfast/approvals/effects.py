@@ -43,6 +43,7 @@ EFFECTS: Final[Mapping[str, str]] = {
     "refund request": "refund the buyer",
     "refund retry": "send the refund again",
     "refund settle": "close the refund",
+    "releases resume": "resume releases",
     "seller erase": "erase the seller",
     "seller limits": "change the seller's limits",
     "seller payout approve": "pay the seller",

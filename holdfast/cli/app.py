@@ -60,6 +60,7 @@ _SECTIONS: Final = {
     "Money": {
         "withdrawal": ("withdrawals", "app"),
         "payouts": ("payouts", "app"),
+        "releases": ("releases", "app"),
         "refund": ("refunds", "app"),
         "dispute": ("disputes", "dispute_app"),
         "loss": ("losses", "app"),

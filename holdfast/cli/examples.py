@@ -91,6 +91,8 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "withdrawal resolve": f"acme w-1 --not-paid --evidence 'the bank, by letter' {_WHY}",
     "payouts pause": f"--shop acme {_WHY}",
     "payouts resume": f"--shop acme {_WHY}",
+    "releases pause": f"--shop acme {_WHY}",
+    "releases resume": f"--shop acme {_WHY}",
     "bank broker-user": "house --password-file bank.password",
     "bank files list": "--limit 10",
     "bank files show": "HFNR6JLFHCQEWMJW",

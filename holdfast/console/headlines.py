@@ -11,7 +11,7 @@ from ledger.waiting import OrderState, Why
 from workers.query.reasons import explain
 from workers.query.shown_states import ShownOrder
 from workers.query.status import OrderStatus, WithdrawalStatus
-from workers.query.timeline import WAITS, History
+from workers.query.timeline import WAITS, History, explain_delay
 
 # Where a withdrawal's money is, by its state.
 _WITHDRAWN: Final[Mapping[str, str]] = {
@@ -73,6 +73,8 @@ def headline(history: History, state: str | None) -> str:
 def _waits(status: OrderStatus | WithdrawalStatus, deferred: str | None, state: str | None) -> str:
     waits = deferred or WAITS.get(status.why or "")
     if status.why == Why.PERIOD and isinstance(status, OrderStatus):
+        if status.delay is not None:
+            return f" and waits because {explain_delay(status.delay)}"
         due = min(hold.release_at for hold in status.holds if hold.why is Why.PERIOD)
         return f" until the protection period ends on {moment(due)} UTC"
     if waits is None or status.state == "rejected":

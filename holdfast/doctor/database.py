@@ -28,6 +28,7 @@ from infra.postgres.namespace import schema_of
 from infra.postgres.revisions import current_revision, pending_contraction, schema_problem
 from infra.postgres.rights_check import find_foreign_logins, find_missing_rights, may_everybody_create
 from infra.settings import PUBLIC_SCHEMA, Environment, Settings
+from workers.escrow.interruptions.store import find_interruptions
 from workers.payout.pauses.store import find_pauses
 from workers.payout.withdrawals.store import count_in_review
 from workers.quarantine.store import count_open
@@ -295,6 +296,22 @@ def _payouts(connection: Connection) -> Diagnosis:
     )
 
 
+def _releases(connection: Connection) -> Diagnosis:
+    """Warn of a pause, which may be forgotten; the wait after an interruption ends by itself."""
+    found = find_interruptions(connection)
+    details = [
+        f"{one['shop'] or 'all shops'}: paused since {one['started_at']:%Y-%m-%d %H:%M} UTC by"
+        f" {one['paused_by']} ({one['reason']})"
+        if one["waits_until"] is None
+        else f"{one['shop'] or 'all shops'}: delayed until {one['waits_until']:%Y-%m-%d %H:%M:%S} UTC by the"
+        f" {one['cause']} from {one['started_at']:%Y-%m-%d %H:%M:%S} to {one['ended_at']:%Y-%m-%d %H:%M:%S}"
+        for one in found
+    ]
+    is_paused = any(one["waits_until"] is None for one in found)
+    remedy = "once the shop can send disputes again, run `holdfast releases resume`" if is_paused else ""
+    return Diagnosis("releases", True, "; ".join(details) or "not paused or delayed", remedy)
+
+
 def _reviews(connection: Connection) -> Diagnosis:
     count, oldest = count_in_review(connection)
     if oldest is None:
@@ -337,6 +354,7 @@ _CHECKS: tuple[tuple[str, _Query], ...] = (
     ("forgetting", _data_loss),
     ("sweep", _reconciler),
     ("payouts", _one(_payouts)),
+    ("releases", _one(_releases)),
     ("reviews", _one(_reviews)),
     ("encryption", _encryption),
     ("quarantine", _quarantine),

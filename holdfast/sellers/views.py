@@ -205,7 +205,7 @@ def show_holds(visit: Visit) -> Response:
     orders = find_order_statuses(
         visit.connection, [(visit.link.shop_id, one["order_id"]) for one in page.items]
     )
-    whys = {hold.hold_id: hold.why for order in orders.values() for hold in order.holds}
+    holds = {hold.hold_id: hold for order in orders.values() for hold in order.holds}
     items = [
         {
             "order_id": one["order_id"],
@@ -217,10 +217,11 @@ def show_holds(visit: Visit) -> Response:
             "is_due": one["release_at"] <= visit.now,
             "awaits_delivery": one["awaits_delivery"],
             "starts_at_funding": bool(one["starts_at_funding"]),
-            "waits_for": HOLD_WAITS[whys[one["hold_id"]]],
+            "waits_for": HOLD_WAITS[hold.why] or ("interruption" if hold.delay else None),
+            "delayed_until": hold.delay and hold.delay.until,
         }
         for one in page.items
-        for left in [one["amount_minor"] - one["refunded_minor"]]
+        for hold, left in [(holds[one["hold_id"]], one["amount_minor"] - one["refunded_minor"])]
     ]
     return json_response({"items": items, "next": page.next})
 

@@ -6,6 +6,8 @@ counted, by sender and reason. The sender is identified by a valid signature, or
 RabbitMQ user. A message with neither is anonymous, so no sender can use up another's quota.
 """
 
+import base64
+import binascii
 import hashlib
 import json
 from collections.abc import Sequence
@@ -19,8 +21,11 @@ from sqlalchemy import Connection, text
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.states import RecordState
 from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
+from infra.rabbitmq.messages import Delivery
+from infra.rabbitmq.topology import QUARANTINE_QUEUE
 from ledger.ids import new_id
 from schemas.envelope import SIGNATURE_HEADER, SINGLE_CONTENT_TYPE, Envelope
+from schemas.reasons import QuarantineReason
 
 Kind = Literal["quarantine", "dead_letter", "orphan"]
 
@@ -50,6 +55,12 @@ class RecordedMessage:
     def size(self) -> int:
         """The approximate storage size, in bytes."""
         return len(self.body) + len(json.dumps(self.headers))
+
+    @property
+    def is_limited(self) -> bool:
+        """Whether quotas apply. An unrouted message names a work queue only if it is authentic."""
+        is_ours = self.reason == QuarantineReason.UNROUTED and self.queue != QUARANTINE_QUEUE
+        return self.kind == "quarantine" and not is_ours
 
     @property
     def fingerprint(self) -> bytes:
@@ -166,11 +177,11 @@ class QuotaResult:
 
 def apply_quotas(connection: Connection, messages: Sequence[RecordedMessage], quotas: Quotas) -> QuotaResult:
     """
-    Decide, in the caller's transaction, which quarantined messages to store; other kinds are always stored.
+    Decide, in the caller's transaction, which quarantined messages to store; the others are always stored.
 
     A message that is already stored uses no further quota. Records that operators have closed do not count.
     """
-    bounded = [message for message in messages if message.kind == "quarantine"]
+    bounded = [message for message in messages if message.is_limited]
     if not bounded:
         return QuotaResult(tuple(messages), ())
     connection.execute(
@@ -198,7 +209,7 @@ def apply_quotas(connection: Connection, messages: Sequence[RecordedMessage], qu
     kept: list[RecordedMessage] = []
     counted: list[tuple[RecordedMessage, str]] = []
     for message in messages:
-        if message.kind != "quarantine" or message.fingerprint in fingerprints:
+        if not message.is_limited or message.fingerprint in fingerprints:
             kept.append(message)
             continue
         of_sender = used.setdefault(message.sender, _Used())
@@ -251,6 +262,53 @@ def delete_discarded(connection: Connection, *, older_than_days: int, limit: int
         """),
         {"days": older_than_days, "limit": limit},
     ).rowcount
+
+
+# One that keeps coming back, for lack of a binding, waits a quarter of its age, up to a minute.
+_IS_UNROUTED_AND_DUE = f"""
+    state = 'open' AND reason = '{QuarantineReason.UNROUTED}' AND queue <> '{QUARANTINE_QUEUE}'
+    AND last_seen_at + least((last_seen_at - first_seen_at) / 4, interval '1 minute') <= statement_timestamp()
+"""
+
+
+def find_unrouted_queues(connection: Connection) -> list[str]:
+    """Return the queues of the authentic, unrouted messages that should be published again now."""
+    return list(
+        connection.scalars(text(f"SELECT DISTINCT queue FROM recorded_messages WHERE {_IS_UNROUTED_AND_DUE}"))
+    )
+
+
+def lock_unrouted(connection: Connection, queues: Sequence[str], *, limit: int) -> dict[UUID, Delivery]:
+    """Lock the oldest such messages of these queues; return each as its queue should have received it."""
+    rows = connection.execute(
+        text(f"""
+            SELECT record_id, queue, exchange, routing_key, body, content_type, message_type, headers
+            FROM recorded_messages WHERE {_IS_UNROUTED_AND_DUE} AND queue = ANY(CAST(:queues AS text[]))
+            ORDER BY first_seen_at, record_id LIMIT :limit FOR UPDATE SKIP LOCKED
+        """),
+        {"queues": list(queues), "limit": limit},
+    )
+    return {
+        row.record_id: Delivery(
+            *(row.queue, row.exchange, row.routing_key, row.body, row.content_type, row.message_type),
+            headers={name: amqp_value(value) for name, value in row.headers.items()},
+        )
+        for row in rows
+    }
+
+
+def amqp_value(value: Any) -> object:  # noqa: ANN401 - any JSON value
+    """Convert a header from its stored JSON form back to its AMQP value."""
+    if isinstance(value, dict):
+        if set(value) == {"base64"} and isinstance(value["base64"], str):
+            try:
+                return base64.b64decode(value["base64"], validate=True)
+            except binascii.Error:
+                return value
+        return {name: amqp_value(inner) for name, inner in value.items()}
+    if isinstance(value, list):
+        return [amqp_value(inner) for inner in value]
+    return value
 
 
 def close_records(connection: Connection, record_ids: Sequence[UUID], *, state: RecordState) -> None:

@@ -101,7 +101,8 @@ UNCLASSIFIED_DATABASE_ERRORS = Counter(
 )
 RELEASE_LAG_SECONDS = Histogram(
     "holdfast_release_lag_seconds",
-    "Time from a hold's release_at to the commit of its release. Normal: 1 to 2.",
+    "Time from a hold's release_at, or the end of an interruption's wait, to the commit of its release."
+    " Normal: 1 to 2.",
     buckets=(0.1, 0.5, 1, 2, 5, 10, 30, 60, 300, 3600),
 )
 HOLDS_AWAITING_CREDIT = Counter(

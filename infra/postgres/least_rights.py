@@ -169,6 +169,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "ended_instructions": {"u": ("asked_at",)},
         "signed_messages": {"u": ("messages", "proven_at")},
         "seller_links": {"u": ("drained_at",)},
+        "outages": {"u": ("ended_at", "waits_until")},
         "password_attempts": {"r": _all_but("password_attempts", "sealed")},
     },
     "query": {"holdfast_keys": {"r": _PUBLIC_KEYS}, "events": {"i": _EVENT_COLUMNS}},
@@ -185,6 +186,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "payout_schedules": {"u": _SCHEDULE_END},
         "holdfast_keys": {"r": _PUBLIC_KEYS, "u": ("not_after",)},
         "seller_links": {"u": ("ended_at",)},
+        "release_pauses": {"u": ("resumed_at", "waits_until")},
         **_FOR_OPERATORS,
     },
     "operator": {

@@ -75,6 +75,7 @@ _BOOKS: Final = {
     "chain_links": "r",
     "payments": "r",
     "holds": "r",
+    "interruptions": "r",
     "bank_credits": "r",
     "bank_debits": "r",
     "credit_owners": "r",
@@ -94,6 +95,7 @@ _VIEWS: Final = (
     *("entries", "balance_lines", "cash_lines", "credit_owners", "payouts", "stopped_payouts"),
     *("entry_needs", "seller_verifications", "unverified_transfers"),
     "open_data_losses",
+    "interruptions",
 )
 _EVERYTHING_READ: Final = dict.fromkeys(("alembic_version", *metadata.tables, *_VIEWS), "r")
 _KEYS: Final = {"signing_keys": "r", "sealing_keys": "r"}
@@ -127,6 +129,7 @@ _WRITTEN_FOR_OPERATORS: Final = {
     "withdrawal_terms": "riu",
     "withdrawal_reviews": "riu",
     "payout_pauses": "rid",
+    "release_pauses": "riu",
     "transfers": "riu",
     "ended_instructions": "ri",
     "refunds": "riu",
@@ -169,6 +172,7 @@ _FUNCTIONS_OF_OPERATORS: Final = (
     "reject_proposal",
     "remove_operator",
     "pause_payouts",
+    "pause_releases",
     "suspend_shop",
     "freeze_seller",
     "end_sender_key",
@@ -208,6 +212,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         **_WAITING,
         "payments": "ru",
         "holds": "riu",
+        "interruptions": "r",
         "disputes": "riu",
         "dispute_holds": "ri",
         "refunds": "riu",
@@ -359,6 +364,8 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "available_balances": "r",
         "replays": "riu",
         "high_water_marks": "riud",
+        "outages": "riu",
+        "interruptions": "r",
         "forgotten": "riu",
         "operator_actions": "r",
         "safeguard_changes": "r",

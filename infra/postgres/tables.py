@@ -2131,6 +2131,39 @@ forgotten = Table(
     CheckConstraint(are_different_people("ended_by_second", "ended_by"), name="two_names"),
     # At most one loss is open; later findings are merged into it.
     Index("forgotten_open_idx", "state", unique=True, postgresql_where=text("state = 'open'")),
+    Index("forgotten_unended_idx", "forgotten_until", postgresql_where=text("state <> 'ended'")),
+)
+
+# Periods in which shops could not object, as a relay noticed them. Holds that come due from `started_at` on
+# are not released before `waits_until`. `shop_id` is '*', except for a shop's pause that a restore lost.
+outages = Table(
+    "outages",
+    metadata,
+    Column("shop_id", Text, primary_key=True),
+    Column("started_at", DateTime(timezone=True), primary_key=True),
+    _moment("ended_at"),
+    _moment("waits_until"),
+    CheckConstraint("started_at <= ended_at AND ended_at <= waits_until", name="times"),
+    Index(None, "waits_until"),
+)
+
+# Operators' pauses of releases, open and past; '*' pauses all shops. The view `interruptions` adds `outages`.
+release_pauses = Table(
+    "release_pauses",
+    metadata,
+    Column("shop_id", Text, primary_key=True),
+    Column("paused_at", DateTime(timezone=True), primary_key=True, server_default=func.clock_timestamp()),
+    Column("paused_by", Text, nullable=False),
+    Column("reason", Text, nullable=False),
+    _moment("resumed_at", nullable=True),
+    _moment("waits_until", nullable=True),
+    CheckConstraint(
+        "(resumed_at IS NULL) = (waits_until IS NULL)"
+        " AND paused_at <= resumed_at AND resumed_at <= waits_until",
+        name="times",
+    ),
+    Index("release_pauses_open_key", "shop_id", unique=True, postgresql_where=text("resumed_at IS NULL")),
+    Index("release_pauses_waits_until_idx", text("coalesce(waits_until, 'infinity')")),
 )
 
 # A shop's account at a payment provider.

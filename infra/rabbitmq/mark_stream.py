@@ -15,10 +15,13 @@ from pika.spec import Basic
 
 from infra.rabbitmq.amqp import ACCESS_REFUSED, CONNECTION_ERRORS, PERSISTENT, connection_parameters
 from infra.rabbitmq.exchange_names import MARKS_EXCHANGE
+from infra.rabbitmq.messages import Outgoing, PublishOutcome
 from infra.rabbitmq.pika_internals import time_limit
+from infra.rabbitmq.publisher import Publisher
 from infra.rabbitmq.topology import MARKS_STREAM
 
 _ANSWER_SECONDS = 10.0
+_PING_SECONDS = 2.0
 _PREFETCH = 200
 # The type of the fence message that tells a reader that it has reached the end.
 _LOOK = "look"
@@ -46,14 +49,22 @@ class MarksInMemory:
     One relay's own marks, for a broker without streams.
 
     A relay that outlives a failover or restore still checks the new server against them. A relay that starts
-    afterwards has none, and so assumes a loss.
+    afterwards has none, and so assumes a loss. Like the stream, they are unavailable while the broker does
+    not answer `publisher`, so that its outages leave a gap.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, publisher: Publisher | None = None) -> None:
         self.connections = 0
+        self._publisher = publisher
         self._unread: list[bytes] = []
 
     def read(self) -> list[bytes]:
+        if self._publisher is not None:
+            # No queue is bound, so the broker returns it.
+            ping = Outgoing(MARKS_EXCHANGE, "", b"", type=_LOOK)
+            [outcome] = self._publisher.publish([ping], timeout_s=_PING_SECONDS, counted=False)
+            if outcome is PublishOutcome.UNKNOWN:
+                raise MarksUnavailable("the broker does not answer")
         unread, self._unread = self._unread, []
         return unread
 

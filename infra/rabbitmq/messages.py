@@ -10,7 +10,12 @@ from msgspec import Struct, structs
 
 from infra.rabbitmq import delay_lanes
 from infra.rabbitmq.amqp import can_be_written
-from infra.rabbitmq.exchange_names import DEAD_LETTER_EXCHANGE, DELIVER_EXCHANGE, UNROUTED_EXCHANGE
+from infra.rabbitmq.exchange_names import (
+    DEAD_LETTER_EXCHANGE,
+    DELIVER_EXCHANGE,
+    ROUTING_EXCHANGE,
+    UNROUTED_EXCHANGE,
+)
 
 # The exchange without a name routes to the queue that the routing key names.
 DEFAULT_EXCHANGE = ""
@@ -232,6 +237,9 @@ def delivery_from_wire(
         # If the routing key names another queue, the message is an orphan.
         returns = delivery.routing_key == queue_name
         return _as_first_delivered(delivery, own) if returns else _with(delivery, own)
+    if exchange == ROUTING_EXCHANGE:
+        # A relay's retry of a message that was unroutable.
+        return _as_first_delivered(delivery, own)
     return _with(delivery, own) if exchange in _OWN_EXCHANGES else delivery
 
 

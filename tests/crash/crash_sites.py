@@ -267,6 +267,11 @@ class Site:
         """Put the database's clock on; while no process works, or alarms would ring early to it."""
         assert self._clock is not None, "this site goes with PostgreSQL's own clock"
         self._clock.step(days * self.day_seconds)
+        # As if a relay had run meanwhile: an outage of that length would delay every release by a day.
+        self.change(
+            "UPDATE high_water_marks SET at = at + make_interval(secs => :seconds)",
+            seconds=days * self.day_seconds,
+        )
 
     def balance(self, seller: str) -> dict[str, int]:
         """Return what is the seller's, by account; the shop's side of the same postings is left out."""

@@ -36,6 +36,7 @@ OWNERS = {
     "workers/escrow/clawbacks/": "claims taken_parts",
     "workers/escrow/disputes/": "dispute_holds disputes",
     "workers/escrow/holds/": "holds",
+    "workers/escrow/interruptions/": "outages release_pauses",
     "workers/ordering/": "deferred_commands pending_events",
     "workers/payment/orders/": "payments",
     "workers/payment/settlements/": "card_adjustments card_movements providers settlement_lines settlements",

@@ -113,7 +113,13 @@ class System:
     """Workers, relay and a simulated bank on one broker and one database; a protection day is a second."""
 
     def __init__(
-        self, *, broker_url: str, database_url: str, folder: Path, users: Mapping[str, str] | None = None
+        self,
+        *,
+        broker_url: str,
+        database_url: str,
+        folder: Path,
+        users: Mapping[str, str] | None = None,
+        day_seconds: int = DAY_SECONDS,
     ) -> None:
         """Describe the system; `users` holds the broker URLs of processes that log in as themselves."""
         self.broker_url = broker_url
@@ -128,7 +134,7 @@ class System:
             "HOLDFAST_BANK_URL": self.bank_url,
             "HOLDFAST_ENCRYPTION_KEY": plant(base64.b64encode(secrets.token_bytes(32)).decode()),
             "HOLDFAST_PASSWORD_PEPPERS": f"1:{plant(base64.b64encode(secrets.token_bytes(32)).decode())}",
-            "HOLDFAST_PROTECTION_DAY_SECONDS": str(DAY_SECONDS),
+            "HOLDFAST_PROTECTION_DAY_SECONDS": str(day_seconds),
             # Long enough to be seen, short enough to be waited for.
             "HOLDFAST_COOLING_OFF_SECONDS": str(COOLING_OFF_SECONDS),
             "HOLDFAST_BANK_POLL_SECONDS": "0.5",

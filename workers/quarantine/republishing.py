@@ -1,11 +1,9 @@
 """Rebuilds a recorded message for republishing to its original destination."""
 
-import base64
-import binascii
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any
 
+from infra.messaging.recorded_messages import amqp_value
 from infra.rabbitmq.delay_lanes import is_way_back, target_of
 from infra.rabbitmq.exchange_names import DELIVER_EXCHANGE, INBOUND_EXCHANGE
 from infra.rabbitmq.messages import (
@@ -139,7 +137,7 @@ def _as_retry(record: Record, queue: str, exchange: str, routing_key: str) -> Ou
             content_type=record.content_type,
             type=record.message_type,
             headers={
-                name: _amqp_value(value)
+                name: amqp_value(value)
                 for name, value in record.headers.items()
                 if not name.startswith(OWN_HEADER_PREFIX)
             },
@@ -150,20 +148,6 @@ def _as_retry(record: Record, queue: str, exchange: str, routing_key: str) -> Ou
 
 def _foreign(record: Record) -> dict[str, object]:
     return _without(_as_retry(record, record.queue, "", "").headers, *_OF_A_RETRY)
-
-
-def _amqp_value(value: Any) -> object:  # noqa: ANN401 - any JSON value
-    """Convert a header from its stored JSON form back to its AMQP value."""
-    if isinstance(value, dict):
-        if set(value) == {"base64"} and isinstance(value["base64"], str):
-            try:
-                return base64.b64decode(value["base64"], validate=True)
-            except binascii.Error:
-                return value
-        return {name: _amqp_value(inner) for name, inner in value.items()}
-    if isinstance(value, list):
-        return [_amqp_value(inner) for inner in value]
-    return value
 
 
 def _without(headers: Mapping[str, object], *names: str) -> dict[str, object]:

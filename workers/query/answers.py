@@ -376,6 +376,8 @@ def _report_order(
                     refunded=hold.refunded_minor,
                     release_at=hold.release_at,
                     why=hold.why.value if hold.why is not None else None,
+                    delayed_by=hold.delay.cause if hold.delay else None,
+                    delayed_until=hold.delay.until if hold.delay else None,
                 )
                 for hold in status.holds
             ),

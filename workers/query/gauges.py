@@ -15,6 +15,7 @@ from accounting.reconciliation.settlement_store import IS_OPEN_LINE, IS_REPLACED
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from infra.postgres.references import comparable_sql
 from workers.escrow.holds.release_conditions_store import is_backed_sql, is_releasable_sql
+from workers.escrow.interruptions.store import due_at_sql
 from workers.ordering.handlers import AWAITED_QUEUES
 
 # Counts are capped here to keep the queries cheap; a larger count shows as this value.
@@ -77,15 +78,24 @@ GAUGES = (
     ),
     Gauge(
         "holdfast_oldest_due_hold_seconds",
-        "Time since the oldest releasable hold became due, or 0. Holds that wait for a bank credit or an"
-        " exposure limit are excluded. Normal: below 3.",
+        "Time since the oldest releasable hold became due, or 0. Holds that wait for a bank credit, an"
+        " exposure limit or an interruption are excluded. Normal: below 3.",
         (),
         f"""
         SELECT coalesce(extract(epoch FROM clock_timestamp() - (
-            SELECT h.release_at FROM holds AS h
+            SELECT {due_at_sql("h")} FROM holds AS h
             JOIN payments AS p ON p.payment_id = h.payment_id JOIN shops AS s ON s.shop_id = h.shop_id
             WHERE {is_releasable_sql("h", "p", "s")} AND h.release_at < statement_timestamp()
             ORDER BY h.release_at LIMIT 1)), 0)
+        """,
+    ),
+    Gauge(
+        "holdfast_release_pause_seconds",
+        "Age of the oldest open pause of releases, or 0. Normal: 0.",
+        (),
+        """
+        SELECT greatest(0, extract(epoch FROM clock_timestamp() - min(paused_at))) FROM release_pauses
+        WHERE resumed_at IS NULL
         """,
     ),
     Gauge(

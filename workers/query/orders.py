@@ -16,6 +16,7 @@ from ledger.references import comparable
 from ledger.states import HoldState, PaymentState
 from ledger.waiting import OrderState, Why
 from workers.escrow.holds.release_conditions_store import funding_sql, is_backed_sql
+from workers.escrow.interruptions.store import due_at_sql
 from workers.query.filters import equal_to
 from workers.query.status import find_order_statuses
 
@@ -60,6 +61,7 @@ _BESIDE_RELEASED: Final = """EXISTS (
     SELECT FROM holds AS other WHERE other.payment_id = h.payment_id AND other.state = 'released' OFFSET 0)"""
 _IS_ANNOUNCED: Final = f"{funding_sql('h', 's')} = 'announced'"
 _UNFUNDED: Final = f"CASE WHEN {_IS_ANNOUNCED} THEN false ELSE {_has_payment('p.funded_at IS NULL')} END"
+_IS_NOT_DUE: Final = f"{due_at_sql('h')} > statement_timestamp()"
 # Candidate orders per filter, found by indexes that exclude the shop's history. Narrowest first.
 _AMONG: Final[Mapping[OrderState | Why, str]] = {
     Why.DISPUTED: _of_shop("holds", "state = 'frozen'"),
@@ -69,7 +71,7 @@ _AMONG: Final[Mapping[OrderState | Why, str]] = {
     OrderState.CANCELLED: _of_shop("payments", "cancelled_at IS NOT NULL"),
     OrderState.REFUNDED: _of_shop("holds", "state = 'refunded'"),
     OrderState.PARTLY_RELEASED: _open(_BESIDE_RELEASED),
-    Why.PERIOD: _open("h.release_at > statement_timestamp()"),
+    Why.PERIOD: _open(_IS_NOT_DUE),
     **dict.fromkeys([Why.NO_CREDIT, Why.OTHER_AMOUNT], _under_way(_UNFUNDED)),
     **dict.fromkeys(
         [Why.PROVIDER_FEE, Why.PROVIDER_DEDUCTION], _under_way(_has_payment("p.provider IS NOT NULL"))
@@ -100,7 +102,7 @@ _NEEDS: Final[Mapping[OrderState | Why, str]] = {
     Why.PEOPLE: f"""(
         NOT {_has_hold("true")} OR {_CREDIT_UNMATCHED}
         OR {_has_hold("h.refunded_minor > 0 OR h.release_at < statement_timestamp()")})""",
-    Why.PERIOD: _has_hold(f"h.release_at > statement_timestamp() AND {is_backed_sql('h', 'p', 's')}"),
+    Why.PERIOD: _has_hold(f"{_IS_NOT_DUE} AND {is_backed_sql('h', 'p', 's')}"),
 }
 
 

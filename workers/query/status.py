@@ -32,6 +32,8 @@ from ledger.waiting import (
     why_withdrawal_waits,
 )
 from workers.escrow.holds.release_conditions_store import is_backed_sql
+from workers.escrow.interruptions.decisions import Cause
+from workers.escrow.interruptions.store import cause_sql, due_at_sql
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING, is_frozen_sql
 from workers.payout.verification.store import is_unverified_sql
 from workers.payout.withdrawals.store import REPORTED_REASON
@@ -45,6 +47,14 @@ _HAS_OTHER_PAYMENT: Final = has_line_in_review("l.kind = 'payment'")
 
 
 @dataclass(frozen=True, slots=True)
+class Delay:
+    """An interruption keeps a hold past its `release_at`; `until` is None while releases are paused."""
+
+    cause: Cause
+    until: datetime | None
+
+
+@dataclass(frozen=True, slots=True)
 class HoldStatus:
     """A hold's current status; minor units. `why` is the reason its money waits."""
 
@@ -55,6 +65,7 @@ class HoldStatus:
     refunded_minor: int
     release_at: datetime
     why: Why | None
+    delay: Delay | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +80,12 @@ class OrderStatus:
     why: Why | None
     # It is funded, or its shop's terms need no bank credit.
     is_backed: bool
+
+    @property
+    def delay(self) -> Delay | None:
+        """The delay that is all that the order waits for, if any."""
+        delays = (hold.delay for hold in self.holds if hold.delay and self.why is Why.PERIOD)
+        return next(delays, None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,17 +162,20 @@ def _find_holds(
 ) -> Mapping[UUID, Sequence[Row[Any]]]:
     found: dict[UUID, list[Row[Any]]] = {}
     for row in connection.execute(
-        text("""
+        text(f"""
             SELECT h.payment_id, h.hold_id, h.seller_id, h.state, h.amount_minor,
                    CASE WHEN h.state = 'cancelled' THEN 0 WHEN h.refund_days IS NOT NULL THEN r.minor
                         ELSE h.refunded_minor - h.taken_back_minor END AS refunded_minor,
-                   h.release_at, h.release_at <= clock_timestamp() AS is_due,
+                   h.release_at, due.at <= clock_timestamp() AS is_due,
+                   {cause_sql("h", "due.at")} AS delayed_by, nullif(due.at, 'infinity') AS delayed_until,
+                   h.release_at <= clock_timestamp() AS is_period_over,
                    h.awaits_room IS NOT TRUE
-                       AND h.release_at < clock_timestamp() - make_interval(secs => :overdue) AS is_overdue,
+                       AND due.at < clock_timestamp() - make_interval(secs => :overdue) AS is_overdue,
                    coalesce(r.waits, false) AS refund_waits,
                    coalesce(r.needs_people, false) AS refund_needs_people,
                    f.freeze_id IS NOT NULL AS seller_frozen, h.awaits_room IS TRUE AS awaits_room
             FROM holds AS h
+            CROSS JOIN LATERAL (SELECT {due_at_sql("h")} AS at OFFSET 0) AS due
             LEFT JOIN seller_freezes AS f ON (f.shop_id, f.seller_id) = (h.shop_id, h.seller_id)
                 AND f.ended_at IS NULL AND (:for_operators OR NOT f.is_silent)
             LEFT JOIN LATERAL (
@@ -210,6 +230,7 @@ def _order_status(
                     refund_needs_people=row.refund_needs_people,
                 ),
             ),
+            _delay(row),
         )
         for row in rows
     )
@@ -221,6 +242,14 @@ def _order_status(
         *(state, payment.is_funded, payment.amount_minor, payment.currency, holds, first_of(whys)),
         is_backed=payment.is_backed,
     )
+
+
+def _delay(hold: Row[Any]) -> Delay | None:
+    if hold.delayed_by is None or hold.is_due or hold.state != HoldState.HELD:
+        return None
+    # An open pause may end long before the period does.
+    is_certain = hold.delayed_until is not None or hold.is_period_over
+    return Delay(hold.delayed_by, hold.delayed_until) if is_certain else None
 
 
 def find_withdrawal_statuses(

@@ -6,12 +6,13 @@ from datetime import datetime
 from typing import Any, Final
 from uuid import UUID
 
+from accounting.actions.result import moment
 from accounting.amounts import money
 from ledger.postings import PostingKind
 from ledger.states import HoldState, RefundState, TransferState
 from ledger.waiting import Why
 from workers.query.reasons import explain
-from workers.query.status import OrderStatus, WithdrawalStatus
+from workers.query.status import Delay, OrderStatus, WithdrawalStatus
 
 Row = dict[str, Any]
 
@@ -37,6 +38,13 @@ WAITS: Final[Mapping[str, str]] = {
     "paused": "payouts are paused, or the seller is frozen",
     "bank": "the bank has not reported a final status",
 }
+
+
+def explain_delay(delay: Delay) -> str:
+    if delay.until is None:
+        return "releases are paused"
+    cause = "an outage" if delay.cause == "outage" else "a pause"
+    return f"{cause} delays its release until {moment(delay.until)} UTC"
 
 
 @dataclass(frozen=True, slots=True)

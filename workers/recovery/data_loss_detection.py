@@ -4,11 +4,12 @@ Detect data lost in a restore by checking high-water marks against the database 
 Each round reads the marks that relays published to the broker and looks them up in the database. It then
 writes the next mark to the database and, after the commit, to the broker. After a failover or restart, all
 known marks are checked before the first new mark is written. The payout worker waits for that mark before it
-submits anything to a bank (the view `stopped_payouts`).
+submits anything to a bank (the view `stopped_payouts`). The same transaction records any outage since the
+last mark (`outage_detection`).
 """
 
 from collections import deque
-from datetime import datetime
+from datetime import datetime, timedelta
 
 import structlog
 from sqlalchemy import Connection, Engine
@@ -20,6 +21,7 @@ from infra.postgres.engine import read_now
 from infra.postgres.polling import poll
 from infra.rabbitmq.mark_stream import MarkLog, MarksUnavailable
 from infra.rabbitmq.topology import RETAINED_QUEUES
+from workers.escrow.interruptions.store import restore_lost
 from workers.recovery.data_loss_store import Loss, record_loss
 from workers.recovery.high_water_store import (
     BadMark,
@@ -29,12 +31,14 @@ from workers.recovery.high_water_store import (
     decode_mark,
     encode_mark,
     find_identity,
+    find_last_checkpoint,
     find_newest,
     find_server,
     find_unknown,
     try_mark_lock,
     write_mark,
 )
+from workers.recovery.outage_detection import Outage, notice_lasting_outage, notice_outage
 from workers.recovery.stream_gaps import NO_GAP, RECOVERY, Gap, span_unprocessed
 
 log = structlog.get_logger(__name__)
@@ -46,7 +50,12 @@ _MARKS_AT_MOST = 5_000
 class HighWater:
     """Detects data loss by checking that the database has every high-water mark stored at the broker."""
 
-    def __init__(self, engine: Engine, stream: MarkLog) -> None:
+    def __init__(
+        self, engine: Engine, stream: MarkLog, *, interval: timedelta = timedelta(seconds=1)
+    ) -> None:
+        """`interval` is the pause between two calls of `compare_and_mark`."""
+        self._interval = interval
+        self._has_failed = True
         self._engine = engine
         self._stream = stream
         self._received: deque[HighWaterMark] = deque(maxlen=_MARKS_AT_MOST)
@@ -67,6 +76,14 @@ class HighWater:
             SQLAlchemyError: the database is unreachable or accepts no writes.
         """
         try:
+            self._compare_and_mark()
+        except SQLAlchemyError:
+            self._has_failed = True
+            raise
+        return False
+
+    def _compare_and_mark(self) -> None:
+        try:
             server = poll(self._engine, find_server)
         except SQLAlchemyError:
             # Keep the broker connection alive: its loss would look like a restart of the broker.
@@ -77,18 +94,27 @@ class HighWater:
                 server = find_server(connection)
                 self._identity = find_identity(connection)
         if not self._listen():
-            return False
+            with self._engine.begin() as connection:
+                notice_lasting_outage(connection, interval=self._interval)
+            return
         with self._engine.begin() as connection:
             if not try_mark_lock(connection):
                 # Another relay holds the lock and checks the same marks.
-                return False
+                return
             if find_server(connection).run != server.run:
                 # Another server took over between the two reads, and the broker may have newer marks.
-                return False
+                return
+            has_failed = self._has_failed or self._connections != self._stream.connections
             self._update_gap(connection)
             loss = self._check(connection, server)
+            last = find_last_checkpoint(connection)
             mark = write_mark(connection, server, self._identity, self.gap)
+            outage = last and notice_outage(
+                connection, last, now=mark.at, interval=self._interval, has_failed=has_failed
+            )
         self._unchecked.clear()
+        self._has_failed = False
+        _log_outage(outage)
         if server.run != self._checked_on and mark.lsn is None:
             log.warning("wal_position_refused", effect="a data loss is still detected, but with less detail")
         self._checked_on = server.run
@@ -102,7 +128,6 @@ class HighWater:
                 remedy="payouts are stopped: run `holdfast recover replay`, see the runbook",
             )
         self._publish(mark)
-        return False
 
     def _listen(self) -> bool:
         try:
@@ -155,6 +180,7 @@ class HighWater:
         unknown = find_unknown(connection, self._received)
         if not unknown:
             return None
+        restore_lost(connection, [one for mark in unknown for one in mark.interruptions], now=server.now)
         return record_loss(connection, server, self._identity, unknown, self._find_gap(connection, unknown))
 
     def _publish(self, mark: HighWaterMark) -> None:
@@ -169,9 +195,20 @@ class HighWater:
 
     def _log_once(self, error: MarksUnavailable) -> None:
         """Log that the broker's high-water marks are unavailable, once per outage."""
+        self._has_failed = True
         if not self._is_deaf:
             log.error("marks_unavailable", problem=str(error))
             self._is_deaf = True
+
+
+def _log_outage(outage: Outage | None) -> None:
+    if outage is not None:
+        log.info(
+            "outage_recorded",
+            since=outage.started_at.isoformat(),
+            until=outage.ended_at.isoformat(),
+            releases_wait_until=outage.waits_until.isoformat(),
+        )
 
 
 def _span_unprocessed(connection: Connection, gaps: list[Gap | None]) -> Gap | None:

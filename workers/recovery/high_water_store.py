@@ -20,6 +20,8 @@ from sqlalchemy.exc import DBAPIError
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.arrays import array_of
 from infra.postgres.tables import IS_ANSWER
+from workers.escrow.interruptions.decisions import ALL_SHOPS, Interruption
+from workers.escrow.interruptions.store import find_in_force
 from workers.recovery.stream_gaps import Gap
 
 # The broker keeps marks for less than that; see `infra.rabbitmq.topology`.
@@ -27,6 +29,7 @@ _KEEP_SECONDS = 3_600
 # An action may commit this long after its timestamp, so several marks list it.
 _ACTIONS_REACH = timedelta(minutes=2)
 _ACTIONS_AT_MOST = 20
+_INTERRUPTIONS_AT_MOST = 10
 _SUBJECT_CHARACTERS = 200
 _HEXADECIMAL = 16
 
@@ -48,6 +51,7 @@ class HighWaterMark(Struct, frozen=True):
     `outbox_id` and `link_id` are 0 if there is no row yet. A field is None if the server did not provide it.
     `actions` lists recent operator actions, oldest first; only the broker stores them. It is None in marks
     written by an earlier release, and so is `gap`, the latest period in which the broker may have restarted.
+    `interruptions` are those that delayed releases at that time.
     """
 
     mark_id: UUID
@@ -63,6 +67,7 @@ class HighWaterMark(Struct, frozen=True):
     link_hash: bytes | None
     actions: tuple[ListedAction, ...] | None = None
     gap: Gap | None = None
+    interruptions: tuple[Interruption, ...] = ()
 
     @property
     def run(self) -> tuple[datetime, int]:
@@ -202,6 +207,7 @@ def write_mark(
         None if row.link_hash is None else bytes(row.link_hash),
         _find_actions(connection),
         gap,
+        find_in_force(connection, limit=_INTERRUPTIONS_AT_MOST),
     )
     connection.execute(
         text("DELETE FROM high_water_marks WHERE at < :now - make_interval(secs => :keep)"),
@@ -298,6 +304,31 @@ def find_newest(connection: Connection, *, before: datetime | None = None) -> Hi
     if row is None:
         return None
     return HighWaterMark(**row._asdict())
+
+
+@dataclass(frozen=True, slots=True)
+class LastCheckpoint:
+    """The time of the newest mark, and the end of the outage that is recorded as starting there, if any."""
+
+    now: datetime
+    at: datetime
+    is_of_this_server: bool
+    outage_until: datetime | None
+
+
+def find_last_checkpoint(connection: Connection) -> LastCheckpoint | None:
+    """Return the newest mark, even one that was lost; marks written while the clock was ahead are ignored."""
+    row = connection.execute(
+        text("""
+            SELECT statement_timestamp(), at,
+                   server_started_at = pg_postmaster_start_time() AND database_oid = (
+                       SELECT CAST(oid AS bigint) FROM pg_database WHERE datname = current_database()),
+                   (SELECT ended_at FROM outages WHERE (shop_id, started_at) = (:all_shops, at))
+            FROM high_water_marks WHERE at <= statement_timestamp() ORDER BY at DESC LIMIT 1
+        """),
+        {"all_shops": ALL_SHOPS},
+    ).one_or_none()
+    return None if row is None else LastCheckpoint(*row)
 
 
 def is_unchecked(connection: Connection) -> bool:

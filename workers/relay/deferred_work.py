@@ -3,7 +3,7 @@
 import math
 import time
 from collections.abc import Callable
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from accounting.journal.unit_of_work import Transactions
 from infra.messaging.queue_progress import NEVER, advance_watermarks, find_watermarks
@@ -14,6 +14,7 @@ from infra.rabbitmq.topology import RETAINED_QUEUES
 from workers.messages import COMMANDS
 from workers.ordering import store
 from workers.ordering.replay_store import is_replay_open
+from workers.recovery.outage_detection import may_hide_outage
 from workers.recovery.replay.coverage import may_need_replay
 from workers.recovery.stream_gaps import Gap
 from workers.relay.probing import Prober
@@ -35,16 +36,21 @@ def resume_commands(
     *,
     replays_automatically: bool = False,
     requeue_seconds: int = DEFAULT_REQUEUE_SECONDS,
+    mark_interval: timedelta | None = None,
 ) -> tuple[int, dict[str, datetime]]:
     """
     Update how far each queue is processed, and send the deferred commands that are now ready.
 
-    Return how many were sent, and that position (watermark) for each queue.
+    Return how many were sent, and that position (watermark) for each queue. With `mark_interval`, the time
+    between checkpoints, no watermark passes an outage before it is recorded.
     """
     with transactions.begin("resume_deferred") as work:
         # An empty queue says nothing about events lost in a failover. Once requested, the replay holds back
         # releases and withdrawals itself.
-        if not (replays_automatically and may_need_replay(work.connection)):
+        is_in_doubt = (replays_automatically and may_need_replay(work.connection)) or (
+            mark_interval is not None and may_hide_outage(work.connection, interval=mark_interval)
+        )
+        if not is_in_doubt:
             advance_watermarks(work.connection, requeue_seconds)
         store.block_referenced_orders(work.connection)
         watermarks = find_watermarks(work.connection)
@@ -94,6 +100,7 @@ class DeferredWork:
             process.transactions,
             replays_automatically=self._replays,
             requeue_seconds=process.settings.broker_requeue_seconds,
+            mark_interval=timedelta(seconds=process.settings.mark_seconds),
         )
         self._processed_until = min(watermarks.get(queue, NEVER) for queue in RETAINED_QUEUES)
         behind = {

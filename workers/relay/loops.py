@@ -4,6 +4,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
+from datetime import timedelta
 from functools import partial
 
 import structlog
@@ -35,7 +36,7 @@ from workers.ordering.decisions import AGENT_QUEUES
 from workers.payout.links.store import delete_old_links, mark_drained
 from workers.recovery.data_loss_detection import HighWater
 from workers.recovery.replay.runner import replay_next
-from workers.relay import deferred_work, stream_coverage
+from workers.relay import deferred_work, stream_coverage, unrouted
 from workers.relay.anchor import extend_chain, sign_and_export_head
 from workers.relay.days import Days
 from workers.relay.reconciler import RECONCILED_QUEUES, ask_for_returns, report_manual_reviews, sweep
@@ -69,8 +70,10 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
     """Return the relay's threads; each runs until the process stops, through any outage."""
     settings = process.settings
     depth = QueueDepth(str(settings.broker_url))
-    marks = MarkStream(str(settings.broker_url)) if settings.broker_streams else MarksInMemory()
-    high_water = HighWater(process.engine, marks)
+    marks = (
+        MarkStream(str(settings.broker_url)) if settings.broker_streams else MarksInMemory(process.publisher)
+    )
+    high_water = HighWater(process.engine, marks, interval=timedelta(seconds=settings.mark_seconds))
     deferred = deferred_work.DeferredWork(process, lambda: high_water.gap)
 
     def seal() -> bool:
@@ -109,6 +112,7 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
         ("returns", returns, settings.bank_poll_seconds),
         ("report", report, _REPORT_SECONDS),
         ("tidy", partial(tidy, process), _TIDY_SECONDS),
+        ("unrouted", partial(unrouted.publish_again, process), unrouted.INTERVAL_SECONDS),
         ("replay", replay, _REPLAY_SECONDS),
         ("days", Days(process.engine, settings.pause_payouts_on).record, _DAYS_SECONDS),
         ("sealed", SealedBodies(process.engine).drop_some, _TIDY_SECONDS),

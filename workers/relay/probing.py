@@ -14,6 +14,7 @@ from infra.postgres.engine import read_now
 from infra.rabbitmq.messages import Outgoing, dead_letter_queue
 from infra.rabbitmq.probes import UNCOUNTED, Probe, probe_message
 from infra.rabbitmq.queue_depth import QueueDepth, Seen
+from infra.rabbitmq.topology import QUARANTINE_QUEUE
 from workers.runtime.process import WorkerProcess
 
 log = structlog.get_logger(__name__)
@@ -21,6 +22,8 @@ log = structlog.get_logger(__name__)
 # These probes queue up behind the backlog, so they are sent less often.
 _BACKLOG_PROBE_SECONDS = 2.0
 STALLED_SECONDS = 30.0
+# How long probes wait for the quarantine to be recorded. Bounded, so that junk cannot stop all work.
+_QUARANTINE_SECONDS = 10.0
 
 
 @dataclass(slots=True)
@@ -37,6 +40,7 @@ class Prober:
         self._process = process
         self._queues = QueueDepth(str(process.settings.broker_url))
         self._waits: dict[str, _Wait] = {}
+        self._awaits_quarantine_until = math.inf
 
     def probe(self, watermarks: Mapping[str, datetime]) -> bool:
         """Probe these queues, given with their watermarks; return whether any probe was sent."""
@@ -44,7 +48,10 @@ class Prober:
         dead_letters = [dead_letter_queue(queue) for queue in watermarks]
         with self._connect() as connection:
             observed_from = read_now(connection)
-        seen = {one.queue: one for one in self._queues.look([*watermarks, *dead_letters], poll=dead_letters)}
+        looks = self._queues.look([*watermarks, *dead_letters, QUARANTINE_QUEUE], poll=dead_letters)
+        seen = {one.queue: one for one in looks}
+        if self._awaits_quarantine(seen.get(QUARANTINE_QUEUE)):
+            return False
         messages: list[Outgoing] = []
         with self._connect() as connection:
             observed_until = read_now(connection)
@@ -62,6 +69,15 @@ class Prober:
         # Probes that are lost or refused are sent again in the next round.
         self._process.publisher.publish(messages, timeout_s=settings.publish_timeout_seconds, counted=False)
         return bool(messages)
+
+    def _awaits_quarantine(self, quarantine: Seen | None) -> bool:
+        """Return whether to wait for unrecorded messages: one may be an unrouted event, not yet pending."""
+        if quarantine is None or not quarantine.messages:
+            self._awaits_quarantine_until = math.inf
+            return False
+        now = time.monotonic()
+        self._awaits_quarantine_until = min(self._awaits_quarantine_until, now + _QUARANTINE_SECONDS)
+        return now < self._awaits_quarantine_until
 
     def _count_by_leases(self, connection: Connection, look: Seen, wait: _Wait) -> int:
         """

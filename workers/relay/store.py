@@ -19,6 +19,7 @@ from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.deployment import CARD_TOTALS, PROMISES
 from infra.postgres.sweep_marks import ALL_TIME, Window, next_window, set_mark
 from workers.escrow.holds.release_conditions_store import is_releasable_sql
+from workers.escrow.interruptions.store import due_at_sql
 from workers.ordering.replay_store import find_release_limit, waits_for_replay
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING, is_frozen_sql
 from workers.payout.verification.store import is_unverified_sql
@@ -58,7 +59,8 @@ def find_overdue_holds(
     Return releasable holds whose timer is overdue by more than the grace period, oldest first.
 
     Excluded: holds that wait for the bank's credit (which triggers their release) or for their shop's
-    releases without a credit to fall, holds that a replay has not reached, and those just rescheduled.
+    releases without a credit to fall, holds that a replay has not reached or that an interruption delays,
+    and those just rescheduled.
     """
     return [
         row.hold_id
@@ -70,7 +72,8 @@ def find_overdue_holds(
                 JOIN shops AS s ON s.shop_id = h.shop_id
                 WHERE {is_releasable_sql("h", "p", "s")} AND h.release_at > :after AND h.release_at <= :until
                   AND h.release_at < statement_timestamp() - make_interval(secs => :grace)
-                  AND h.release_at <= coalesce(CAST(:reached AS timestamptz), 'infinity')
+                  AND {due_at_sql("h")} <= least(
+                      statement_timestamp() - make_interval(secs => :grace), CAST(:reached AS timestamptz))
                   AND (h.rearmed_at IS NULL
                        OR h.rearmed_at < statement_timestamp() - make_interval(secs => :grace)
                        -- Recorded while the clock was ahead; it has since been set back.

@@ -9,6 +9,7 @@ from infra.rabbitmq.topology import RECORDED_QUEUES
 from workers.ordering.messages import keep_pending
 from workers.relay.loops import build_loops
 from workers.relay.recorder import record
+from workers.relay.unrouted import keep_unrouted_pending
 from workers.runtime.process import WorkerProcess, run_worker
 
 
@@ -24,7 +25,8 @@ def declare_actors(process: WorkerProcess) -> None:
     def record_all(deliveries: Sequence[Delivery]) -> None:
         # RabbitMQ itself dead-letters a message that kills every worker, so it may not be pending yet.
         keep_pending(process.engine, process.ingress, deliveries)
-        record(process.transactions, deliveries, quotas)
+        labelled = keep_unrouted_pending(process.engine, process.ingress, deliveries)
+        record(process.transactions, labelled, quotas)
 
     for queue in RECORDED_QUEUES:
         process.broker.declare_batch_actor(

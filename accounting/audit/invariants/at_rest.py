@@ -6,6 +6,7 @@ from accounting.audit.invariants.check import BANK_BOUND, BOUND, Check
 from accounting.audit.invariants.conditions import (
     AWAITS_DEBIT,
     AWAITS_UNFREEZING,
+    DUE_AT,
     IS_OPEN_TRANSFER,
     IS_RELEASABLE,
     is_frozen_sql,
@@ -28,7 +29,7 @@ _DUE_HOLDS_ARE_RELEASED = f"""
         WHERE decided_at > transaction_timestamp() - {BOUND}
     )
     SELECT h.hold_id::text AS example,
-           greatest(h.release_at, h.rearmed_at, p.funded_at, freed.resolved_at, known.decided_at)
+           greatest({DUE_AT}, h.rearmed_at, p.funded_at, freed.resolved_at, known.decided_at)
                < transaction_timestamp() - {BOUND} AS broken
     FROM holds AS h
     JOIN payments AS p ON p.payment_id = h.payment_id

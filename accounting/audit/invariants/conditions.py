@@ -49,12 +49,25 @@ AWAITS_DEBIT: Final = f"""(
             {_has_open_reversal(_has_reference(_OF_PAYMENT))}) END
 )"""
 
+# For a hold `h`: the first moment from `release_at` on that is in no interruption of its shop, nor in the
+# wait after one. Interruptions that were recorded while the clock was far ahead do not count.
+_OF_THE_SHOP: Final = (
+    "interruptions AS i WHERE i.shop_id IN ('*', h.shop_id) AND i.waits_until > h.release_at"
+    " AND (i.ended_at IS NULL OR i.ended_at < statement_timestamp() + interval '1 day')"
+)
+DUE_AT: Final = f"""(
+    SELECT min(moment) FROM (SELECT h.release_at UNION ALL SELECT i.waits_until FROM {_OF_THE_SHOP})
+        AS candidates(moment)
+    WHERE NOT EXISTS (SELECT FROM {_OF_THE_SHOP} AND i.due_from <= moment AND moment < i.waits_until)
+)"""
+
 # For a hold `h`, its payment `p` and its shop `s`: the hold may be released once it is due.
 IS_RELEASABLE: Final = f"""(
     h.state = 'held' AND (coalesce(h.funding, s.funding) = 'announced' OR p.funded_at IS NOT NULL)
     AND p.charged_back_at IS NULL AND NOT {AWAITS_DEBIT}
     -- The shop has reached its exposure limit.
     AND NOT (h.awaits_room IS TRUE AND p.funded_at IS NULL)
+    AND {DUE_AT} <= greatest(h.release_at, statement_timestamp())
 )"""
 
 # For a row of `bank_credits`, and one of `bank_debits`.

@@ -61,6 +61,7 @@ IN_PRODUCTION: Final = {
     "bank key add": "bank_key_added",
     "payouts resume": "payouts_resumed",
     "provider add": "provider_added",
+    "releases resume": "releases_resumed",
     "seller unlock": "seller_unlocked",
     "shop api-key add": "shop_api_key_added",
     "shop collection add": "shop_collection_added",

@@ -16,7 +16,8 @@ from holdfast.environment import Environment
 from ledger.waiting import Why
 from workers.query.bank_trail import BankTrail, trace_entry, trace_transfer
 from workers.query.order_history import trace_order
-from workers.query.timeline import WAITS, History
+from workers.query.status import Delay, OrderStatus
+from workers.query.timeline import WAITS, History, explain_delay
 from workers.query.withdrawal_history import trace_shop_payout, trace_withdrawal
 from workers.shops.store import is_shop
 
@@ -102,16 +103,24 @@ def trace(
 def _print_status(subject: str, history: History) -> None:
     if (status := history.status) is not None:
         reasons = (WAITS.get(status.why or ""), _NEXT_STEPS.get(status.why or ""))
+        if delay := _delay(history):
+            reasons = (explain_delay(delay), "see `holdfast releases status`")
         cause = history.deferred or ": ".join(filter(None, reasons))
         print_line(f"{subject} is {status.state}" + (f"; it waits: {cause}" if cause else ""))
 
 
+def _delay(history: History) -> Delay | None:
+    return history.status.delay if isinstance(history.status, OrderStatus) else None
+
+
 def _as_json(history: History) -> dict[str, Any]:
-    status = history.status
+    status, delay = history.status, _delay(history)
     given = {
         "state": status and status.state,
         "why": status and status.why,
         "deferred": history.deferred,
+        "delayed_by": delay and delay.cause,
+        "delayed_until": delay and delay.until,
         "archived_before": history.archived_before,
     }
     lists = ("entries", "messages", "events", "published", "dead_letters", "actions")

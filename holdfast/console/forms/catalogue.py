@@ -237,6 +237,17 @@ FORMS: Final[Mapping[str, Form]] = {
         " Without a shop, it applies to all shops.",
     ),
     "resume": Form("payouts resume", "Resume payouts"),
+    "releases-pause": Form(
+        "releases pause",
+        "Pause releases",
+        "No hold is released until releases are resumed. Use it while a shop cannot send disputes."
+        " Without a shop, it applies to all shops.",
+    ),
+    "releases-resume": Form(
+        "releases resume",
+        "Resume releases",
+        "Releases wait as long again as the pause lasted, but at most one protection day.",
+    ),
     "bank-account-assign": Form("bank account assign", "Attribute cash to a bank account"),
     "bank-files-retry": Form("bank files retry", "Read a refused bank file again"),
     "bank-files-resolve": Form(

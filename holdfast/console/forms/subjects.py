@@ -139,6 +139,7 @@ def page_about(command: str, values: Values) -> str:
     by_group = {
         "suspense": "/suspense",
         "payouts": "/bank",
+        "releases": "/shops",
         "bank": "/bank",
         "provider": "/bank",
         "refund": url("/refunds", shop=shop),

@@ -9,6 +9,7 @@ from holdfast.console.web import PageError, Visit, page
 from infra.keys.senders import list_sender_keys
 from infra.postgres.engine import read_now
 from ledger.ids import ShopId
+from workers.escrow.interruptions.store import find_interruptions
 from workers.payout.pauses.store import find_pauses
 from workers.payout.withdrawals.limit_store import LimitKey, find_limits
 from workers.payout.withdrawals.terms_commands import label_terms
@@ -25,7 +26,9 @@ _SHOWN: Final = 10
 
 def show_shops(visit: Visit) -> Response:
     with visit.reading() as connection:
-        return visit.render("shops", shops=find_shops(connection))
+        return visit.render(
+            "shops", shops=find_shops(connection), interruptions=find_interruptions(connection)
+        )
 
 
 def show_shop(visit: Visit) -> Response:

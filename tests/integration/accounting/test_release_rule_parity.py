@@ -21,7 +21,7 @@ _IS_RELEASABLE = text(f"""
     SELECT {is_releasable_sql("hold", "payment", "shop")}, {is_backed_sql("hold", "payment", "shop")}
     FROM (SELECT CAST(:funding AS text) AS funding) AS shop,
          (SELECT CAST(NULL AS text) AS funding, CAST(:state AS text) AS state,
-                 CAST(:over_limit AS boolean) AS awaits_room) AS hold,
+                 CAST(:over_limit AS boolean) AS awaits_room, '' AS shop_id, now() AS release_at) AS hold,
          (SELECT CAST(:funded AS timestamptz) AS funded_at, CAST(:taken AS timestamptz) AS charged_back_at,
                  CAST(:missing AS bigint) AS missing_minor, 0 AS shared_minor,
                  gen_random_uuid() AS payment_id, 'R' AS reference_key, 'R' AS bank_reference,
@@ -59,9 +59,10 @@ def test_python_and_sql_release_the_same_holds(
 _EVERY_CASE = """
     SELECT (SELECT {rule}) AS judged, (SELECT {audited}) AS audited
     FROM (VALUES ('announced'), ('bank')) AS s(funding),
-         (VALUES (NULL, 'held', NULL), ('announced', 'held', false), ('bank', 'held', NULL),
-                 ('announced', 'held', true), (NULL, 'frozen', NULL), (NULL, 'released', NULL)
-         ) AS h(funding, state, awaits_room),
+         (SELECT *, '' AS shop_id, now() AS release_at FROM (
+              VALUES (NULL, 'held', NULL), ('announced', 'held', false), ('bank', 'held', NULL),
+                     ('announced', 'held', true), (NULL, 'frozen', NULL), (NULL, 'released', NULL)
+         ) AS h(funding, state, awaits_room)) AS h,
          (SELECT 1 AS payment_id, 'r 1' AS bank_reference, 0 AS shared_minor, {by_transfer}, *
           FROM (VALUES ('R1'), (NULL)) AS keyed(reference_key), (VALUES (0), (40)) AS part(missing_minor),
                (VALUES (2), (NULL)) AS settled(settled_by),

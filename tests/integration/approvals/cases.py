@@ -284,6 +284,13 @@ def an_assigned_loss(world):
     return shop.id, "dp_1", "--order", order["order_id"]
 
 
+@case("releases resume")
+def a_pause_of_releases(world):
+    paused = world.staff.run(world.staff.sam, "releases", "pause", "--shop", world.shop, "--why", "x")
+    assert paused.exit_code == 0
+    return "--shop", world.shop
+
+
 @case("provider add")
 def a_provider(world):
     return fresh("psp"), "--shop", world.shop, "--format", "generic"

@@ -2,6 +2,7 @@
 
 import csv
 import json
+from datetime import datetime, timedelta
 from decimal import Decimal
 from uuid import uuid4
 
@@ -172,6 +173,18 @@ def test_the_balance_and_its_holds_add_up(market, ada, monkeypatch):
         ("disputed", 2_000, 100, "dispute"),
         ("late", 3_000, 150, None),
     ]
+
+
+def test_a_hold_that_an_outage_delays_shows_its_new_date(market, ada):
+    market.hold("ada", 1_000, "delayed", left="1 hour")
+    until = market.harness.value(
+        "INSERT INTO outages VALUES (:shop, now() - interval '2 hours', now(), now() + interval '2 hours')"
+        " RETURNING waits_until",
+        shop=market.shop,
+    )
+    [hold] = read(ada, "holds", currency="EUR")["items"]
+    assert hold["waits_for"] == "interruption"
+    assert abs(datetime.fromisoformat(hold["delayed_until"]) - until) < timedelta(seconds=1)
 
 
 def test_a_payout_is_explained_by_the_movements_since_the_last_one_that_was_paid(market, ada, monkeypatch):

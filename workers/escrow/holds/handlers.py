@@ -97,8 +97,8 @@ def release_hold(transactions: Transactions, commands: Sequence[ReleaseHold]) ->
 
 
 def _report(done: "_Released") -> None:
-    for release_at, holds in Counter([release.hold.release_at for release in done.releases]).items():
-        observe_repeated(RELEASE_LAG_SECONDS, (done.at - release_at).total_seconds(), times=holds)
+    for due_at, holds in Counter([release.hold.due_at for release in done.releases]).items():
+        observe_repeated(RELEASE_LAG_SECONDS, (done.at - due_at).total_seconds(), times=holds)
     if done.unfunded:
         HOLDS_AWAITING_CREDIT.inc(len(done.unfunded))
         log.warning("holds_await_credit", count=len(done.unfunded), first_hold_id=str(done.unfunded[0]))

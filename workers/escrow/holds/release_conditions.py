@@ -12,8 +12,9 @@ A hold is released when all of these are true:
    in the same transaction (`provider_fees`).
 5. The order is not charged back, and no unresolved bank debit may concern it.
 6. Without a credit, the shop stays within its exposure limit (`exposure_store`).
+7. No outage or pause delays it: its shop could object, and has had time to retry (`escrow.interruptions`).
 
-`release_conditions_store` states 1 and 4 to 6 in SQL for queries; a test holds the two equal.
+`release_conditions_store` states 1 and 4 to 7 in SQL for queries; a test holds the two equal.
 """
 
 from dataclasses import dataclass
@@ -36,7 +37,8 @@ class Hold(Struct, frozen=True, gc=False):
 
     `awaits_debit` is true while an unresolved bank debit may concern the hold's order. `allowed_at` is the
     later of its last resolution and its order's credit. `was_blocked` is true if the last attempt to
-    release it found condition 4, 5 or 6 unmet.
+    release it found condition 4, 5 or 6 unmet. `delayed_until` is the end of the wait after an
+    interruption in which it came due, and `is_paused` is true while that interruption lasts.
     """
 
     hold_id: UUID
@@ -56,6 +58,12 @@ class Hold(Struct, frozen=True, gc=False):
     allowed_at: datetime | None = None
     was_blocked: bool = False
     must_start_period: bool = False
+    delayed_until: datetime | None = None
+    is_paused: bool = False
+
+    @property
+    def due_at(self) -> datetime:
+        return self.delayed_until or self.release_at
 
 
 class Release(Struct, frozen=True, gc=False):
@@ -105,7 +113,7 @@ class AwaitClock:
 
 @dataclass(frozen=True, slots=True)
 class LeaveAlone:
-    """Already released, frozen, refunded or cancelled: nothing to do."""
+    """Already released, frozen, refunded or cancelled; or paused, and `releases resume` sets a timer."""
 
     hold_id: UUID
 
@@ -138,30 +146,30 @@ def decide_release(
         again_at: when to retry a hold that the replay delays.
         within_limit: whether a release without a credit stays within the shop's exposure limit.
     """
-    if hold.must_start_period or hold.state is not HoldState.HELD:
+    if hold.must_start_period or hold.state is not HoldState.HELD or (hold.is_paused and hold.due_at <= now):
         return StartPeriod(hold.hold_id) if hold.must_start_period else LeaveAlone(hold.hold_id)
-    if now < hold.release_at:
-        return Wait(hold.hold_id, until=hold.release_at)
+    if now < hold.due_at:
+        return Wait(hold.hold_id, until=hold.due_at)
     if due_until is not None and _due_in_replay(hold, restored_to) > due_until:
         return Wait(hold.hold_id, until=again_at or now)
     missing = _find_missing(hold, within_limit=within_limit)
     if missing is not None:
         return missing
-    if confirmed_until < hold.release_at:
+    if confirmed_until < hold.due_at:
         return AwaitClock(hold.hold_id)
     return Release(hold, fee_minor(hold.remaining_minor, hold.fee_bps))
 
 
 def last_allowed_at(hold: Hold, *, now: datetime) -> datetime:
     """Return an upper bound for when the last condition of a releasable hold was met."""
-    return now if hold.was_blocked else max(hold.release_at, hold.allowed_at or hold.release_at)
+    return now if hold.was_blocked else max(hold.due_at, hold.allowed_at or hold.due_at)
 
 
 def _due_in_replay(hold: Hold, restored_to: datetime | None) -> datetime:
     """Ignore a credit or resolution that was booked after the restore: its first time is unknown."""
     if hold.allowed_at is None or restored_to is None or hold.allowed_at > restored_to:
-        return hold.release_at
-    return max(hold.release_at, hold.allowed_at)
+        return hold.due_at
+    return max(hold.due_at, hold.allowed_at)
 
 
 def _find_missing(hold: Hold, *, within_limit: bool) -> AwaitCredit | AwaitExposureLimit | None:

@@ -1,6 +1,7 @@
 """The release conditions in SQL. Arguments are the aliases of a hold, its payment and its shop."""
 
 from accounting.reconciliation.reversal_store import awaits_debit_sql
+from workers.escrow.interruptions.store import due_at_sql
 
 
 def funding_sql(hold: str, shop: str) -> str:
@@ -23,8 +24,9 @@ def is_backed_sql(hold: str, payment: str, shop: str) -> str:
 
 
 def is_releasable_sql(hold: str, payment: str, shop: str) -> str:
-    """The hold is released once it is due: it is held, backed, and not waiting for its exposure limit."""
+    """The hold is released once its period is over: it is held and backed, and no limit or delay applies."""
     return f"""(
         {hold}.state = 'held' AND {is_backed_sql(hold, payment, shop)}
         AND NOT ({hold}.awaits_room IS TRUE AND {payment}.funded_at IS NULL)
+        AND {due_at_sql(hold)} <= greatest({hold}.release_at, statement_timestamp())
     )"""

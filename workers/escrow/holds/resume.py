@@ -8,6 +8,7 @@ from uuid import UUID
 from accounting.journal.unit_of_work import UnitOfWork, milliseconds_until
 from infra.rabbitmq.delay_lanes import MAX_DELAY_MS
 from infra.rabbitmq.topology import ESCROW_RELEASE, PAYOUT_BANK
+from ledger.ids import ShopId
 from workers.escrow.holds import store
 from workers.messages import ReleaseHold, SubmitRefund
 
@@ -20,6 +21,13 @@ def set_timer(work: UnitOfWork, hold_ids: Sequence[UUID], *, at: datetime) -> No
     """Set a release timer. One beyond the broker's longest delay fires early, and is then set again."""
     delay_ms = min(milliseconds_until(at, work.now), MAX_DELAY_MS)
     work.command_for_each(ESCROW_RELEASE, hold_ids, lambda ids: ReleaseHold(hold_ids=ids), delay_ms=delay_ms)
+
+
+def wake_paused(work: UnitOfWork, shop_id: ShopId | None, *, at: datetime) -> int:
+    """Set timers for the holds whose own fired during a pause of their shop, or of all; return how many."""
+    hold_ids = store.find_held(work.connection, shop_id, due_by=min(at, work.now + _WAKE_WINDOW))
+    set_timer(work, hold_ids, at=at)
+    return len(hold_ids)
 
 
 def wake(work: UnitOfWork, payment_ids: Sequence[UUID]) -> set[UUID]:

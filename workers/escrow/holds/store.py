@@ -7,7 +7,7 @@ from typing import Protocol
 from uuid import UUID
 
 from msgspec.json import Decoder
-from sqlalchemy import Connection, Row, text
+from sqlalchemy import Connection, Row, select, text
 
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.arrays import array_of, uuid_array
@@ -20,6 +20,7 @@ from ledger.states import HoldState
 from workers.escrow.holds.decisions import Funding, NewHold, Part, Payment
 from workers.escrow.holds.release_conditions import Hold, Release
 from workers.escrow.holds.release_conditions_store import funding_sql, must_start_period_sql
+from workers.escrow.interruptions.store import due_at_sql
 
 # An enum lookup by value costs more than constructing the whole row.
 _STATES = {state.value: state for state in HoldState}
@@ -34,6 +35,20 @@ _OF_PAYMENTS = lookup_sql(
 _LOCK_HOLDS = text("""
     SELECT 1 FROM unnest(CAST(:ids AS uuid[])) AS given(id)
     CROSS JOIN LATERAL (SELECT 1 FROM holds WHERE hold_id = given.id LIMIT 1 FOR UPDATE) AS locked
+""")
+_READ_LOCKED = text(f"""
+    SELECT h.hold_id, h.shop_id, h.order_id, h.seller_id, h.currency, h.state,
+           h.amount_minor - h.refunded_minor, h.fee_bps, h.release_at, {funding_sql("h", "s")},
+           p.funded_at IS NOT NULL, p.charged_back_at IS NOT NULL, {awaits_debit_sql("p")},
+           h.taken_back_minor, h.split_fee_minor, h.amount_minor,
+           greatest(h.allowed_at, p.funded_at), h.was_blocked IS TRUE,
+           {must_start_period_sql("h", "p.funded_at")},
+           nullif({due_at_sql("h")}, 'infinity')
+    FROM unnest(CAST(:ids AS uuid[])) AS given(id)
+    CROSS JOIN LATERAL (SELECT * FROM holds WHERE hold_id = given.id LIMIT 1) AS h
+    CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = h.payment_id LIMIT 1) AS p
+    JOIN shops AS s ON s.shop_id = h.shop_id
+    ORDER BY h.hold_id
 """)
 
 
@@ -184,6 +199,8 @@ def lock_holds(connection: Connection, hold_ids: Sequence[UUID]) -> list[Hold]:
             allowed_at,
             was_blocked,
             must_start_period,
+            due_at,
+            due_at is None,
         )
         for (
             hold_id,
@@ -205,22 +222,8 @@ def lock_holds(connection: Connection, hold_ids: Sequence[UUID]) -> list[Hold]:
             allowed_at,
             was_blocked,
             must_start_period,
-        ) in connection.execute(
-            text(f"""
-                SELECT h.hold_id, h.shop_id, h.order_id, h.seller_id, h.currency, h.state,
-                       h.amount_minor - h.refunded_minor, h.fee_bps, h.release_at, {funding_sql("h", "s")},
-                       p.funded_at IS NOT NULL, p.charged_back_at IS NOT NULL, {awaits_debit_sql("p")},
-                       h.taken_back_minor, h.split_fee_minor, h.amount_minor,
-                       greatest(h.allowed_at, p.funded_at), h.was_blocked IS TRUE,
-                       {must_start_period_sql("h", "p.funded_at")}
-                FROM unnest(CAST(:ids AS uuid[])) AS given(id)
-                CROSS JOIN LATERAL (SELECT * FROM holds WHERE hold_id = given.id LIMIT 1) AS h
-                CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = h.payment_id LIMIT 1) AS p
-                JOIN shops AS s ON s.shop_id = h.shop_id
-                ORDER BY h.hold_id
-            """),
-            {"ids": ids},
-        )
+            due_at,
+        ) in connection.execute(_READ_LOCKED, {"ids": ids})
     ]
 
 
@@ -442,6 +445,14 @@ def find_due_of_payments(
         """),
         {"ids": uuid_array(each_once(payment_ids)), "due_by": due_by},
     ).all()
+
+
+def find_held(connection: Connection, shop_id: ShopId | None, *, due_by: datetime) -> list[UUID]:
+    """Return the `held` holds of one shop, or of all, whose period ends by a given time."""
+    query = select(holds.c.hold_id).where(text("state = 'held'"), holds.c.release_at <= due_by)
+    if shop_id is not None:
+        query = query.where(holds.c.shop_id == shop_id)
+    return list(connection.scalars(query.order_by(holds.c.release_at)))
 
 
 def find_waiting_refunds(connection: Connection, payment_ids: Sequence[UUID]) -> list[UUID]:

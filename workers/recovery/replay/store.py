@@ -12,6 +12,7 @@ from sqlalchemy import Connection, Row, text
 from accounting.journal.postings import SellerCurrency
 from ledger.states import ReplayState
 from workers.escrow.holds.release_conditions_store import is_releasable_sql
+from workers.escrow.interruptions.store import due_at_sql
 from workers.ordering.replay_store import QUEUES_BEFORE_RELEASES, waits_for_replay
 from workers.payment.statement_entries.overdue_store import find_matchable_credits
 from workers.payout.withdrawals.terms_store import find_conditions
@@ -319,6 +320,9 @@ def find_due_holds(
                   AND h.release_at <= (
                       SELECT least(min(reached_at), clock_timestamp()) FROM replays
                       WHERE state IN ('asked', 'in_order'))
+                  AND {due_at_sql("h")} <= (
+                      SELECT coalesce(min(reached_at), 'infinity') FROM replays
+                      WHERE state IN ('asked', 'in_order'))
                   AND NOT EXISTS (
                       SELECT FROM replays, greatest(h.allowed_at, p.funded_at) AS allowed(at)
                       WHERE state IN ('asked', 'in_order') AND reached_at < allowed.at
@@ -414,10 +418,10 @@ def find_coming_holds(
     """Return these sellers' holds that the replay has not reached yet, and that are due by `until`."""
     return list(
         connection.scalars(
-            text("""
+            text(f"""
                 SELECT hold_id FROM holds
                 WHERE state = 'held' AND release_at <= :until
-                  AND release_at > (SELECT reached_at FROM replays WHERE state = 'in_order')
+                  AND {due_at_sql("holds")} > (SELECT reached_at FROM replays WHERE state = 'in_order')
                   AND (shop_id, seller_id) IN (
                       SELECT * FROM unnest(CAST(:shops AS text[]), CAST(:sellers AS text[])))
             """),
@@ -449,7 +453,7 @@ def find_covered(
                        SELECT coalesce(sum(h.amount_minor - h.refunded_minor - h.fee_minor), 0)
                        FROM released AS h
                        WHERE (h.shop_id, h.seller_id, h.currency) = (g.shop_id, g.seller_id, g.currency)
-                         AND h.release_at > g.signed_at) AS left_minor
+                         AND {due_at_sql("h")} > g.signed_at) AS left_minor
             FROM {_GIVEN} JOIN available_balances AS b USING (shop_id, seller_id, currency)
         """),
         {"coming": list(coming), **_given(withdrawals)},

@@ -26,6 +26,9 @@ function describeWait(hold) {
   const date = moment(hold.release_at);
   if (hold.waits_for === "payment" && hold.starts_at_funding) return t("hold.after_payment");
   if (hold.waits_for === "payment" && !hold.is_due) return t("hold.from_if_paid", { date });
+  if (hold.waits_for === "interruption" && hold.delayed_until) {
+    return t("hold.from_after_interruption", { date: moment(hold.delayed_until) });
+  }
   if (hold.waits_for) return t(`hold.${hold.waits_for}`);
   if (hold.is_due) return t("hold.now");
   return t(hold.awaits_delivery ? "hold.after_delivery" : "hold.from", { date });
@@ -93,7 +96,8 @@ export async function showBalance(overview, parameters) {
   const readHolds = (after) => read("holds", { currency: balance.currency, after });
   const holds = await readHolds();
   const isSoon = (hold) =>
-    Math.abs(new Date(hold.release_at) - Date.now()) < SOON_MS || (hold.is_due && !hold.waits_for);
+    Math.abs(new Date(hold.delayed_until ?? hold.release_at) - Date.now()) < SOON_MS ||
+    (hold.is_due && !hold.waits_for);
   const held = holds.items.length
     ? [hint(t("balance.held_help")), list(pagedRows(holds, (hold) => holdRow(hold, balance), readHolds))]
     : list(row({ lead: emblem("check", "good"), title: t("balance.nothing_held") }));

@@ -92,6 +92,7 @@ def test_every_table_has_a_line_and_every_line_a_table() -> None:
         "payouts",
         "stopped_payouts",
         "open_data_losses",
+        "interruptions",
         "credit_owners",
         "cash_lines",
     }
@@ -102,6 +103,7 @@ def test_every_table_has_a_line_and_every_line_a_table() -> None:
         *(
             "operator_actions",
             "password_resets",
+            "release_pauses",
             "shop_payouts",
             "seller_payouts",
             "entries",

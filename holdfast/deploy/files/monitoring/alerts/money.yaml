@@ -38,6 +38,15 @@ groups:
           summary: 'The 99th percentile of release lag is {{ $value | humanizeDuration }}'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#releases-are-late'
 
+      # A forgotten pause keeps sellers' money, and the wait after it grows as well.
+      - alert: HoldfastReleasesPaused
+        expr: max(holdfast_release_pause_seconds) > 4 * 3600
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Releases have been paused for {{ $value | humanizeDuration }}'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#releases-are-paused'
+
       # One occurrence is enough: the database clock disagrees with every other clock.
       - alert: HoldfastHoldsAwaitClock
         expr: sum(increase(holdfast_holds_awaiting_clock_total[10m])) > 0

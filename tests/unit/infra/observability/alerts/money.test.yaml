@@ -89,6 +89,35 @@ tests:
         alertname: HoldfastWorkDeferred
         exp_alerts: []
 
+  - name: HoldfastReleasesPaused fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_release_pause_seconds{job="holdfast-exporter"}'
+        values: '0+60x250'
+    alert_rule_test:
+      - eval_time: 241m
+        alertname: HoldfastReleasesPaused
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: 'Releases have been paused for 4h 1m 0s'
+              runbook_url: 'https://docs.example.com/runbook.html#releases-are-paused'
+
+  - name: HoldfastReleasesPaused stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_release_pause_seconds{job="holdfast-exporter"}'
+        values: '0+60x200 0x50'
+    alert_rule_test:
+      - eval_time: 200m
+        alertname: HoldfastReleasesPaused
+        exp_alerts: []
+      - eval_time: 241m
+        alertname: HoldfastReleasesPaused
+        exp_alerts: []
+
   - name: HoldfastReleaseLag fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}

@@ -1,0 +1,38 @@
+"""`holdfast releases`: pause and resume the release of holds."""
+
+import typer
+
+from accounting.actions.policy import Resource
+from holdfast.cli.options import JsonOption
+from holdfast.cli.output import print_json, print_line, print_table
+from holdfast.cli.running import add_command
+from holdfast.environment import Environment
+from workers.escrow.interruptions.commands import EVERY_SHOP, PauseReleases, ResumeReleases
+from workers.escrow.interruptions.store import find_interruptions
+
+app = typer.Typer(help="Pause and resume the release of holds.", no_args_is_help=True)
+
+add_command(app, "pause", PauseReleases)
+add_command(app, "resume", ResumeReleases)
+
+
+@app.command("status")
+def status(*, json: JsonOption = False) -> None:
+    """Show the pauses and outages that delay releases now, and until when."""
+    with Environment(Resource.DATABASE).reading() as connection:
+        found = find_interruptions(connection)
+    if json:
+        print_json(found)
+    elif not found:
+        print_line("no pause or outage delays releases")
+    else:
+        print_table(
+            ("cause", "shop", "since (UTC)", "ended (UTC)", "releases wait until (UTC)", "by", "why"),
+            [
+                (
+                    *(one["cause"], one["shop"] or EVERY_SHOP, one["started_at"], one["ended_at"]),
+                    *(one["waits_until"], one["paused_by"], one["reason"]),
+                )
+                for one in found
+            ],
+        )

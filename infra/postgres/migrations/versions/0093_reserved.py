@@ -1,8 +1,0 @@
-"""Reserved."""
-
-revision = "0093"
-down_revision = "0092"
-
-
-def upgrade() -> None:
-    pass

@@ -1,0 +1,206 @@
+"""No hold is released while its shop cannot object, nor until its retries have had time to arrive."""
+
+from datetime import UTC, datetime, timedelta
+from itertools import count
+
+import pytest
+from prometheus_client import REGISTRY
+
+from accounting.audit.invariants import conditions as audit
+from infra.postgres.deployment import ensure_day_length
+from ledger.waiting import Why
+from tests.integration.workers.escrow.disputes.dispute_support import disputed, held_order, state_of
+from tests.workflow_support.commands import execute
+from tests.workflow_support.events import bank_credited, credit_data
+from tests.workflow_support.harness import DAY_SECONDS, database_engine
+from tests.workflow_support.stepped_clock import stepped_clock
+from workers.escrow.interruptions.commands import PauseReleases, ResumeReleases
+from workers.escrow.interruptions.store import record_outage
+from workers.query.gauges import read_gauges
+from workers.query.orders import list_orders
+from workers.query.status import Delay, find_order_statuses
+from workers.relay.store import find_overdue_holds
+
+_MONTHS = count()
+
+
+@pytest.fixture(scope="module")
+def clock(database_url):
+    with stepped_clock(database_url) as clock:
+        yield clock
+
+
+@pytest.fixture(scope="module")
+def engine(database_url, clock):
+    with database_engine(database_url) as engine:
+        with engine.begin() as connection:
+            ensure_day_length(connection, DAY_SECONDS)
+        yield engine
+
+
+class Day:
+    """A shop and a day of the test's own; times are hours of that day."""
+
+    def __init__(self, harness, clock):
+        self.harness, self.clock, self.shop = harness, clock, harness.a_shop()
+        self._midnight = datetime.now(UTC).replace(microsecond=0) + timedelta(days=30 * next(_MONTHS) + 10)
+
+    def at(self, hour):
+        return self._midnight + timedelta(hours=hour)
+
+    def go_to(self, hour):
+        self.clock.set(self.at(hour))
+
+    def order_due(self, hour, shop=None, **order):
+        self.go_to(hour - 72)
+        return held_order(self.harness, shop or self.shop, **order)
+
+    def outage(self, start, end):
+        with self.harness.engine.begin() as connection:
+            record_outage(connection, self.at(start), self.at(end))
+
+    def state_at(self, moment, order):
+        """Fire the timers; the worker, the overdue scan and the audit must agree whether the hold is due."""
+        self.clock.set(moment)
+        of_order = "FROM holds AS h JOIN payments AS p USING (payment_id), shops AS s"
+        [(hold_id, audited)] = self.harness.execute(
+            f"SELECT hold_id, release_at <= clock_timestamp() AND {audit.IS_RELEASABLE} {of_order}"
+            " WHERE s.shop_id = h.shop_id AND h.order_id = :order",
+            order=order["order_id"],
+        )
+        with self.harness.engine.connect() as connection:
+            scanned = hold_id in find_overdue_holds(connection, grace_seconds=-0.001, limit=1_000)
+        self.harness.fire_timers("release_hold")
+        state = state_of(self.harness, order)
+        assert audited == scanned == (state == "released")
+        return state
+
+    def is_released_at(self, hour, order):
+        states = [
+            self.state_at(moment, order) for moment in (self.at(hour) - timedelta(seconds=1), self.at(hour))
+        ]
+        return states == ["held", "released"]
+
+    def status(self, order):
+        with self.harness.engine.connect() as connection:
+            [status] = find_order_statuses(connection, [(self.shop, order["order_id"])]).values()
+        return status.why, status.delay
+
+    def gauge(self, name):
+        with self.harness.engine.connect() as connection:
+            return next(one for one in read_gauges(connection) if one.name == name).samples[0].value
+
+
+@pytest.fixture
+def day(harness, clock):
+    return Day(harness, clock)
+
+
+@pytest.mark.parametrize(
+    ("outages", "due", "released"),
+    [
+        ([(10, 12)], 11, 14),
+        ([(10, 12)], 13, 14),
+        ([(10, 12)], 15, 15),
+        # At least a minute, and at most a day.
+        ([(10, 10.001)], 10.0005, 10.001 + 1 / 60),
+        ([(10, 60)], 11, 84),
+        # The retry may meet the second outage.
+        ([(10, 12), (13.5, 15)], 11, 16.5),
+        ([(10, 12), (12.5, 12.6)], 11, 14),
+    ],
+)
+def test_a_hold_waits_as_long_again_as_the_outage_lasted(day, outages, due, released):
+    order = day.order_due(due)
+    for outage in outages:
+        day.outage(*outage)
+    assert day.is_released_at(released, order)
+    release_at = day.harness.value("SELECT release_at FROM holds WHERE order_id = :o", o=order["order_id"])
+    assert release_at == day.at(due)
+
+
+def test_a_hold_that_was_due_before_the_outage_does_not_wait(day):
+    order = day.order_due(9)
+    day.outage(10, 12)
+    assert day.state_at(day.at(12), order) == "released"
+
+
+def test_an_outage_recorded_while_the_clock_was_a_year_ahead_stops_nothing(day):
+    order = day.order_due(11)
+    day.outage(10, 24 * 365)
+    assert day.is_released_at(11, order)
+    day.harness.execute("DELETE FROM outages WHERE started_at = :at", at=day.at(10))
+
+
+def test_a_retry_that_is_still_queued_when_the_wait_ends_beats_the_release(day, harness):
+    order = day.order_due(11)
+    day.outage(10, 12)
+    day.go_to(14)
+    harness.processed_until = day.at(13.9)
+    with harness.backlog("no queue"):
+        harness.fire_timers("release_hold")
+        disputed(harness, day.shop, order)
+        harness.processed_until = day.at(14)
+    assert state_of(harness, order) == "frozen"
+
+
+def test_the_wait_is_reported_as_part_of_the_period_and_is_no_lag(day, harness):
+    order = day.order_due(11)
+    day.outage(10, 12)
+    day.go_to(13)
+    assert day.status(order) == (Why.PERIOD, Delay("outage", day.at(14)))
+    with harness.engine.connect() as connection:
+        [listed] = list_orders(
+            connection, day.shop, seller_id=None, state=None, why=Why.PERIOD, after="", limit=9
+        )
+    assert listed.order == order["order_id"]
+    assert day.gauge("holdfast_oldest_due_hold_seconds") == 0
+    day.go_to(14.1)
+    assert (day.status(order), day.gauge("holdfast_oldest_due_hold_seconds")) == ((None, None), 360)
+    lag = REGISTRY.get_sample_value("holdfast_release_lag_seconds_sum")
+    assert day.state_at(day.at(14.1), order) == "released"
+    assert REGISTRY.get_sample_value("holdfast_release_lag_seconds_sum") - lag == pytest.approx(360)
+
+
+def test_a_pause_stops_one_shops_releases_until_as_long_after_its_end(day, harness):
+    others, order, later = day.order_due(11, harness.a_shop()), day.order_due(11), day.order_due(15)
+    unpaid = day.order_due(9, funded=False)
+    day.go_to(10)
+    execute(harness, PauseReleases(shop=day.shop, why="its site is down"))
+    assert day.is_released_at(11, others)
+    harness.send_bank_events(bank_credited(credit_data(unpaid)))
+    assert [day.state_at(day.at(12), one) for one in (order, unpaid)] == ["held", "held"]
+    assert [day.status(one) for one in (order, later)] == [
+        (Why.PERIOD, Delay("pause", None)),
+        (Why.PERIOD, None),
+    ]
+    assert day.gauge("holdfast_release_pause_seconds") == 7_200
+    execute(harness, ResumeReleases(shop=day.shop, why="it is back"))
+    assert day.status(order) == (Why.PERIOD, Delay("pause", day.at(14)))
+    assert day.gauge("holdfast_release_pause_seconds") == 0
+    assert day.is_released_at(14, order)
+    assert state_of(harness, unpaid) == "released"
+    assert day.is_released_at(15, later)
+
+
+def test_a_shop_stays_paused_when_the_pause_of_all_ends(day, harness):
+    order = day.order_due(11)
+    day.go_to(10)
+    for shop in (None, day.shop):
+        execute(harness, PauseReleases(shop=shop, why="the proxy is down"))
+    day.go_to(12)
+    execute(harness, ResumeReleases(why="it is back"))
+    assert day.state_at(day.at(15), order) == "held"
+    execute(harness, ResumeReleases(shop=day.shop, why="it is back"))
+    assert day.is_released_at(20, order)
+
+
+def test_a_pause_after_a_restore_spares_the_holds_that_may_have_been_paid_out(day, harness):
+    paid_out, order = day.order_due(9), day.order_due(11)
+    harness.execute(
+        "INSERT INTO forgotten (forgotten_id, forgotten_until, server) VALUES (gen_random_uuid(), :at, '{}')",
+        at=day.at(10),
+    )
+    day.go_to(12)
+    execute(harness, PauseReleases(shop=day.shop, why="the api is stopped"))
+    assert [day.state_at(day.at(12), one) for one in (paid_out, order)] == ["released", "held"]

@@ -1,0 +1,55 @@
+"""A dispute that is sent in time, and retried, finds the money held although the database was down."""
+
+from datetime import UTC, datetime, timedelta
+
+from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.http_api import an_http_shop, running_api
+from tests.workflow_support.outsider import fresh
+from tests.workflow_support.system import System
+
+# The wait after an outage is at most a day, and the retry must fit into it.
+DAY_SECONDS = 10
+
+
+def wait_for(moment):
+    wait_until(lambda: datetime.now(UTC) > moment, what=f"it is {moment}", patience=4 * DAY_SECONDS)
+
+
+def test_a_dispute_that_got_503_over_the_deadline_still_freezes_the_hold(young_server, broker, tmp_path):
+    url = young_server.url("holdfast")
+    system = System(broker_url=broker.url, database_url=url, folder=tmp_path, day_seconds=DAY_SECONDS)
+    try:
+        system.start(patience=180)
+        with running_api(system, tmp_path) as api:
+            http, shop = an_http_shop(system, api, "--funding", "announced", days=3)
+            disputed, kept = http.order(), http.order()
+            shop.publish(
+                shop.message(*(shop.event("order.paid", one) for one in (disputed, kept)), batch=True)
+            )
+            release_at = datetime.fromisoformat(shop.wait_for_event("order.held").data["release_at"])
+            dispute = {"dispute_id": fresh("d"), "order_id": disputed["order_id"], "reason": "it never came"}
+
+            wait_for(release_at - timedelta(seconds=DAY_SECONDS))
+            young_server.stop()
+            assert datetime.now(UTC) < release_at
+            assert http.post("dispute.opened", dispute, "e-1").status_code == 503
+            wait_for(release_at)
+            back_at = datetime.now(UTC)
+            young_server.start()
+            young_server.wait_until_ready()
+
+            def delayed():
+                response = http.get("order", order_id=kept["order_id"])
+                return response.is_success and response.json()["data"]["holds"][0].get("delayed_by")
+
+            wait_until(delayed, what="the shop sees the delay")
+            assert http.ask("dispute.opened", dispute, "e-1").json()["type"] == "dispute.accepted"
+            released = shop.wait_for_event("hold.released").data
+            assert released["order_id"] == kept["order_id"]
+            assert datetime.fromisoformat(released["released_at"]) > back_at + timedelta(seconds=DAY_SECONDS)
+            assert system.holdfast_json("trace", "--shop", shop.id, "--order", disputed["order_id"])[
+                "why"
+            ] == ("disputed")
+        assert system.broken_promises() == []
+    finally:
+        system.close()

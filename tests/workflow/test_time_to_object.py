@@ -1,0 +1,68 @@
+"""A dispute that is sent in time finds the money held, whatever keeps it from its queue or its handler."""
+
+from contextlib import closing
+from datetime import UTC, datetime
+
+import pika
+import pytest
+
+from infra.rabbitmq.exchange_names import ROUTING_EXCHANGE
+from infra.rabbitmq.topology import ESCROW_DISPUTE
+from tests.workflow.test_arrival_order import an_order, dispute_of, sql
+from tests.workflow_support.child_processes import wait_until
+
+
+def two_held_orders(system):
+    """Return a shop, two orders with the same deadline, and that deadline."""
+    shop = system.a_shop("--funding", "announced", days=7)
+    orders = an_order(), an_order()
+    shop.publish(shop.message(*(shop.event("order.paid", order) for order in orders), batch=True))
+    return shop, *orders, datetime.fromisoformat(shop.wait_for_event("order.held").data["release_at"])
+
+
+def only_this_one_is_released(shop, kept):
+    shop.wait_for_event("dispute.accepted")
+    shop.wait_for_event("hold.frozen")
+    shop.wait_for_event("hold.released", order_id=kept["order_id"])
+    assert shop.count_distinct_received("hold.released") == 1
+
+
+def test_a_suspended_shops_dispute_freezes_the_hold(system):
+    shop, disputed, kept, _ = two_held_orders(system)
+    system.holdfast("releases", "pause", "--shop", shop.id, "--why", "so that the test cannot be late")
+    system.holdfast("shop", "suspend", shop.id, "--why", "a test")
+
+    def is_refused():
+        shop.send_event("order.paid", an_order())
+        return shop.count_received("order.rejected", reason="shop_suspended")
+
+    wait_until(is_refused, what="the workers' cached keys show the suspension", pause=0.5)
+    shop.send_event("dispute.opened", dispute_of(disputed))
+    shop.wait_for_event("dispute.accepted")
+    system.holdfast("releases", "resume", "--shop", shop.id, "--why", "a test")
+    shop.wait_for_event("hold.released", order_id=kept["order_id"])
+    assert shop.count_received("hold.released", order_id=disputed["order_id"]) == 0
+
+
+@pytest.mark.parametrize("missing", ["queue", "binding"])
+def test_an_unrouted_dispute_blocks_its_order_and_is_published_again(system, missing):
+    shop, disputed, kept, release_at = two_held_orders(system)
+    try:
+        with closing(pika.BlockingConnection(pika.URLParameters(system.broker_url))) as connection:
+            if missing == "queue":
+                connection.channel().queue_delete(ESCROW_DISPUTE)
+            else:
+                connection.channel().queue_unbind(ESCROW_DISPUTE, ROUTING_EXCHANGE, "dispute.opened")
+        shop.send_event("dispute.opened", dispute_of(disputed))
+        assert datetime.now(UTC) < release_at
+        waiting = "SELECT FROM deferred_commands JOIN holds ON hold_id = ANY(ids) WHERE order_id = %s"
+        wait_until(lambda: sql(system, waiting, disputed["order_id"]), what="its release is deferred")
+        if missing == "binding":
+            shop.wait_for_event("hold.released", order_id=kept["order_id"])
+    finally:
+        system.holdfast("topology", "apply")
+    only_this_one_is_released(shop, kept)
+    states = "SELECT reason, state FROM recorded_messages WHERE sender = %s"
+    wait_until(
+        lambda: sql(system, states, f"shops/{shop.id}") == [("unrouted", "replayed")], what="it is closed"
+    )

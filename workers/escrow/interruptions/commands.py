@@ -1,0 +1,70 @@
+"""Operator actions: pause and resume releases."""
+
+from typing import Final
+
+from accounting.actions import fields
+from accounting.actions.command import Command
+from accounting.actions.context import Context
+from accounting.actions.policy import Approval, Policy
+from accounting.actions.result import Result, moment
+from infra.postgres.deployment import PROMISES
+from workers.escrow.holds.resume import wake_paused
+from workers.escrow.interruptions import store
+
+EVERY_SHOP: Final = "all shops"
+
+
+class PauseReleases(Command):
+    """
+    Stop releasing holds while a shop cannot send disputes, for one shop or for all.
+
+    Use it for what Holdfast cannot see: the shop's own outage, a revoked key, a failed proxy or a stopped
+    `api`. Orders, disputes, refunds and payouts continue.
+    """
+
+    policy = Policy("releases pause", Approval.STOP)
+
+    shop: fields.OptionalShopOption = None
+    why: fields.RequiredWhyOption
+
+    def execute(self, context: Context) -> Result:
+        context.require_finalized(PROMISES, "would release holds during a pause")
+        if self.shop is not None:
+            context.require_shop(self.shop)
+        is_new = store.pause_releases(context.connection, self.shop, by=context.operator, why=self.why)
+        return Result(
+            {"shop": self.shop, "was_paused": not is_new},
+            f"releases of {self.shop or EVERY_SHOP} are paused"
+            + ("" if is_new else " already; nothing is changed"),
+        )
+
+
+class ResumeReleases(Command):
+    """
+    Resume releases, after a wait in which the shop's delayed disputes can arrive.
+
+    The wait is as long as the pause: at least a minute, and at most one protection day. Without --shop, this
+    lifts the global pause; shops that were paused individually stay paused.
+    """
+
+    policy = Policy("releases resume", Approval.TWO_IN_PRODUCTION)
+
+    shop: fields.OptionalShopOption = None
+    why: fields.RequiredWhyOption
+
+    def execute(self, context: Context) -> Result:
+        work, whose = context.work, self.shop or EVERY_SHOP
+        if self.shop is not None:
+            context.require_shop(self.shop)
+        waits_until = store.end_pause(work.connection, self.shop, now=work.now)
+        if waits_until is None:
+            return Result(
+                {"shop": self.shop, "was_paused": False, "waits_until": None, "due_holds": 0},
+                f"releases of {whose} were not paused; nothing is changed",
+            )
+        due_holds = wake_paused(work, self.shop, at=waits_until)
+        context.record("releases_resumed", whose, {"due_holds": due_holds})
+        return Result(
+            {"shop": self.shop, "was_paused": True, "waits_until": waits_until, "due_holds": due_holds},
+            f"the pause of {whose} is over: releases wait until {moment(waits_until)} UTC",
+        )

@@ -1,0 +1,33 @@
+"""
+Pure rules for interruptions: outages and operators' pauses, during which a shop cannot object to a release.
+
+Holds that come due in an interruption, or in the wait after it, are released when that wait ends.
+"""
+
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Final, Literal
+
+# Stands for every shop; no shop can be called that.
+ALL_SHOPS: Final = "*"
+_SHORTEST_WAIT: Final = timedelta(minutes=1)
+
+Cause = Literal["outage", "pause"]
+
+
+@dataclass(frozen=True, slots=True)
+class Interruption:
+    """An interruption of one shop or of `ALL_SHOPS`; `ended_at` is None for a pause that is still open."""
+
+    shop_id: str
+    started_at: datetime
+    ended_at: datetime | None
+
+
+def end_of_wait(started_at: datetime, ended_at: datetime, *, day_seconds: int) -> datetime:
+    """
+    Return when releases continue after an interruption.
+
+    They wait as long again as it lasted, because senders back off: their retries must arrive first.
+    """
+    return ended_at + min(max(ended_at - started_at, _SHORTEST_WAIT), timedelta(seconds=day_seconds))

@@ -1,0 +1,139 @@
+"""SQL for outages and pauses of releases. The view `interruptions` has both."""
+
+from collections.abc import Iterable
+from datetime import datetime
+from typing import Any, Final
+
+from sqlalchemy import Connection, select, text, update
+
+from accounting.actions.store import call
+from infra.postgres.deployment import find_day_length
+from infra.postgres.tables import release_pauses
+from infra.settings import DAY_SECONDS
+from ledger.ids import ShopId
+from workers.escrow.interruptions.decisions import ALL_SHOPS, Interruption, end_of_wait
+
+# For a row `i` of `interruptions`. One that ended while the clock was far ahead would otherwise stop releases
+# until that date.
+_IS_PLAUSIBLE: Final = "coalesce(i.ended_at < statement_timestamp() + interval '1 day', true)"
+_IS_IN_FORCE: Final = f"i.waits_until > statement_timestamp() AND {_IS_PLAUSIBLE}"
+
+
+def due_at_sql(hold: str) -> str:
+    """
+    SQL for when a hold is due: `release_at`, or the end of the wait that this falls in; infinity if paused.
+
+    Overlapping interruptions count as one, since a retry may meet the next. The first branch is evaluated
+    without a query per hold.
+    """
+    return f"""CASE
+        WHEN {hold}.release_at >= (
+            SELECT coalesce(max(waits_until), '-infinity') FROM interruptions WHERE waits_until > '-infinity')
+        THEN {hold}.release_at
+        ELSE coalesce((
+            SELECT upper(span) FROM (
+                SELECT unnest(range_agg(tstzrange(i.due_from, i.waits_until))) AS span FROM interruptions AS i
+                WHERE i.waits_until > {hold}.release_at AND i.shop_id IN ('{ALL_SHOPS}', {hold}.shop_id)
+                  AND {_IS_PLAUSIBLE}) AS merged
+            WHERE span @> {hold}.release_at), {hold}.release_at) END"""
+
+
+def cause_sql(hold: str, due_at: str) -> str:
+    """SQL for the cause of the interruption that delays a hold until `due_at`; null if none does."""
+    return f"""CASE WHEN {due_at} > {hold}.release_at THEN (
+        SELECT max(i.cause) FROM interruptions AS i
+        WHERE i.waits_until = {due_at} AND i.shop_id IN ('{ALL_SHOPS}', {hold}.shop_id)) END"""
+
+
+def record_outage(
+    connection: Connection, started_at: datetime, ended_at: datetime, *, shop_id: str = ALL_SHOPS
+) -> datetime:
+    """Record an outage, or extend the one with this start; return the end of its wait."""
+    waits_until: datetime = connection.execute(
+        text("""
+            INSERT INTO outages AS old (shop_id, started_at, ended_at, waits_until)
+            VALUES (:shop, :started, :ended, :until)
+            ON CONFLICT (shop_id, started_at) DO UPDATE
+            SET ended_at = greatest(old.ended_at, excluded.ended_at),
+                waits_until = greatest(old.waits_until, excluded.waits_until)
+            RETURNING waits_until
+        """),
+        {
+            "shop": shop_id,
+            "started": started_at,
+            "ended": ended_at,
+            "until": _end_of_wait(connection, started_at, ended_at),
+        },
+    ).scalar_one()
+    return waits_until
+
+
+def _end_of_wait(connection: Connection, started_at: datetime, ended_at: datetime) -> datetime:
+    return end_of_wait(started_at, ended_at, day_seconds=find_day_length(connection) or DAY_SECONDS)
+
+
+def find_in_force(connection: Connection, *, limit: int) -> tuple[Interruption, ...]:
+    """Return the interruptions that delay releases now, those with the latest end first."""
+    rows = connection.execute(
+        text(f"""
+            SELECT shop_id, started_at, ended_at FROM interruptions AS i WHERE {_IS_IN_FORCE}
+            ORDER BY waits_until DESC, shop_id <> '{ALL_SHOPS}', shop_id LIMIT :limit
+        """),
+        {"limit": limit},
+    )
+    return tuple(Interruption(*row) for row in rows)
+
+
+def restore_lost(connection: Connection, known: Iterable[Interruption], *, now: datetime) -> None:
+    """
+    Record again, as outages, those interruptions that a restored database lacks; later versions come last.
+
+    The replay then finds the holds held that were held the first time. A pause that was still open ends
+    `now`, and operators repeat it during its wait.
+    """
+    paused = {
+        (row.shop_id, row.started_at)
+        for row in connection.execute(
+            text("SELECT shop_id, started_at FROM interruptions WHERE cause = 'pause'")
+        )
+    }
+    for key, one in {(one.shop_id, one.started_at): one for one in known}.items():
+        if key not in paused:
+            ended_at = max(one.started_at, one.ended_at or now)
+            record_outage(connection, one.started_at, ended_at, shop_id=one.shop_id)
+
+
+def pause_releases(connection: Connection, shop_id: ShopId | None, *, by: str, why: str) -> bool:
+    """Pause the releases of one shop or of all, with an operator's login; False if already paused."""
+    values = {"shop": shop_id, "by": by, "why": why}
+    return bool(call(connection, text("SELECT pause_releases(:shop, :by, :why)"), values))
+
+
+def end_pause(connection: Connection, shop_id: ShopId | None, *, now: datetime) -> datetime | None:
+    """End a pause and return the end of its wait; None if there was no pause."""
+    p = release_pauses.c
+    is_open = (p.shop_id == (shop_id or ALL_SHOPS), p.resumed_at.is_(None))
+    paused_at = connection.scalar(select(p.paused_at).where(*is_open).with_for_update())
+    if paused_at is None:
+        return None
+    resumed_at = max(paused_at, now)
+    waits_until = _end_of_wait(connection, paused_at, resumed_at)
+    connection.execute(
+        update(release_pauses).where(*is_open).values(resumed_at=resumed_at, waits_until=waits_until)
+    )
+    return waits_until
+
+
+def find_interruptions(connection: Connection) -> list[dict[str, Any]]:
+    """Describe the interruptions that delay releases now; `shop` is None for all shops."""
+    rows = connection.execute(
+        text(f"""
+            SELECT i.cause, nullif(i.shop_id, '{ALL_SHOPS}') AS shop, i.started_at, i.ended_at,
+                   nullif(i.waits_until, 'infinity') AS waits_until, p.paused_by, p.reason
+            FROM interruptions AS i
+            LEFT JOIN release_pauses AS p
+                ON (i.cause, i.shop_id, i.started_at) = ('pause', p.shop_id, p.paused_at)
+            WHERE {_IS_IN_FORCE} ORDER BY i.started_at, i.shop_id
+        """)
+    )
+    return [row._asdict() for row in rows]
