@@ -62,6 +62,7 @@ find_python() {
 
 has_alert_tests() { command -v promtool; } >/dev/null
 has_pooler() { command -v pgbouncer; } >/dev/null
+has_gnupg() { command -v gpg && command -v gpg-agent; } >/dev/null
 has_node() { command -v node && command -v npm; } >/dev/null
 has_php() { command -v php && [ -e /usr/share/php/PhpAmqpLib/autoload.php ]; } >/dev/null
 has_go() { command -v go && [ -d /usr/share/gocode/src/github.com/rabbitmq/amqp091-go ] && [ -d /usr/share/gocode/src/golang.org/x/crypto ]; } >/dev/null
@@ -311,7 +312,7 @@ fi
 look_for_servers() { servers=(); if [ ${#wanted[@]} -gt 0 ]; then mapfile -t servers < <(programs missing "${wanted[@]}"); fi; }
 look_for_servers
 unpack_root=$(programs unpack-root)
-wrapped=(bin/promtool sbin/pgbouncer bin/curl)
+wrapped=(bin/promtool sbin/pgbouncer bin/curl bin/gpg-agent bin/gpg)
 # A wrapper (see below) whose program was deleted must not count as there.
 for program in "${wrapped[@]}"; do
     if [ ! -x "$unpack_root/usr/$program" ]; then rm -f "$tools/${program#*/}"; fi
@@ -331,6 +332,8 @@ if { [ "$purpose" = dev ] || [ "$purpose" = checks ]; } && ! has_alert_tests; th
 if [ "$purpose" = dev ] && ! has_pooler; then packages+=(pgbouncer); fi
 # The HTTP API is tested with curl.
 if [ "$purpose" = dev ] && ! command -v curl >/dev/null; then packages+=(curl); fi
+# The bank connector's PGP is tested with GnuPG on one side and OpenPGP.js, from npm, on the other.
+if [ "$purpose" = dev ] && ! has_gnupg; then packages+=(gpg gpg-agent); fi
 if [[ $purpose =~ ^(dev|console)$ ]] && ! has_node; then
     if can_install; then packages+=(nodejs npm); else node_missing=1; fi
 fi

@@ -43,7 +43,7 @@ class Format(StrEnum):
 
 _ARCHIVES = {b"PK\x03\x04": Format.ZIP, b"PK\x05\x06": Format.ZIP, b"\x1f\x8b": Format.GZIP}
 _OTHER_ARCHIVE = "ask the bank for plain files, zip or gzip"
-_DECRYPT = "decrypt it before it reaches the incoming folder"
+_DECRYPT = "decrypt it before it reaches the incoming folder, or add [pgp] to the profile"
 # Matched at the start of the file: the pattern, what the file looks like, and what to do.
 _BINARY = (
     (rb"%PDF-", "a PDF document", ASK_FOR),

@@ -108,6 +108,13 @@ def _not_sepa(level: str) -> str:
     return level
 
 
+def _fingerprint(written: str) -> str:
+    fingerprint = "".join(written.split()).upper()
+    if not re.fullmatch(r"[0-9A-F]{40}|[0-9A-F]{64}", fingerprint):
+        raise ValueError("must be a key's full fingerprint, as `gpg --show-keys FILE` prints it")
+    return fingerprint
+
+
 def _file_name(pattern: str) -> str:
     if not _FILE_NAME.match(pattern):
         raise ValueError(
@@ -118,6 +125,7 @@ def _file_name(pattern: str) -> str:
 
 
 BookBy = Literal["camt.053", "camt.052", "camt.054", "mt940"]
+Fingerprint = Annotated[str, AfterValidator(_fingerprint)]
 TimeOfDay = Annotated[time, BeforeValidator(_clock)]
 Name = Annotated[OneLine, Len(1, 70), AfterValidator(_named)]
 
@@ -285,6 +293,32 @@ class Sftp(_Part):
         return self
 
 
+class Pgp(_Part):
+    """The OpenPGP keys with which files to and from the bank are signed and encrypted."""
+
+    # Our private keys. Any of them decrypts, and the one with this fingerprint signs.
+    key_file: Path
+    fingerprint: Fingerprint
+    passphrase_file: Path | None = None
+    # The bank's public keys. Payment files are encrypted to the one with this fingerprint.
+    bank_key_file: Path
+    bank_fingerprint: Fingerprint
+    # The keys that may sign the bank's files: by default the same one, and none if the bank does not sign.
+    bank_signers: tuple[Fingerprint, ...] | None = None
+    # Whether payment files are ASCII text instead of binary.
+    armor: bool = False
+
+    @property
+    def signers(self) -> tuple[str, ...]:
+        return (self.bank_fingerprint,) if self.bank_signers is None else self.bank_signers
+
+    @model_validator(mode="after")
+    def _has_two_parties(self) -> Self:
+        if self.fingerprint in (self.bank_fingerprint, *self.signers):
+            raise ValueError("fingerprint is your own key, and cannot also be the bank's")
+        return self
+
+
 class Interface(_Part):
     """Where the payout worker reaches the connector, if that is another machine."""
 
@@ -302,6 +336,7 @@ class Profile(_Part):
     statements: Statements = Statements()
     folders: Folders = Folders()
     sftp: Sftp | None = None
+    pgp: Pgp | None = None
     interface: Interface = Interface()
     # For testing: also read statements of accounts that the profile does not list.
     any_account: bool = False
@@ -387,7 +422,7 @@ def _at(profile: Profile, folder: Path) -> Profile:
         names = type(part).model_fields
         return {name: folder / given for name in names if isinstance(given := getattr(part, name), Path)}
 
-    parts = {name: getattr(profile, name) for name in ("bank", "folders", "sftp", "interface")}
+    parts = {name: getattr(profile, name) for name in ("bank", "folders", "sftp", "pgp", "interface")}
     changed = {
         name: part.model_copy(update=absolute(part)) for name, part in parts.items() if part is not None
     }

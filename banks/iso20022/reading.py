@@ -3,6 +3,9 @@ Incoming files: each is booked atomically, in one transaction, and then archived
 
 A first pass validates the file, so an unbookable file is refused before anything is written. Entries already
 reported by any file are not published again.
+
+With PGP, a file is decrypted and verified once, on its way from the incoming folder to a private one. All
+later steps see only plaintext, so a file is read again after a restore even if its keys are gone.
 """
 
 import hashlib
@@ -10,6 +13,7 @@ import math
 import os
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 import structlog
@@ -17,13 +21,23 @@ from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import DataError, DBAPIError, IntegrityError, SQLAlchemyError
 
 from banks.iso20022 import answers, reading_store, statuses, store
-from banks.iso20022.archives import unpack
+from banks.iso20022.archives import Unpacked, unpack
 from banks.iso20022.camt import kind_of
-from banks.iso20022.folders import BankSide, claim, move, requeue, requeue_claimed, safe_name, settled_files
-from banks.iso20022.formats import MAX_FILE_BYTES, Format, format_of
+from banks.iso20022.folders import (
+    BankSide,
+    claim,
+    free_path,
+    move,
+    requeue,
+    requeue_claimed,
+    safe_name,
+    settled_files,
+)
+from banks.iso20022.formats import MAX_FILE_BYTES, Format, archive_format, format_of
 from banks.iso20022.kept_files import sync_file
 from banks.iso20022.messages import ACCOUNT_MESSAGES, MessageKind, Unreadable
 from banks.iso20022.own_ids import as_ours, spellings
+from banks.iso20022.pgp import Keyring, is_armored, plain_name, starts_with_packet
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements import StatementBook
 from banks.iso20022.surveys import Survey, survey
@@ -44,6 +58,10 @@ _PARTS_PER_INSERT = 256
 _TOO_LARGE = "54"
 # In `kept`: the names of the files in `done`, one per line, in the order of reading.
 _READING_ORDER = ".reading-order"
+# In `done`, which neither the bank nor its client writes: the files that have passed the PGP checks.
+_VERIFIED = ".verified"
+# The kind of a file that was refused by those checks.
+_UNVERIFIED = "unverified"
 
 
 class FileReader:
@@ -56,12 +74,17 @@ class FileReader:
         profile: Profile,
         bank_side: BankSide,
         recall_payments: Callable[[Connection], object],
+        *,
+        keyring: Keyring | None,
     ) -> None:
         self._engine = engine
         self._profile = profile
         self._folders = profile.folders
         self._bank_side = bank_side
         self._recall_payments = recall_payments
+        self._keyring = keyring
+        # The folder whose files are booked as they are.
+        self._inbox = self._folders.incoming if keyring is None else self._folders.done / _VERIFIED
         self._book = StatementBook(profile, vault)
         # The original position of each file that waits to be read again after a restore.
         self._recalled: dict[str, int] = {}
@@ -85,20 +108,41 @@ class FileReader:
         return count
 
     def _read_waiting(self) -> int:
-        incoming, settle_seconds = self._folders.incoming, self._folders.settle_seconds
+        incoming = self._folders.incoming
+        self._inbox.mkdir(exist_ok=True)
         with self._engine.begin() as connection:
             retries = reading_store.find_retries(connection)
-        requeue_claimed(incoming)
-        for name in retries:
-            requeue(self._folders.refused / name, incoming)
-        settled = settled_files(incoming, settle_seconds)
+        for name, kind in retries.items():
+            path = self._folders.refused / name
+            requeue(
+                path, incoming if kind == _UNVERIFIED or (path.exists() and _is_pgp(path)) else self._inbox
+            )
+        settle_seconds = self._folders.settle_seconds
+        if self._keyring is None:
+            # Left over if PGP has been switched off.
+            verified = self._folders.done / _VERIFIED
+            requeue_claimed(verified)
+            for path in verified.glob("[!.]*"):
+                requeue(path, incoming)
+            return self._take_all(incoming, settle_seconds, self._take)
+        try:
+            self._take_all(incoming, settle_seconds, partial(self._verify, self._keyring))
+        finally:
+            count = self._take_all(self._inbox, 0, self._take)
+        return count
+
+    def _take_all(self, folder: Path, settle_seconds: int, take: Callable[[Path], list[Path]]) -> int:
+        """Pass a folder's files to `take` in order, and the files that it returns; return how many."""
+        requeue_claimed(folder)
+        settled = settled_files(folder, settle_seconds)
         waiting = deque(sorted(settled, key=lambda path: self._recalled.get(path.name, math.inf)))
         count, failure = 0, None
         while waiting:
             path = waiting.popleft()
             try:
-                waiting.extendleft(reversed(self._take(path)))
-                self._recalled.pop(path.name, None)
+                waiting.extendleft(reversed(take(path)))
+                if folder == self._inbox:
+                    self._recalled.pop(path.name, None)
                 count += 1
             except (OSError, DBAPIError) as error:
                 if isinstance(error, DBAPIError) and (error.connection_invalidated or not _sqlstate(error)):
@@ -109,6 +153,57 @@ class FileReader:
         if failure is not None:
             raise failure
         return count
+
+    def _verify(self, keyring: Keyring, found: Path) -> list[Path]:
+        """Move a file's content to the inbox or refuse it; return the members of a plain archive."""
+        try:
+            found.open("rb").close()
+        except FileNotFoundError:
+            return []
+        path, named = claim(found), safe_name(found.name)
+        sha256, plain = digest(path), self._inbox / ".decrypting"
+        needs_signature = self._profile.pgp is not None and bool(self._profile.pgp.signers)
+        members: list[Path] = []
+        try:
+            if needs_signature and archive_format(path):
+                # Each member is checked by itself. The archive is not kept: recovery trusts all of `done`.
+                unpacked = unpack(path, named, self._folders.incoming)
+                members = unpacked.files
+                _require_intact(unpacked)
+            elif _is_pgp(path):
+                # After a crash, GnuPG may not have replaced what an earlier message left.
+                plain.unlink(missing_ok=True)
+                is_signed = keyring.decrypt(path, plain)
+                self._admit(plain, plain_name(named), path, is_trusted=is_signed or not needs_signature)
+            else:
+                self._admit(path, named, path, is_trusted=not needs_signature)
+        except Exception as error:
+            if _is_ours(error):
+                raise
+            row = {"file": self._names(named, sha256)[1], "sha256": sha256, "kind": _UNVERIFIED}
+            facts = {"statements": 0, "entries": 0, "state": _REFUSED, "sentence": _refusal_reason(error)}
+            self._refuse(path, {**row, **facts})
+            return members
+        finally:
+            plain.unlink(missing_ok=True)
+        with self._engine.begin() as connection:
+            reading_store.delete_refusal(connection, sha256)
+        path.unlink(missing_ok=True)
+        return members
+
+    def _admit(self, content: Path, name: str, arrived: Path, *, is_trusted: bool) -> None:
+        """Move a file's plaintext to the inbox; providers' reports need no signature."""
+        if not is_trusted and _as_report(content) is None:
+            raise Unreadable(
+                "has no PGP signature, which the profile requires: ask the bank to sign its files"
+            )
+        # Files are read in the order of their times.
+        modified_ns = arrived.stat().st_mtime_ns
+        if content != arrived:
+            os.utime(content, ns=(modified_ns, modified_ns))
+            with content.open("rb") as file:
+                os.fsync(file.fileno())
+        move(content, free_path(self._inbox / name))
 
     def _take(self, found: Path) -> list[Path]:
         """Book, unpack or refuse one incoming file; return the files extracted if it is an archive."""
@@ -155,8 +250,9 @@ class FileReader:
         # A batch gets a line of its own only if it is read before its camt.054. In another order, Holdfast
         # could keep that line and also receive its parts, without the offset.
         positions = self._reading_order() if forgotten else {}
+        self._inbox.mkdir(exist_ok=True)
         forgotten.sort(key=lambda path: path.stat().st_mtime)
-        recalled = [path.name for path in forgotten if requeue(path, self._folders.incoming)]
+        recalled = [path.name for path in forgotten if requeue(path, self._inbox)]
         self._recalled |= {name: positions.get(name, -1) for name in recalled}
         if recalled:
             log.warning("bank_files_recalled", files=len(recalled))
@@ -169,12 +265,10 @@ class FileReader:
         return {os.fsdecode(name): position for position, name in reversed([*enumerate(names)])}
 
     def _unpack(self, path: Path, named: str, row: dict[str, object]) -> list[Path]:
-        """Unpack an archive into the incoming folder; return its intact members."""
-        unpacked = unpack(path, named, self._folders.incoming)
+        """Unpack an archive into the inbox; return its intact members."""
+        unpacked = unpack(path, named, self._inbox)
         count = len(unpacked.files)
-        if unpacked.damaged:
-            damaged = "; ".join(unpacked.damaged[:_NAMED_AT_MOST])
-            reason = f"{damaged}; {count} of {count + len(unpacked.damaged)} members were unpacked"
+        if reason := _describe_damage(unpacked):
             self._refuse(path, {**row, "state": _REFUSED, "sentence": reason})
             return unpacked.files
         with self._engine.begin() as connection:
@@ -270,6 +364,22 @@ class FileReader:
                 sync_file(order)
         move(path, folder / name)
         failpoint("statements: archived")
+
+
+def _describe_damage(unpacked: Unpacked) -> str | None:
+    if not unpacked.damaged:
+        return None
+    count, damaged = len(unpacked.files), "; ".join(unpacked.damaged[:_NAMED_AT_MOST])
+    return f"{damaged}; {count} of {count + len(unpacked.damaged)} members were unpacked"
+
+
+def _require_intact(unpacked: Unpacked) -> None:
+    if reason := _describe_damage(unpacked):
+        raise Unreadable(reason)
+
+
+def _is_pgp(path: Path) -> bool:
+    return is_armored(path) or (starts_with_packet(path) and _as_report(path) is None)
 
 
 def _as_report(path: Path) -> Report | None:

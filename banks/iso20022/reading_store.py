@@ -64,12 +64,20 @@ def find_names(connection: Connection) -> set[str]:
     return {*names.scalars()}
 
 
-def find_retries(connection: Connection) -> list[str]:
-    return [
-        *connection.execute(
-            text("SELECT file FROM connector.received_files WHERE state = 'retry' ORDER BY received_at")
-        ).scalars()
-    ]
+def find_retries(connection: Connection) -> dict[str, str | None]:
+    """Return the kind of each refused file that is to be read again, by name."""
+    rows = connection.execute(
+        text("SELECT file, kind FROM connector.received_files WHERE state = 'retry' ORDER BY received_at")
+    )
+    return {row.file: row.kind for row in rows}
+
+
+def delete_refusal(connection: Connection, sha256: str) -> None:
+    """Delete the record of a refused file whose content will be read under another name."""
+    connection.execute(
+        text("DELETE FROM connector.received_files WHERE sha256 = :sha256 AND state <> 'read'"),
+        {"sha256": sha256},
+    )
 
 
 # --- what is known of entries ---

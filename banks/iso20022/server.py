@@ -6,6 +6,7 @@ import os
 import threading
 import time
 from collections.abc import Callable
+from contextlib import closing, nullcontext
 from datetime import UTC, datetime
 from http import HTTPStatus
 from pathlib import Path
@@ -28,10 +29,11 @@ from banks.iso20022.book import JournalBook, reencrypt_payers
 from banks.iso20022.feed import JournalFeed
 from banks.iso20022.folders import BankSide, OutFolder, make_folders
 from banks.iso20022.kept_files import KeptFiles
+from banks.iso20022.pgp import Keyring
 from banks.iso20022.profile import BadProfile, Profile, read_profile
 from banks.iso20022.reading import FileReader
 from banks.iso20022.retention import RetentionPass
-from banks.iso20022.watch import report_problems
+from banks.iso20022.watch import report_key_expiry, report_problems
 from banks.iso20022.writing import PaymentWriter
 from banks.keys import read_signing_key
 from banks.publishing import EventPublisher
@@ -65,6 +67,11 @@ def run_connector(settings: Settings) -> int:
         CannotStart: the profile, key, folder or schema is unusable; the message gives the remedy.
     """
     profile = _profile(settings)
+    with closing(Keyring(profile.pgp)) if profile.pgp else nullcontext() as keyring:
+        return _run(settings, profile, keyring)
+
+
+def _run(settings: Settings, profile: Profile, keyring: Keyring | None) -> int:
     address, credentials = _interface(settings, profile)
     key = read_signing_key(profile.bank.signing_key)
     kept = KeptFiles(profile.folders.kept)
@@ -74,10 +81,10 @@ def run_connector(settings: Settings) -> int:
     connector_lock = ConnectorLock(engine, profile.bank.id)
     vault = open_vault(settings)
     bank_side = _bank_side(profile)
-    writer = PaymentWriter(engine, vault, profile, kept, bank_side)
+    writer = PaymentWriter(engine, vault, profile, kept, bank_side, keyring=keyring)
     # Recover before serving any request: the journal may have lost payments in a restore.
     writer.start()
-    reader = FileReader(engine, vault, profile, bank_side, writer.recall)
+    reader = FileReader(engine, vault, profile, bank_side, writer.recall, keyring=keyring)
     reader.start()
     feed = JournalFeed(engine)
     publisher = Publisher(str(settings.broker_url), name=f"bank-{profile.bank.id}")
@@ -97,7 +104,7 @@ def run_connector(settings: Settings) -> int:
             "telling": EventPublisher(feed, publisher, key, f"/banks/{profile.bank.id}").run,
             "retention": _retaining(engine, profile, kept),
             "watch": repeated(
-                "watch", lambda: _watch(engine, profile, vault, connector_lock), _WATCH_SECONDS
+                "watch", lambda: _watch(engine, profile, vault, connector_lock, keyring), _WATCH_SECONDS
             ),
         },
         on_stop=stop,
@@ -308,7 +315,11 @@ def _bank_side(profile: Profile) -> BankSide:
     return SftpSide(profile.sftp)
 
 
-def _watch(engine: Engine, profile: Profile, vault: Vault, connector_lock: ConnectorLock) -> None:
+def _watch(
+    engine: Engine, profile: Profile, vault: Vault, connector_lock: ConnectorLock, keyring: Keyring | None
+) -> None:
+    if keyring is not None:
+        report_key_expiry(keyring.expires_at, datetime.now(UTC))
     connector_lock.reacquire()
     with engine.begin() as connection:
         statuses.refresh_held_files(connection)

@@ -16,6 +16,7 @@ from banks.iso20022 import upload_store
 from banks.iso20022.folders import NothingSent, Refused, Session, unfinished_name
 from banks.iso20022.kept_files import KeptFiles
 from banks.iso20022.pain001 import read_payment_file
+from banks.iso20022.pgp import Keyring
 from banks.iso20022.profile import Profile
 from banks.iso20022.retention_store import find_pending
 from banks.iso20022.upload_stages import Resolution, Stage, Upload
@@ -33,7 +34,8 @@ _CHANGED = "its temporary file does not have the size that was uploaded"
 class Uploader:
     """Takes archived payment files through the stages of their upload. Not thread-safe."""
 
-    def __init__(self, engine: Engine, profile: Profile, kept: KeptFiles) -> None:
+    def __init__(self, engine: Engine, profile: Profile, kept: KeptFiles, keyring: Keyring | None) -> None:
+        self._keyring = keyring
         self._engine = engine
         self._profile = profile
         self._kept = kept
@@ -128,6 +130,8 @@ class Uploader:
     def _upload(self, session: Session, file: File, upload: Upload) -> Upload:
         message_id = file["message_id"]
         content = self._kept.path(message_id).read_bytes()
+        if self._keyring is not None:
+            content = self._keyring.encrypt(content, self._name(file))
         is_direct = self._profile.sftp is not None and self._profile.sftp.submit == "direct"
         upload = self._start(message_id, replace(upload, is_direct=is_direct, size_bytes=len(content)))
         if upload.stage is not Stage.STARTED:

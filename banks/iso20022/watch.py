@@ -1,7 +1,7 @@
 """Monitors for missing statements and bank responses, and reports them in metrics and the log."""
 
 from collections.abc import Mapping, Sequence
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from itertools import groupby
 from typing import Any
 
@@ -17,6 +17,7 @@ from infra.observability.metrics import (
     BANK_FILES_UNANSWERED,
     BANK_FILES_UNKNOWN,
     BANK_PAYMENTS_HELD,
+    BANK_PGP_KEY_REMAINING_SECONDS,
     BANK_REJECTIONS_UNMATCHED,
     BANK_STATEMENT_BREAKS,
 )
@@ -26,6 +27,8 @@ log = structlog.get_logger(__name__)
 _CHECKED_DAYS = 60
 # A day's statement arrives overnight or the next morning.
 _EXPECTED_AFTER = timedelta(hours=36)
+# Banks take weeks to exchange a key.
+_KEY_WARNING = timedelta(days=30)
 
 
 def report_problems(connection: Connection, profile: Profile, now: datetime) -> None:
@@ -57,6 +60,16 @@ def report_problems(connection: Connection, profile: Profile, now: datetime) -> 
     BANK_FILES_UNKNOWN.set(counts.unknown)
     BANK_PAYMENTS_HELD.set(counts.held)
     BANK_REJECTIONS_UNMATCHED.set(counts.unmatched)
+
+
+def report_key_expiry(expires_at: Mapping[str, float], now: datetime) -> None:
+    """Report how long each PGP key lasts, given by fingerprint with its expiry as a Unix time."""
+    for fingerprint, expiry in expires_at.items():
+        remaining_seconds = expiry - now.timestamp()
+        BANK_PGP_KEY_REMAINING_SECONDS.labels(fingerprint=fingerprint).set(remaining_seconds)
+        if remaining_seconds < _KEY_WARNING.total_seconds():
+            at = datetime.fromtimestamp(expiry, UTC).isoformat()
+            log.warning("pgp_key_expires", fingerprint=fingerprint, expires_at=at)
 
 
 def statement_problems(rows: Sequence[Mapping[str, Any]], profile: Profile, now: datetime) -> list[Problem]:

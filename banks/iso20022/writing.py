@@ -28,6 +28,7 @@ from banks.iso20022.pain001 import (
     read_payment_file,
     write_payment_file,
 )
+from banks.iso20022.pgp import Keyring
 from banks.iso20022.profile import Account, Profile
 from banks.iso20022.schemes import Refusal, Route, choose_route
 from banks.iso20022.upload_stages import Stage, Upload
@@ -60,14 +61,21 @@ class PaymentWriter:
     """Writes payment files and submits them to the bank. Not thread-safe."""
 
     def __init__(
-        self, engine: Engine, vault: Vault, profile: Profile, kept: KeptFiles, bank_side: BankSide
+        self,
+        engine: Engine,
+        vault: Vault,
+        profile: Profile,
+        kept: KeptFiles,
+        bank_side: BankSide,
+        *,
+        keyring: Keyring | None,
     ) -> None:
         self._engine = engine
         self._vault = vault
         self._profile = profile
         self._kept = kept
         self._bank_side = bank_side
-        self._uploader = Uploader(engine, profile, kept)
+        self._uploader = Uploader(engine, profile, kept, keyring)
         # Payment files that this process has created in the journal but not archived yet.
         self._decided: set[str] = set()
 

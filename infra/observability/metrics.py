@@ -258,6 +258,11 @@ BANK_PAYMENTS_HELD = Gauge(
     "Payments that the bank has neither accepted nor rejected, as after a Verification of Payee mismatch."
     " Normal: 0.",
 )
+BANK_PGP_KEY_REMAINING_SECONDS = Gauge(
+    "holdfast_bank_pgp_key_remaining_seconds",
+    "Time until a PGP key of the bank profile expires; +Inf if it never does. Normal: more than 30 days.",
+    ["fingerprint"],
+)
 BANK_REJECTIONS_UNMATCHED = Gauge(
     "holdfast_bank_rejections_unmatched",
     "Status reports of the last day that reject a file but name none that the connector wrote. Normal: 0.",

@@ -54,6 +54,14 @@ def run_in(container, variables=()):
     ]
 
 
+def test_it_has_gnupg_without_its_network_client(container):
+    script = "command -v gpg; command -v gpg-agent; command -v dirmngr; true"
+    assert {*buildah(*run_in(container), "sh", "-c", script).split()} == {
+        "/usr/bin/gpg",
+        "/usr/bin/gpg-agent",
+    }
+
+
 def test_its_user_is_unprivileged_and_owns_the_volumes_folders(container):
     script = "id -u; stat -c %u /bank/kept /var/lib/holdfast/chain; grep -m1 -o Apache /opt/holdfast/LICENSE"
     assert buildah(*run_in(container), "sh", "-c", script).split() == ["10001", "10001", "10001", "Apache"]

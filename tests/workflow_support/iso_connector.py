@@ -16,6 +16,7 @@ from banks.iso20022.feed import JournalFeed
 from banks.iso20022.folders import OutFolder, make_folders
 from banks.iso20022.kept_files import KeptFiles
 from banks.iso20022.pain001 import read_payment_file
+from banks.iso20022.pgp import Keyring
 from banks.iso20022.profile import Profile, read_profile
 from banks.iso20022.reading import FileReader
 from banks.iso20022.retention import RetentionPass
@@ -65,6 +66,7 @@ class Connector:
     engine: Engine
     profile: Profile
     vault: Vault = field(default_factory=lambda: Vault("A" * 43 + "="))
+    keyring: Keyring | None = None
 
     def __post_init__(self) -> None:
         make_folders(self.profile.folders)
@@ -73,9 +75,13 @@ class Connector:
     def open(self) -> None:
         self.kept = KeptFiles(self.profile.folders.kept)
         side = SftpSide(self.profile.sftp) if self.profile.sftp else OutFolder(self.profile.folders.out)
-        self.writer = PaymentWriter(self.engine, self.vault, self.profile, self.kept, side)
+        self.writer = PaymentWriter(
+            self.engine, self.vault, self.profile, self.kept, side, keyring=self.keyring
+        )
         self.book = JournalBook(self.engine, self.vault, self.profile, self.writer.recall)
-        self.reader = FileReader(self.engine, self.vault, self.profile, side, self.writer.recall)
+        self.reader = FileReader(
+            self.engine, self.vault, self.profile, side, self.writer.recall, keyring=self.keyring
+        )
 
     def restart(self, **changes: Any) -> None:
         """Start again as a new process would, with these parts of the profile replaced."""

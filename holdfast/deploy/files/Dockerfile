@@ -24,6 +24,8 @@ RUN /opt/holdfast/venv/bin/pip install --no-build-isolation --no-deps . \
     && python -m compileall -q /opt/holdfast/venv/lib
 
 FROM ${BASE}
+# For a bank profile with [pgp]. Without dirmngr, GnuPG cannot reach a key server.
+RUN apt-get update && apt-get install --yes --no-install-recommends gpg gpg-agent && rm -rf /var/lib/apt/lists/*
 RUN groupadd --gid 10001 holdfast \
     && useradd --uid 10001 --gid 10001 --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin holdfast
 # A new volume takes its owner from the folder that it is mounted on.

@@ -78,7 +78,7 @@ def test_every_break_between_statements_is_named(
     assert [problem.what for problem in problems] == breaks
 
 
-@pytest.mark.parametrize("name", ["german", "plain"])
+@pytest.mark.parametrize("name", ["german", "plain", "sftp-pgp"])
 def test_the_example_profiles_are_good(name: str) -> None:
     profile = read_profile(CHECKOUT / "examples" / "banks" / f"{name}.toml")
     assert profile.folders.kept.is_absolute()

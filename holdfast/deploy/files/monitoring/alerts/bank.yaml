@@ -61,6 +61,14 @@ groups:
           summary: 'The bank rejected {{ $value | humanize }} files without naming them'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-bank-rejected-a-file-without-naming-it'
 
+      - alert: HoldfastBankPgpKeyExpires
+        expr: min by (fingerprint) (holdfast_bank_pgp_key_remaining_seconds) < 30 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The PGP key {{ $labels.fingerprint }} expires within 30 days, or has expired'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-pgp-key-expires'
+
       - alert: HoldfastBankRoundFails
         expr: max by (what) (holdfast_bank_round_fails) == 1
         for: 10m

@@ -164,6 +164,32 @@ tests:
         alertname: HoldfastBankPaymentsHeld
         exp_alerts: []
 
+  - name: HoldfastBankPgpKeyExpires fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_bank_pgp_key_remaining_seconds{fingerprint="AB"}'
+        values: '2500000x40'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: HoldfastBankPgpKeyExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, fingerprint: AB}
+            exp_annotations:
+              summary: 'The PGP key AB expires within 30 days, or has expired'
+              runbook_url: 'https://docs.example.com/runbook.html#a-pgp-key-expires'
+
+  - name: HoldfastBankPgpKeyExpires stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_bank_pgp_key_remaining_seconds{fingerprint="AB"}'
+        values: '2600000x40'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: HoldfastBankPgpKeyExpires
+        exp_alerts: []
+
   - name: HoldfastBankRejectionUnmatched fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
