@@ -366,6 +366,21 @@ CREATE FUNCTION public.pause_payouts(of_shop text, said text, because text) RETU
             RETURN FOUND;
         END $$;
 
+CREATE FUNCTION public.pause_releases(of_shop text, given_name text, why text) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    DECLARE
+        me text := acting_operator(given_name);
+    BEGIN
+        INSERT INTO release_pauses (shop_id, paused_at, paused_by, reason)
+        VALUES (coalesce(of_shop, '*'), clock_timestamp(), me, why) ON CONFLICT DO NOTHING;
+        IF FOUND THEN
+            PERFORM record_stop(me, 'releases_paused', coalesce(of_shop, 'all shops'), why, '{}');
+        END IF;
+        RETURN FOUND;
+    END $$;
+
 CREATE FUNCTION public.record_stop(who text, what text, about text, why text, more jsonb) RETURNS void
     LANGUAGE sql SECURITY DEFINER
     SET search_path TO 'public', 'pg_temp'
@@ -1564,6 +1579,43 @@ CREATE TABLE public.inbox (
     proof_id uuid
 );
 
+CREATE TABLE public.outages (
+    shop_id text NOT NULL,
+    started_at timestamp with time zone NOT NULL,
+    ended_at timestamp with time zone NOT NULL,
+    waits_until timestamp with time zone NOT NULL,
+    CONSTRAINT outages_times_check CHECK (((started_at <= ended_at) AND (ended_at <= waits_until)))
+);
+
+CREATE TABLE public.release_pauses (
+    shop_id text NOT NULL,
+    paused_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    paused_by text NOT NULL,
+    reason text NOT NULL,
+    resumed_at timestamp with time zone,
+    waits_until timestamp with time zone,
+    CONSTRAINT release_pauses_times_check CHECK ((((resumed_at IS NULL) = (waits_until IS NULL)) AND (paused_at <= resumed_at) AND (resumed_at <= waits_until)))
+);
+
+CREATE VIEW public.interruptions AS
+ SELECT outages.shop_id,
+    'outage'::text AS cause,
+    outages.started_at,
+    outages.ended_at,
+    outages.started_at AS due_from,
+    outages.waits_until
+   FROM public.outages
+UNION ALL
+ SELECT release_pauses.shop_id,
+    'pause'::text AS cause,
+    release_pauses.paused_at AS started_at,
+    release_pauses.resumed_at AS ended_at,
+    ( SELECT COALESCE(max(forgotten.forgotten_until), '-infinity'::timestamp with time zone) AS "coalesce"
+           FROM public.forgotten
+          WHERE ((forgotten.state <> 'ended'::text) AND (forgotten.forgotten_until <= release_pauses.paused_at))) AS due_from,
+    COALESCE(release_pauses.waits_until, 'infinity'::timestamp with time zone) AS waits_until
+   FROM public.release_pauses;
+
 CREATE TABLE public.losses (
     shop_id text NOT NULL,
     order_id text NOT NULL,
@@ -2591,6 +2643,9 @@ ALTER TABLE ONLY public.operator_actions
 ALTER TABLE ONLY public.operators
     ADD CONSTRAINT operators_pkey PRIMARY KEY (operator_id);
 
+ALTER TABLE ONLY public.outages
+    ADD CONSTRAINT outages_pkey PRIMARY KEY (shop_id, started_at);
+
 ALTER TABLE ONLY public.outbox
     ADD CONSTRAINT outbox_pkey PRIMARY KEY (outbox_id);
 
@@ -2665,6 +2720,9 @@ ALTER TABLE ONLY public.refunds
 
 ALTER TABLE ONLY public.refunds
     ADD CONSTRAINT refunds_shop_id_origin_refund_id_key UNIQUE (shop_id, origin, refund_id);
+
+ALTER TABLE ONLY public.release_pauses
+    ADD CONSTRAINT release_pauses_pkey PRIMARY KEY (shop_id, paused_at);
 
 ALTER TABLE ONLY public.replays
     ADD CONSTRAINT replays_pkey PRIMARY KEY (replay_id);
@@ -2912,6 +2970,8 @@ CREATE INDEX events_xact_idx ON public.events USING btree (xact);
 
 CREATE UNIQUE INDEX forgotten_open_idx ON public.forgotten USING btree (state) WHERE (state = 'open'::text);
 
+CREATE INDEX forgotten_unended_idx ON public.forgotten USING btree (forgotten_until) WHERE (state <> 'ended'::text);
+
 CREATE INDEX high_water_marks_at_idx ON public.high_water_marks USING btree (at);
 
 CREATE INDEX holds_awaiting_room_idx ON public.holds USING btree (shop_id, currency) WHERE (awaits_room AND (state = 'held'::text));
@@ -2941,6 +3001,8 @@ CREATE INDEX operator_actions_xact_idx ON public.operator_actions USING btree (x
 CREATE UNIQUE INDEX operators_login_key ON public.operators USING btree (login) WHERE (removed_at IS NULL);
 
 CREATE UNIQUE INDEX operators_person_key ON public.operators USING btree (person) WHERE (removed_at IS NULL);
+
+CREATE INDEX outages_waits_until_idx ON public.outages USING btree (waits_until);
 
 CREATE INDEX outbox_published_idx ON public.outbox USING brin (published_at);
 
@@ -2993,6 +3055,10 @@ CREATE INDEX refunds_payment_idx ON public.refunds USING btree (payment_id) WHER
 CREATE INDEX refunds_requested_at_idx ON public.refunds USING btree (requested_at);
 
 CREATE INDEX refunds_unsettled_idx ON public.refunds USING btree (shop_id) WHERE (state <> ALL (ARRAY['settled'::text, 'rejected'::text]));
+
+CREATE UNIQUE INDEX release_pauses_open_key ON public.release_pauses USING btree (shop_id) WHERE (resumed_at IS NULL);
+
+CREATE INDEX release_pauses_waits_until_idx ON public.release_pauses USING btree (COALESCE(waits_until, 'infinity'::timestamp with time zone));
 
 CREATE UNIQUE INDEX replays_open_key ON public.replays USING btree ((true)) WHERE (state <> 'finished'::text);
 
@@ -3093,6 +3159,8 @@ CREATE TRIGGER proposals_logged AFTER INSERT OR DELETE OR UPDATE ON public.propo
 CREATE TRIGGER providers_logged AFTER INSERT OR DELETE OR UPDATE ON public.providers FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{provider}', '{}');
 
 CREATE TRIGGER reference_prefixes_logged AFTER INSERT OR DELETE OR UPDATE ON public.reference_prefixes FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{prefix}', '{}');
+
+CREATE TRIGGER release_pauses_logged AFTER INSERT OR DELETE OR UPDATE ON public.release_pauses FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,paused_at}', '{}');
 
 CREATE CONSTRAINT TRIGGER safeguard_changes_link AFTER INSERT ON public.safeguard_changes DEFERRABLE INITIALLY DEFERRED FOR EACH ROW WHEN ((new.change_id > 0)) EXECUTE FUNCTION public.link_safeguard_change();
 
