@@ -61,6 +61,26 @@ CREATE FUNCTION public.approve_proposal(id bigint, because text, in_json boolean
             WHERE proposal_id = id;
         END $$;
 
+CREATE FUNCTION public.delete_finished_messages() RETURNS void
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+        DELETE FROM pending_messages WHERE digest = ANY(ARRAY(
+            SELECT digest FROM pending_messages WHERE (digest, due_at) IN (
+                SELECT digest, due_at FROM pending_messages AS m
+                WHERE NOT EXISTS (SELECT FROM pending_events AS e WHERE e.signature = m.signature)
+                UNION ALL
+                SELECT digest, due_at FROM pending_messages AS m
+                WHERE due_at < now() AND EXISTS (
+                    SELECT FROM recorded_messages AS r
+                    WHERE r.state = 'open'
+                      AND (r.queue, r.headers ->> 'webhook-signature') = (m.queue, m.signature))
+                UNION ALL
+                SELECT digest, due_at FROM pending_messages
+                WHERE is_sealed AND stored_at < now() - interval '7 days')
+            FOR UPDATE SKIP LOCKED))
+    $$;
+
 CREATE FUNCTION public.delete_old_seller_links(most integer) RETURNS bigint
     LANGUAGE sql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
@@ -1877,6 +1897,22 @@ CREATE TABLE public.pending_events (
     arrived_after timestamp with time zone
 );
 
+CREATE TABLE public.pending_messages (
+    digest bytea NOT NULL,
+    queue text NOT NULL,
+    type text NOT NULL,
+    is_batch boolean NOT NULL,
+    webhook_id text NOT NULL,
+    webhook_timestamp text NOT NULL,
+    signature text NOT NULL,
+    body bytea NOT NULL,
+    is_sealed boolean NOT NULL,
+    is_replayed boolean NOT NULL,
+    attempt integer NOT NULL,
+    stored_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    due_at timestamp with time zone NOT NULL
+);
+
 CREATE TABLE public.probe_reports (
     queue text NOT NULL,
     consumer_id uuid NOT NULL,
@@ -2672,6 +2708,9 @@ ALTER TABLE ONLY public.payout_schedules
 
 ALTER TABLE ONLY public.pending_events
     ADD CONSTRAINT pending_events_pkey PRIMARY KEY (source, event_id);
+
+ALTER TABLE ONLY public.pending_messages
+    ADD CONSTRAINT pending_messages_pkey PRIMARY KEY (digest);
 
 ALTER TABLE ONLY public.postings
     ADD CONSTRAINT postings_pkey PRIMARY KEY (posting_id);

@@ -150,7 +150,7 @@ def verify(
     Raises:
         SignatureRefused: with the reason for quarantine.
     """
-    webhook_id, timestamp, signature = (_text(headers, name) for name in _HEADERS)
+    webhook_id, timestamp, signature = signature_headers(headers)
     if not (timestamp.isdecimal() and len(timestamp) <= _MAX_TIMESTAMP_DIGITS):
         raise SignatureRefused(QuarantineReason.BAD_SIGNATURE, f"{TIMESTAMP_HEADER} is not Unix seconds")
     signed = f"{webhook_id}.{timestamp}.".encode() + body
@@ -234,6 +234,16 @@ def _headers(message_id: str, timestamp: int, scheme: Scheme, signature: bytes) 
         TIMESTAMP_HEADER: str(timestamp),
         SIGNATURE_HEADER: f"{scheme},{_encode(signature)}",
     }
+
+
+def signature_headers(headers: Mapping[str, object]) -> list[str]:
+    """
+    Return the id, timestamp and signature headers, as the text that is verified.
+
+    Raises:
+        SignatureRefused: one is missing or is not text.
+    """
+    return [_text(headers, name) for name in _HEADERS]
 
 
 def _text(headers: Mapping[str, object], name: str) -> str:

@@ -347,7 +347,7 @@ def _check_ids(
     delivery: Delivery, envelopes: Sequence[Envelope], webhook_id: str, *, is_agent: bool
 ) -> tuple[QuarantineReason, str] | None:
     """Return the reason and detail if an authentic message has an id that its signer may not use."""
-    if len(envelopes) == 1 and webhook_id != envelopes[0].id and not _is_batch(delivery):
+    if len(envelopes) == 1 and webhook_id != envelopes[0].id and not is_batch(delivery):
         return QuarantineReason.WEBHOOK_ID_MISMATCH, "webhook-id is not the event's id"
     for envelope in envelopes if is_agent else ():
         withdrawal_id = envelope.data.get("withdrawal_id") if isinstance(envelope.data, dict) else None
@@ -371,7 +371,7 @@ def _can_be_answered(event: InboundEvent) -> bool:
     )
 
 
-def _is_batch(delivery: Delivery) -> bool:
+def is_batch(delivery: Delivery) -> bool:
     return (delivery.content_type or "").split(";", 1)[0].strip().lower().endswith("-batch+json")
 
 

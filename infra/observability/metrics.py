@@ -117,7 +117,7 @@ SWEPT = Counter(
     "holdfast_swept_total",
     "Stuck rows whose message the overdue scan resent. Label what: unheld_payments, overdue_holds,"
     " unsettled_claims, matchable_credits, resting_attempts, resting_transfers, cooled_off_withdrawals,"
-    " undecided_runs, resting_refunds, unjudged_lines. Normal: 0.",
+    " undecided_runs, resting_refunds, unjudged_lines, pending_events. Normal: 0.",
     ["what"],
 )
 QUEUE_LOOK_REFUSED = Gauge(

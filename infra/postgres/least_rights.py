@@ -79,9 +79,12 @@ _LINE_STATE: Final = (
 )
 _SETTLEMENT_MATCH: Final = ("counted_at", "entry_id", "booked_at")
 
+_MESSAGE_STATE: Final = ("due_at", "attempt", "is_replayed")
+
 _OF_WORKERS: Final[Mapping[str, Mapping[str, Columns]]] = {
     "holdfast_keys": {"r": _PUBLIC_KEYS},
     "inbox": {"u": ("answer_id",)},
+    "pending_messages": {"r": ("digest", *_MESSAGE_STATE), "u": _MESSAGE_STATE},
     "postings": {"i": _POSTED},
     "events": {"i": _EVENT_COLUMNS},
 }
@@ -90,6 +93,7 @@ _OF_WORKERS: Final[Mapping[str, Mapping[str, Columns]]] = {
 _FOR_OPERATORS: Final[Mapping[str, Mapping[str, Columns]]] = {
     "sealing_keys": {"r": ("kid", "encrypted_under")},
     "password_attempts": {"r": _all_but("password_attempts", "sealed")},
+    "pending_messages": {"r": _all_but("pending_messages", "body")},
 }
 
 # Columns by role, table and privilege letter. An empty tuple revokes the privilege; unlisted ones stay.
@@ -161,6 +165,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
     "relay": {
         **_OF_WORKERS,
         "holds": {"u": ("rearmed_at",)},
+        "pending_messages": {"u": ("due_at",)},
         "bank_statements": {"u": ("closed_at",)},
         "day_records": {"i": _all_but("day_records", "recorded_at", "xact")},
         "refunds": {"u": ("touched_at",)},

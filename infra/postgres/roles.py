@@ -38,7 +38,7 @@ _ALL_WORKERS: Final = {
 _EVENTS_IN: Final = {"inbox": "riu", "signed_messages": "i", "trace_contexts": "ri", "asked_again": "ri"}
 # For the consumers of queues that other work waits for, and for the workers whose work waits.
 _AWAITED: Final = {
-    **dict.fromkeys(("probe_reports", "consumer_leases", "pending_events"), "riu"),
+    **dict.fromkeys(("probe_reports", "consumer_leases", "pending_events", "pending_messages"), "riu"),
     **dict.fromkeys(("queue_progress", "replays"), "r"),
 }
 _WAITING: Final = {**_AWAITED, "deferred_commands": "i"}
@@ -183,7 +183,11 @@ _FUNCTIONS_OF_OPERATORS: Final = (
     "note_proven",
     "note_progress",
 )
-_FUNCTIONS_OF_RELAY: Final = ("destroy_ended_sealing_keys", "delete_old_seller_links")
+_FUNCTIONS_OF_RELAY: Final = (
+    "destroy_ended_sealing_keys",
+    "delete_old_seller_links",
+    "delete_finished_messages",
+)
 
 # Letters: r SELECT, i INSERT, u UPDATE (which locking a row needs too), d DELETE.
 GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
@@ -310,6 +314,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "consumer_leases": "rd",
         "queue_progress": "riu",
         "pending_events": "riud",
+        "pending_messages": "ru",
         "deferred_commands": "rud",
         "outbox": "riud",
         "events": "rid",
@@ -398,7 +403,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
             for table in ("alembic_version", *metadata.tables)
             if table not in {"sellers", "destinations", "password_attempts", "sender_keys", "holdfast_keys"}
             and table not in {"recorded_messages", "signed_messages", "safeguard_changes", "webhook_secrets"}
-            and table != "verified_names"
+            and table not in {"verified_names", "pending_messages"}
         },
         **dict.fromkeys(_VIEWS, "r"),
     },

@@ -414,6 +414,27 @@ pending_events = Table(
     Index(None, "subjects", postgresql_using="gin"),
 )
 
+# The messages that carry pending events, in case a delay queue loses them; deleted with their last event.
+pending_messages = Table(
+    "pending_messages",
+    metadata,
+    # SHA-256 of the signature and the body.
+    Column("digest", LargeBinary, primary_key=True),
+    Column("queue", Text, nullable=False),
+    Column("type", Text, nullable=False),
+    Column("is_batch", Boolean, nullable=False),
+    Column("webhook_id", Text, nullable=False),
+    Column("webhook_timestamp", Text, nullable=False),
+    Column("signature", Text, nullable=False),
+    Column("body", LargeBinary, nullable=False),
+    Column("is_sealed", Boolean, nullable=False),
+    Column("is_replayed", Boolean, nullable=False),
+    Column("attempt", Integer, nullable=False),
+    _moment("stored_at", default_now=True),
+    # The latest time at which its delayed or resent copy should be back in the queue.
+    _moment("due_at"),
+)
+
 # Commands that the relay sends once `awaits` are processed until `since` and `subject` has no pending event.
 deferred_commands = Table(
     "deferred_commands",

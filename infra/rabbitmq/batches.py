@@ -402,9 +402,18 @@ def _back_off_seconds(rounds: int) -> float:
     return backoff_seconds(rounds, first=FIRST_BACK_OFF_SECONDS, most=MAX_BACK_OFF_SECONDS)
 
 
+def longest_retry_ms(attempt: int) -> int:
+    """Return the longest delay that a message gets after this attempt has failed or was postponed."""
+    return 2 * max(_shortest_retry_ms(attempt), POSTPONED_SECONDS * 1000)
+
+
 def _retry_delay_ms(attempt: int) -> int:
     """Return 1-2 s, 2-4 s, ... up to 10-20 min; jitter keeps joint failures from retrying together."""
-    return _spread_ms(min(2 ** min(attempt, 10), MAX_RETRY_SECONDS) * 1000)
+    return _spread_ms(_shortest_retry_ms(attempt))
+
+
+def _shortest_retry_ms(attempt: int) -> int:
+    return min(1 << min(attempt, 10), MAX_RETRY_SECONDS) * 1000
 
 
 def _spread_ms(base_ms: int) -> int:

@@ -16,6 +16,7 @@ from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.operators import register_operators
 from holdfast.sandbox.rabbitmq import CLUSTER_REQUEUE_SECONDS, PrivateRabbitMQ, RabbitMQCluster
 from infra.postgres.roles import role_name
+from infra.rabbitmq.management import ManagementApi
 from infra.rabbitmq.topology import WORK_QUEUES
 from tests.chaos.cables import Cable
 from tests.cluster.patroni import PatroniCluster
@@ -130,6 +131,15 @@ class Deployment:
             log=lambda: str(self._consumers()),
             pause=0.5,
         )
+
+    def stalled_delay_queues(self) -> dict[str, int]:
+        """Return the delay queues that hold expired messages, with their number."""
+        node = self.broker.nodes[0]
+        with ManagementApi(node.management_url, node.url()) as api:
+            lanes = [queue for queue in api.read().queues if queue["name"].startswith("delay.")]
+        assert lanes, "the management API lists no delay queue"
+        expired = {lane["name"]: lane["messages"] - lane["messages_ready"] for lane in lanes}
+        return {name: count for name, count in expired.items() if count > 0}
 
     def _consumers(self) -> dict[str, int]:
         parameters = pika.URLParameters(self.system.broker_url)

@@ -146,6 +146,15 @@ class _Run:
         with suppress(AssertionError):
             wait_until(is_finished, what="all work finishes", patience=_SETTLE_SECONDS, pause=0.5)
         self._problems += [f"unfinished: {count} {name}" for name, count in unfinished.items()]
+        # The overdue scan hides a stalled delay queue: all work still finishes.
+        stalled = self._deployment.stalled_delay_queues
+        with suppress(AssertionError):
+            wait_until(
+                lambda: not stalled(), what="no delay queue is stalled", patience=_SETTLE_SECONDS, pause=1
+            )
+        self._problems += [
+            f"{name} has stalled with {count} expired messages" for name, count in stalled().items()
+        ]
         # `topology verify` counts each queue's replicas.
         for command in (["audit", "--full"], ["topology", "verify"], ["doctor"]):
             try:

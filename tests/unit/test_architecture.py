@@ -37,7 +37,7 @@ OWNERS = {
     "workers/escrow/disputes/": "dispute_holds disputes",
     "workers/escrow/holds/": "holds",
     "workers/escrow/interruptions/": "outages release_pauses",
-    "workers/ordering/": "deferred_commands pending_events",
+    "workers/ordering/": "deferred_commands pending_events pending_messages",
     "workers/payment/orders/": "payments",
     "workers/payment/settlements/": "card_adjustments card_movements providers settlement_lines settlements",
     "workers/payment/statement_entries/": "bank_credits bank_debits bank_statements",

@@ -1,20 +1,30 @@
 """Ordering at the level of raw messages: when one can have arrived, and what it blocks if it fails."""
 
 from collections.abc import Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from msgspec import structs
 from sqlalchemy import Engine
 
-from infra.messaging.ingress import InboundEvent, Ingress
+from infra.crypto.signatures import signature_headers
+from infra.messaging.ingress import InboundEvent, Ingress, is_batch
 from infra.messaging.queue_progress import NEVER, find_watermarks
-from infra.rabbitmq.exchange_names import ROUTING_EXCHANGE
-from infra.rabbitmq.messages import DEAD_LETTER_SUFFIX, Delivery
+from infra.messaging.signed_messages import has_sealed
+from infra.rabbitmq.batches import longest_retry_ms
+from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE, ROUTING_EXCHANGE
+from infra.rabbitmq.messages import DEAD_LETTER_SUFFIX, Delivery, Outgoing, deferred_message
 from infra.rabbitmq.topology import WORK_QUEUES
-from schemas.envelope import SIGNATURE_HEADER
+from schemas.envelope import (
+    BATCH_CONTENT_TYPE,
+    ID_HEADER,
+    SIGNATURE_HEADER,
+    SINGLE_CONTENT_TYPE,
+    TIMESTAMP_HEADER,
+)
 from workers.ordering import store
 from workers.ordering.decisions import AWAITED_QUEUES
 from workers.ordering.handlers import record_failure
+from workers.ordering.message_store import PendingMessage, save_messages
 from workers.ordering.replay_store import find_replay_position
 
 
@@ -24,6 +34,57 @@ def keep_pending(engine: Engine, ingress: Ingress, deliveries: Sequence[Delivery
     if events:
         with engine.begin() as connection:
             record_failure(connection, events)
+
+
+def keep_failed(engine: Engine, ingress: Ingress, delivery: Delivery) -> None:
+    """Record a failed message and its events as pending, before it is retried or dead-lettered."""
+    if events := _authenticate(ingress, delivery):
+        delay = timedelta(milliseconds=longest_retry_ms(delivery.attempt))
+        with engine.begin() as connection:
+            record_failure(connection, events)
+            # A dead letter that the relay failed to store has its copy already.
+            if delivery.queue_name in AWAITED_QUEUES:
+                save_messages(connection, [(_pending_message(delivery), delay)])
+
+
+def keep_deferred(engine: Engine, deferred: Sequence[tuple[Delivery, timedelta]]) -> None:
+    """Store messages whose events are pending already, before they wait in a delay queue for these times."""
+    with engine.begin() as connection:
+        save_messages(connection, [(_pending_message(delivery), pause) for delivery, pause in deferred])
+
+
+def _pending_message(delivery: Delivery) -> PendingMessage:
+    webhook_id, timestamp, signature = signature_headers(delivery.headers)
+    return PendingMessage(
+        queue=delivery.queue_name,
+        type=delivery.routing_key,
+        is_batch=is_batch(delivery),
+        webhook_id=webhook_id,
+        webhook_timestamp=timestamp,
+        signature=signature,
+        body=delivery.body,
+        is_sealed=has_sealed([delivery.routing_key]),
+        is_replayed=delivery.exchange == ROUTING_EXCHANGE,
+        attempt=delivery.attempt,
+    )
+
+
+def resent_message(stored: PendingMessage) -> Outgoing:
+    """Build a copy that arrives like a deferred message: events that are answered by then are dropped."""
+    delivery = Delivery(
+        stored.queue,
+        ROUTING_EXCHANGE if stored.is_replayed else INBOUND_EXCHANGE,
+        stored.type,
+        stored.body,
+        BATCH_CONTENT_TYPE if stored.is_batch else SINGLE_CONTENT_TYPE,
+        headers={
+            ID_HEADER: stored.webhook_id,
+            TIMESTAMP_HEADER: stored.webhook_timestamp,
+            SIGNATURE_HEADER: stored.signature,
+        },
+        attempt=stored.attempt,
+    )
+    return deferred_message(delivery, delay_ms=0)
 
 
 def _authenticate(ingress: Ingress, delivery: Delivery) -> list[InboundEvent]:

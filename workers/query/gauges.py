@@ -129,7 +129,7 @@ GAUGES = (
             UNION ALL
             SELECT 'event', deferred_at FROM deferred_commands WHERE subject IS NOT NULL
             UNION ALL
-            SELECT 'event', first_seen_at FROM pending_events WHERE has_failed AND cardinality(subjects) > 0
+            SELECT 'event', first_seen_at FROM pending_events
         ) AS waiting USING (waits_for)
         GROUP BY waits_for
         """,

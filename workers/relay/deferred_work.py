@@ -13,6 +13,7 @@ from infra.rabbitmq.leases import DEFAULT_REQUEUE_SECONDS
 from infra.rabbitmq.topology import RETAINED_QUEUES
 from workers.messages import COMMANDS
 from workers.ordering import store
+from workers.ordering.message_store import delete_finished_messages
 from workers.ordering.replay_store import is_replay_open
 from workers.recovery.outage_detection import may_hide_outage
 from workers.recovery.replay.coverage import may_need_replay
@@ -96,6 +97,7 @@ class DeferredWork:
             if time.monotonic() - self._tidied_at >= _DISCARDED_SECONDS:
                 self._tidied_at = time.monotonic()
                 store.delete_discarded_events(connection)
+            delete_finished_messages(connection)
         resumed, watermarks = resume_commands(
             process.transactions,
             replays_automatically=self._replays,

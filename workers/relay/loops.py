@@ -39,6 +39,7 @@ from workers.recovery.replay.runner import replay_next
 from workers.relay import deferred_work, stream_coverage, unrouted
 from workers.relay.anchor import extend_chain, sign_and_export_head
 from workers.relay.days import Days
+from workers.relay.lost_events import resend_lost_events
 from workers.relay.reconciler import RECONCILED_QUEUES, ask_for_returns, report_manual_reviews, sweep
 from workers.relay.sealed_messages import SealedBodies
 from workers.relay.store import has_leftovers
@@ -64,6 +65,8 @@ _DISCARDED_DAYS = 30
 _REPORT_SECONDS = 60.0
 _REPLAY_SECONDS = 2.0
 _DAYS_SECONDS = 30.0
+# A poll may wait for a thread, query the bank, and submit again.
+_BANK_CALLS_A_POLL = 3
 
 
 def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[threading.Thread]:
@@ -79,12 +82,6 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
     def seal() -> bool:
         with process.engine.begin() as connection:
             roll_up_postings(connection)
-        return False
-
-    def sweep_once() -> bool:
-        # Before the transaction: a broker that hangs must not keep one open.
-        depths = depth.of_all(RECONCILED_QUEUES)
-        sweep(process.transactions, grace_seconds=settings.sweep_grace_seconds, queue_depth=depths)
         return False
 
     def returns() -> bool:
@@ -108,7 +105,7 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
         ("high_water", high_water.compare_and_mark, settings.mark_seconds),
         ("seal", seal, _SEAL_SECONDS),
         ("chain", partial(chain, process), min(_CHAIN_SECONDS, settings.chain_head_seconds)),
-        ("sweep", sweep_once, settings.sweep_seconds),
+        ("sweep", partial(scan, process, depth), settings.sweep_seconds),
         ("returns", returns, settings.bank_poll_seconds),
         ("report", report, _REPORT_SECONDS),
         ("tidy", partial(tidy, process), _TIDY_SECONDS),
@@ -137,6 +134,25 @@ def _threads(
         )
         for name, act, pause in plan
     ]
+
+
+def scan(process: WorkerProcess, depth: QueueDepth) -> bool:
+    """Run one round of the overdue scan."""
+    settings = process.settings
+    sweep(
+        process.transactions,
+        grace_seconds=settings.sweep_grace_seconds,
+        # Before the transaction: a broker that hangs must not keep one open.
+        queue_depth=depth.of_all(RECONCILED_QUEUES),
+        bank_seconds=_BANK_CALLS_A_POLL * settings.bank_timeout_seconds,
+    )
+    resend_lost_events(
+        process.engine,
+        grace_seconds=settings.sweep_grace_seconds,
+        find_empty=lambda queues: [one.queue for one in depth.look(queues) if not one.messages],
+        publish=partial(process.publisher.publish, timeout_s=settings.publish_timeout_seconds),
+    )
+    return False
 
 
 def chain(process: WorkerProcess) -> bool:

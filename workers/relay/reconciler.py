@@ -7,6 +7,7 @@ queue with a backlog, because the work may be queued rather than lost.
 
 from collections.abc import Callable, Sequence
 from datetime import timedelta
+from functools import partial
 from uuid import UUID
 
 import structlog
@@ -58,7 +59,7 @@ from workers.payment.statement_entries import overdue_store
 from workers.payment.statement_entries.store import close_statements
 from workers.payout.refunds.credit_return_store import CREDIT_RETURNS
 from workers.payout.refunds.store import REFUNDS
-from workers.payout.transfers.instruction_store import take_resolved_to_check
+from workers.payout.transfers.instruction_store import InstructionTable, take_resolved_to_check
 from workers.payout.transfers.store import TRANSFERS
 from workers.relay import store
 from workers.relay.deposits import request_deposits
@@ -67,8 +68,6 @@ log = structlog.get_logger(__name__)
 
 # At most this many of a kind at once; the next round takes the rest.
 _LIMIT = 5_000
-# The bank is polled at growing intervals of up to an hour; only a much longer gap means a lost status check.
-_SUBMITTED_GRACE_SECONDS = 2 * 3_600
 
 begin_at_zero(
     SWEPT,
@@ -97,8 +96,14 @@ RECONCILED_QUEUES = (ESCROW_HOLD, ESCROW_RELEASE, PAYMENT_MATCH, PAYOUT_PASSWORD
 QueueDepth = Callable[[str], int]
 
 
-def sweep(transactions: Transactions, *, grace_seconds: float, queue_depth: QueueDepth) -> dict[str, int]:
-    """Resume work that is overdue by more than the grace period; return the count of each kind."""
+def sweep(
+    transactions: Transactions, *, grace_seconds: float, queue_depth: QueueDepth, bank_seconds: float = 60.0
+) -> dict[str, int]:
+    """
+    Resume work that is overdue by more than the grace period; return the count of each kind.
+
+    A status poll gets `bank_seconds` more, for the bank's answer to the previous one.
+    """
     found: dict[str, int] = {}
     with transactions.begin("sweep") as work:
         if not store.try_reconciler_lock(work.connection):
@@ -121,12 +126,11 @@ def sweep(transactions: Transactions, *, grace_seconds: float, queue_depth: Queu
         if quiet[PAYOUT_PASSWORD]:
             found["resting_attempts"] = _resume_attempts(work, grace_seconds)
         if quiet[PAYOUT_BANK]:
-            found["resting_transfers"] = _resume_transfers(work, grace_seconds)
+            found["resting_transfers"] = _resume_transfers(work, grace_seconds, bank_seconds)
             found["cooled_off_withdrawals"] = _resume_cooled_off(work, grace_seconds)
             found["undecided_runs"] = _resume_runs(work, grace_seconds)
-            found["resting_refunds"] = _resume_refunds(work, grace_seconds) + _resume_returns(
-                work, grace_seconds
-            )
+            found["resting_refunds"] = _resume_refunds(work, grace_seconds, bank_seconds)
+            found["resting_refunds"] += _resume_returns(work, grace_seconds, bank_seconds)
             found["unjudged_lines"] = _resume_lines(work, grace_seconds)
             _ask_about_ended(work)
         _answer_again(work)
@@ -233,16 +237,20 @@ def _resume_attempts(work: UnitOfWork, grace_seconds: float) -> int:
     return len(ids)
 
 
-def _resume_transfers(work: UnitOfWork, grace_seconds: float) -> int:
+def _resume_transfers(work: UnitOfWork, grace_seconds: float, bank_seconds: float) -> int:
     stuck = store.find_stuck_transfers(
         work.connection,
         grace_seconds=grace_seconds,
-        submitted_grace_seconds=_SUBMITTED_GRACE_SECONDS,
+        submitted_grace_seconds=grace_seconds + bank_seconds,
         limit=_LIMIT,
     )
-    if stuck:
-        TRANSFERS.touch(work.connection, [transfer.payout_id for transfer in stuck], now=work.now)
-        _send_again(work, stuck)
+    _send_again(
+        work,
+        stuck,
+        TRANSFERS,
+        submit=lambda ids: SubmitTransfer(payout_ids=ids),
+        check=lambda ids, tries: CheckTransfer(payout_ids=ids, tries=tries),
+    )
     return len(stuck)
 
 
@@ -280,35 +288,40 @@ def _resume_shortages(work: UnitOfWork) -> None:
     work.command_for_each(PAYMENT_MATCH, ids, lambda chunk: MatchCredits(credit_ids=chunk))
 
 
-def _resume_refunds(work: UnitOfWork, grace_seconds: float) -> int:
+def _resume_refunds(work: UnitOfWork, grace_seconds: float, bank_seconds: float) -> int:
     stuck = store.find_stuck_refunds(
         work.connection,
         grace_seconds=grace_seconds,
-        submitted_grace_seconds=_SUBMITTED_GRACE_SECONDS,
+        submitted_grace_seconds=grace_seconds + bank_seconds,
         limit=_LIMIT,
     )
-    keys = set(leave_out_deferred(work.connection, SubmitRefund.NAME, [one.refund_key for one in stuck]))
-    if stuck := [refund for refund in stuck if refund.refund_key in keys]:
-        REFUNDS.touch(work.connection, [refund.refund_key for refund in stuck], now=work.now)
-        unsent = [refund.refund_key for refund in stuck if not refund.sent]
-        sent = [refund.refund_key for refund in stuck if refund.sent]
-        work.command_for_each(PAYOUT_BANK, unsent, lambda chunk: SubmitRefund(refund_keys=chunk))
-        work.command_for_each(PAYOUT_BANK, sent, lambda chunk: CheckRefund(refund_keys=chunk))
+    keys = set(leave_out_deferred(work.connection, SubmitRefund.NAME, [one.key for one in stuck]))
+    stuck = [refund for refund in stuck if refund.key in keys]
+    _send_again(
+        work,
+        stuck,
+        REFUNDS,
+        submit=lambda ids: SubmitRefund(refund_keys=ids),
+        check=lambda ids, tries: CheckRefund(refund_keys=ids, tries=tries),
+    )
     return len(stuck)
 
 
-def _resume_returns(work: UnitOfWork, grace_seconds: float) -> int:
-    """Resume stalled credit returns; the handler asks the bank about any that may have been sent."""
-    ids = store.find_stuck_returns(
+def _resume_returns(work: UnitOfWork, grace_seconds: float, bank_seconds: float) -> int:
+    stuck = store.find_stuck_returns(
         work.connection,
         grace_seconds=grace_seconds,
-        submitted_grace_seconds=_SUBMITTED_GRACE_SECONDS,
+        submitted_grace_seconds=grace_seconds + bank_seconds,
         limit=_LIMIT,
     )
-    if ids:
-        CREDIT_RETURNS.touch(work.connection, ids, now=work.now)
-        work.command_for_each(PAYOUT_BANK, ids, lambda chunk: SendCreditBack(return_ids=chunk))
-    return len(ids)
+    _send_again(
+        work,
+        stuck,
+        CREDIT_RETURNS,
+        submit=lambda ids: SendCreditBack(return_ids=ids),
+        check=lambda ids, tries: CheckCreditReturn(return_ids=ids, tries=tries),
+    )
+    return len(stuck)
 
 
 def _ask_about_ended(work: UnitOfWork) -> None:
@@ -331,8 +344,19 @@ def _answer_again(work: UnitOfWork) -> None:
         work.answer_again(answer_ids, shop_id=shop_id, event_id=event_id)
 
 
-def _send_again(work: UnitOfWork, stuck: Sequence[store.StuckTransfer]) -> None:
-    unsent = [transfer.payout_id for transfer in stuck if not transfer.sent]
-    sent = [transfer.payout_id for transfer in stuck if transfer.sent]
-    work.command_for_each(PAYOUT_BANK, unsent, lambda chunk: SubmitTransfer(payout_ids=chunk))
-    work.command_for_each(PAYOUT_BANK, sent, lambda chunk: CheckTransfer(payout_ids=chunk))
+def _send_again(
+    work: UnitOfWork,
+    stuck: Sequence[store.StuckInstruction],
+    table: InstructionTable,
+    *,
+    submit: Callable[[tuple[UUID, ...]], Command],
+    check: Callable[..., Command],
+) -> None:
+    """Submit the instructions that were never sent, and poll the bank about the others."""
+    if not stuck:
+        return
+    table.touch(work.connection, [one.key for one in stuck], now=work.now)
+    work.command_for_each(PAYOUT_BANK, [one.key for one in stuck if not one.sent], submit)
+    for tries in sorted({one.tries for one in stuck if one.sent}):
+        keys = [one.key for one in stuck if one.sent and one.tries == tries]
+        work.command_for_each(PAYOUT_BANK, keys, partial(check, tries=tries))

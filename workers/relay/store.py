@@ -7,6 +7,7 @@ every open hold would be read to find that none is due.
 
 from dataclasses import dataclass
 from datetime import datetime
+from itertools import accumulate
 from typing import Final
 from uuid import UUID
 
@@ -22,19 +23,37 @@ from workers.escrow.holds.release_conditions_store import is_releasable_sql
 from workers.escrow.interruptions.store import due_at_sql
 from workers.ordering.replay_store import find_release_limit, waits_for_replay
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING, is_frozen_sql
+from workers.payout.transfers.decisions import CHECK_DELAYS_MS
 from workers.payout.verification.store import is_unverified_sql
 
 
 @dataclass(frozen=True, slots=True)
-class StuckTransfer:
-    payout_id: UUID
+class StuckInstruction:
+    """A transfer, refund or credit return; `tries` is the number of polls that its age implies."""
+
+    key: UUID
     sent: bool
+    tries: int
 
 
-@dataclass(frozen=True, slots=True)
-class StuckRefund:
-    refund_key: UUID
-    sent: bool
+def _polls_sql(row: str, until: str) -> str:
+    """SQL for the most polls of an instruction that fit between its submission and `until`."""
+    ages_ms = list(accumulate(CHECK_DELAYS_MS[:-1]))
+    age_ms = f"CAST(extract(epoch FROM {until} - {row}.sent_at) * 1000 AS bigint)"
+    return f"coalesce(width_bucket({age_ms}, CAST(ARRAY{ages_ms} AS bigint[])), {len(ages_ms)})"
+
+
+def _tries_sql(row: str) -> str:
+    """SQL for the `tries` of a poll that replaces a lost one, so that the back-off goes on where it was."""
+    return f"greatest({_polls_sql(row, 'statement_timestamp()')} - 1, 0)"
+
+
+def _is_late_sql(row: str) -> str:
+    """SQL for whether an instruction's next step is overdue. Each poll sets `touched_at`."""
+    pause_ms = f"(ARRAY{list(CHECK_DELAYS_MS)})[1 + {_polls_sql(row, f'{row}.touched_at')}]"
+    return f"""{row}.touched_at < statement_timestamp() - make_interval(secs =>
+        CASE WHEN {row}.state IN ('unknown', 'submitted') THEN {pause_ms} / 1000 + :submitted
+             ELSE :grace END)"""
 
 
 def try_reconciler_lock(connection: Connection) -> bool:
@@ -148,21 +167,19 @@ def find_cooled_off(connection: Connection, *, now: datetime, grace_seconds: flo
 
 def find_stuck_transfers(
     connection: Connection, *, grace_seconds: float, submitted_grace_seconds: float, limit: int
-) -> list[StuckTransfer]:
+) -> list[StuckInstruction]:
     """
-    Return transfers without a final status that have not been sent or polled for a while.
+    Return transfers without a final status that are not sent, or whose next poll is overdue.
 
     Excluded: `ready` transfers whose payouts are stopped or whose seller is frozen or unverified.
     """
     return [
-        StuckTransfer(row.payout_id, row.state != "ready")
+        StuckInstruction(row.payout_id, row.state != "ready", row.tries)
         for row in connection.execute(
             text(f"""
-                SELECT t.payout_id, t.state FROM transfers AS t
+                SELECT t.payout_id, t.state, {_tries_sql("t")} AS tries FROM transfers AS t
                 WHERE {is_open_transfer_sql("t")}
-                  AND t.touched_at < statement_timestamp() - make_interval(
-                        secs => CASE t.state WHEN 'submitted' THEN :submitted WHEN 'unknown' THEN :submitted
-                                ELSE :grace END)
+                  AND {_is_late_sql("t")}
                   AND NOT (t.state = 'ready' AND EXISTS (
                         SELECT FROM payouts AS o
                         WHERE o.payout_id = t.payout_id AND (
@@ -178,21 +195,20 @@ def find_stuck_transfers(
 
 def find_stuck_refunds(
     connection: Connection, *, grace_seconds: float, submitted_grace_seconds: float, limit: int
-) -> list[StuckRefund]:
+) -> list[StuckInstruction]:
     """Return stuck refunds: never sent, unanswered, or still waiting although their credit has arrived."""
     return [
-        StuckRefund(row.refund_key, row.state not in {"waiting", "ready"})
+        StuckInstruction(row.refund_key, row.state not in {"waiting", "ready"}, row.tries)
         for row in connection.execute(
             text(f"""
-                SELECT r.refund_key, r.state
+                SELECT r.refund_key, r.state, {_tries_sql("r")} AS tries
                 FROM refunds AS r JOIN payments AS p ON p.payment_id = r.payment_id
                 WHERE {is_open_refund_sql("r")}
                   AND NOT r.by_credits AND p.provider IS NULL
                   AND (r.state <> 'waiting'
                        OR (p.funded_at IS NOT NULL AND NOT {awaits_debit_sql("p")}
                            AND coalesce(r.open_minor, 1) > 0))
-                  AND r.touched_at < statement_timestamp() - make_interval(
-                        secs => CASE WHEN r.state IN ('unknown', 'submitted') THEN :submitted ELSE :grace END)
+                  AND {_is_late_sql("r")}
                   AND NOT (r.state IN ('waiting', 'ready') AND EXISTS (
                         SELECT FROM stopped_payouts AS stopped WHERE stopped.shop_id IN ('*', r.shop_id)))
                 ORDER BY r.touched_at LIMIT :limit
@@ -204,21 +220,21 @@ def find_stuck_refunds(
 
 def find_stuck_returns(
     connection: Connection, *, grace_seconds: float, submitted_grace_seconds: float, limit: int
-) -> list[UUID]:
-    """Return credit returns that have not been sent or polled for a while."""
-    return list(
-        connection.execute(
+) -> list[StuckInstruction]:
+    """Return credit returns that are not sent, or whose next poll is overdue."""
+    return [
+        StuckInstruction(row.return_id, row.state != "ready", row.tries)
+        for row in connection.execute(
             text(f"""
-                SELECT return_id FROM credit_returns
+                SELECT return_id, state, {_tries_sql("credit_returns")} AS tries FROM credit_returns
                 WHERE {is_open_transfer_sql("credit_returns")}
-                  AND touched_at < statement_timestamp() - make_interval(
-                        secs => CASE WHEN state IN ('unknown', 'submitted') THEN :submitted ELSE :grace END)
+                  AND {_is_late_sql("credit_returns")}
                   AND NOT (state = 'ready' AND EXISTS (SELECT FROM stopped_payouts WHERE shop_id = '*'))
                 ORDER BY touched_at LIMIT :limit
             """),
             {"grace": grace_seconds, "submitted": submitted_grace_seconds, "limit": limit},
-        ).scalars()
-    )
+        )
+    ]
 
 
 # For a charged-back payment `p`: its provider has paid it and deducted all of it again, so its holds end. If

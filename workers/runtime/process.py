@@ -49,7 +49,7 @@ from infra.settings import Environment, Settings, SettingsError, load_settings
 from infra.stop_signals import exiting_if_stopped
 from schemas.reasons import QuarantineReason
 from workers.ordering.handlers import AWAITED_QUEUES, Deferral, leave_out_answered
-from workers.ordering.messages import earliest_arrivals, keep_pending
+from workers.ordering.messages import earliest_arrivals, keep_deferred, keep_failed, keep_pending
 from workers.runtime.actors import BatchActor, Context, Options
 from workers.runtime.database_watch import DatabaseWatch, overdue, reads_nothing, watch_clock
 from workers.runtime.failures import classify_failure, describe_failure, is_unavailable, wait_for_database
@@ -150,7 +150,11 @@ def _for_events(
             # It may kill this process too, and in the end RabbitMQ dead-letters it without asking.
             keep_pending(process.engine, process.ingress, deliveries)
         if deferrals := run(deliveries):
-            raise MessagesDeferred(_delays_ms(deliveries, deferrals))
+            delays_ms = _delays_ms(deliveries, deferrals)
+            keep_deferred(
+                process.engine, [(deliveries[at], timedelta(milliseconds=ms)) for at, ms in delays_ms.items()]
+            )
+            raise MessagesDeferred(delays_ms)
 
     return handle_deliveries
 
@@ -424,7 +428,7 @@ def assemble(
         max_attempts=settings.max_attempts,
         publish_timeout_s=settings.publish_timeout_seconds,
         report_probe=ProbeReporter(engine),
-        before_set_aside=lambda delivery: keep_pending(engine, ingress, [delivery]),
+        before_set_aside=partial(keep_failed, engine, ingress),
         new_lease=lambda queue: (
             new_lease(engine, queue, settings.broker_requeue_seconds) if queue in AWAITED_QUEUES else None
         ),

@@ -7,7 +7,7 @@ from typing import Final
 # How long work may be in flight before it counts as stuck: much longer than the overdue scan needs to find
 # lost work, and long enough to catch up after an outage.
 BOUND: Final = "interval '15 minutes'"
-# The bank is polled again within an hour, and by the overdue scan after two.
+# The bank is polled again within an hour, and by the overdue scan if that poll is lost.
 BANK_BOUND: Final = "interval '3 hours'"
 # A unit of work reads its timestamp when it begins. It may then wait for a lock and act on rows committed
 # with a later timestamp. Lock and statement time-outs limit the skew to this interval.

@@ -211,11 +211,11 @@ def decide_never_seen(
 
 
 # How long until the bank is asked again: soon at first, since most transfers settle at once.
-_CHECK_DELAYS_MS = (1_000, 2_000, 5_000, 10_000, 30_000, 60_000, 300_000, 900_000, 3_600_000)
+CHECK_DELAYS_MS = (1_000, 2_000, 5_000, 10_000, 30_000, 60_000, 300_000, 900_000, 3_600_000)
 
 
 def check_delay_ms(tries: int) -> int:
-    return _CHECK_DELAYS_MS[min(tries, len(_CHECK_DELAYS_MS) - 1)]
+    return CHECK_DELAYS_MS[min(tries, len(CHECK_DELAYS_MS) - 1)]
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,6 +12,7 @@ RABBITMQ_METRICS = frozenset(
         "rabbitmq_alarms_free_disk_space_watermark",
         "rabbitmq_alarms_memory_used_watermark",
         "rabbitmq_detailed_queue_consumers",
+        "rabbitmq_detailed_queue_messages",
         "rabbitmq_detailed_queue_messages_ready",
         "rabbitmq_detailed_queue_messages_unacked",
         "rabbitmq_disk_space_available_bytes",

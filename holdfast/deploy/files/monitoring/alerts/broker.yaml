@@ -44,6 +44,21 @@ groups:
           summary: '{{ $value | humanize }} messages have waited in {{ $labels.queue }} for 10 minutes'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-queue-backs-up'
 
+      # The difference is the expired messages that are not forwarded yet. In a busy queue it also falls.
+      - alert: HoldfastDelayQueueStalled
+        expr: |-
+          max by (queue) (
+            rabbitmq_detailed_queue_messages{queue=~"delay[.].+"} - rabbitmq_detailed_queue_messages_ready > 0
+            and resets(
+              (rabbitmq_detailed_queue_messages{queue=~"delay[.].+"} - rabbitmq_detailed_queue_messages_ready)[3m:15s]
+            ) == 0
+          )
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value | humanize }} expired messages are stuck in {{ $labels.queue }}'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-delay-queue-has-stalled'
+
       # The queue is full at one million events; further events then wait in the outbox.
       - alert: HoldfastShopDoesNotRead
         expr: 'sum by (queue) (rabbitmq_detailed_queue_messages_ready{queue=~"events[.].+"}) > 100000'

@@ -144,6 +144,47 @@ tests:
         alertname: HoldfastQueueBacklog
         exp_alerts: []
 
+  - name: HoldfastDelayQueueStalled fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'rabbitmq_detailed_queue_messages{queue="delay.rung.1000",vhost="/"}'
+        values: '0 10+10x10'
+      - series: 'rabbitmq_detailed_queue_messages_ready{queue="delay.rung.1000",vhost="/"}'
+        values: '0x11'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: HoldfastDelayQueueStalled
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: delay.rung.1000}
+            exp_annotations:
+              summary: '50 expired messages are stuck in delay.rung.1000'
+              runbook_url: 'https://docs.example.com/runbook.html#a-delay-queue-has-stalled'
+
+  - name: HoldfastDelayQueueStalled stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      # Waiting for their time.
+      - series: 'rabbitmq_detailed_queue_messages{queue="delay.259200000",vhost="/"}'
+        values: '9000x10'
+      - series: 'rabbitmq_detailed_queue_messages_ready{queue="delay.259200000",vhost="/"}'
+        values: '9000x10'
+      # Always forwarding some.
+      - series: 'rabbitmq_detailed_queue_messages{queue="delay.rung.1000",vhost="/"}'
+        values: '53 51 54 52 55 51 53 52 54 51 52'
+      - series: 'rabbitmq_detailed_queue_messages_ready{queue="delay.rung.1000",vhost="/"}'
+        values: '50x10'
+      # Held by a consumer.
+      - series: 'rabbitmq_detailed_queue_messages{queue="escrow.release",vhost="/"}'
+        values: '64x10'
+      - series: 'rabbitmq_detailed_queue_messages_ready{queue="escrow.release",vhost="/"}'
+        values: '0x10'
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: HoldfastDelayQueueStalled
+        exp_alerts: []
+
   - name: HoldfastShopDoesNotRead fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
