@@ -27,7 +27,7 @@ class HoldState(StrEnum):
     FROZEN = "frozen"  # a dispute is open
     RELEASED = "released"
     REFUNDED = "refunded"  # all of it went back to the buyer
-    CANCELLED = "cancelled"  # its order was never paid
+    CANCELLED = "cancelled"  # its order was never paid, or all of the payment was reversed
 
 
 class DisputeState(StrEnum):

@@ -122,8 +122,10 @@ def judge_order(holds: Iterable[HoldState], *, is_rejected: bool) -> OrderState:
         return OrderState.REJECTED
     if not states:
         return OrderState.RECEIVED
-    if states in ({HoldState.REFUNDED}, {HoldState.CANCELLED}):
-        return OrderState(states.pop())
+    if HoldState.CANCELLED in states:
+        return OrderState.CANCELLED
+    if states == {HoldState.REFUNDED}:
+        return OrderState.REFUNDED
     if HoldState.RELEASED not in states:
         return OrderState.HELD
     return (

@@ -34,7 +34,7 @@ class OrderDelivered(EventData):
 
 
 class OrderCancelled(EventData):
-    """The order will never be paid."""
+    """The order will never be paid, or not again after its whole payment was reversed."""
 
     TYPE: ClassVar[str] = "order.cancelled"
     SCOPE: ClassVar[str | None] = "orders"

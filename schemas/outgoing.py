@@ -240,6 +240,8 @@ class SellerPayoutProposed(OutgoingData):
     amount: int
     currency: str
     not_before: Moment
+    # The masked number of an account that operators registered; absent for one that the seller enrolled.
+    account: str | None = None
 
 
 class SellerScheduleEnded(OutgoingData):

@@ -94,10 +94,13 @@ SAFEGUARDS: Final[Mapping[str, Safeguard]] = {
                AND (before ->> 'erased_at' IS NULL OR before ->> 'password_reset_until' IS NOT NULL)""",
     ),
     # Sellers add destinations and fill empty columns; a value once set stays. Operators manage shops'
-    # destinations.
+    # destinations, and those that they register for sellers.
     "destinations": Safeguard(
         ignored=("details_encrypted", "masked"),
-        routine="after ->> 'seller_id' <> '' AND (before IS NULL OR after @> jsonb_strip_nulls(before))",
+        routine="""
+            after ->> 'seller_id' <> ''
+            AND CASE WHEN before IS NULL THEN after ->> 'is_by_operators' IS DISTINCT FROM 'true'
+                     ELSE after @> jsonb_strip_nulls(before) END""",
     ),
     "seller_freezes": Safeguard(),
     # The payout worker adds the verdicts that arrive as events.

@@ -129,7 +129,7 @@ def end_operator(connection: Connection, login: str, *, by: str) -> None:
 
 
 def find_weak_points(connection: Connection) -> list[str]:
-    """Return the audit's findings on gaps in dual control."""
+    """Return the audit's notices: gaps in dual control, and accounts that no owner has confirmed."""
     rows = connection.execute(
         text("""
             SELECT 'dual control is off: one operator works alone' AS said FROM deployment
@@ -143,6 +143,10 @@ def find_weak_points(connection: Connection) -> list[str]:
             SELECT 'account ' || (details ->> 'account') || ' of bank ' || subject
                        || ' was registered automatically by its first statement'
             FROM operator_actions WHERE action = 'bank_account_added' AND reason = :by_first_statement
+            UNION ALL
+            SELECT 'operators registered account ' || (details ->> 'account') || ' for seller ' || subject
+                       || ' in action ' || action_id || ', at ' || date_trunc('second', acted_at)
+            FROM operator_actions WHERE action = 'seller_destination_added'
         """),
         {"by_first_statement": BY_FIRST_STATEMENT},
     )

@@ -147,7 +147,9 @@ def _describe_password(enrolment: Row[Any], now: datetime) -> Document:
 
 
 def _describe_accounts(visit: Visit, enrolment: Row[Any]) -> Iterator[Document]:
-    for account in list_destinations(visit.connection, visit.link.shop_id, visit.link.seller_id, "closed_at"):
+    for account in list_destinations(
+        visit.connection, visit.link.shop_id, visit.link.seller_id, "closed_at", "is_by_operators"
+    ):
         until = cooling_off_until(
             enrolled_at=enrolment.enrolled_at,
             password_changed_at=enrolment.password_changed_at,
@@ -160,6 +162,7 @@ def _describe_accounts(visit: Visit, enrolment: Row[Any]) -> Iterator[Document]:
             "masked": account["destination"],
             "added_at": account["added_at"],
             "is_closed": account["closed_at"] is not None,
+            "is_by_operators": account["is_by_operators"],
             "cooling_until": until if until is not None and visit.now < until else None,
         }
 

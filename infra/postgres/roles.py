@@ -428,6 +428,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         ),
         "destinations": (
             *("shop_id", "seller_id", "destination_id", "masked", "added_at", "removed_at", "closed_at"),
+            "is_by_operators",
         ),
         **_PUBLIC_HALVES,
     },

@@ -55,10 +55,21 @@ _CHECKS = {
             SELECT shop_id, currency, sum(debit_minor) - sum(credit_minor) AS booked
             FROM entries WHERE account = 'incoming' GROUP BY shop_id, currency
         ) AS e FULL JOIN (
-            SELECT shop_id, currency, sum(CASE WHEN funded_at IS NULL THEN amount_minor ELSE missing_minor
-                END)
-                   AS open
-            FROM payments WHERE state = 'received' AND cancelled_at IS NULL GROUP BY shop_id, currency
+            SELECT shop_id, currency, sum(CASE
+                WHEN funded_at IS NOT NULL THEN missing_minor
+                WHEN cancelled_at IS NULL THEN amount_minor
+                -- What had left or was deducted before the cancellation stays.
+                ELSE amount_minor
+                     - (SELECT coalesce(sum(h.amount_minor - h.refunded_minor), 0) FROM holds AS h
+                        WHERE h.payment_id = p.payment_id AND h.state = 'cancelled')
+                     - (SELECT coalesce(sum(part.amount_minor - part.cancelled_minor), 0)
+                        FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
+                        WHERE r.payment_id = p.payment_id AND r.state = 'cancelled')
+                     + (SELECT coalesce(sum(t.amount_minor), 0)
+                        FROM taken_parts AS t JOIN refunds AS r USING (refund_key)
+                        WHERE r.payment_id = p.payment_id AND r.state = 'cancelled' AND t.returned_at IS NULL)
+                END) AS open
+            FROM payments AS p WHERE state = 'received' GROUP BY shop_id, currency
         ) AS p USING (shop_id, currency)
         WHERE coalesce(booked, 0) <> coalesce(open, 0)
     """,

@@ -19,10 +19,10 @@ _ORDERS_ADD_UP = f"""
                    OR coalesce(held.amount_minor, p.amount_minor) <> p.amount_minor
                    OR split.amount_minor <> p.amount_minor
                    OR coalesce(held.sellers, split.sellers) <> split.sellers
-                   -- An order is cancelled with all its holds, and never had a credit.
+                   -- An order is cancelled with all its unreleased holds, and has no credit.
                    OR coalesce(held.cancelled, 0)
-                      <> CASE WHEN p.cancelled_at IS NULL THEN 0 ELSE split.sellers END
-                   OR (p.cancelled_at IS NOT NULL AND coalesce(p.funded_at, p.charged_back_at) IS NOT NULL)
+                      <> CASE WHEN p.cancelled_at IS NULL THEN 0 ELSE split.sellers - held.released END
+                   OR (p.cancelled_at IS NOT NULL AND p.funded_at IS NOT NULL)
                ELSE received.amount_minor IS NOT NULL OR held.amount_minor IS NOT NULL
            END AS broken
     FROM payments AS p
@@ -34,7 +34,8 @@ _ORDERS_ADD_UP = f"""
         ON received.cause_id = p.payment_id AND received.kind = '{PostingKind.PAYMENT_RECEIVED}'
     LEFT JOIN (
         SELECT payment_id, sum(amount_minor) AS amount_minor, count(*) AS sellers,
-               count(*) FILTER (WHERE state = 'cancelled') AS cancelled
+               count(*) FILTER (WHERE state = 'cancelled') AS cancelled,
+               count(*) FILTER (WHERE state = 'released') AS released
         FROM holds GROUP BY payment_id
     ) AS held ON held.payment_id = p.payment_id
 """

@@ -26,9 +26,11 @@ _REFUNDS_ADD_UP = f"""
            CASE r.state WHEN 'rejected' THEN coalesce(parts.amount_minor, 0) <> 0
            ELSE parts.amount_minor IS DISTINCT FROM r.amount_minor
                 OR parts.reserved IS DISTINCT FROM r.amount_minor
-                OR coalesce(parts.cancelled, 0)
-                   <> CASE WHEN p.cancelled_at IS NULL THEN 0 ELSE r.amount_minor - card.withdrawn END
-                OR r.state <> 'cancelled' AND p.cancelled_at IS NOT NULL
+                OR coalesce(parts.cancelled, 0) <> 0 AND (p.cancelled_at IS NULL OR r.state <> 'cancelled')
+                OR r.state = 'cancelled' AND coalesce(r.open_minor, r.amount_minor) <> 0
+                -- Only a refund that was sent before its order's payment was reversed outlasts the order.
+                OR p.cancelled_at IS NOT NULL AND r.state NOT IN ('cancelled', 'settled', 'failed')
+                   AND NOT (r.state = 'waiting' AND r.attempt > 0)
                 OR r.state = 'cancelled' AND p.cancelled_at IS NULL AND card.withdrawn = 0
                 OR card.withdrawn <> CASE card.withdrawn WHEN 0 THEN 0 ELSE (
                        SELECT sum(CAST(o.details ->> 'amount' AS bigint)) FROM operator_actions AS o

@@ -56,6 +56,12 @@ _CLOSED_SHOPS_PAYOUTS_WERE_APPROVED = f"""
                   (s.shop_id, s.seller_id, s.currency, s.amount_minor, s.destination_id, 'accepted')
            ELSE w.payout_id IS NOT NULL END AS broken
     FROM seller_payouts AS s LEFT JOIN withdrawals AS w ON w.payout_id = s.payout_id
+    UNION ALL
+    -- An account that operators registered is paid in no other way.
+    SELECT w.shop_id || '/' || w.withdrawal_id, s.payout_id IS NULL
+    FROM destinations AS d JOIN withdrawals AS w USING (shop_id, seller_id, destination_id)
+    LEFT JOIN seller_payouts AS s ON s.payout_id = w.payout_id
+    WHERE d.is_by_operators AND w.reserved_at IS NOT NULL AND w.adopted_at IS NULL
 """
 
 _DEBTS_ARE_REPAID_BY_WHAT_CAME_BACK = f"""

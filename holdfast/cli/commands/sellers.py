@@ -32,7 +32,11 @@ from workers.payout.passwords.commands import ResetPassword, UnlockSeller
 from workers.payout.passwords.reset_store import find_proposals
 from workers.payout.schedules.decisions import Schedule
 from workers.payout.schedules.store import list_schedules
-from workers.payout.sellers.commands import FreezeSeller, RemoveDestination, UnfreezeSeller
+from workers.payout.sellers.commands import (
+    FreezeSeller,
+    RemoveDestination,
+    UnfreezeSeller,
+)
 from workers.payout.sellers.freeze_store import find_frozen_sellers
 from workers.payout.sellers.store import find_seller
 from workers.payout.verification.commands import UnverifySeller, VerifySeller
@@ -40,6 +44,7 @@ from workers.payout.verification.store import find_verdict, find_verification
 from workers.payout.withdrawals.facts import describe_account, describe_verdict
 from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
 from workers.payout.withdrawals.seller_payout_commands import (
+    AddSellerDestination,
     ApproveSellerPayout,
     ProposeSellerPayout,
     RejectSellerPayout,
@@ -73,6 +78,7 @@ add_command(app, "limits", ChangeSellerLimits)
 add_command(payout_app, "propose", ProposeSellerPayout)
 add_command(payout_app, "approve", ApproveSellerPayout)
 add_command(payout_app, "reject", RejectSellerPayout)
+add_command(destination_app, "add", AddSellerDestination)
 add_command(destination_app, "remove", RemoveDestination)
 app.add_typer(payout_app, name="payout")
 app.add_typer(destination_app, name="destination")

@@ -113,7 +113,7 @@ export function radios(legend, kind, choices, chosen) {
 
 /** A choice among the seller's accounts; by default the one added last. */
 export function accountChoice(overview, wanted) {
-  const accounts = overview.accounts.filter((one) => !one.is_closed);
+  const accounts = usableAccounts(overview);
   const chosen = accounts.find((one) => one.id === wanted) ?? accounts.at(-1);
   return radios(
     t("withdraw.to"),
@@ -122,6 +122,9 @@ export function accountChoice(overview, wanted) {
     chosen.id,
   );
 }
+
+export const usableAccounts = ({ accounts }) =>
+  accounts.filter((one) => !one.is_closed && !one.is_by_operators);
 
 /** Tells password managers whose password this is, since all shops share the page's address. */
 export const passwordOwner = ({ shop, seller_id }) =>

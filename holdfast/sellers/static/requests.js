@@ -1,6 +1,6 @@
 // Seals and sends a seller's request, and says in their words why it was or would be refused.
 
-import { Refusal } from "./forms.js";
+import { Refusal, usableAccounts } from "./forms.js";
 import { href } from "./navigation.js";
 import { button, notice } from "./parts.js";
 import { canSeal, seal } from "./seal.js";
@@ -80,7 +80,7 @@ export async function findMissingStep(overview, { needsAccount = false } = {}) {
   if (obstacle) return [obstacle];
   if (mustEnrol(overview))
     return [notice("info", t("enrol.needed")), button(t("enrol.title"), href("/enrol"))];
-  if (!needsAccount || overview.accounts.some((one) => !one.is_closed)) return null;
+  if (!needsAccount || usableAccounts(overview).length) return null;
   return [notice("info", t("accounts.needed")), button(t("accounts.add"), href("/accounts/add"))];
 }
 

@@ -373,6 +373,12 @@ def an_order_of_a_closed_shop(world):
     return world.shop, "r-1", "--order", order, "--part", "s-1=5.00 CNY"
 
 
+@case("order cancel")
+def an_unpaid_order(world):
+    world.harness.send_orders(order_paid(world.shop, order := order_data()))
+    return world.shop, order["order_id"]
+
+
 @case("refund retry", "refund settle")
 def a_failed_refund(world):
     world.refund(REJECTED)
@@ -400,6 +406,14 @@ def a_forgotten_password(world):
     request = world.platform.enrols(seller := world.seller(), password="an entirely new one")
     world.harness.send_seller_requests(request)
     return world.shop, seller, "--event", request.envelope.id
+
+
+@case("seller destination add")
+def a_seller_without_an_account(world):
+    world.harness.released_order(world.shop, splits={"s-1": 1_000})
+    world.close_shop()
+    add = ("seller", "destination", "add", world.shop, "s-1", "final", "--file", "-")
+    return Case(add, json.dumps(DESTINATION))
 
 
 @case("seller erase")

@@ -68,6 +68,9 @@ class Order:
     credits: list[int] = field(default_factory=list)
     charged_back: bool = False
     cancelled: bool = False
+    # What its cancellation ended: of holds and unsent refunds, and of refunds that had failed.
+    ended: int = 0
+    ended_failed: int = 0
     # The credit that pays it together with another order.
     shared_credit: dict[str, Any] | None = None
 
@@ -77,7 +80,7 @@ class Order:
 
     @property
     def missing(self) -> int:
-        return 0 if self.cancelled else int(self.data["amount"]) - sum(self.credits)
+        return int(self.data["amount"]) - sum(self.credits) - self.ended
 
 
 @dataclass
@@ -210,7 +213,7 @@ class ReferenceLedger:
         scheduled = [
             seller
             for seller in named
-            if order.holds[seller].state not in {"refunded", "cancelled"} or order.holds[seller].taken
+            if not order.cancelled and (order.holds[seller].state != "refunded" or order.holds[seller].taken)
         ]
         for seller in scheduled:
             hold = order.holds[seller]
@@ -221,16 +224,25 @@ class ReferenceLedger:
 
     def cancel(self, order: Order) -> bool:
         in_suspense = self.spare_credits[order.data["bank_reference"]] and not order.cancelled
+        refunds = [one for one in self.refunds if one.order is order]
         if (
             order.funded
-            or order.charged_back
+            or any(one.state in OPEN_AT_BANK for one in refunds)
             or in_suspense
             or any(h.state == "released" for h in order.holds.values())
         ):
             return False
         order.cancelled = True
-        for ended in (*order.holds.values(), *(one for one in self.refunds if one.order is order)):
-            ended.state = "cancelled"
+        for hold in order.holds.values():
+            order.ended += hold.left if hold.is_open else 0
+            hold.state = "cancelled"
+        for refund in refunds:
+            if refund.state == "waiting":
+                order.ended += sum(refund.parts.values())
+                refund.state = "cancelled"
+            elif refund.state in {"failed", "returned"}:
+                order.ended_failed += sum(refund.parts.values())
+                refund.parts = dict.fromkeys(refund.parts, 0)
         self.disputes = {id_: dispute for id_, dispute in self.disputes.items() if dispute[0] is not order}
         return True
 
@@ -289,10 +301,14 @@ class ReferenceLedger:
         """The shop's fees, less its sellers' debts and the money that left without a credit."""
         accounts, lost = self.accounts(), 0
         for order in self.orders:
-            lost += order.missing - sum(hold.taken for hold in order.holds.values())
-            if not order.funded and not order.cancelled:
+            lost += order.missing - order.ended_failed - sum(hold.taken for hold in order.holds.values())
+            if not order.funded:
                 lost -= sum(hold.left for hold in order.holds.values() if hold.is_open)
-                unpaid = [one for one in self.refunds if one.order is order and one.state != "settled"]
+                unpaid = [
+                    one
+                    for one in self.refunds
+                    if one.order is order and one.state not in {"settled", "cancelled"}
+                ]
                 lost -= sum(sum(one.parts.values()) for one in unpaid)
         fees, recovered = accounts.get(("", "fees"), 0), accounts.get(("", "recovered"), 0)
         return max(0, min(fees, fees + recovered - self.owed.total() - lost))

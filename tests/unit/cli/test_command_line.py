@@ -108,6 +108,7 @@ def test_bad_usage_is_exit_2_and_one_line(run: Run, arguments: tuple[str, ...]) 
     assert err.count("\n") == 1
 
 
+_ACCOUNT_FILE = Path(__file__).with_name("account.json")
 _TWO_NAMES = {
     "actions accept": ("shops/acme",),
     "bank files cancel": ("HF-1", "--payment=p-1", "--evidence=letter"),
@@ -121,6 +122,7 @@ _TWO_NAMES = {
     "recover import refund": ("--shop=acme", "--refund=r-1", "--order=o-1", "--part=s-1=1"),
     "loss assign": ("acme", "dp_1", "--order=o-1", "--part=s-1=1"),
     "loss withdraw": ("acme", "dp_1", "--order=o-1"),
+    "order cancel": ("acme", "o-1"),
     "provider correct": ("acme", "o-1"),
     "provider match": ("psp", "po-1", "line-1"),
     "provider resolve": ("psp", "po-1", "txn-1", "--to-shop"),
@@ -131,6 +133,7 @@ _TWO_NAMES = {
     "refund request": ("acme", "r-1", "--order=o-1", "--part=s-1=1"),
     "refund retry": ("--shop=acme", "--refund=r-1"),
     "refund settle": ("--shop=acme", "--refund=r-1"),
+    "seller destination add": ("acme", "s-1", "d-2", f"--file={_ACCOUNT_FILE}"),
     "seller erase": ("acme", "s-1", "--why=requested"),
     "seller unfreeze": ("acme", "s-1"),
     "seller verify": ("acme", "s-1", "--reference", "case-1", "--why", "checked"),

@@ -151,13 +151,30 @@ def _take_off(allocation: Allocation, order: PartialChargebackOrder, reason: str
             take_from_hold(allocation, hold, share)
     for part, share in zip(unsent, off_refunds, strict=True):
         if share:
-            hold = allocation.holds[part.hold_id]
-            _take_part(allocation, hold, share, PostingKind.REFUND_TAKEN_BACK, refund_key=part.refund_key)
-            part.open_minor -= share
-            allocation.changed_refunds.add(part.refund_key)
+            _take_from_refund(allocation, part, share)
     return [
         clawback_of(hold, share, reason) for hold, share in zip(released, off_sellers, strict=True) if share
     ]
+
+
+def deduct_from_refunds(work: UnitOfWork, payment_id: UUID) -> None:
+    """
+    End what a cancelled order's failed refunds still owe, because the buyer has the whole credit back.
+
+    They keep their state, so that the bank's later reports about their transfers still apply.
+    """
+    allocation = Allocation(work, [PartialChargebackOrder(payment_id, missing_minor=0, shared_minor=0)])
+    for part in allocation.refunds_of[payment_id]:
+        if part.state in _NOT_LEFT and part.open_minor:
+            _take_from_refund(allocation, part, part.open_minor)
+    allocation.save()
+
+
+def _take_from_refund(allocation: Allocation, part: UnsentPart, share: int) -> None:
+    hold = allocation.holds[part.hold_id]
+    _take_part(allocation, hold, share, PostingKind.REFUND_TAKEN_BACK, refund_key=part.refund_key)
+    part.open_minor -= share
+    allocation.changed_refunds.add(part.refund_key)
 
 
 def take_from_hold(allocation: Allocation, hold: AdjustableHold, share: int) -> None:

@@ -20,11 +20,13 @@ from accounting.actions.result import Result
 from accounting.amounts import AMOUNT_HELP, Amount, money
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
-from ledger.ids import OrderId, SellerId, ShopId
+from infra.postgres.deployment import PROMISES
+from ledger.ids import OrderId, SellerId, ShopId, order_closed_id
 from schemas.disputes import DisputeResolved, RefundPart, RefundRequested
 from schemas.envelope import Envelope
 from schemas.fields import format_rfc3339
-from schemas.outgoing import OUTGOING, DisputeRejected, RefundRejected
+from schemas.order_updates import OrderCancelled
+from schemas.outgoing import OUTGOING, CancellationRejected, DisputeRejected, RefundRejected
 from workers.escrow.disputes import store
 from workers.escrow.disputes.handlers import receive_round
 from workers.escrow.disputes.refunds import refund_key_of
@@ -105,13 +107,18 @@ class _DecisionForShop(Command):
             raise CommandFailed(f"shop {self.shop} has no order {order}")
         return {seller: amount.minor_in(currency) for seller, amount in parts.items()}, currency
 
-    def _book(self, work: UnitOfWork, key: UUID, data: RefundRequested | DisputeResolved) -> None:
+    def _send(
+        self, work: UnitOfWork, key: UUID, data: RefundRequested | DisputeResolved | OrderCancelled
+    ) -> None:
         try:
-            receive_round(work, [_as_event(self.shop, key, data)])
+            receive_round(work, [_as_event(self.shop, key, data)], by_operators=True)
         except NotHeldYet:
             raise CommandFailed(
                 "the order is not held yet: wait for the escrow worker to hold it, then try again"
             ) from None
+
+    def _book(self, work: UnitOfWork, key: UUID, data: RefundRequested | DisputeResolved) -> None:
+        self._send(work, key, data)
         if isinstance(data, DisputeResolved):
             is_booked = store.is_resolved_as(work.connection, self.shop, data.dispute_id, data.content_hash())
         else:
@@ -212,6 +219,32 @@ class RequestRefund(_DecisionForShop):
         )
 
 
+class CancelOrder(_DecisionForShop):
+    """
+    Cancel an order that was never paid, or whose whole payment was reversed. Needs two operators.
+
+    Its open holds, disputes and unpaid refunds end, and the shop gets order.closed. Holds that are already
+    released stay as they are. A payment that arrives later stays in suspense.
+    """
+
+    policy = Policy("order cancel", Approval.TWO, "deciding on behalf of a shop")
+
+    order: Annotated[fields.Order, Argument("ORDER", "The order's id.")]
+    why: fields.RequiredWhyOption
+
+    def execute(self, context: Context) -> Result:
+        work, shop, order = context.work, self.shop, self.order
+        context.require_shop(shop)
+        context.require_finalized(PROMISES, "expect each cancellation to come from its shop")
+        self._send(work, order_closed_id(shop, order), OrderCancelled(order_id=order))
+        if any(event.type == CancellationRejected.TYPE for event in work.events):
+            raise CommandFailed(f"cannot cancel order {order}: {_describe_rejection(work)}")
+        context.record("order_cancelled", f"{shop}/{order}")
+        return Result(
+            {"shop": shop, "order": order, "state": "cancelled"}, f"order {order} of shop {shop} is cancelled"
+        )
+
+
 @contextmanager
 def valid_event() -> Iterator[None]:
     """Turn a schema validation error in the block into `BadUsage`, naming the first invalid field."""
@@ -230,7 +263,7 @@ def _describe_rejection(work: UnitOfWork) -> str:
     """Return the reason and detail of the rejection event that this unit of work would emit."""
     for event in work.events:
         answer = OUTGOING[event.type].model_validate_json(event.data)
-        if isinstance(answer, RefundRejected | DisputeRejected):
+        if isinstance(answer, RefundRejected | DisputeRejected | CancellationRejected):
             return f"{answer.reason}: {answer.detail}"
     return "the request conflicts with an earlier decision"
 
@@ -245,6 +278,8 @@ def _as_asked(lost: LostRefund) -> InboundEvent:
     return _as_event(lost.shop_id, lost.refund_key, data)
 
 
-def _as_event(shop_id: ShopId, key: UUID, data: RefundRequested | DisputeResolved) -> InboundEvent:
+def _as_event(
+    shop_id: ShopId, key: UUID, data: RefundRequested | DisputeResolved | OrderCancelled
+) -> InboundEvent:
     envelope = Envelope(key.hex, f"/shops/{shop_id}", data.TYPE, None)
     return InboundEvent(shop_id, True, envelope, data, data.content_hash())

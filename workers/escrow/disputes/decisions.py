@@ -185,16 +185,36 @@ def decide_delivery(
         hold
         for hold in holds
         if (seller_ids is None or hold.seller_id in seller_ids)
-        and (hold.state not in {HoldState.REFUNDED, HoldState.CANCELLED} or hold.taken_back_minor)
+        and (hold.state not in {HoldState.REFUNDED, HoldState.CANCELLED} or hold.is_charged_back)
     ]
     return delivered or Refused(Reason.ALREADY_RESOLVED, "the order is cancelled, or this part is refunded")
 
 
-def refuse_cancellation(holds: Sequence[ProtectedHold], *, had_credit: bool) -> Refused | None:
-    """Return the refusal of `order.cancelled` if the order had a credit or has a released hold; else None."""
-    if had_credit:
-        return Refused(Reason.ALREADY_RESOLVED, "the order has had a credit")
-    if any(hold.state is HoldState.RELEASED for hold in holds):
+@dataclass(frozen=True, slots=True)
+class OrderMoney:
+    """The facts about an order's credit and refunds that decide its cancellation."""
+
+    has_credit: bool
+    # The bank has reversed its whole credit, or operators have undone a match.
+    lost_credit: bool
+    has_refund_at_bank: bool
+    has_unpaid_refund: bool
+
+
+def refuse_cancellation(
+    holds: Sequence[ProtectedHold], money: OrderMoney, *, by_operators: bool
+) -> Refused | None:
+    """
+    Return why an order cannot be cancelled; None if Holdfast has no money for it.
+
+    After a release, only operators can cancel what the order still holds or owes its buyer.
+    """
+    if money.has_credit:
+        return Refused(Reason.ALREADY_RESOLVED, "the order has a credit")
+    if money.has_refund_at_bank:
+        return Refused(Reason.ALREADY_RESOLVED, "a refund is at the bank; try again once it has ended")
+    has_rest = money.has_unpaid_refund or any(hold.protected for hold in holds)
+    if any(hold.state is HoldState.RELEASED for hold in holds) and not (by_operators and has_rest):
         return Refused(Reason.ALREADY_RESOLVED, "a hold of the order is released")
     return None
 

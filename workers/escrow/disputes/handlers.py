@@ -211,7 +211,9 @@ def _keys(event: InboundEvent) -> tuple[object, ...]:
     return tuple(keys)
 
 
-def receive_round(work: UnitOfWork, events: Sequence[InboundEvent], *, is_import: bool = False) -> None:
+def receive_round(
+    work: UnitOfWork, events: Sequence[InboundEvent], *, is_import: bool = False, by_operators: bool = False
+) -> None:
     """
     Book new, valid events in the caller's unit of work. No two events may share a key.
 
@@ -234,7 +236,7 @@ def receive_round(work: UnitOfWork, events: Sequence[InboundEvent], *, is_import
             case OrderDelivered():
                 deliver(work, working_set, event, event.data)
             case OrderCancelled():
-                cancel(work, working_set, event, event.data)
+                cancel(work, working_set, event, event.data, by_operators=by_operators)
             case _:
                 raise TypeError(f"{event.envelope.type} is not a dispute or refund event")
         if not fits:

@@ -8,19 +8,21 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.asked_again import copy_id
 from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
-from infra.postgres.deployment import ORDER_LIFECYCLE, is_contracted
+from infra.postgres.deployment import ORDER_LIFECYCLE, PROMISES, is_contracted
 from ledger.ids import OrderId, hold_scheduled_id, order_closed_id, refund_part_id
 from ledger.postings import Posting, PostingKind
 from ledger.states import HoldState
 from schemas.order_updates import OrderCancelled, OrderDelivered
 from schemas.outgoing import HoldScheduled, OrderClosed
 from schemas.reasons import Reason
+from workers.escrow.clawbacks.sharing import deduct_from_refunds
 from workers.escrow.disputes import store
-from workers.escrow.disputes.decisions import decide_delivery, refuse_cancellation
+from workers.escrow.disputes.decisions import OrderMoney, decide_delivery, refuse_cancellation
 from workers.escrow.disputes.working_set import WorkingSet, reject
 from workers.escrow.holds.resume import set_timer
 from workers.escrow.holds.store import find_release_times, mark_delivered
 from workers.payment.orders.store import mark_cancelled
+from workers.payment.settlements.store import find_orders
 from workers.payout.refunds.store import cancel_refunds
 from workers.refusals import Refused
 
@@ -65,31 +67,55 @@ def repeat_schedules(work: UnitOfWork, duplicate: InboundEvent, data: OrderDeliv
     work.emit_again([*answer_ids, *(copy_id(id_, duplicate.envelope.id) for id_ in answer_ids)])
 
 
-def cancel(work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data: OrderCancelled) -> None:
-    """Cancel an order that never had a credit and has no released hold. The caller has locked it."""
+def cancel(
+    work: UnitOfWork,
+    working_set: WorkingSet,
+    event: InboundEvent,
+    data: OrderCancelled,
+    *,
+    by_operators: bool = False,
+) -> None:
+    """Cancel an order for which Holdfast has no money. The caller has locked it."""
     order = _find_order(work, working_set, event, data.order_id)
     if order is None:
         return
     closed_id = order_closed_id(order.shop_id, order.order_id)
+    money = store.find_order_money(work.connection, order.payment_id)
     if order.cancelled:
         work.answer_again([closed_id], shop_id=order.shop_id, event_id=event.envelope.id)
     else:
-        refused = refuse_cancellation(
-            working_set.holds_of(order), had_credit=store.has_had_credit(work.connection, order.payment_id)
-        )
-        if refused is None and not is_contracted(work.connection, ORDER_LIFECYCLE):
-            detail = "orders cannot be cancelled until Holdfast's upgrade is finalized"
-            refused = Refused(Reason.INVALID_DATA, detail)
+        refused = _refuse_cancellation(work, working_set, order, money, by_operators=by_operators)
         if refused is not None:
             reject(work, event, refused)
             return
         _close(work, working_set, order)
         work.emit(closed_id, order.shop_id, OrderClosed(order_id=order.order_id, event_id=event.envelope.id))
+    # Also for a repeated cancellation: a refund that was paid may have come back since the first.
+    if money.lost_credit and money.has_unpaid_refund:
+        deduct_from_refunds(work, order.payment_id)
     change_answers(work.connection, {event.key: closed_id})
 
 
+def _refuse_cancellation(
+    work: UnitOfWork, working_set: WorkingSet, order: store.Order, money: OrderMoney, *, by_operators: bool
+) -> Refused | None:
+    if (
+        order.is_reduced_card
+        and find_orders(work.connection, [order.payment_id])[order.payment_id].totals.is_paid
+    ):
+        # Its chargeback has ended its holds, and the provider may still reverse that.
+        money = replace(money, has_credit=True)
+    refused = refuse_cancellation(working_set.holds_of(order), money, by_operators=by_operators)
+    if refused is None and not is_contracted(
+        work.connection, PROMISES if money.lost_credit else ORDER_LIFECYCLE
+    ):
+        detail = "the order cannot be cancelled until Holdfast's upgrade is finalized"
+        return Refused(Reason.INVALID_DATA, detail)
+    return refused
+
+
 def _close(work: UnitOfWork, working_set: WorkingSet, order: store.Order) -> None:
-    """Cancel an order with its holds, refunds and disputes, reversing its whole `incoming` balance."""
+    """Cancel an order with its disputes, unreleased holds and unsent refunds, which reduces `incoming`."""
     mark_cancelled(work.connection, order.payment_id, now=work.now)
     store.cancel_disputes(work.connection, order)
     working_set.orders[order.shop_id, order.order_id] = replace(order, cancelled=True)
@@ -103,6 +129,8 @@ def _close(work: UnitOfWork, working_set: WorkingSet, order: store.Order) -> Non
         for part in cancel_refunds(work.connection, order.payment_id, now=work.now)
     ]
     for hold in working_set.holds_of(order):
+        if hold.state is HoldState.RELEASED:
+            continue
         working_set.change(order, replace(hold, state=HoldState.CANCELLED, disputes=frozenset()))
         ended.append((PostingKind.HOLD_CANCELLED, hold.hold_id, hold.seller_id, hold.remaining_minor))
     work.post(

@@ -18,7 +18,7 @@ from infra.postgres.tables import dispute_holds, disputes, refunds
 from ledger.ids import OrderId, ShopId
 from ledger.money import hold_rate_bps
 from ledger.states import HoldState
-from workers.escrow.disputes.decisions import ProtectedHold, ReleasedShare
+from workers.escrow.disputes.decisions import OrderMoney, ProtectedHold, ReleasedShare
 
 OrderKey = tuple[str, str]  # shop id, order id
 
@@ -239,33 +239,37 @@ def find_released_share(connection: Connection, hold_id: UUID) -> ReleasedShare:
     return ReleasedShare(int(row.seller_left), int(row.fee_left), rate_bps)
 
 
-def has_had_credit(connection: Connection, payment_id: UUID) -> bool:
+def find_order_money(connection: Connection, payment_id: UUID) -> OrderMoney:
     """
-    Return whether money has arrived for a locked order, even if it was since reversed or unmatched.
+    Return what has become of a locked order's money.
 
     A credit in suspense with the order's reference counts until it is returned, whatever its amount.
     """
-    return bool(
-        connection.scalar(
-            text(f"""
-                SELECT coalesce(p.funded_at, p.charged_back_at) IS NOT NULL OR {AWAITS_COVER} OR EXISTS (
-                    SELECT FROM bank_credits WHERE freed_from <> '{{}}' AND freed_from && ARRAY[p.payment_id]
-                ) OR EXISTS (
-                    SELECT FROM (
-                        SELECT * FROM bank_credits
-                        WHERE {comparable_sql("bank_reference")} = {comparable_sql("p.bank_reference")}
-                        OFFSET 0
-                    ) AS c
-                    CROSS JOIN LATERAL (
-                        SELECT shop_id FROM credit_owners WHERE credit_id = c.credit_id LIMIT 1
-                    ) AS owner
-                    WHERE {is_unmatched_credit_sql("c")}
-                      AND coalesce(owner.shop_id, p.shop_id) = p.shop_id)
-                FROM payments AS p WHERE p.payment_id = :id
-            """),
-            {"id": payment_id},
-        )
-    )
+    row = connection.execute(
+        text(f"""
+            SELECT p.funded_at IS NOT NULL OR {AWAITS_COVER} OR EXISTS (
+                SELECT FROM (
+                    SELECT * FROM bank_credits
+                    WHERE {comparable_sql("bank_reference")} = {comparable_sql("p.bank_reference")}
+                    OFFSET 0
+                ) AS c
+                CROSS JOIN LATERAL (
+                    SELECT shop_id FROM credit_owners WHERE credit_id = c.credit_id LIMIT 1
+                ) AS owner
+                WHERE {is_unmatched_credit_sql("c")} AND coalesce(owner.shop_id, p.shop_id) = p.shop_id
+            ), p.charged_back_at IS NOT NULL OR EXISTS (
+                SELECT FROM bank_credits WHERE freed_from <> '{{}}' AND freed_from && ARRAY[p.payment_id]
+            ), coalesce(r.is_at_bank, false), coalesce(r.is_unpaid, false)
+            FROM payments AS p CROSS JOIN LATERAL (
+                SELECT bool_or(state IN ('sending', 'unknown', 'submitted')) AS is_at_bank,
+                       bool_or(state IN ('waiting', 'failed') AND coalesce(open_minor, 1) > 0) AS is_unpaid
+                FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id)
+            ) AS r
+            WHERE p.payment_id = :id
+        """),
+        {"id": payment_id},
+    ).one()
+    return OrderMoney(*row)
 
 
 def find_hold_ids(connection: Connection, order: OrderKey, seller_ids: Sequence[str] | None) -> list[UUID]:

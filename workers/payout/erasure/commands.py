@@ -50,7 +50,9 @@ class EraseSeller(Command):
         if find_seller(work.connection, *key) is None:
             raise CommandFailed(f"shop {self.shop} has no seller {self.seller}")
         before = lock_sellers(work.connection, [key]).get(key)
-        if before is not None and before.is_erased and before.password_reset_until is None:
+        is_erased = before is not None and before.is_erased and before.password_reset_until is None
+        # Operators may have registered an account since, for money that came after the erasure.
+        if is_erased and not list_destinations(work.connection, *key):
             return self._result({}, f"{who} is already erased; nothing is changed", changed=False)
         # This also locks a row that did not exist; a refusal rolls it back.
         erase_password(work.connection, *key, now=work.now)

@@ -621,12 +621,12 @@ def hold_back_refunds(connection: Connection, payment_ids: Sequence[UUID], *, no
 
 
 def cancel_refunds(connection: Connection, payment_id: UUID, *, now: datetime) -> list[OpenPart]:
-    """Cancel a locked payment's waiting refunds; return their parts with the amounts that were unsent."""
+    """Cancel a locked payment's refunds that were never sent; return their parts with the open amounts."""
     keys = list(
         connection.scalars(
             text("""
                 UPDATE refunds SET state = 'cancelled', open_minor = 0, ended_at = :now, touched_at = :now
-                WHERE state = 'waiting' AND payment_id = :id RETURNING refund_key
+                WHERE state = 'waiting' AND attempt = 0 AND payment_id = :id RETURNING refund_key
             """),
             {"id": payment_id, "now": now},
         )

@@ -50,7 +50,7 @@ def set_schedule(
     key = ScheduleKey(attempt.shop_id, attempt.seller_id, content.schedule_id)
     destination = (attempt.shop_id, attempt.seller_id, content.destination_id)
     known = seller_store.find_destinations(work.connection, [destination]).get(destination)
-    if known is None or known.is_removed:
+    if known is None or known.is_removed or known.is_by_operators:
         return UNKNOWN_DESTINATION
     if known.is_closed:
         return _CLOSED

@@ -158,6 +158,59 @@ class RemoveDestination(Command):
         )
 
 
+NewDestinationArgument = Annotated[fields.ExternalId, Argument("DESTINATION", "Your id for the account.")]
+AccountFileOption = Annotated[
+    fields.File,
+    Option(
+        metavar="FILE",
+        help="A JSON file with the account, such as {type, iban, holder_name}, or - for stdin.",
+    ),
+]
+
+
+def read_account(file: fields.InputFile) -> IbanDestination | BankAccountDestination:
+    try:
+        return _DESTINATION.validate_json(file.text)
+    except ValidationError as error:
+        first = error.errors(include_input=False, include_url=False, include_context=False)[0]
+        where = ".".join(map(str, first["loc"])) or "content"
+        raise BadUsage(f"--file: {where}: {first['msg']}") from None
+
+
+def register_account(
+    context: Context,
+    shop_id: ShopId,
+    seller_id: SellerId,
+    destination_id: str,
+    account: IbanDestination | BankAccountDestination,
+) -> bool:
+    """Store an account that operators give; return False if it is stored under that id already."""
+    vault, key = context.session.vault, (shop_id, seller_id, destination_id)
+    is_finalized = is_contracted(context.connection, DESTINATION_DETAILS)
+    problem = find_destination_problem(account, is_finalized=is_finalized)
+    if problem is not None and not store.find_destinations(context.connection, [key]):
+        raise CommandFailed(f"--file: {problem}")
+    details = account.model_dump_json().encode()
+    if store.insert_destination(
+        context.connection,
+        key,
+        details_encrypted=vault.encrypt(details, destination_context(*key)),
+        masked=mask_destination(account.model_dump()),
+        now=context.now,
+        is_by_operators=seller_id != NO_SELLER,
+    ):
+        return True
+    known = store.find_destinations(context.connection, [key])[key]
+    owner = f"shop {shop_id}" if seller_id == NO_SELLER else f"seller {seller_id}"
+    if known.is_removed:
+        raise CommandFailed(f"destination {destination_id} of {owner} was removed: choose a new id")
+    if vault.decrypt(known.details_encrypted, destination_context(*key)) != details:
+        raise CommandFailed(
+            f"destination {destination_id} of {owner} already names a different account: choose a new id"
+        )
+    return False
+
+
 class AddShopDestination(Command):
     """Register a bank account to which a shop's fees can be paid out. It cannot be edited later."""
 
@@ -169,49 +222,21 @@ class AddShopDestination(Command):
     )
 
     shop: fields.ShopArgument
-    destination: Annotated[fields.ExternalId, Argument("DESTINATION", "Your id for the account.")]
-    file: Annotated[
-        fields.File,
-        Option(
-            metavar="FILE",
-            help="A JSON file with the account, such as {type, iban, holder_name}, or - for stdin.",
-        ),
-    ]
+    destination: NewDestinationArgument
+    file: AccountFileOption
     why: fields.RequiredReasonOption
 
     def check(self) -> None:
-        self._account()
-
-    def _account(self) -> IbanDestination | BankAccountDestination:
-        try:
-            return _DESTINATION.validate_json(self.file.text)
-        except ValidationError as error:
-            first = error.errors(include_input=False, include_url=False, include_context=False)[0]
-            where = ".".join(map(str, first["loc"])) or "content"
-            raise BadUsage(f"--file: {where}: {first['msg']}") from None
+        read_account(self.file)
 
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
-        account, vault, key = self._account(), context.session.vault, (self.shop, NO_SELLER, self.destination)
-        is_finalized = is_contracted(context.connection, DESTINATION_DETAILS)
-        problem = find_destination_problem(account, is_finalized=is_finalized)
-        if problem is not None and not store.find_destinations(context.connection, [key]):
-            raise CommandFailed(f"--file: {problem}")
-        details, masked = account.model_dump_json().encode(), mask_destination(account.model_dump())
-        encrypted = vault.encrypt(details, destination_context(*key))
-        if store.insert_destination(
-            context.connection, key, details_encrypted=encrypted, masked=masked, now=context.now
-        ):
+        account = read_account(self.file)
+        masked = mask_destination(account.model_dump())
+        if register_account(context, self.shop, NO_SELLER, self.destination, account):
             context.record(
                 "shop_destination_added", self.shop, {"destination_id": self.destination, "account": masked}
             )
-        else:
-            known = store.find_destinations(context.connection, [key])[key]
-            if vault.decrypt(known.details_encrypted, destination_context(*key)) != details:
-                raise CommandFailed(
-                    f"destination {self.destination} of shop {self.shop} already names a different account:"
-                    " choose a new id"
-                )
         return Result(
             {"shop": self.shop, "destination": self.destination, "account": masked},
             f"shop {self.shop} has the destination {self.destination}: {masked}",

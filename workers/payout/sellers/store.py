@@ -23,6 +23,8 @@ class StoredDestination:
     details_encrypted: bytes
     is_removed: bool
     is_closed: bool
+    is_by_operators: bool
+    masked: str
 
 
 def find_destinations(
@@ -32,11 +34,16 @@ def find_destinations(
     ordered = sorted(set(keys))
     return {
         (row.shop_id, row.seller_id, row.destination_id): StoredDestination(
-            bytes(row.details_encrypted), row.removed_at is not None, row.closed_at is not None
+            bytes(row.details_encrypted),
+            row.removed_at is not None,
+            row.closed_at is not None,
+            row.is_by_operators,
+            row.masked,
         )
         for row in connection.execute(
             text("""
-                SELECT shop_id, seller_id, destination_id, details_encrypted, removed_at, closed_at
+                SELECT shop_id, seller_id, destination_id, details_encrypted, removed_at, closed_at,
+                       is_by_operators, masked
                 FROM destinations
                 WHERE (shop_id, seller_id, destination_id) IN (
                     SELECT * FROM unnest(
@@ -54,10 +61,17 @@ def find_destinations(
 
 
 def insert_destination(
-    connection: Connection, key: DestinationKey, *, details_encrypted: bytes, masked: str, now: datetime
+    connection: Connection,
+    key: DestinationKey,
+    *,
+    details_encrypted: bytes,
+    masked: str,
+    now: datetime,
+    is_by_operators: bool = False,
 ) -> bool:
     """Add a destination; False if its id is known. A shop's own destination has `NO_SELLER`."""
     row = {**_columns(key), "details_encrypted": details_encrypted, "masked": masked, "added_at": now}
+    row["is_by_operators"] = is_by_operators
     return bool(
         insert_rows(connection, destinations, [row], skip_existing=True, returning=("destination_id",))
     )

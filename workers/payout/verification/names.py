@@ -27,6 +27,14 @@ def decrypt_name(vault: Vault, verdict: Row[Any]) -> str | None:
     return vault.decrypt(verdict.name_encrypted, context).decode()
 
 
+def find_verified_name(connection: Connection, vault: Vault, shop_id: str, seller_id: str) -> str | None:
+    """Return the latest name under which a seller was verified, even if that verdict no longer counts."""
+    verified = [
+        one for one in store.list_verdicts(connection, shop_id, seller_id) if one.status == "verified"
+    ]
+    return next(filter(None, (decrypt_name(vault, one) for one in reversed(verified))), None)
+
+
 def find_mismatches(
     connection: Connection, vault: Vault, destinations: Iterable[DestinationKey]
 ) -> dict[DestinationKey, UUID]:

@@ -57,17 +57,20 @@ def read_seller_facts(
 ) -> Facts:
     """Return the account that is to be paid, and the seller's last changes of password and accounts."""
     seller = find_seller(connection, shop_id, seller_id)
-    if seller is None or seller["enrolled_at"] is None:
+    if seller is None:
         return [("Seller", f"{seller_id}, not enrolled")]
     enrolled_at, accounts = seller["enrolled_at"], seller["destinations"]
     frozen = ", frozen" if find_freeze(connection, shop_id, seller_id) else ""
-    facts = [("Seller", f"{seller_id}, enrolled {utc(enrolled_at)}{frozen}")]
+    enrolled = "not enrolled" if enrolled_at is None else f"enrolled {utc(enrolled_at)}"
+    facts = [("Seller", f"{seller_id}, {enrolled}{frozen}")]
     if find_verification(connection, shop_id, seller_id) is not None:
         facts.append(("Verification", describe_verdict(find_verdict(connection, shop_id, seller_id))))
     if destination_id is not None:
         account = next((one for one in accounts if one["destination_id"] == destination_id), None)
         described = "unknown or removed" if account is None else describe_account(account)
         facts.append(("Destination", f"{destination_id}: {described}"))
+    if enrolled_at is None:
+        return facts
     changed_at = seller["password_changed_at"]
     password = f"changed {utc(changed_at)}" if changed_at > enrolled_at else "unchanged since enrolment"
     if seller["erased_at"] is not None:

@@ -13,21 +13,31 @@ from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.errors import CommandFailed, NotYet
 from accounting.actions.fields import Option
-from accounting.actions.policy import Approval, Policy, SecondCall
+from accounting.actions.policy import Approval, Policy, Resource, SecondCall
 from accounting.actions.result import Result, command_line, moment
 from accounting.amounts import money
+from accounting.journal.balances import read_seller_balances
 from accounting.journal.postings import SellerCurrency, lock_available
 from accounting.journal.unit_of_work import UnitOfWork
+from infra.crypto.destinations import mask_destination
 from infra.crypto.encryption import DecryptionFailed
+from infra.postgres.deployment import PROMISES
 from ledger.ids import SellerId, ShopId, derive_id
 from ledger.postings import MAX_AMOUNT_MINOR
 from ledger.states import SellerPayoutState
 from schemas.outgoing import SellerPayoutProposed
 from workers.payout.passwords import store as password_store
 from workers.payout.pauses.store import find_frozen
-from workers.payout.sellers.store import find_destinations, lift_refusal
+from workers.payout.sellers.commands import (
+    AccountFileOption,
+    NewDestinationArgument,
+    read_account,
+    register_account,
+)
+from workers.payout.sellers.store import find_destinations, lift_refusal, list_destinations
 from workers.payout.verification import store as verification_store
-from workers.payout.verification.names import find_mismatches
+from workers.payout.verification.decisions import is_same_name
+from workers.payout.verification.names import find_mismatches, find_verified_name
 from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import Proposed, find_objection
 from workers.payout.withdrawals.facts import read_seller_facts, utc
@@ -67,7 +77,9 @@ class _SellerPayoutCommand(Command):
     seller: fields.SellerArgument
     destination: Annotated[
         fields.ExternalId,
-        Option(metavar="DESTINATION", help="The id of a bank account that the seller has enrolled."),
+        Option(
+            metavar="DESTINATION", help="The id of one of the seller's accounts, as `seller show` lists it."
+        ),
     ]
 
     @property
@@ -127,6 +139,82 @@ class _SellerPayoutCommand(Command):
             }
             for payout_id, one in payouts.items()
         ]
+
+
+class AddSellerDestination(Command):
+    """
+    Register a bank account for a closed shop's seller who has money but no usable one. Needs two operators.
+
+    Confirm the account with the seller first. If the seller has a verified name, it must be the holder. Only
+    `holdfast seller payout propose` can pay to it, and its notice to the shop shows the masked number.
+    """
+
+    policy = Policy(
+        "seller destination add",
+        Approval.TWO,
+        "registering a seller's account",
+        uses=Resource.DATABASE | Resource.VAULT,
+    )
+
+    shop: fields.ShopArgument
+    seller: fields.SellerArgument
+    destination: NewDestinationArgument
+    file: AccountFileOption
+    why: fields.RequiredReasonOption
+
+    def check(self) -> None:
+        read_account(self.file)
+
+    def execute(self, context: Context) -> Result:
+        context.require_shop(self.shop)
+        context.require_finalized(PROMISES, "would pay withdrawals to this account without notice")
+        password_store.lock_sellers(context.connection, [(self.shop, self.seller)])
+        balance = self._require_need(context.connection)
+        account = read_account(self.file)
+        name = find_verified_name(context.connection, context.session.vault, self.shop, self.seller)
+        if name is not None and not is_same_name(name, account.holder_name):
+            raise CommandFailed(
+                "--file: holder_name: is not the seller's verified name, which `holdfast seller export` shows"
+            )
+        masked = mask_destination(account.model_dump())
+        if register_account(context, self.shop, self.seller, self.destination, account):
+            holder = "not checked: the seller has no verified name" if name is None else "the verified name"
+            details = {
+                "destination_id": self.destination,
+                "account": masked,
+                "holder": holder,
+                "balance": balance,
+            }
+            context.record("seller_destination_added", f"{self.shop}/{self.seller}", details)
+        propose = command_line("seller payout propose", self.shop, self.seller, destination=self.destination)
+        return Result(
+            {"shop": self.shop, "seller": self.seller, "destination": self.destination, "account": masked},
+            f"seller {self.seller} of {self.shop} has the destination {self.destination}: {masked}; now run"
+            f" `{propose}`",
+        )
+
+    def _require_need(self, connection: Connection) -> str:
+        """Raise unless the seller can be paid in no other way; return their money, for the approver."""
+        if (state := find_state(connection, self.shop)) != "closing":
+            raise CommandFailed(
+                f"shop {self.shop} is {state}: operators may register an account only for the sellers of a"
+                f" closing shop; run `holdfast shop close {self.shop}` first"
+            )
+        amounts = [
+            money(minor, one.currency)
+            for one in read_seller_balances(connection, self.shop, {self.seller})
+            if (minor := one.available + one.held + one.in_payout)
+        ]
+        if not amounts:
+            raise CommandFailed(f"seller {self.seller} of {self.shop} has no money to pay out")
+        for one in list_destinations(connection, self.shop, self.seller, "closed_at", "refused_payout_id"):
+            other = one["destination_id"]
+            if other != self.destination and not (one["closed_at"] or one["refused_payout_id"]):
+                remove = command_line("seller destination remove", self.shop, self.seller, other)
+                raise CommandFailed(
+                    f"seller {self.seller} has the usable destination {other}: pay to it, or run `{remove}`"
+                )
+        return ", ".join(amounts)
 
 
 class ProposeSellerPayout(_SellerPayoutCommand):
@@ -216,11 +304,13 @@ def propose_seller_payout(
     An open proposal for the same destination stays, with its notice period; any other is replaced.
 
     Raises:
-        CommandFailed: the shop is not closing, no password has confirmed the destination, it is still
-            cooling off, the seller is unverified, or nothing is withdrawable.
+        CommandFailed: the shop is not closing, the destination is unknown or still cooling off, the seller
+            is unverified, or nothing is withdrawable.
     """
     _lock(work, payee)
-    _refuse_fresh_destination(work, payee, cooling_off)
+    account = _find_operators_account(work, payee)
+    if account is None:
+        _refuse_fresh_destination(work, payee, cooling_off)
     _require_verified(work, payee, CommandFailed)
     standing = store.find_seller_payouts(work.connection, *payee.seller, lock=True)
     known = {}
@@ -244,7 +334,7 @@ def propose_seller_payout(
             )
         amount_minor = min(available_minor, MAX_AMOUNT_MINOR)
         new = Proposed(currency, amount_minor, payee.destination_id, work.now + notice, by)
-        proposals[_write(work, payee, new, why=why)] = new
+        proposals[_write(work, payee, new, account=account, why=why)] = new
     if not proposals:
         limits = command_line("seller limits", *payee.seller)
         raise CommandFailed(
@@ -368,8 +458,15 @@ def _lock(work: UnitOfWork, payee: Payee) -> None:
             f"shop {payee.shop_id} is {state or 'unknown'}: operators may pay out only the sellers of a"
             f" closing shop; run `holdfast shop close {payee.shop_id}` first"
         )
-    if payee.seller not in password_store.lock_sellers(work.connection, [payee.seller]):
-        raise CommandFailed(f"shop {payee.shop_id} has no enrolled seller {payee.seller_id}")
+    # One who never enrolled has no row to lock, and cannot withdraw either.
+    password_store.lock_sellers(work.connection, [payee.seller])
+
+
+def _find_operators_account(work: UnitOfWork, payee: Payee) -> str | None:
+    """Return the destination's masked number if operators registered it, and have not removed it."""
+    key = (*payee.seller, payee.destination_id)
+    known = find_destinations(work.connection, [key]).get(key)
+    return known.masked if known is not None and known.is_by_operators and not known.is_removed else None
 
 
 def _refuse_fresh_destination(work: UnitOfWork, payee: Payee, cooling_off: timedelta) -> None:
@@ -377,7 +474,10 @@ def _refuse_fresh_destination(work: UnitOfWork, payee: Payee, cooling_off: timed
     asked = Withdrawal(UUID(int=0), payee.shop_id, "", "", payee.seller_id, 0, "", payee.destination_id)
     changes = find_changes(work.connection, [asked]).get((*payee.seller, payee.destination_id))
     if changes is None:
-        raise CommandFailed(f"seller {payee.seller_id} has no destination {payee.destination_id}")
+        raise CommandFailed(
+            f"seller {payee.seller_id} has no destination {payee.destination_id}: see `holdfast seller show`,"
+            " or register one with `holdfast seller destination add`"
+        )
     until = changes.cooling_until(cooling_off)
     if until is not None and work.certain_now < until:
         raise CommandFailed(
@@ -386,7 +486,7 @@ def _refuse_fresh_destination(work: UnitOfWork, payee: Payee, cooling_off: timed
         )
 
 
-def _write(work: UnitOfWork, payee: Payee, proposed: Proposed, *, why: str) -> UUID:
+def _write(work: UnitOfWork, payee: Payee, proposed: Proposed, *, account: str | None, why: str) -> UUID:
     payout_id = store.insert_seller_payout(work.connection, *payee.seller, proposed, why=why, now=work.now)
     work.emit(
         derive_id("seller_payout_proposed", payout_id),
@@ -396,6 +496,7 @@ def _write(work: UnitOfWork, payee: Payee, proposed: Proposed, *, why: str) -> U
             amount=proposed.amount_minor,
             currency=proposed.currency,
             not_before=proposed.not_before,
+            account=account,
         ),
     )
     return payout_id

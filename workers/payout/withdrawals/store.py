@@ -206,7 +206,7 @@ class Changes:
 def find_changes(
     connection: Connection, withdrawals: Iterable[Withdrawal]
 ) -> dict[tuple[str, str, str], Changes]:
-    """Return cooling-off inputs by (shop, seller, destination), omitting unknown or removed destinations."""
+    """Return cooling-off inputs of the destinations that their sellers have enrolled, and not removed."""
     keys = sorted({(w.shop_id, w.seller_id, w.destination_id) for w in withdrawals})
     return {
         (row.shop_id, row.seller_id, row.destination_id): Changes(
@@ -219,7 +219,8 @@ def find_changes(
                        (SELECT bool_or(refused_payout_id IS NOT NULL) FROM destinations
                         WHERE (shop_id, seller_id) = (d.shop_id, d.seller_id)) AS has_refusals
                 FROM destinations AS d JOIN sellers AS s USING (shop_id, seller_id)
-                WHERE d.removed_at IS NULL AND (d.shop_id, d.seller_id, d.destination_id) IN (
+                WHERE d.removed_at IS NULL AND NOT d.is_by_operators
+                  AND (d.shop_id, d.seller_id, d.destination_id) IN (
                     SELECT * FROM unnest(
                         CAST(:shops AS text[]), CAST(:sellers AS text[]), CAST(:destinations AS text[])
                     )

@@ -181,8 +181,9 @@ export async function enrol(overview) {
   return { ...screen, body: [form(content, t("enrol.submit"), submit), footnote] };
 }
 
-function describeAccount({ is_closed, cooling_until, added_at }) {
+function describeAccount({ is_closed, is_by_operators, cooling_until, added_at }) {
   if (is_closed) return t("accounts.closed");
+  if (is_by_operators) return t("accounts.by_operators");
   if (cooling_until) return t("accounts.cooling", { until: moment(cooling_until) });
   return t("accounts.added", { date: day(added_at) });
 }

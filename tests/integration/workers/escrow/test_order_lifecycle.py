@@ -615,11 +615,10 @@ def test_a_credit_for_a_cancelled_order_stays_in_suspense(harness, clock):
 def test_an_order_whose_money_has_moved_cannot_be_cancelled(harness, clock):
     shop = a_shop(harness, funding="announced")
     unfunded = released(harness, clock, shop, funded=False)
-    funded, reversed_ = held_order(harness, shop), held_order(harness, shop)
-    charged_back(harness, reversed_)
+    funded = held_order(harness, shop)
     underpaid = held_order(harness, shop, funded=False)
     harness.send_bank_events(bank_credited(credit_data(underpaid, amount=9_950)))
-    for order in (unfunded, funded, reversed_, underpaid):
+    for order in (unfunded, funded, underpaid):
         emitted = harness.send_buyer_requests(order_cancelled(shop, order))
         assert refusal(emitted) == ("cancellation.rejected", "already_resolved")
 

@@ -1,0 +1,206 @@
+"""An order whose whole payment was reversed can be cancelled, whatever has happened to it before."""
+
+import pytest
+
+from accounting.actions.errors import CommandFailed
+from accounting.journal.platform_balance import find_platform_balance
+from tests.integration.workers.escrow.disputes.dispute_support import (
+    SELLER,
+    charged_back,
+    credited_again,
+    disputed,
+    held_order,
+    refund_state,
+    released_now,
+    state_of,
+    types,
+)
+from tests.workflow_support.banks import PENDING, REJECTED, SETTLED, ScriptedBank
+from tests.workflow_support.books import balance
+from tests.workflow_support.cards import CardShop, audit_findings, finalize, line
+from tests.workflow_support.commands import execute
+from tests.workflow_support.events import (
+    fresh,
+    order_cancelled,
+    order_delivered,
+    refund_requested,
+    register_signers,
+)
+from workers.escrow.disputes.commands import CancelOrder
+from workers.payment.statement_entries.commands import ReturnCredit, UndoMatch
+from workers.payout.refunds.commands import RetryRefund
+from workers.query.status import find_order_statuses
+from workers.shops.remaining_store import find_remaining
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _audit_passes(engine):
+    yield
+    with engine.begin() as connection:
+        register_signers(connection)
+    assert audit_findings(engine) == {}
+
+
+@pytest.fixture
+def bank():
+    return ScriptedBank(submit=[SETTLED], find=[SETTLED])
+
+
+@pytest.fixture
+def harness(make_harness, bank):
+    finalize(harness := make_harness(bank))
+    return harness
+
+
+@pytest.fixture
+def shop(harness):
+    return harness.a_shop(fee_bps=1_000)
+
+
+def cancels(harness, shop, order):
+    [answer] = {
+        (one.type, one.data.get("reason"))
+        for one in harness.send_buyer_requests(order_cancelled(shop, order))
+    }
+    return answer[1] or answer[0]
+
+
+def operators_cancel(harness, shop, order):
+    execute(harness, CancelOrder(shop=shop, order=order["order_id"], why="recalled"))
+    harness.run()
+
+
+def entry_of(harness, order):
+    query = "SELECT statement_line FROM bank_credits WHERE bank_reference = :r"
+    return harness.value(query, r=order["bank_reference"])
+
+
+def refunds(harness, shop, order, amount=2_000):
+    harness.send_buyer_requests(
+        refund_requested(shop, order, {SELLER: amount}, refund_id=(id_ := fresh("r")))
+    )
+    return id_
+
+
+def outcome(harness, shop, order):
+    """Return the order's state and `why`, what is held or owed to the buyer, and the shop's loss."""
+    key, own = (shop, order["order_id"]), balance(harness.engine, shop, SELLER)
+    with harness.engine.connect() as connection:
+        status = find_order_statuses(connection, [key])[key]
+        loss = -find_platform_balance(connection, shop, "CNY").left_minor
+    return status.state, status.why, own.get("held", 0) + own.get("refundable", 0), loss
+
+
+@pytest.mark.parametrize("parts", [[10_000], [3_000, 7_000]], ids=["at once", "in parts"])
+def test_the_shop_cancels_a_recalled_order_and_a_later_credit_stays_in_suspense(harness, shop, parts):
+    order = held_order(harness, shop)
+    disputed(harness, shop, order)
+    for part in parts:
+        assert cancels(harness, shop, order) == "already_resolved"
+        charged_back(harness, order, amount=part, takes_back=entry_of(harness, order))
+    refund = refunds(harness, shop, order)
+    assert cancels(harness, shop, order) == "order.closed"
+    assert (outcome(harness, shop, order), refund_state(harness, refund)) == (
+        ("cancelled", None, 0, 0),
+        "cancelled",
+    )
+    assert types(harness.send_buyer_requests(order_delivered(shop, order))) == ["delivery.rejected"]
+    assert (
+        credited_again(harness, order) == released_now(harness, shop, order) == harness.bank.submitted == []
+    )
+
+
+@pytest.mark.parametrize(
+    ("bank", "retried", "loss"),
+    [
+        (ScriptedBank(submit=[SETTLED]), False, 2_000),
+        (ScriptedBank(submit=[REJECTED]), False, 0),
+        (ScriptedBank(submit=[REJECTED]), True, 0),
+    ],
+    ids=["paid", "failed", "retried"],
+)
+def test_only_a_refund_that_was_paid_is_the_shops_loss(harness, shop, retried, loss):
+    refund = refunds(harness, shop, order := held_order(harness, shop))
+    charged_back(harness, order)
+    if retried:
+        execute(harness, RetryRefund(shop=shop, refund=refund, why="again"))
+    assert cancels(harness, shop, order) == "order.closed"
+    assert (outcome(harness, shop, order), len(harness.bank.submitted)) == (("cancelled", None, 0, loss), 1)
+
+
+@pytest.mark.parametrize("bank", [ScriptedBank(submit=[PENDING], find=[SETTLED])])
+def test_a_refund_at_the_bank_is_awaited_and_one_that_comes_back_later_ends_too(harness, shop):
+    refunds(harness, shop, order := held_order(harness, shop))
+    charged_back(harness, order)
+    assert cancels(harness, shop, order) == "already_resolved"
+    harness.fire_timers("check_refund")
+    assert cancels(harness, shop, order) == "order.closed"
+    harness.bank.sends_back(harness.bank.submitted[0].end_to_end_id)
+    harness.collect_returns()
+    assert outcome(harness, shop, order)[2:] == (2_000, 0)
+    operators_cancel(harness, shop, order)
+    assert outcome(harness, shop, order) == ("cancelled", None, 0, 0)
+
+
+def test_only_operators_cancel_the_rest_of_a_partly_released_order(harness, shop):
+    order = held_order(harness, shop, splits={SELLER: 6_000, "fast": 4_000})
+    disputed(harness, shop, order, seller_ids=[SELLER])
+    released_now(harness, shop, order)
+    with pytest.raises(CommandFailed, match="has a credit"):
+        operators_cancel(harness, shop, order)
+    charged_back(harness, order)
+    assert cancels(harness, shop, order) == "already_resolved"
+    operators_cancel(harness, shop, order)
+    assert types(harness.emitted).count("order.closed") == 1
+    assert (outcome(harness, shop, order), state_of(harness, order, "fast")) == (
+        ("cancelled", None, 0, 0),
+        "released",
+    )
+    assert not balance(harness.engine, shop, "fast").get("available")
+    with harness.engine.connect() as connection:
+        assert find_remaining(connection, shop) == []
+
+
+def test_an_order_with_nothing_left_to_end_is_not_cancelled(harness, shop):
+    released_now(harness, shop, order := held_order(harness, shop))
+    charged_back(harness, order)
+    with pytest.raises(CommandFailed, match="is released"):
+        operators_cancel(harness, shop, order)
+
+
+def test_an_order_whose_match_was_undone_is_cancelled_once_its_credit_is_returned(harness, shop):
+    entry = {
+        "bank": "sim",
+        "line": entry_of(harness, order := held_order(harness, shop)),
+        "why": "wrong payer",
+    }
+    execute(harness, UndoMatch(**entry))
+    assert cancels(harness, shop, order) == "already_resolved"
+    execute(harness, ReturnCredit(**entry))
+    harness.run()
+    assert cancels(harness, shop, order) == "order.closed"
+    assert outcome(harness, shop, order) == ("cancelled", None, 0, 0)
+
+
+@pytest.mark.parametrize("how", ["capture_reversal", "settlement", "chargeback"])
+def test_a_card_order_is_cancelled_unless_a_chargeback_has_ended_it(harness, how):
+    cards = CardShop(harness)
+    entry = cards.settle(line("payment", order := cards.order()))
+    if how == "settlement":
+        cards.entry(-10_000, takes_back=entry)
+    else:
+        cards.settle(line(how, order, -10_000))
+    answer = cancels(harness, cards.id, order)
+    expected = ("already_resolved", "refunded") if how == "chargeback" else ("order.closed", "cancelled")
+    assert (answer, *outcome(harness, cards.id, order)) == (*expected, None, 0, 0)
+
+
+def test_a_recalled_order_waits_while_older_workers_may_run(harness, shop):
+    charged_back(harness, order := held_order(harness, shop))
+    code = harness.value("SELECT oldest_code FROM deployment")
+    harness.execute("UPDATE deployment SET oldest_code = '0090'")
+    try:
+        assert cancels(harness, shop, order) == "invalid_data"
+    finally:
+        harness.execute("UPDATE deployment SET oldest_code = :code", code=code)
+    assert cancels(harness, shop, order) == "order.closed"
