@@ -24,14 +24,13 @@ from psycopg import sql
 
 from holdfast.launcher.process_records import record_of
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
-from holdfast.sandbox.services import Services, is_private_url, services_in, start_services
-from infra.postgres.migrate import migrate
+from holdfast.sandbox.services import Services, services_in, start_services
 from infra.settings import read_schema
-from tests.workflow_support import canaries, kept_postgres, schemas, shortcuts
+from tests.workflow_support import canaries, given_servers, kept_postgres, schemas, shortcuts
 from tests.workflow_support.memory_folders import link_into_memory
 from tests.workflow_support.scheduling import FilesLongestFirst, longest_first
 
-pytest_plugins = ["tests.workflow_support.audited_commands"]
+pytest_plugins = [f"tests.workflow_support.{name}" for name in ("audited_commands", "durations", "suites")]
 
 shortcuts.cache_setup_work()
 schemas.give_private_servers_the_search_path()
@@ -41,10 +40,20 @@ CHECKOUT = Path(__file__).parent.parent
 LOCAL = CHECKOUT / ".local"
 TEST_RUNS = LOCAL / "test"
 
+given_servers.remove_sandbox_variables(os.environ, LOCAL)
+
 # Several processes start their servers at once, on a machine that may have other work.
 _PATIENCE_SECONDS = 280
 # Characters: the assertion, and some lines before it.
 _TOLD_AT_ONCE = 3_000
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_cmdline_main(config: pytest.Config) -> Any:
+    """Use a given server from one process only: tests change its roles and wait for all its transactions."""
+    if given_servers.is_any_given():
+        config.option.numprocesses = 0
+    return (yield)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -139,11 +148,6 @@ class Databases:
             connection.execute(sql.SQL(statement).format(*map(sql.Identifier, names)))  # type: ignore[arg-type]
 
 
-def _given(variable: str) -> str | None:
-    url = os.environ.get(variable)
-    return url if url and not is_private_url(url, LOCAL) else None
-
-
 def _remove_abandoned_runs() -> None:
     """Stop the servers and delete the folders left by killed runs."""
     for folder in TEST_RUNS.glob("run-*"):
@@ -190,7 +194,7 @@ def _running(services: Services, folder: Path) -> Iterator[None]:
 @pytest.fixture(scope="session")
 def databases(run_folder: Path) -> Iterator[Databases]:
     """Create and drop databases on the environment's PostgreSQL, else on a private one."""
-    given = _given("HOLDFAST_DATABASE_URL")
+    given = given_servers.database_url()
     if given is None and kept_postgres.is_wanted():
         with kept_postgres.running(LOCAL) as url:
             yield Databases(url)
@@ -207,7 +211,7 @@ def databases(run_folder: Path) -> Iterator[Databases]:
 @pytest.fixture(scope="session")
 def test_servers(run_folder: Path, databases: Databases) -> Iterator[TestServers]:
     """The environment's RabbitMQ, else a private one; it boots for seconds, so only for tests that ask."""
-    given = _given("HOLDFAST_BROKER_URL")
+    given = given_servers.broker_url()
     services = services_in(run_folder, broker=given is None, database=False)
     with _running(services, run_folder):
         yield TestServers(services.rabbitmq, given, databases.server_url)
@@ -220,11 +224,11 @@ def template_in(databases: Databases) -> Iterator[Callable[[str], str]]:
 
         @functools.cache
         def template(schema: str) -> str:
-            if kept_postgres.is_wanted() and _given("HOLDFAST_DATABASE_URL") is None:
+            if kept_postgres.is_wanted() and given_servers.database_url() is None:
                 return kept_postgres.template(databases, schema)
             name = databases.create()
             leaving.callback(databases.drop, name)
-            migrate(databases.url(name), schema=schema)
+            schemas.migrate_and_grant(databases.url(name), schema)
             return name
 
         yield template

@@ -2,8 +2,8 @@
 Run the audit after every operator command of the integration tests; a pytest plugin.
 
 A test fails if a command leaves a violation that was not there before it: fixtures take shortcuts that the
-audit rightly reports. A run of all tests fails if a writing command was never audited after changing
-something, so a new command cannot stay out.
+audit rightly reports. A whole run of the suite `system` fails if a writing command was never audited after
+changing something, so a new command cannot stay out.
 """
 
 import threading
@@ -23,9 +23,12 @@ from infra.postgres.session import connection_arguments
 from infra.settings import read_schema
 from tests.workflow_support.schemas import in_schema
 
+# It has the tests of commands, and must cover every command without the other suites.
+SUITE = "system"
 # They write no rows.
 _NOTHING_TO_AUDIT = {"database roles", "topology apply", "topology prune"}
 _PROPERTY = "audited_command"
+_SELECTING_OPTIONS = ("keyword", "markexpr", "lf", "collectonly", "ignore", "ignore_glob", "deselect")
 _INTEGRATION = Path(__file__).parent.parent / "integration"
 
 _VIOLATIONS = {
@@ -140,16 +143,12 @@ def never_audited() -> list[str]:
 
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
     config = session.config
-    is_everything = (
-        config.args_source is pytest.Config.ArgsSource.TESTPATHS
-        and not any(_INTEGRATION.is_relative_to(Path(one).resolve()) for one in config.option.ignore or ())
-        and not any(
-            getattr(config.option, name, None) for name in ("keyword", "markexpr", "lf", "collectonly")
-        )
-    )
-    if is_everything and exitstatus == 0 and not hasattr(config, "workerinput") and never_audited():
-        config.get_terminal_writer().line(
-            f"\nNo integration test makes a change with these commands: {', '.join(never_audited())}",
-            red=True,
-        )
+    names_no_files = config.args_source is pytest.Config.ArgsSource.TESTPATHS
+    if not names_no_files or config.option.suite not in {None, SUITE} or hasattr(config, "workerinput"):
+        return
+    write = config.get_terminal_writer().line
+    if exitstatus != 0 or any(getattr(config.option, name, None) for name in _SELECTING_OPTIONS):
+        write("\nNot checked, because not all tests ran and passed: that every command is audited")
+    elif missing := never_audited():
+        write(f"\nNo integration test makes a change with these commands: {', '.join(missing)}", red=True)
         session.exitstatus = pytest.ExitCode.TESTS_FAILED

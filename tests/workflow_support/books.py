@@ -1,5 +1,6 @@
 """An independent ledger check that reads the tables in plain SQL and lists inconsistencies."""
 
+from itertools import compress
 from typing import Any
 
 from sqlalchemy import Engine, text
@@ -241,13 +242,15 @@ _CHECKS = {
         WHERE coalesce(booked, 0) <> coalesce(open, 0)
     """,
 }
+_ARE_BROKEN = "SELECT " + ", ".join(f"EXISTS ({check})" for check in _CHECKS.values())
 
 
 def find_violations(engine: Engine) -> dict[str, list[Any]]:
     """Return the violated invariants with their rows; empty when the ledger is correct."""
     with engine.connect() as connection:
-        found = {name: list(connection.execute(text(check))) for name, check in _CHECKS.items()}
-    return {name: rows for name, rows in found.items() if rows}
+        # Prepared once for a session: planning takes far longer than reading a test's rows.
+        are_broken = connection.connection.driver_connection.execute(_ARE_BROKEN, prepare=True).fetchone()
+        return {name: list(connection.execute(text(_CHECKS[name]))) for name in compress(_CHECKS, are_broken)}
 
 
 def balance(engine: Engine, shop: str, seller: str = "", *, currency: str = "CNY") -> dict[str, int]:

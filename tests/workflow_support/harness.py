@@ -2,6 +2,7 @@
 Handlers on a real database, with RabbitMQ left out: what they would publish is collected.
 
 `run()` handles the commands that are not delayed until none is left; delayed ones wait in `delayed`.
+Each handler runs under the database role of its worker.
 """
 
 import base64
@@ -40,6 +41,7 @@ from tests.workflow_support.events import (
     order_data,
 )
 from tests.workflow_support.events import order_paid as order_paid_event
+from tests.workflow_support.worker_roles import begin_as_worker
 from workers.escrow.clawbacks import handlers as clawback_handlers
 from workers.escrow.disputes import handlers as dispute_handlers
 from workers.escrow.holds import handlers as escrow
@@ -118,6 +120,7 @@ class Harness:
             after_commit=self._collect,
             grace_seconds=2.0,
             clock=self.clock,
+            begin=lambda: begin_as_worker(engine),
             watermarks=lambda _, queues: self.processed_until if self._behind.isdisjoint(queues) else NEVER,
         )
         # The cheapest argon2id there is: the tests are about counting, not about cost.

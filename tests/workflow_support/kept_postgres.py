@@ -14,7 +14,6 @@ import psycopg
 from psycopg import sql
 
 from holdfast.sandbox.services import services_in, start_services
-from infra.postgres.migrate import migrate
 from infra.postgres.revisions import MIGRATIONS
 from tests.workflow_support import schemas, shortcuts
 from tests.workflow_support.memory_folders import link_into_memory
@@ -50,17 +49,16 @@ def template(databases, schema):
         if connection.execute("SELECT FROM pg_database WHERE datname = %s", [name]).fetchone() is None:
             # Named only when complete, so that an interrupted migration is not reused.
             new = databases.create()
-            migrate(databases.url(new), schema=schema)
+            schemas.migrate_and_grant(databases.url(new), schema)
             rename = sql.SQL("ALTER DATABASE {} RENAME TO {}")
             connection.execute(rename.format(sql.Identifier(new), sql.Identifier(name)))
     return name
 
 
 def _current_prefix():
-    """The start of template names, which changes with the migrations and the code that runs them."""
+    """The start of template names, which changes with the migrations and the grants."""
     digest = hashlib.sha256(schemas.OF_THIS_RUN.encode())
-    runners = (MIGRATIONS.parent / name for name in ("migrate.py", "namespace.py"))
-    for path in (*sorted(MIGRATIONS.rglob("*.py")), *runners):
+    for path in sorted(MIGRATIONS.parent.rglob("*.py")):
         digest.update(path.name.encode() + path.read_bytes())
     return f"{_TEMPLATE}{digest.hexdigest()[:16]}_"
 

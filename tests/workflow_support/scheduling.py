@@ -1,4 +1,4 @@
-"""Which process runs which tests, and in which order, where several run them (`make test`)."""
+"""Which process runs which tests, and in which order, where several run them."""
 
 import pytest
 from xdist.scheduler import LoadScopeScheduling

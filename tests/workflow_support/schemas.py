@@ -7,9 +7,13 @@ HOLDFAST_DATABASE_SCHEMA chooses that other name. It is set anew before each tes
 import os
 from pathlib import Path
 
+from sqlalchemy import NullPool, create_engine
+
 from holdfast.sandbox.postgres import PrivatePostgres
+from infra.postgres.migrate import migrate
 from infra.postgres.namespace import translate
-from infra.postgres.roles import GRANTS, role_name
+from infra.postgres.roles import GRANTS, grant_roles, role_name
+from infra.postgres.session import connection_arguments, prepare_sessions
 from infra.settings import PUBLIC_SCHEMA, read_schema
 
 VARIABLE = "HOLDFAST_DATABASE_SCHEMA"
@@ -38,6 +42,22 @@ def choose_for(test_file: Path) -> None:
         os.environ[VARIABLE] = OF_THIS_RUN
     else:
         os.environ.pop(VARIABLE, None)
+
+
+def migrate_and_grant(database_url: str, schema: str) -> None:
+    """Give an empty database the newest schema, and the roles their privileges in it."""
+    migrate(database_url, schema=schema)
+    arguments = connection_arguments(database_url, "tests")
+    engine = create_engine("postgresql+psycopg://", connect_args=arguments, poolclass=NullPool)
+    prepare_sessions(engine, {}, schema=schema)
+    with engine.begin() as connection:
+        grant_roles(connection)
+        # Fixtures backdate holds as the owner. The workers' column privileges still protect these terms.
+        connection.exec_driver_sql("DROP TRIGGER holds_terms ON holds")
+        # Only a superuser can take a role without being its member.
+        if connection.exec_driver_sql("SHOW is_superuser").scalar_one() == "off":
+            roles = ", ".join(role_name(process, schema) for process in GRANTS)
+            connection.exec_driver_sql(f"GRANT {roles} TO CURRENT_USER")
 
 
 def give_private_servers_the_search_path() -> None:

@@ -19,6 +19,8 @@ _SET_UP = """
     CREATE SCHEMA stepped;
     CREATE TABLE stepped.hands (stands_at timestamptz, ahead interval NOT NULL);
     INSERT INTO stepped.hands SELECT pg_catalog.unstepped_clock_timestamp(), interval '0';
+    GRANT USAGE ON SCHEMA stepped TO PUBLIC;
+    GRANT SELECT ON stepped.hands TO PUBLIC;
     CREATE FUNCTION pg_catalog.clock_timestamp() RETURNS timestamptz LANGUAGE sql STABLE
         AS 'SELECT coalesce(stands_at, pg_catalog.unstepped_clock_timestamp()) + ahead FROM stepped.hands';
     ALTER FUNCTION pg_catalog.statement_timestamp() RENAME TO unstepped_statement_timestamp;

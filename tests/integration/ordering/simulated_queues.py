@@ -18,6 +18,7 @@ from infra.messaging.ingress import InboundEvent
 from infra.messaging.outbox import CommandRow
 from infra.rabbitmq.topology import QUEUE_OF_EVENT, WORK_QUEUES
 from tests.workflow_support.harness import Harness
+from tests.workflow_support.worker_roles import begin_as_worker
 from workers.escrow.disputes.handlers import receive_recourse
 from workers.ordering import store
 from workers.ordering.handlers import record_failure
@@ -148,7 +149,11 @@ class SlowQueues(PromptQueues):
         self.random = random.Random(seed)  # noqa: S311 - repeatable
         self.stalled_until, self.moments = {}, []
         self.harness.transactions = Transactions(
-            engine, after_commit=self.harness._collect, grace_seconds=2.0, clock=self.harness.clock
+            engine,
+            after_commit=self.harness._collect,
+            grace_seconds=2.0,
+            clock=self.harness.clock,
+            begin=lambda: begin_as_worker(engine),
         )
 
     def stall(self, moments):

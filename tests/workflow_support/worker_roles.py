@@ -1,0 +1,46 @@
+"""Run the handlers that a test calls under their worker's database role, so that a missing grant fails."""
+
+import inspect
+from contextlib import contextmanager
+
+from psycopg import sql
+
+from infra.postgres.roles import role_name
+
+# The first prefix that matches a module decides.
+_PROCESS_OF = {
+    "workers.payment.orders.": "payment",
+    "workers.payment.": "bank_events",
+    "workers.escrow.": "escrow",
+    "workers.payout.": "payout",
+    "workers.query.": "query",
+    "workers.relay.": "relay",
+    "tests.workflow_support.commands": "approvals",
+}
+
+
+@contextmanager
+def begin_as_worker(engine):
+    """
+    Open a transaction under the role of the worker whose code the test has called.
+
+    A transaction that the test opens itself stays the owner's.
+    """
+    with engine.begin() as connection:
+        if process := _calling_process():
+            # Past SQLAlchemy, so that tests which count or record a handler's statements do not see it.
+            connection.connection.driver_connection.execute(
+                sql.SQL("SET LOCAL ROLE {}").format(sql.Identifier(role_name(process)))
+            )
+        yield connection
+
+
+def _calling_process():
+    """Return the process of the worker's module that the nearest test code has called."""
+    process, frame = None, inspect.currentframe()
+    while frame := frame.f_back:
+        module = frame.f_globals["__name__"]
+        process = next((name for prefix, name in _PROCESS_OF.items() if module.startswith(prefix)), process)
+        if module.startswith("tests."):
+            break
+    return process
