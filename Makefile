@@ -14,16 +14,12 @@ export PATH := $(PATH):$(CURDIR)/.local/tools
 bin := .local/venv/bin
 set_up := ./tools/setup.sh
 # Each test process has its own servers and mostly waits for them, so there are more processes than processors
-# (tests/workflow_support/scheduling.py). A server given by URL is used by one process only.
-in_parallel = $(if $(HOLDFAST_BROKER_URL)$(HOLDFAST_DATABASE_URL),,--numprocesses $(1) --dist loadfile --no-loadscope-reorder)
-
-# These repeatedly kill workers and servers and wait for recovery.
-crashes := $(filter-out %/test_failovers.py %/test_lagging_standby.py %/test_ledgers_from_dumps.py,\
-	$(wildcard tests/crash/test_*.py tests/recovery/test_*.py))
+# (tests/workflow_support/scheduling.py). tests/workflow_support/suites.py says which files each suite has.
+in_parallel = --numprocesses $(1) --dist loadfile --no-loadscope-reorder
 
 tests_of_dir = $(if $(DIR),$(wildcard tests/unit/$(DIR) tests/integration/$(DIR)))
 
-.PHONY: help demo demo-bank test test-crashes test-guides test-install test-console test-lowest test-deploy test-image test-upgrade test-cluster one quick model chaos check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract schema diagrams dependencies
+.PHONY: help demo demo-bank test test-system test-servers test-crashes test-guides test-install test-console test-lowest test-deploy test-image test-upgrade test-cluster one quick model chaos check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract schema diagrams dependencies
 
 help: ## this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -37,28 +33,39 @@ demo-bank: ## simulate two days of ISO 20022 files: credits, payouts and reconci
 	@$(set_up) runtime
 	@$(bin)/holdfast demo --bank-files
 
-test: ## set up, then run all checks and the tests on real services, except the next four
+test: ## set up, then run the static checks, the unit tests and the money rules on real services (< 10 minutes)
 	@$(set_up) dev
 	@$(MAKE) --no-print-directory static
 	@# 2 is an index that could not be asked, which is said loudly; `make dependencies` fails at it.
 	@$(bin)/python -m tools.dependencies || test $$? = 2
-	$(bin)/pytest $(call in_parallel,3) --ignore tests/guides --ignore tests/install --ignore tests/console $(addprefix --ignore ,$(crashes))
+	$(bin)/pytest --suite core $(call in_parallel,3)
+
+# The last suites use about one core each, so two run at a time.
+test-system: test-servers test-crashes ## run all other tests, which are the next five (< 40 minutes)
+	@log=$$(mktemp); trap 'rm -f "$$log"' EXIT; status=0; \
+	$(MAKE) --no-print-directory test-install interpreters test-guides >"$$log" 2>&1 & \
+	$(MAKE) --no-print-directory test-console || status=$$?; \
+	wait $$! || status=$$?; cat "$$log"; exit $$status
+
+test-servers: ## test commands, the broker, the database, bank files and whole installations
+	@$(set_up) dev
+	$(bin)/pytest --suite system $(call in_parallel,3)
 
 test-crashes: ## kill workers at every crash point, stop servers, restore backups, and check that nothing is lost
 	@$(set_up) dev
-	$(bin)/pytest $(call in_parallel,2) $(crashes)
+	$(bin)/pytest --suite crashes $(call in_parallel,2)
 
 test-guides: ## run the examples in PHP, Java and Go against a whole system; installs what they need
 	@$(set_up) guides
-	$(bin)/pytest tests/guides
+	$(bin)/pytest --suite guides
 
 test-install: ## install the wheel and the git URL into clean environments, and run the demo from one (< 3 minutes)
 	@$(set_up) dev
-	$(bin)/pytest tests/install
+	$(bin)/pytest --suite install
 
 test-console: ## drive the web console and the seller page in Chromium, and check every screen with axe-core (< 4 minutes)
 	@$(set_up) console
-	$(bin)/pytest tests/console
+	$(bin)/pytest --suite console
 
 test-lowest: ## manual: run the unit tests with the lowest allowed version of each dependency
 	./tools/lowest.sh

@@ -1,7 +1,7 @@
 """
 The examples in PHP, Java and Go, compiled and run against a whole system.
 
-Their compilers are large, so `make test-guides` runs these tests, and `make test` does not.
+Their compilers are large, so these tests are a suite of their own: `make test-guides`.
 """
 
 import re

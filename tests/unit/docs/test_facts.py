@@ -54,9 +54,9 @@ def test_the_licence_is_one_and_the_same_everywhere() -> None:
 
 
 def test_every_make_target_that_a_page_names_exists() -> None:
-    targets = set(re.findall(r"^([a-z]+):", text_of("Makefile"), flags=re.MULTILINE))
+    targets = set(re.findall(r"^([a-z-]+):", text_of("Makefile"), flags=re.MULTILINE))
     named = {
-        target for page in PAGES for target in re.findall(r"(?:`|\$ )make ([a-z]+)", page.read_text("utf-8"))
+        target for page in PAGES for target in re.findall(r"(?:`|\$ )make ([a-z-]+)", page.read_text("utf-8"))
     }
     assert named - targets == set()
 
