@@ -137,7 +137,7 @@ def judge_order(holds: Iterable[HoldState], *, is_rejected: bool) -> OrderState:
 
 @dataclass(frozen=True, slots=True)
 class WithdrawalFacts:
-    """A withdrawal, its transfer if any, and whether transfers are currently being submitted."""
+    """A withdrawal, its transfer if any, and what holds that transfer while it is unsent."""
 
     state: WithdrawalState
     # Why it was rejected, or why it waits.
@@ -145,6 +145,7 @@ class WithdrawalFacts:
     transfer: TransferState | None
     is_stopped: bool
     is_unverified: bool = False
+    is_in_review: bool = False
 
 
 def judge_withdrawal(facts: WithdrawalFacts) -> str:
@@ -158,8 +159,10 @@ def why_withdrawal_waits(facts: WithdrawalFacts) -> str | None:
     """Return the reason why a withdrawal is waiting or was rejected, or None."""
     if facts.state is not WithdrawalState.ACCEPTED:
         return facts.reason
-    if facts.transfer is TransferState.READY and facts.is_unverified:
+    if facts.is_unverified:
         return "not_verified"
-    if facts.transfer is TransferState.READY and facts.is_stopped:
+    if facts.is_in_review:
+        return "payout_review"
+    if facts.is_stopped:
         return "paused"
     return "bank" if facts.transfer in OPEN_STATES else None

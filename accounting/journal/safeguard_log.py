@@ -109,6 +109,7 @@ SAFEGUARDS: Final[Mapping[str, Safeguard]] = {
     "withdrawal_limits": Safeguard(),
     "withdrawal_terms": Safeguard(),
     "withdrawal_reviews": Safeguard(),
+    "transfer_reviews": Safeguard(),
     "shop_payouts": Safeguard(),
     "seller_payouts": Safeguard(),
     # The relay pauses payouts when money is missing.

@@ -10,9 +10,9 @@ from sqlalchemy import Connection, text
 Row = Mapping[str, Any]
 
 _ANSWERED = "end_to_end_id, seq, state, reason, amount_minor, currency, returned_minor, content_hash"
-# For a transfer `t`: it may go into the next payment file. One to an unverified seller waits.
+# For a transfer `t`: it may go into the next payment file.
 _IS_WAITING = """message_id IS NULL AND state = 'pending'
-    AND NOT EXISTS (SELECT FROM unverified_transfers AS u WHERE u.end_to_end_id = t.end_to_end_id)"""
+    AND (SELECT verdict = 'send' FROM transfer_verdicts WHERE end_to_end_id = t.end_to_end_id)"""
 
 
 def insert_rows(connection: Connection, table: str, rows: Sequence[Row], *, returning: str) -> list[Any]:

@@ -91,6 +91,7 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "withdrawal approve": f"acme w-1 {_WHY}",
     "withdrawal reject": f"acme w-1 {_WHY}",
     "withdrawal resolve": f"acme w-1 --not-paid --evidence 'the bank, by letter' {_WHY}",
+    "payouts list": "--shop acme",
     "payouts pause": f"--shop acme {_WHY}",
     "payouts resume": f"--shop acme {_WHY}",
     "releases pause": f"--shop acme {_WHY}",

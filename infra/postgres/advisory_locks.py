@@ -26,6 +26,7 @@ class AdvisoryLock(IntEnum):
     OWN_KEYS = 4_417_093_265  # a process that generates Holdfast's keys
     RETENTION = 4_862_517_309  # `holdfast retention run`, so that only one archives
     SWEEP = 5_120_883_641  # a relay, so that only one runs the overdue scan
+    FILE_UPLOAD = 5_774_209_318  # exclusive: the bank connector, to start an upload; shared: to stop a payout
     PAYOUT_PAUSES = 6_338_102_957  # shared: to submit transfers to the bank; exclusive: to pause them
     CHAIN = 6_640_225_917  # a relay, to be the only one that writes the chain
     WHOSE_MONEY = 6_981_540_233  # a process that registers identifiers of a shop's money

@@ -89,11 +89,12 @@ _BOOKS: Final = {
     "stopped_payouts": "r",
     "seller_freezes": "r",
     "seller_verifications": "r",
+    "transfer_gate": "r",
 }
 
 _VIEWS: Final = (
     *("entries", "balance_lines", "cash_lines", "credit_owners", "payouts", "stopped_payouts"),
-    *("entry_needs", "seller_verifications", "unverified_transfers"),
+    *("entry_needs", "seller_verifications", "unverified_transfers", "transfer_gate", "transfer_verdicts"),
     "open_data_losses",
     "interruptions",
 )
@@ -128,6 +129,7 @@ _WRITTEN_FOR_OPERATORS: Final = {
     "withdrawal_limits": "riud",
     "withdrawal_terms": "riu",
     "withdrawal_reviews": "riu",
+    "transfer_reviews": "riu",
     "payout_pauses": "rid",
     "release_pauses": "riu",
     "transfers": "riu",
@@ -264,6 +266,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "balance_lines": "r",
         "payouts": "r",
         "transfers": "riu",
+        "transfer_gate": "r",
         "ended_instructions": "ru",
         "refunds": "ru",
         "refund_parts": "ru",
@@ -357,6 +360,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "seller_verifications": "r",
         "payouts": "r",
         "transfers": "ru",
+        "transfer_gate": "r",
         "ended_instructions": "ru",
         "sweep_marks": "riu",
         "postings": "r",
@@ -385,11 +389,10 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
     },
     # The bank connector works in its own schema and cannot read shops' or sellers' money.
     "bank": {
-        "alembic_version": "r",
-        "deployment": "r",
-        "entry_needs": "r",
+        **dict.fromkeys(("alembic_version", "deployment", "entry_needs"), "r"),
+        **dict.fromkeys(("transfer_verdicts", "open_data_losses"), "r"),
+        # The previous release reads this view instead of the verdicts.
         "unverified_transfers": "r",
-        "open_data_losses": "r",
     },
     # Executes operators' proposals.
     "approvals": {**_EVERYTHING_READ, **_KEYS, **_WRITTEN_FOR_OPERATORS, **WRITTEN_ABOUT_OPERATORS},

@@ -1734,6 +1734,18 @@ withdrawal_reviews = Table(
     CheckConstraint(_DUAL_CONTROL, name="two_names"),
 )
 
+# Reviews of accepted withdrawals that the bank does not have yet. An open one holds the transfer.
+transfer_reviews = Table(
+    "transfer_reviews",
+    metadata,
+    Column("payout_id", Uuid, primary_key=True),
+    Column("verdict", Text, nullable=False),
+    *_dual_control_columns(),
+    CheckConstraint("verdict IN ('approve', 'reject')", name="verdict"),
+    CheckConstraint("(decided_by IS NULL) = (decided_at IS NULL)", name="decided"),
+    CheckConstraint(_DUAL_CONTROL, name="two_names"),
+)
+
 # Payouts of a shop's platform balance, made by operators. With `withdrawals` they form the view `payouts`,
 # which transfers pay. The destination is a row of `destinations` with no seller.
 shop_payouts = Table(
@@ -1820,6 +1832,10 @@ transfers = Table(
     Column("difference_borne_by", Text, nullable=True),
     # The operating account that it is paid from; set on submission.
     Column("cash_account", Text, nullable=True),
+    # Why it must never leave. It fails once it is certain that the bank does not have it.
+    Column("cancel_reason", Text, nullable=True),
+    # When the account's holder was last compared with the verified name, if after the submission.
+    _moment("names_compared_at", nullable=True),
     CheckConstraint(_is_one_of("state", TransferState), name="state"),
     UniqueConstraint("end_to_end_id"),  # the bank's id for the transfer
     # Instructions that still await the bank's final status: for the overdue scan.

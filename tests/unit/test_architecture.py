@@ -50,7 +50,7 @@ OWNERS = {
     "workers/payout/transfers/": "bank_cursors ended_instructions shop_payouts transfers",
     "workers/payout/verification/": "seller_verdicts verified_names",
     "workers/payout/withdrawals/": """
-        seller_payouts withdrawal_limits withdrawal_reviews withdrawal_terms withdrawals
+        seller_payouts transfer_reviews withdrawal_limits withdrawal_reviews withdrawal_terms withdrawals
     """,
     "workers/query/": "question_allowances",
     "workers/recovery/": "forgotten high_water_marks replays",

@@ -23,7 +23,7 @@ _BEFORE_CHANGES: Final = queues_that_reduce(Asset.CREDENTIALS)
 _BEFORE_REFUNDS: Final = queues_that_reduce(Asset.REFUND)
 _CHANGES: Final = frozenset(Purpose) - {Purpose.WITHDRAWAL, Purpose.ENROLMENT}
 _LOOK_AGAIN_MS: Final = 1000
-# A transfer is submitted only if every verdict that reached the broker this long ago has been processed.
+# A transfer is submitted only if what reached the broker this long ago, and could stop it, is processed.
 _VERDICT_LAG: Final = timedelta(seconds=60)
 
 
@@ -149,16 +149,18 @@ def defer_runs(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:
     return deferred.union(later)
 
 
-def defer_approved_transfers(work: UnitOfWork, payout_ids: Iterable[UUID]) -> tuple[set[UUID], set[UUID]]:
+def defer_delayed_transfers(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:
     """
-    Defer the transfers that operators allowed until the events that arrived before that are booked.
+    Defer the transfers that waited for operators or for a stop until earlier events are booked.
 
-    Return the deferred ids, and the ids of those whose wait is over.
+    The gate then sees the debts that those events cause.
     """
-    approved = store.find_approved_transfers(work.connection, payout_ids)
-    payouts = {one.payout_id: _Payout(one.shop_id, one.seller_id, one.created_at) for one in approved}
-    deferred = _await_sellers(work, payouts, SubmitTransfer)
-    return deferred, payouts.keys() - deferred
+    recently = work.now - _VERDICT_LAG
+    payouts = {
+        one.payout_id: _Payout(one.shop_id, one.seller_id, max(one.created_at, recently))
+        for one in store.find_delayed_transfers(work.connection, payout_ids, before=recently)
+    }
+    return _await_sellers(work, payouts, SubmitTransfer)
 
 
 def defer_for_verdicts(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:

@@ -114,8 +114,10 @@ def find_unsent_refunds(connection: Connection, refund_keys: Iterable[UUID]) -> 
     ).all()
 
 
-def find_approved_transfers(connection: Connection, payout_ids: Iterable[UUID]) -> Sequence[Row[Any]]:
-    """Return the unsent transfers to sellers that operators allowed: by approval, or by ending a freeze."""
+def find_delayed_transfers(
+    connection: Connection, payout_ids: Iterable[UUID], *, before: datetime
+) -> Sequence[Row[Any]]:
+    """Return the unsent transfers to sellers that operators allowed, or that were accepted `before`."""
     return connection.execute(
         text("""
             SELECT t.payout_id, w.shop_id, w.seller_id, t.created_at
@@ -124,9 +126,10 @@ def find_approved_transfers(connection: Connection, payout_ids: Iterable[UUID]) 
             CROSS JOIN LATERAL (SELECT * FROM transfers WHERE payout_id = given.id LIMIT 1) AS t
             -- The id of a payout that operators initiated is its payout id.
             WHERE t.state = 'ready' AND (w.pending_reason IN ('over_limit', 'under_review')
+                                         OR t.created_at < :before
                                          OR w.withdrawal_id = replace(CAST(w.payout_id AS text), '-', ''))
         """),
-        {"ids": uuid_array(payout_ids)},
+        {"ids": uuid_array(payout_ids), "before": before},
     ).all()
 
 

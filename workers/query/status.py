@@ -34,8 +34,8 @@ from ledger.waiting import (
 from workers.escrow.holds.release_conditions_store import is_backed_sql
 from workers.escrow.interruptions.decisions import Cause
 from workers.escrow.interruptions.store import cause_sql, due_at_sql
-from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING, is_frozen_sql
-from workers.payout.verification.store import is_unverified_sql
+from workers.payout.gate.store import gate_sql
+from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING
 from workers.payout.withdrawals.store import REPORTED_REASON
 from workers.query.settlements import find_waiting_for_deductions
 
@@ -258,7 +258,7 @@ def find_withdrawal_statuses(
     """
     Return the status of withdrawals, by (shop, withdrawal); unknown withdrawals are omitted.
 
-    Only operators see a silent freeze.
+    Only operators see a silent freeze, and the review of an accepted withdrawal.
     """
     keys = sorted(set(withdrawals))
     found: dict[tuple[str, str], WithdrawalStatus] = {}
@@ -275,12 +275,13 @@ def find_withdrawal_statuses(
                    CASE WHEN w.state = 'pending' AND w.pending_reason = 'cooling_off' THEN w.pending_until
                    END AS until,
                    t.state AS transfer, t.reason AS bank_reason,
-                   EXISTS (SELECT FROM stopped_payouts AS stopped WHERE stopped.shop_id IN ('*', w.shop_id))
-                       OR {is_frozen_sql("w.shop_id", "w.seller_id")} AS is_stopped,
-                   {is_unverified_sql("w.shop_id", "w.seller_id")} AS is_unverified
+                   coalesce(g.verdict = 'wait' AND g.reason <> 'name_check', false) AS is_stopped,
+                   coalesce(g.reason = 'not_verified', false) AS is_unverified,
+                   coalesce(:for_operators AND g.reason = 'under_review', false) AS is_in_review
             FROM unnest(CAST(:shops AS text[]), CAST(:ids AS text[])) AS given(shop_id, withdrawal_id)
             JOIN withdrawals AS w ON (w.shop_id, w.withdrawal_id) = (given.shop_id, given.withdrawal_id)
             LEFT JOIN transfers AS t ON t.payout_id = w.payout_id
+            LEFT JOIN LATERAL {gate_sql("t")} AS g ON t.state = 'ready' OR g.stage IN ('connector', 'file')
         """),
         {
             "shops": [shop for shop, _ in keys],
@@ -294,6 +295,7 @@ def find_withdrawal_statuses(
             row.transfer and TransferState(row.transfer),
             is_stopped=row.is_stopped,
             is_unverified=row.is_unverified,
+            is_in_review=row.is_in_review,
         )
         found[row.shop_id, row.withdrawal_id] = WithdrawalStatus(
             judge_withdrawal(facts),

@@ -61,6 +61,7 @@ from workers.payout.refunds.credit_return_store import CREDIT_RETURNS
 from workers.payout.refunds.store import REFUNDS
 from workers.payout.transfers.instruction_store import InstructionTable, take_resolved_to_check
 from workers.payout.transfers.store import TRANSFERS
+from workers.payout.withdrawals.store import count_in_review
 from workers.relay import store
 from workers.relay.deposits import request_deposits
 
@@ -163,7 +164,7 @@ def report_manual_reviews(transactions: Transactions, *, dispute_alarm_seconds: 
     """
     with transactions.begin("report_disputes") as work:
         count = store.count_stale_disputes(work.connection, older_than_seconds=dispute_alarm_seconds)
-        WITHDRAWALS_IN_REVIEW.set(store.count_withdrawals_in_review(work.connection))
+        WITHDRAWALS_IN_REVIEW.set(count_in_review(work.connection)[0])
         PAYOUT_PAUSES.set(store.count_payout_pauses(work.connection))
         RELEASED_WITHOUT_CREDIT.set(
             count_released_without_credit(

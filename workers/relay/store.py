@@ -22,9 +22,9 @@ from infra.postgres.sweep_marks import ALL_TIME, Window, next_window, set_mark
 from workers.escrow.holds.release_conditions_store import is_releasable_sql
 from workers.escrow.interruptions.store import due_at_sql
 from workers.ordering.replay_store import find_release_limit, waits_for_replay
+from workers.payout.gate.store import gate_sql
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING, is_frozen_sql
 from workers.payout.transfers.decisions import CHECK_DELAYS_MS
-from workers.payout.verification.store import is_unverified_sql
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,7 +171,7 @@ def find_stuck_transfers(
     """
     Return transfers without a final status that are not sent, or whose next poll is overdue.
 
-    Excluded: `ready` transfers whose payouts are stopped or whose seller is frozen or unverified.
+    Excluded: `ready` transfers that wait at the gate.
     """
     return [
         StuckInstruction(row.payout_id, row.state != "ready", row.tries)
@@ -180,12 +180,7 @@ def find_stuck_transfers(
                 SELECT t.payout_id, t.state, {_tries_sql("t")} AS tries FROM transfers AS t
                 WHERE {is_open_transfer_sql("t")}
                   AND {_is_late_sql("t")}
-                  AND NOT (t.state = 'ready' AND EXISTS (
-                        SELECT FROM payouts AS o
-                        WHERE o.payout_id = t.payout_id AND (
-                            EXISTS (SELECT FROM stopped_payouts AS p WHERE p.shop_id IN ('*', o.shop_id))
-                            OR {is_frozen_sql("o.shop_id", "o.seller_id")}
-                            OR {is_unverified_sql("o.shop_id", "o.seller_id")})))
+                  AND NOT (t.state = 'ready' AND (SELECT verdict = 'wait' FROM {gate_sql("t")} AS g))
                 ORDER BY t.touched_at LIMIT :limit
             """),
             {"grace": grace_seconds, "submitted": submitted_grace_seconds, "limit": limit},
@@ -316,21 +311,6 @@ def count_stale_disputes(connection: Connection, *, older_than_seconds: float) -
                   AND opened_at < statement_timestamp() - make_interval(secs => :age)
             """),
             {"age": older_than_seconds},
-        ).scalar_one()
-    )
-
-
-def count_withdrawals_in_review(connection: Connection) -> int:
-    """Return how many withdrawals wait for review under dual control."""
-    return int(
-        connection.execute(
-            text("""
-                SELECT count(*) FROM withdrawals AS w
-                WHERE w.state = 'pending' AND (w.pending_reason = 'over_limit' AND w.over_limit IS NOT NULL
-                                               OR EXISTS (
-                    SELECT FROM withdrawal_reviews AS r
-                    WHERE r.payout_id = w.payout_id AND r.decided_at IS NULL))
-            """)
         ).scalar_one()
     )
 

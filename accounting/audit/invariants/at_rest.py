@@ -76,9 +76,13 @@ _COOLED_OFF_WITHDRAWALS_GO_ON = f"""
        OR {AWAITS_UNFREEZING} AND NOT {is_frozen_sql("w")}
 """
 
-# A ready transfer is not submitted while payouts are paused, its seller is frozen or unverified, or data lost
-# in a restore is outstanding. The grace period starts when payouts resume.
+# A ready transfer is not submitted while payouts are paused, its seller is frozen or unverified, it is in
+# review, or data lost in a restore is outstanding.
+# The grace period starts when payouts resume.
 _IS_STOPPED: Final = "EXISTS (SELECT FROM stopped_payouts AS p WHERE p.shop_id IN ('*', {shop}))"
+_IS_IN_REVIEW: Final = (
+    "EXISTS (SELECT FROM transfer_gate WHERE end_to_end_id = t.end_to_end_id AND in_review OFFSET 0)"
+)
 
 _TRANSFERS_ARE_ASKED_FOR = f"""
     SELECT t.end_to_end_id AS example,
@@ -91,7 +95,7 @@ _TRANSFERS_ARE_ASKED_FOR = f"""
            )) < transaction_timestamp()
                - CASE WHEN t.state IN ('submitted', 'unknown') THEN {BANK_BOUND} ELSE {BOUND} END
            AND NOT (t.state = 'ready' AND ({_IS_STOPPED.format(shop="o.shop_id")}
-                                           OR {is_frozen_sql("o")}
+                                           OR {is_frozen_sql("o")} OR {_IS_IN_REVIEW}
                                            OR {awaits_verification_sql("o")})) AS broken
     FROM transfers AS t LEFT JOIN payouts AS o ON o.payout_id = t.payout_id
     WHERE t.{IS_OPEN_TRANSFER}

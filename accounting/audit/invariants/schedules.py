@@ -54,7 +54,8 @@ _RUNS_HAD_A_SCHEDULE: Final = f"""
               END
            OR w.requested_at < s.set_at - {OVERLAP}
            OR (w.adopted_at IS NULL AND w.reserved_at > s.ended_at + {OVERLAP}) IS TRUE
-           OR (t.state IN ('failed', 'returned') AND s.ended_at IS NULL) IS TRUE AS broken
+           OR (t.state IN ('failed', 'returned') AND s.ended_at IS NULL
+               AND t.reason IS DISTINCT FROM 'insufficient_funds') IS TRUE AS broken
     FROM withdrawals AS w
     LEFT JOIN payout_schedules AS s USING (shop_id, seller_id, schedule_id)
     LEFT JOIN transfers AS t ON t.payout_id = w.payout_id

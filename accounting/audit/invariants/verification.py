@@ -49,6 +49,8 @@ _NOTHING_LEFT_TO_UNVERIFIED_SELLERS: Final = f"""
     JOIN withdrawals AS w ON w.shop_id = required.shop_id AND w.adopted_at IS NULL
     JOIN transfers AS t ON t.payout_id = w.payout_id
     WHERE t.sent_at > required.since AND t.sent_at < required.until
+      -- A transfer that is refused as it is marked was cancelled, not submitted.
+      AND t.refused_at IS DISTINCT FROM t.sent_at
 """
 
 # `reviews_had_two_names` checks the review of each withdrawal that has `over_limit`.

@@ -111,6 +111,14 @@ _REVIEWS_WERE_APPROVED = f"""
            OR w.state = 'rejected' AND w.pending_reason IS NOT NULL)
       AND w.reason IS DISTINCT FROM 'unknown_destination'
       AND (w.reason IS DISTINCT FROM 'insufficient_funds' OR repaid.posting_id IS NULL)
+    UNION ALL
+    -- An accepted withdrawal is cancelled if and only if two operators have rejected it.
+    SELECT w.shop_id || '/' || w.withdrawal_id,
+           (r.verdict = 'reject' AND r.decided_at IS NOT NULL) IS TRUE
+           <> (t.cancel_reason IS NOT DISTINCT FROM 'cancelled')
+    FROM withdrawals AS w JOIN transfers AS t ON t.payout_id = w.payout_id
+    LEFT JOIN transfer_reviews AS r ON r.payout_id = w.payout_id
+    WHERE t.cancel_reason = 'cancelled' OR r.payout_id IS NOT NULL
 """
 
 # The incremental audit also reads all attempts, because it reads all destinations.
@@ -136,7 +144,8 @@ _REMOVED_DESTINATIONS_ARE_UNUSED = """
     LEFT JOIN transfers AS t ON t.payout_id = w.payout_id
     WHERE w.reserved_at IS NOT NULL AND (
         d.removed_at IS NOT NULL OR w.reason = 'unknown_destination'
-        OR t.state = 'failed' AND t.sent_at IS NULL AND t.reason IS DISTINCT FROM 'insufficient_funds')
+        OR t.state = 'failed' AND t.sent_at IS NULL AND t.reason IS DISTINCT FROM 'insufficient_funds'
+           AND t.cancel_reason IS NULL)
 """
 
 # Erased passwords and overwritten accounts are exempt from decryption, so each needs its operator action.
@@ -169,6 +178,8 @@ _NOTHING_LEFT_BEFORE_ITS_COOLING_OFF = """
 _NOTHING_LEFT_TO_FROZEN_SELLERS = """
     SELECT w.shop_id || '/' || w.withdrawal_id AS example,
            coalesce(w.adopted_at IS NULL AND t.sent_at > f.frozen_at
+                    -- A transfer that is refused as it is marked was cancelled, not submitted.
+                    AND t.refused_at IS DISTINCT FROM t.sent_at
                     AND t.sent_at < coalesce(f.ended_at - interval '1 minute', 'infinity'), false) AS broken
     FROM seller_freezes AS f
     JOIN withdrawals AS w ON (w.shop_id, w.seller_id) = (f.shop_id, f.seller_id)
@@ -255,7 +266,8 @@ _PAYOUTS_FOLLOW_THE_BANK = f"""
            OR (t.ended_at IS NOT NULL) <> (t.state IN ('settled', 'failed', 'returned'))
            OR (t.state <> 'ready' AND t.sent_at IS NULL
                AND (t.state, t.reason) IS DISTINCT FROM ('failed', 'destination_removed')
-               -- The seller incurred a debt after operators had approved the payout.
+               AND (t.state, t.reason, t.cancel_reason) IS DISTINCT FROM ('failed', 'cancelled', 'cancelled')
+               -- The seller incurred a debt after the acceptance.
                AND (t.state, t.reason) IS DISTINCT FROM ('failed', 'insufficient_funds'))
            -- Only a payout that operators resolved as failed can be paid late.
            OR (coalesce(booked.late, 0) > 0 AND e.verdict IS DISTINCT FROM 'not_made') AS broken

@@ -1,12 +1,18 @@
-"""`holdfast payouts`: pause and resume submissions to the bank."""
+"""`holdfast payouts`: list, pause and resume submissions to the bank."""
+
+from dataclasses import asdict
 
 import typer
 
 from accounting.actions.policy import Resource
-from holdfast.cli.options import JsonOption
+from accounting.amounts import money
+from holdfast.cli.commands.lists import require_shop
+from holdfast.cli.options import JsonOption, OptionalShopOption, SellerOption
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.cli.running import add_command
 from holdfast.environment import Environment
+from workers.payout.gate.reports import is_unsent
+from workers.payout.gate.store import find_open_transfers
 from workers.payout.pauses.commands import EVERY_SHOP, PausePayouts, ResumePayouts
 from workers.payout.pauses.store import find_pauses
 
@@ -16,6 +22,32 @@ app = typer.Typer(
 
 add_command(app, "pause", PausePayouts)
 add_command(app, "resume", ResumePayouts)
+
+
+@app.command("list")
+def list_unsent(
+    shop: OptionalShopOption = None, seller: SellerOption = None, *, json: JsonOption = False
+) -> None:
+    """List the payouts and refunds that the bank does not have yet, oldest first, and what holds each."""
+    with Environment(Resource.DATABASE).reading() as connection:
+        require_shop(connection, shop)
+        rows = [one for one in find_open_transfers(connection, shop, seller) if is_unsent(one)]
+    if json:
+        print_json([{name: value for name, value in asdict(one).items() if name != "key"} for one in rows])
+    elif not rows:
+        print_line("nothing is unsent")
+    else:
+        print_table(
+            ("since (UTC)", "kind", "shop", "id", "seller", "amount#", "stage", "verdict"),
+            [
+                (
+                    *(one.since, one.kind, one.shop, one.reference, one.seller),
+                    *(money(one.amount, one.currency), one.stage),
+                    f"{one.verdict} ({one.reason})" if one.reason else one.verdict,
+                )
+                for one in rows
+            ],
+        )
 
 
 @app.command("status")

@@ -32,6 +32,7 @@ _NEXT_STEPS: Final[Mapping[str, str]] = {
     "over_limit": "`holdfast withdrawal approve` or `reject`",
     "name_mismatch": "`holdfast withdrawal approve` or `reject`",
     "account_refused": "`holdfast withdrawal approve` or `reject`",
+    "payout_review": "`holdfast withdrawal approve` or `reject`",
     "not_verified": "see `holdfast seller show`",
     "under_review": "see `holdfast seller unfreeze`",
     "paused": "`holdfast payouts status`, `seller frozen`",

@@ -314,6 +314,8 @@ def _other_safeguards(harness: Harness) -> None:
         "INSERT INTO bound_uses VALUES ('claims', :shop, 's-1', 'CNY', current_date, 100)",
         "INSERT INTO payout_pauses (shop_id, paused_by, reason) VALUES (:shop, 'ada', '')",
         "INSERT INTO release_pauses VALUES (:shop, now(), 'ada', '', now(), now() + interval '1 minute')",
+        """INSERT INTO transfer_reviews
+           VALUES (gen_random_uuid(), 'approve', 'ada', '', now(), 'ben', '', now())""",
         """INSERT INTO ended_instructions (end_to_end_id, payout_id, verdict, evidence, ended_at, asked_at)
            VALUES ('ended', gen_random_uuid(), 'made', '', now(), now())""",
         """INSERT INTO sender_keys (key_id, sender_kind, sender_id, scheme, public_key, scopes, revoked_at)

@@ -45,6 +45,7 @@ _SAFEGUARD_ROWS = {
     "withdrawal_limits": ("true", "per_withdrawal_minor = NULL", "currency = 'XTS'"),
     "withdrawal_terms": ("true", "holdback_minor = NULL", "currency = 'XTS'"),
     "withdrawal_reviews": ("true", "decided_by = 'eve'", f"payout_id = {_A_UUID}"),
+    "transfer_reviews": ("true", "decided_by = 'eve'", f"payout_id = {_A_UUID}"),
     "shop_payouts": ("true", "destination_id = 'mine'", f"payout_id = {_A_UUID}, reference = 'mine'"),
     "seller_payouts": ("true", "not_before = not_before - interval '1 day'", f"payout_id = {_A_UUID}"),
     "payout_pauses": ("paused_by = 'ada'", "shop_id = 'other'", "shop_id = 'other'"),

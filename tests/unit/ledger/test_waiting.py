@@ -82,7 +82,7 @@ def test_an_order_has_come_as_far_as_its_holds(holds: list[HoldState], state: Or
             "paused",
         ),
         (
-            WithdrawalFacts(WithdrawalState.ACCEPTED, None, TransferState.SENDING, is_stopped=True),
+            WithdrawalFacts(WithdrawalState.ACCEPTED, None, TransferState.SENDING, is_stopped=False),
             "accepted",
             "bank",
         ),

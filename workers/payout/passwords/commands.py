@@ -19,6 +19,8 @@ from ledger.states import ScheduleEnd
 from schemas.reasons import Reason
 from schemas.seller_enrolled import SellerEnrolled
 from schemas.seller_password_changed import SellerPasswordChanged
+from workers.payout.gate.reports import with_stop_report
+from workers.payout.gate.store import find_open_transfers
 from workers.payout.passwords import reset_store as store
 from workers.payout.schedules.ending import end_schedules
 from workers.payout.sellers.store import find_seller
@@ -64,7 +66,7 @@ class ResetPassword(Command):
     First verify the seller's identity outside Holdfast. The shop requests the reset by sending
     seller.enrolled with the new password; that event is rejected, and its id goes into --event.
 
-    After the second operator's approval the old password is invalid, payout schedules end, and pending
+    After the second operator's approval the old password is invalid, payout schedules end, and all unsent
     withdrawals go to manual review. The shop then sends seller.enrolled again, which sets the password and
     starts a cooling-off period for withdrawals. If that does not happen within 72 hours, no password works
     until a new reset. An erased seller comes back the same way.
@@ -135,9 +137,13 @@ class ResetPassword(Command):
         text += f" until {until:%Y-%m-%d %H:%M:%S} UTC"
         if waiting := send_to_review(context.work, (self.shop, self.seller)):
             text += f"; {waiting} of its withdrawals now wait for review (`holdfast withdrawal list`)"
+        # The gate now holds the accepted withdrawals. Locking them waits for submissions in progress.
+        lock_payouts_of_seller(connection, self.shop, self.seller)
         if end_schedules(context.work, (self.shop, self.seller), ScheduleEnd.PASSWORD_CHANGED):
             text += "; its scheduled payouts have ended"
-        return self._result("open", text)
+        return with_stop_report(
+            self._result("open", text), find_open_transfers(connection, self.shop, self.seller)
+        )
 
     def _find_proposal(
         self, connection: Connection, event: str, lockout: store.Lockout, now: datetime

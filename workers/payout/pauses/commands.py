@@ -11,6 +11,8 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.ids import ShopId
 from workers.messages import CheckRefund, CheckTransfer, SubmitRefund, SubmitTransfer
+from workers.payout.gate.reports import describe_leaving, with_stop_report
+from workers.payout.gate.store import find_open_transfers
 from workers.payout.pauses import store
 from workers.payout.refunds import store as refund_store
 from workers.payout.transfers import store as transfer_store
@@ -22,8 +24,8 @@ class PausePayouts(Command):
     """
     Stop sending payouts and refunds to the bank, for one shop or for all.
 
-    No new transfer starts after this command returns, although one that started just before may still reach
-    the bank. Withdrawal requests are still accepted, and wait. Transfers already sent are still tracked and
+    The command lists the transfers that it stopped, and those that the bank may already have.
+    Withdrawal requests are still accepted, and wait. Transfers already sent are still tracked and
     booked.
     """
 
@@ -37,11 +39,12 @@ class PausePayouts(Command):
             context.require_shop(self.shop)
         store.lock_pauses(context.connection)
         is_new = store.pause_payouts(context.connection, self.shop, by=context.operator, why=self.why)
-        return Result(
+        result = Result(
             {"shop": self.shop, "was_paused": not is_new},
             f"payouts of {self.shop or EVERY_SHOP} are paused"
             + ("" if is_new else " already; nothing is changed"),
         )
+        return with_stop_report(result, find_open_transfers(context.connection, self.shop))
 
 
 class ResumePayouts(Command):
@@ -66,11 +69,17 @@ class ResumePayouts(Command):
                 f"payouts of {whose} were not paused; nothing is changed",
             )
         counts = submit_waiting(work, self.shop)
-        context.record("payouts_resumed", whose, counts)
+        leaving = describe_leaving(find_open_transfers(work.connection, self.shop))
+        context.record(
+            "payouts_resumed", whose, counts | ({"leaving": "; ".join(leaving)} if leaving else {})
+        )
         submitted = sum(counts.values())
         return Result(
             {"shop": self.shop, "was_paused": True, "submitted": submitted},
-            f"payouts of {whose} are resumed: {submitted} go to the bank now",
+            [
+                f"payouts of {whose} are resumed: {submitted} go to the bank now",
+                *(f"leaving: {line}" for line in leaving),
+            ],
         )
 
 

@@ -8,9 +8,8 @@ A frozen seller's withdrawals wait here too. Rejecting them would be final and w
 and freezing holds would block buyers' refunds. One operator can freeze, since that only stops money.
 """
 
-from collections.abc import Collection, Iterable
-from typing import Any, Final, Protocol
-from uuid import UUID
+from collections.abc import Iterable
+from typing import Any, Final
 
 from sqlalchemy import Connection, delete, func, select, text
 from sqlalchemy.dialects.postgresql import insert
@@ -20,42 +19,9 @@ from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.tables import payout_pauses
 from ledger.ids import ShopId
 from ledger.states import Freeze
-from workers.payout.verification.store import find_unverified
 
 # Stands for every shop in `payout_pauses`; no shop can be called that.
 ALL_SHOPS: Final = "*"
-
-
-class Leaving(Protocol):
-    """A bank instruction; `seller_id` is the payee, or empty if the payee is not a seller."""
-
-    @property
-    def key(self) -> UUID: ...
-    @property
-    def shop_id(self) -> str: ...
-    @property
-    def seller_id(self) -> str: ...
-
-
-def find_stopped(connection: Connection, rows: Collection[Leaving]) -> set[UUID]:
-    """
-    Return the keys of the instructions that must not be submitted.
-
-    An instruction is blocked if its seller is frozen or unverified, or its shop's payouts are stopped, by an
-    operator or after data was lost in a restore. A shared lock blocks pauses, freezes and verdicts until the
-    transaction ends, so no worker starts a new submission once one of them has committed.
-    """
-    if not rows:
-        return set()
-    _share_pauses(connection)
-    shops = {row.shop_id for row in connection.execute(text("SELECT shop_id FROM stopped_payouts"))}
-    sellers = {(row.shop_id, row.seller_id) for row in rows if row.seller_id}
-    blocked = _read_frozen(connection, sellers).keys() | find_unverified(connection, sellers)
-    return {
-        row.key
-        for row in rows
-        if not shops.isdisjoint((ALL_SHOPS, row.shop_id)) or (row.shop_id, row.seller_id) in blocked
-    }
 
 
 def may_have_lost_data(connection: Connection) -> bool:
@@ -75,14 +41,9 @@ def find_frozen(connection: Connection, sellers: Iterable[tuple[str, str]]) -> d
     that is waiting for it.
     """
     keys = set(sellers)
-    if keys:
-        _share_pauses(connection)
-    return _read_frozen(connection, keys)
-
-
-def _read_frozen(connection: Connection, keys: Collection[tuple[str, str]]) -> dict[tuple[str, str], Freeze]:
     if not keys:
         return {}
+    share_pauses(connection)
     return {
         (row.shop_id, row.seller_id): Freeze.SILENT if row.is_silent else Freeze.TOLD
         for row in connection.execute(
@@ -97,7 +58,8 @@ def _read_frozen(connection: Connection, keys: Collection[tuple[str, str]]) -> d
     }
 
 
-def _share_pauses(connection: Connection) -> None:
+def share_pauses(connection: Connection) -> None:
+    """Block pauses, freezes and verification verdicts until the transaction ends."""
     connection.execute(
         text("SELECT pg_advisory_xact_lock_shared(:key)"),
         {"key": lock_key(connection, AdvisoryLock.PAYOUT_PAUSES)},
@@ -106,7 +68,7 @@ def _share_pauses(connection: Connection) -> None:
 
 def lock_pauses(connection: Connection) -> None:
     """
-    Take the pause lock exclusively, waiting for workers that are still marking instructions to submit.
+    Take the pause lock exclusively, waiting for submissions and uploads that are passing the gate.
 
     The holder must not lock any row that workers lock: workers wait for this lock while holding row locks.
     """

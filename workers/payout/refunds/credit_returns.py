@@ -27,8 +27,9 @@ from ledger.states import RefundState, TransferState
 from schemas.outgoing import RefundFailed, RefundSettled
 from workers.messages import CheckCreditReturn, MatchCredits, SendCreditBack
 from workers.payment.statement_entries import store as entry_store
+from workers.payout.gate.decisions import GateVerdict
+from workers.payout.gate.store import pass_gate
 from workers.payout.instructions import BankStatus, TransferAnswer, TransferInstruction
-from workers.payout.pauses.store import find_stopped
 from workers.payout.refunds import credit_return_store as store
 from workers.payout.refunds import store as refund_store
 from workers.payout.refunds.credit_return_store import CreditReturn
@@ -161,10 +162,10 @@ def split_refunds(work: UnitOfWork, refund_keys: Iterable[UUID]) -> list[UUID]:
     if not orders_of:
         return []
     ready = [row for row in lock_refunds(work.connection, orders_of) if row.state is TransferState.READY]
-    stopped = find_stopped(work.connection, ready)
+    gate = pass_gate(work.connection, [row.end_to_end_id for row in ready])
     orders = refund_store.read_orders(work.connection, set(orders_of.values()))
     return_ids: list[UUID] = []
-    split = [refund for refund in ready if refund.key not in stopped]
+    split = [refund for refund in ready if gate[refund.end_to_end_id].verdict is GateVerdict.SEND]
     for refund in split:
         payment_id = orders_of[refund.key]
         ids, orders[payment_id] = _split(work, refund, orders[payment_id])

@@ -3,14 +3,16 @@
 from typing import Annotated, Final
 
 from pydantic import TypeAdapter, ValidationError
+from sqlalchemy import Connection
 
 from accounting.actions import fields
-from accounting.actions.command import Command
+from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
+from accounting.amounts import money
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.crypto.destinations import destination_context, mask_destination
 from infra.postgres.deployment import is_contracted
@@ -21,6 +23,8 @@ from ledger.ids import SellerId, ShopId, derive_id, new_id
 from schemas.outgoing import FreezeReason, SellerFrozen, SellerUnfrozen
 from schemas.seller_enrolled import BankAccountDestination, Destination, IbanDestination
 from workers.messages import ResumeWithdrawal, SubmitTransfer
+from workers.payout.gate.reports import describe_leaving, describe_transfer, is_unsent, with_stop_report
+from workers.payout.gate.store import find_open_transfers
 from workers.payout.passwords.store import lock_sellers
 from workers.payout.pauses.store import lock_pauses
 from workers.payout.sellers import freeze_store, store
@@ -61,7 +65,7 @@ class FreezeSeller(Command):
             by=context.operator,
             why=self.why,
         )
-        return self._result(is_new=is_new)
+        return self._result(context, is_new=is_new)
 
     def execute(self, context: Context) -> Result:
         work = self._begin(context)
@@ -69,7 +73,7 @@ class FreezeSeller(Command):
         if freeze is not None:
             details = {"freeze_id": freeze.freeze_id, "reason": self.reason, "silent": self.silent}
             context.record("seller_frozen", f"{self.shop}/{self.seller}", details)
-        return self._result(is_new=freeze is not None)
+        return self._result(context, is_new=freeze is not None)
 
     def _begin(self, context: Context) -> UnitOfWork:
         context.require_shop(self.shop)
@@ -80,12 +84,13 @@ class FreezeSeller(Command):
         )
         return context.work
 
-    def _result(self, *, is_new: bool) -> Result:
-        return Result(
+    def _result(self, context: Context, *, is_new: bool) -> Result:
+        result = Result(
             {"shop": self.shop, "seller": self.seller, "changed": is_new},
             f"seller {self.seller} of {self.shop} is frozen"
             + ("" if is_new else " already; nothing is changed"),
         )
+        return with_stop_report(result, find_open_transfers(context.connection, self.shop, self.seller))
 
 
 class UnfreezeSeller(Command):
@@ -96,15 +101,33 @@ class UnfreezeSeller(Command):
     shop: fields.ShopArgument
     seller: fields.SellerArgument
 
+    def facts(self, connection: Connection) -> Facts:
+        unsent = filter(is_unsent, find_open_transfers(connection, self.shop, self.seller))
+        return [
+            *(("Waits", f"{describe_transfer(one)}: {one.reason}") for one in unsent if one.reason),
+            *(("Waits", line) for line in self._describe_pending(connection)),
+        ]
+
+    def _describe_pending(self, connection: Connection) -> list[str]:
+        return [
+            f"pending withdrawal {self.shop}/{one.withdrawal_id}, {money(one.amount_minor, one.currency)}"
+            f" to {one.destination_id}"
+            for one in freeze_store.find_pending(connection, self.shop, self.seller)
+        ]
+
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
+        leaving: list[str] = []
         ended = unfreeze_seller(context.work, self.shop, self.seller)
         if ended is not None:
-            context.record("seller_unfrozen", f"{self.shop}/{self.seller}", {"freeze_id": ended.freeze_id})
+            leaving = describe_leaving(find_open_transfers(context.connection, self.shop, self.seller))
+            leaving += self._describe_pending(context.connection)
+            details = {"freeze_id": ended.freeze_id, **({"leaving": "; ".join(leaving)} if leaving else {})}
+            context.record("seller_unfrozen", f"{self.shop}/{self.seller}", details)
+        outcome = "is unfrozen; waiting payouts continue" if ended else "was not frozen; nothing is changed"
         return Result(
             {"shop": self.shop, "seller": self.seller, "was_frozen": ended is not None},
-            f"seller {self.seller} of {self.shop} "
-            + ("is unfrozen; waiting payouts continue" if ended else "was not frozen; nothing is changed"),
+            [f"seller {self.seller} of {self.shop} {outcome}", *(f"leaving: {line}" for line in leaving)],
         )
 
 
@@ -288,7 +311,8 @@ def unfreeze_seller(work: UnitOfWork, shop_id: ShopId, seller_id: SellerId) -> A
     if freeze is None:
         return None
     freeze_store.end_freeze(work.connection, freeze.freeze_id, now=read_now(work.connection))
-    pending, unsent = freeze_store.find_waiting(work.connection, shop_id, seller_id)
+    pending = [one.payout_id for one in freeze_store.find_pending(work.connection, shop_id, seller_id)]
+    unsent = freeze_store.find_unsent(work.connection, shop_id, seller_id)
     work.command_for_each(PAYOUT_BANK, pending, lambda ids: ResumeWithdrawal(payout_ids=ids))
     work.command_for_each(PAYOUT_BANK, unsent, lambda ids: SubmitTransfer(payout_ids=ids))
     if not freeze.is_silent:

@@ -1,11 +1,12 @@
 """SQL for seller freezes: a frozen seller still receives money, but gets no payouts."""
 
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
 from typing import Any
 from uuid import UUID
 
-from sqlalchemy import Connection, insert, select, text, update
+from sqlalchemy import Connection, Row, insert, select, text, update
 
 from accounting.actions.store import call
 from infra.postgres.tables import seller_freezes
@@ -68,27 +69,28 @@ def find_frozen_sellers(
     return [row._asdict() for row in connection.execute(query.order_by(f.frozen_at.desc(), f.freeze_id))]
 
 
-def find_waiting(
-    connection: Connection, shop_id: ShopId, seller_id: SellerId
-) -> tuple[list[UUID], list[UUID]]:
-    """Return the payout ids of the pending withdrawals and of the unsent transfers that a freeze blocks."""
-    seller = {"shop": shop_id, "seller": seller_id}
-    pending = connection.scalars(
+def find_pending(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> Sequence[Row[Any]]:
+    """Return the pending withdrawals that wait only for a freeze to end."""
+    return connection.execute(
         text(f"""
-            SELECT w.payout_id FROM withdrawals AS w
+            SELECT payout_id, withdrawal_id, amount_minor, currency, destination_id FROM withdrawals AS w
             WHERE (w.shop_id, w.seller_id) = (:shop, :seller) AND {AWAITS_UNFREEZING} ORDER BY w.payout_id
         """),
-        seller,
-    )
+        {"shop": shop_id, "seller": seller_id},
+    ).all()
+
+
+def find_unsent(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> list[UUID]:
+    """Return the payout ids of a seller's transfers that were not submitted yet."""
     unsent = connection.scalars(
         text("""
             SELECT t.payout_id FROM withdrawals AS w JOIN transfers AS t ON t.payout_id = w.payout_id
             WHERE (w.shop_id, w.seller_id) = (:shop, :seller) AND w.state = 'accepted' AND t.state = 'ready'
             ORDER BY t.payout_id
         """),
-        seller,
+        {"shop": shop_id, "seller": seller_id},
     )
-    return list(pending), list(unsent)
+    return list(unsent)
 
 
 def freeze_directly(

@@ -1,11 +1,12 @@
 """Pay out a seller's withdrawal or a shop's platform balance through the bank."""
 
 import json
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from uuid import UUID
 
-from accounting.journal.debts import lock_standing_debts
+from sqlalchemy import Connection
+
 from accounting.journal.netting import debit_late_payouts, repay_from_payouts
 from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
@@ -15,27 +16,25 @@ from infra.observability.metrics import PAYOUTS, begin_at_zero
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.ids import derive_id
 from ledger.postings import Posting, PostingKind, moves_cash
-from ledger.states import EndVerdict, ScheduleEnd, TransferState
+from ledger.states import OPEN_STATES, EndVerdict, ScheduleEnd, TransferState
 from schemas.outgoing import OUTGOING
-from schemas.reasons import Reason
 from workers.messages import CheckTransfer, SubmitTransfer
-from workers.payout.earlier_events import defer_approved_transfers, defer_for_verdicts
-from workers.payout.instructions import BankStatus, TransferAnswer, TransferInstruction
-from workers.payout.pauses.store import may_have_lost_data
+from workers.payout.earlier_events import defer_delayed_transfers, defer_for_verdicts
+from workers.payout.gate.decisions import GateReason, GateVerdict, Judgement, OpenTransfer, Stage
+from workers.payout.gate.reports import is_unsent
+from workers.payout.gate.store import block_uploads, find_open_transfer, find_open_transfers, judge_transfers
+from workers.payout.instructions import TransferInstruction
 from workers.payout.schedules.ending import end_schedules_of_payouts
 from workers.payout.sellers.accounts import close_accounts
 from workers.payout.transfers import life_cycle, store
 from workers.payout.transfers.decisions import Source, own_kind
 from workers.payout.transfers.life_cycle import RESULTS, Booked, LifeCycle, TransferTools, book_answers
 from workers.payout.verification.names import find_mismatches
-from workers.payout.withdrawals.decisions import NAME_MISMATCH
-from workers.payout.withdrawals.store import find_requested_after_data_loss
+from workers.payout.withdrawals.ids import end_to_end_id_of
 from workers.runtime.actors import batch_actor
 
 # States in which the money is back with the seller.
 _BACK = frozenset({TransferState.FAILED, TransferState.RETURNED})
-# The `reason` of `payout.failed` for a transfer that was stopped before the bank received it.
-_DESTINATION_REMOVED = "destination_removed"
 begin_at_zero(PAYOUTS, RESULTS.values())
 
 
@@ -46,10 +45,8 @@ def submit_transfers(
     """Submit reserved withdrawals to the bank; query any that may have been submitted before."""
     payout_ids = {payout_id for command in commands for payout_id in command.payout_ids}
     with transactions.begin("send_transfer") as work:
-        deferred, approved = defer_approved_transfers(work, payout_ids)
+        deferred = defer_delayed_transfers(work, payout_ids)
         deferred |= defer_for_verdicts(work, payout_ids - deferred)
-        if approved:
-            _fail_for_debts(work, store.lock_transfers(work.connection, payout_ids - deferred), approved)
         to_ask = _compare_names(work, life_cycle.begin_sending(work, PAYOUT, payout_ids - deferred), tools)
     _ask_and_book(transactions, to_ask, tools, tries=0)
 
@@ -69,52 +66,83 @@ def check_transfers(
 def _compare_names(
     work: UnitOfWork, to_ask: life_cycle.ToAsk[store.Transfer], tools: TransferTools
 ) -> life_cycle.ToAsk[store.Transfer]:
-    """Flag transfers for `_veto`: since their acceptance, another name may have come to apply."""
-    keys = [one.destination_key for one in to_ask.rows if one.state is not TransferState.SUBMITTED]
-    mismatched = find_mismatches(work.connection, tools.vault, keys)
-    rows = [
-        replace(one, has_other_holder=True) if one.destination_key in mismatched else one
+    """
+    Cancel transfers to an account that is no longer in the verified name; the gate cannot read names.
+
+    A payment that the connector holds waits for this comparison after each new verdict.
+    """
+    held = [one for one in to_ask.rows if to_ask.gate[one.end_to_end_id].reason is GateReason.NAME_CHECK]
+    leaving = [
+        one
         for one in to_ask.rows
+        if one.state is not TransferState.SUBMITTED
+        and to_ask.gate[one.end_to_end_id].verdict is GateVerdict.SEND
     ]
-    return replace(to_ask, rows=rows)
+    mismatched = find_mismatches(
+        work.connection, tools.vault, (one.destination_key for one in held + leaving)
+    )
+    if held:
+        store.mark_names_compared(work.connection, [one.key for one in held], now=work.now)
+        others = [one.key for one in held if one.destination_key in mismatched]
+        store.mark_cancelled(work.connection, others, GateReason.NAME_MISMATCH)
+    gate = {one.end_to_end_id: to_ask.gate[one.end_to_end_id] for one in to_ask.rows}
+    for one in leaving:
+        if one.destination_key in mismatched:
+            gate[one.end_to_end_id] = Judgement(GateVerdict.CANCEL, GateReason.NAME_MISMATCH)
+    return replace(to_ask, gate=gate)
 
 
-def _veto(transfer: store.Transfer) -> str | None:
-    if transfer.is_destination_removed:
-        return _DESTINATION_REMOVED
-    return NAME_MISMATCH if transfer.has_other_holder else None
-
-
-def fail_unsent_transfers(work: UnitOfWork, payout_ids: Sequence[UUID]) -> list[UUID]:
-    """Fail the transfers to a removed destination that were never submitted; return their ids."""
-    unsent = [t for t in store.lock_transfers(work.connection, payout_ids) if t.state is TransferState.READY]
-    _fail(work, unsent, _DESTINATION_REMOVED)
-    return [transfer.key for transfer in unsent]
-
-
-def _fail_for_debts(work: UnitOfWork, locked: Sequence[store.Transfer], approved: Collection[UUID]) -> None:
+def apply_gate(work: UnitOfWork, payout_ids: Sequence[UUID]) -> tuple[list[UUID], list[UUID]]:
     """
-    Fail the unsent, approved transfers whose funds must pay a debt that the approvers could not see yet.
+    Act on a new verdict of the gate; return the payouts that are unsent, and those that the bank may have.
 
-    One that the bank may have paid before a data loss is left alone, since its funds may be gone.
+    A cancelled payout that was never submitted fails at once. The others are submitted or queried.
     """
-    unsent = [one for one in locked if one.key in approved and one.state is TransferState.READY]
-    debts = lock_standing_debts(work.connection, [one.balance_key for one in unsent]) if unsent else {}
-    if not any(debts.values()) or may_have_lost_data(work.connection):
-        return
-    certain = find_requested_after_data_loss(work.connection, [one.key for one in unsent])
-    needed: list[store.Transfer] = []
-    for transfer in unsent:
-        if transfer.key in certain and debts.get(transfer.balance_key, 0) > 0:
-            debts[transfer.balance_key] -= transfer.amount_minor
-            needed.append(transfer)
-    _fail(work, needed, Reason.INSUFFICIENT_FUNDS.value)
+    locked = [one for one in store.lock_transfers(work.connection, payout_ids) if one.state in OPEN_STATES]
+    if not locked:
+        return [], []
+    block_uploads(work.connection)
+    gate = judge_transfers(work.connection, [one.end_to_end_id for one in locked])
+    failed = life_cycle.fail_cancelled(work, PAYOUT, locked, gate)
+    ready = [one.key for one in locked if one.state is TransferState.READY and one.key not in failed]
+    if ready:
+        store.TRANSFERS.touch(work.connection, ready, now=work.now)
+    work.command_for_each(PAYOUT_BANK, ready, lambda ids: SubmitTransfer(payout_ids=ids))
+    held = [one.key for one in locked if gate[one.end_to_end_id].stage in {Stage.CONNECTOR, Stage.FILE}]
+    work.command_for_each(PAYOUT_BANK, held, lambda ids: CheckTransfer(payout_ids=ids))
+    gone = {one.key for one in locked if gate[one.end_to_end_id].stage in {Stage.BANK, Stage.UNKNOWN}}
+    return [one.key for one in locked if one.key not in gone], sorted(gone)
 
 
-def _fail(work: UnitOfWork, unsent: Sequence[store.Transfer], reason: str) -> None:
-    if unsent:
-        answers = {one.end_to_end_id: TransferAnswer(BankStatus.REJECTED, reason) for one in unsent}
-        life_cycle.book(work, PAYOUT, [one.key for one in unsent], answers, asked_at=work.now)
+def lock_payouts_of_seller(connection: Connection, shop_id: str, seller_id: str) -> list[UUID]:
+    """Keep a seller's open transfers from being submitted or uploaded until the commit; return their ids."""
+    payout_ids = [one.key for one in find_open_transfers(connection, shop_id, seller_id)]
+    if payout_ids:
+        store.TRANSFERS.lock(connection, payout_ids)
+        block_uploads(connection)
+    return payout_ids
+
+
+def cancel_payout(work: UnitOfWork, payout_id: UUID) -> str:
+    """Cancel a payout that operators reject, whose transfer is locked; return what happens to its money."""
+    store.mark_cancelled(work.connection, [payout_id], GateReason.CANCELLED)
+    _, gone = apply_gate(work, [payout_id])
+    transfer = find_open_transfer(work.connection, end_to_end_id_of(payout_id))
+    if transfer is None:
+        return "its money is available again"
+    if gone:
+        return "the bank may already have it; its money returns only if the bank does not know it"
+    if transfer.stage is Stage.FILE:
+        return "its payment file waits for `holdfast bank files discard`; its money returns after that"
+    return "its money returns when the bank connector has cancelled it"
+
+
+def lock_unsent_payout(connection: Connection, payout_id: UUID) -> OpenTransfer | None:
+    """Lock a payout's transfer and keep it where it is; None if it has ended or the bank has it."""
+    store.TRANSFERS.lock(connection, [payout_id])
+    block_uploads(connection)
+    transfer = find_open_transfer(connection, end_to_end_id_of(payout_id))
+    return transfer if transfer is not None and is_unsent(transfer) else None
 
 
 def _ask_and_book(
@@ -177,10 +205,9 @@ def _follow(work: UnitOfWork, booked: Sequence[Booked[store.Transfer]]) -> None:
         debit_late_payouts(work, paid_late)
     if back:
         repay_from_payouts(work, back)
-        end_schedules_of_payouts(
-            work,
-            {one.row.payout_id: _why_schedule_ends(one.row) for one in booked if one.change.state in _BACK},
-        )
+        # A debt says nothing about the account, so the schedule continues.
+        failed = [one for one in booked if one.change.state in _BACK and one.answer.reason != GateReason.DEBT]
+        end_schedules_of_payouts(work, {one.row.payout_id: _why_schedule_ends(one) for one in failed})
         close_accounts(
             work,
             (
@@ -191,8 +218,10 @@ def _follow(work: UnitOfWork, booked: Sequence[Booked[store.Transfer]]) -> None:
         )
 
 
-def _why_schedule_ends(transfer: store.Transfer) -> ScheduleEnd:
-    return ScheduleEnd.DESTINATION_REMOVED if transfer.is_destination_removed else ScheduleEnd.PAYOUT_FAILED
+def _why_schedule_ends(failed: Booked[store.Transfer]) -> ScheduleEnd:
+    if failed.answer.reason == GateReason.CANCELLED:
+        return ScheduleEnd.PAYOUT_REJECTED
+    return ScheduleEnd.DESTINATION_REMOVED if failed.row.is_destination_removed else ScheduleEnd.PAYOUT_FAILED
 
 
 def _repays(transfer: store.Transfer) -> UUID:
@@ -238,5 +267,4 @@ PAYOUT = LifeCycle(
     check=lambda keys, tries: CheckTransfer(payout_ids=keys, tries=tries),
     counter=PAYOUTS,
     denial_event="bank_forgot_transfer",
-    veto=_veto,
 )

@@ -26,8 +26,9 @@ from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.postings import PostingKind
 from ledger.states import OPEN_STATES, SENT_STATES, EndVerdict, TransferState
 from workers.payout.bank import Bank
+from workers.payout.gate.decisions import GateReason, GateVerdict, Judgement, Stage
+from workers.payout.gate.store import pass_gate
 from workers.payout.instructions import BankStatus, TransferAnswer, TransferInstruction
-from workers.payout.pauses.store import find_stopped
 from workers.payout.transfers.decisions import (
     AfterRefusal,
     InstructionUpdate,
@@ -104,8 +105,6 @@ class LifeCycle(Generic[RowT]):
     denial_event: str
     # The log event for a failure that needs manual resolution.
     failure_event: str | None = None
-    # Returns the reason why an instruction must never be submitted, or None.
-    veto: Callable[[RowT], str | None] = lambda _row: None
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,8 +113,8 @@ class ToAsk(Generic[RowT]):
 
     rows: Sequence[RowT]
     unsent: Collection[UUID]
-    # Instructions that are blocked by a pause, a freeze or a missing verification.
-    stopped: Collection[UUID]
+    # The gate's verdicts, by end-to-end id.
+    gate: Mapping[str, Judgement]
     asked_at: datetime
 
 
@@ -186,21 +185,49 @@ def describe_money(answer: TransferAnswer) -> str:
 
 def begin_sending(work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[UUID]) -> ToAsk[RowT]:
     """
-    Mark ready instructions as sending; those that may have been submitted before are queried instead.
+    Take ready instructions through the gate; those that may have been submitted before are queried instead.
 
-    Ready instructions stay ready while the shop's payouts are stopped, or the seller is frozen or unverified.
+    Each is marked as sending, stays ready or is cancelled. One that the bank may have received before a
+    restore is cancelled like one that the bank refused: it fails only if the bank does not know it.
     """
     rows = [row for row in life.lock(work.connection, keys) if row.state in OPEN_STATES]
-    stopped = find_stopped(work.connection, rows)
-    rows = [row for row in rows if row.state is not TransferState.READY or row.key not in stopped]
+    gate = pass_gate(work.connection, [row.end_to_end_id for row in rows])
+    # Other cancellations fail their instruction when they are made, unless the bank may have it.
+    for_debts = {id_: one for id_, one in gate.items() if one.reason is GateReason.DEBT}
+    failed = fail_cancelled(work, life, rows, for_debts)
+    to_query = [row for row in rows if row.state is not TransferState.READY]
     # These states were read before marking: only these rows have certainly never been sent.
-    unsent = [row for row in rows if row.state is TransferState.READY]
-    if unsent:
-        marks = [
-            InstructionUpdate(row.key, TransferState.SENDING, cash_account=row.cash_account) for row in unsent
-        ]
+    unsent: list[RowT] = []
+    marks: list[InstructionUpdate] = []
+    for row in rows:
+        judgement = gate[row.end_to_end_id]
+        if row.state is not TransferState.READY or judgement.verdict is GateVerdict.WAIT or row.key in failed:
+            continue
+        mark = InstructionUpdate(row.key, TransferState.SENDING, cash_account=row.cash_account)
+        if judgement.verdict is GateVerdict.SEND:
+            unsent.append(row)
+        else:
+            mark = replace(mark, reason=judgement.reason, refused=True)
+            to_query.append(replace(row, refused_at=work.now))
+        marks.append(mark)
+    if marks:
         life.table.mark(work.connection, marks, work.now)
-    return ToAsk(rows, frozenset(row.key for row in unsent), stopped, work.now)
+    return ToAsk([*unsent, *to_query], frozenset(row.key for row in unsent), gate, work.now)
+
+
+def fail_cancelled(
+    work: UnitOfWork, life: LifeCycle[RowT], locked: Sequence[RowT], gate: Mapping[str, Judgement]
+) -> set[UUID]:
+    """Fail the instructions that the gate cancels and that were certainly never sent; return their keys."""
+    answers = {
+        id_: TransferAnswer(BankStatus.REJECTED, one.reason)
+        for id_, one in gate.items()
+        if one.verdict is GateVerdict.CANCEL and one.stage is Stage.HOLDFAST
+    }
+    keys = {row.key for row in locked if row.end_to_end_id in answers}
+    if keys:
+        book(work, life, keys, answers, asked_at=work.now)
+    return keys
 
 
 def begin_asking(work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[UUID]) -> ToAsk[RowT]:
@@ -216,40 +243,40 @@ def begin_asking(work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[UUID]) 
         life.table.mark(work.connection, [InstructionUpdate(row.key, row.state) for row in rows], work.now)
     # Manually resolved instructions are still queried, but their rows are not marked.
     rows += [row for row in locked if row.verdict is not None and row.state not in OPEN_STATES]
-    return ToAsk(rows, frozenset(), find_stopped(work.connection, rows), work.now)
+    return ToAsk(rows, frozenset(), pass_gate(work.connection, [row.end_to_end_id for row in rows]), work.now)
 
 
 def call_bank(life: LifeCycle[RowT], to_ask: ToAsk[RowT], tools: TransferTools) -> dict[str, TransferAnswer]:
     """Submit or query outside any transaction; return the responses by end-to-end id."""
 
     def call(row: RowT) -> TransferAnswer:
+        judgement = to_ask.gate[row.end_to_end_id]
         if row.key in to_ask.unsent:
-            return _submit(life, row, tools)
+            return _submit(life, row, judgement, tools)
         answer = tools.bank.find(row.end_to_end_id)
-        if answer.word is BankStatus.NEVER_SEEN and _may_resubmit(row, to_ask.stopped):
-            return _submit(life, row, tools)
+        if answer.word is BankStatus.NEVER_SEEN and _may_resubmit(row, judgement):
+            return _submit(life, row, judgement, tools)
         return answer
 
     answers = list(tools.pool.map(call, to_ask.rows))
     return {row.end_to_end_id: answer for row, answer in zip(to_ask.rows, answers, strict=True)}
 
 
-def _submit(life: LifeCycle[RowT], row: RowT, tools: TransferTools) -> TransferAnswer:
-    reason = life.veto(row)
-    if reason is not None:
+def _submit(life: LifeCycle[RowT], row: RowT, judgement: Judgement, tools: TransferTools) -> TransferAnswer:
+    if judgement.verdict is GateVerdict.CANCEL:
         # Handled like the bank's refusal: it fails once the bank confirms that no earlier request arrived.
-        return TransferAnswer(BankStatus.REFUSED, reason, posted=True)
+        return TransferAnswer(BankStatus.REFUSED, judgement.reason, posted=True)
     return replace(tools.bank.submit(life.instruct(row, tools)), posted=True)
 
 
-def _may_resubmit(row: BankInstruction, stopped: Collection[UUID]) -> bool:
+def _may_resubmit(row: BankInstruction, judgement: Judgement) -> bool:
     """Allow resubmission, under the same id, only if the bank has certainly never seen or refused it."""
     return (
         row.state is not TransferState.SUBMITTED
         and not row.is_doubted
         and row.refused_at is None
         and row.may_be_sent
-        and row.key not in stopped
+        and judgement.verdict is not GateVerdict.WAIT
     )
 
 

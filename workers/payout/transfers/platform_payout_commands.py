@@ -25,6 +25,7 @@ from accounting.actions.result import Result
 from accounting.amounts import money, required_currency
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from accounting.journal.unit_of_work import UnitOfWork
+from infra.postgres.deployment import PROMISES
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.accounts import NO_SELLER
 from ledger.ids import ShopId
@@ -32,10 +33,11 @@ from ledger.names import is_same_person
 from ledger.postings import Posting, PostingKind
 from ledger.states import ShopPayoutState
 from workers.messages import SubmitTransfer
+from workers.payout.gate.decisions import GateReason
 from workers.payout.sellers.store import find_destinations, list_destinations
 from workers.payout.transfers.commands import ResolveInstruction, resolution_policy
 from workers.payout.transfers.decisions import Source, own_kind
-from workers.payout.transfers.handlers import PAYOUT
+from workers.payout.transfers.handlers import PAYOUT, cancel_payout, lock_unsent_payout
 from workers.payout.transfers.life_cycle import LifeCycle
 from workers.payout.transfers.store import (
     ShopPayout,
@@ -171,14 +173,14 @@ class ApproveShopPayout(_ShopPayoutCommand):
 
 
 class RejectShopPayout(_ShopPayoutCommand):
-    """Reject a proposed shop payout. Needs no second operator."""
+    """Reject a shop payout that is proposed, or approved but not sent yet. Needs no second operator."""
 
     policy = Policy("shop payout reject", Approval.ONE, second_call=_CHECKER)
 
     def execute(self, context: Context) -> Result:
         stored, state = self._lock(context), ShopPayoutState.REJECTED
         if stored.state == ShopPayoutState.APPROVED:
-            raise CommandFailed(f"{self._name} was approved by {stored.decided_by}")
+            return self._cancel(context, stored)
         if stored.state == ShopPayoutState.PROPOSED:
             decide_shop_payout(
                 context.connection, stored.payout, state, by=context.operator, why=self.why, now=context.now
@@ -186,6 +188,21 @@ class RejectShopPayout(_ShopPayoutCommand):
             self._record(context, "shop_payout_rejected", stored.payout)
         return Result(
             {"shop": self.shop, "reference": self.reference, "state": state}, f"{self._name} is rejected"
+        )
+
+    def _cancel(self, context: Context, stored: StoredPayout) -> Result:
+        transfer = lock_unsent_payout(context.connection, stored.payout.payout_id)
+        if transfer is None:
+            raise CommandFailed(
+                f"{self._name} was approved by {stored.decided_by}, and has been sent or has failed"
+            )
+        context.require_finalized(PROMISES, "would send a rejected payout")
+        text = f"{self._name} is rejected already; nothing is changed"
+        if transfer.reason is not GateReason.CANCELLED:
+            text = f"{self._name} is rejected; {cancel_payout(context.work, transfer.key)}"
+            self._record(context, "shop_payout_cancelled", stored.payout)
+        return Result(
+            {"shop": self.shop, "reference": self.reference, "state": ShopPayoutState.REJECTED}, text
         )
 
 

@@ -15,6 +15,7 @@ from infra.postgres.tables import shop_payouts, transfers
 from ledger.accounts import NO_SELLER
 from ledger.ids import SellerId, ShopId, key_id
 from ledger.states import ShopPayoutState, TransferState
+from workers.payout.gate.decisions import GateReason
 from workers.payout.pauses.store import may_be_paid_sql
 from workers.payout.transfers.decisions import Source
 from workers.payout.transfers.instruction_store import BankInstruction, InstructionTable
@@ -63,8 +64,6 @@ class Transfer(BankInstruction):
     destination_id: str
     details_encrypted: bytes
     is_destination_removed: bool
-    # Set just before a submission: the account is not in the verified name, and nobody has approved that.
-    has_other_holder: bool = False
 
     @property
     def key(self) -> UUID:
@@ -120,6 +119,23 @@ def lock_transfers(connection: Connection, payout_ids: Iterable[UUID]) -> list[T
         )
         for row in connection.execute(text(_TRANSFERS_BY_ID), {"ids": ids})
     ]
+
+
+def mark_cancelled(connection: Connection, payout_ids: Sequence[UUID], reason: GateReason) -> None:
+    """Make the gate cancel these locked transfers."""
+    connection.execute(
+        update(transfers).where(transfers.c.payout_id.in_(payout_ids)).values(cancel_reason=reason.value)
+    )
+
+
+def is_cancelled(connection: Connection, payout_id: UUID) -> bool:
+    return connection.scalar(select(transfers.c.cancel_reason).filter_by(payout_id=payout_id)) is not None
+
+
+def mark_names_compared(connection: Connection, payout_ids: Sequence[UUID], *, now: datetime) -> None:
+    connection.execute(
+        update(transfers).where(transfers.c.payout_id.in_(payout_ids)).values(names_compared_at=now)
+    )
 
 
 @dataclass(frozen=True, slots=True)

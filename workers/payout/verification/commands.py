@@ -16,6 +16,8 @@ from accounting.actions.result import Result, moment
 from infra.postgres.deployment import SELLER_FEATURES
 from ledger.ids import new_id
 from ledger.states import Verification
+from workers.payout.gate.reports import with_stop_report
+from workers.payout.gate.store import find_open_transfers
 from workers.payout.sellers.store import find_seller
 from workers.payout.verification import store
 from workers.payout.verification.handlers import lock_verdicts, record_verdicts
@@ -130,4 +132,5 @@ class UnverifySeller(_RecordVerdict):
         record_verdicts(work, None, [(verdict, None)], now=now)
         before = standing["state"] if standing else Verification.UNVERIFIED
         context.record("seller_unverified", f"{self.shop}/{self.seller}", {"before": before})
-        return self._result(context, "is unverified until two operators run `holdfast seller verify`")
+        result = self._result(context, "is unverified until two operators run `holdfast seller verify`")
+        return with_stop_report(result, find_open_transfers(work.connection, self.shop, self.seller))

@@ -15,7 +15,7 @@ from ledger.ids import key_id
 from schemas.outgoing import SellerAccepted, SellerRejected
 from schemas.reasons import Reason
 from schemas.seller_verification_changed import SealedVerification, SellerVerificationChanged
-from workers.messages import SubmitTransfer
+from workers.messages import CheckTransfer, SubmitTransfer
 from workers.payout.passwords.sealed_requests import SealedProblem, open_sealed
 from workers.payout.pauses.store import lock_pauses
 from workers.payout.sellers.store import find_active_shops
@@ -77,10 +77,11 @@ def record_verdicts(
     if vault is not None:
         names = [(one, encrypt_name(vault, one, name)) for one, name in verdicts if name is not None]
         store.insert_names(work.connection, names, now=now)
-    unsent = store.find_unsent_transfers(
+    unsent, held = store.find_unsent_transfers(
         work.connection, {(one.shop_id, one.seller_id) for one, _ in verdicts}
     )
     work.command_for_each(PAYOUT_BANK, unsent, lambda ids: SubmitTransfer(payout_ids=ids))
+    work.command_for_each(PAYOUT_BANK, held, lambda ids: CheckTransfer(payout_ids=ids))
 
 
 def _check(

@@ -17,6 +17,7 @@ from infra.postgres.arrays import text_array
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import seller_verdicts, verified_names
 from ledger.states import Verification
+from workers.payout.gate.store import gate_sql
 from workers.payout.sellers.store import DestinationKey
 
 SellerKey = tuple[str, str]  # shop id, seller id
@@ -208,24 +209,26 @@ def find_in_force_since(connection: Connection, shop_id: str, seller_id: str) ->
     ).scalar_one_or_none()
 
 
-def find_unsent_transfers(connection: Connection, sellers: Collection[SellerKey]) -> list[UUID]:
-    """Return the payout ids of the unsent transfers to those of these sellers who are verified."""
-    return list(
-        connection.scalars(
-            text(f"""
-                SELECT t.payout_id FROM {_GIVEN}
-                CROSS JOIN LATERAL (
-                    SELECT payout_id FROM withdrawals
-                    WHERE (shop_id, seller_id) = (given.shop_id, given.seller_id) AND reserved_at IS NOT NULL
-                    OFFSET 0) AS w
-                CROSS JOIN LATERAL (SELECT * FROM transfers WHERE payout_id = w.payout_id LIMIT 1) AS t
-                WHERE t.state = 'ready'
-                  AND {verification_state_sql("given.shop_id", "given.seller_id")} = 'verified'
-                ORDER BY t.payout_id
-            """),
-            _keys(sellers),
-        )
-    )
+def find_unsent_transfers(
+    connection: Connection, sellers: Collection[SellerKey]
+) -> tuple[list[UUID], list[UUID]]:
+    """Return the payout ids of these sellers' transfers to submit, and of those to compare names for."""
+    rows = connection.execute(
+        text(f"""
+            SELECT g.key, t.state FROM {_GIVEN}
+            CROSS JOIN LATERAL (
+                SELECT payout_id FROM withdrawals
+                WHERE (shop_id, seller_id) = (given.shop_id, given.seller_id) AND reserved_at IS NOT NULL
+                OFFSET 0) AS w
+            CROSS JOIN LATERAL (
+                SELECT * FROM transfers WHERE payout_id = w.payout_id AND ended_at IS NULL LIMIT 1) AS t
+            CROSS JOIN LATERAL {gate_sql("t")} AS g
+            WHERE t.state = 'ready' AND g.verdict <> 'wait' OR g.reason = 'name_check'
+            ORDER BY g.key
+        """),
+        _keys(sellers),
+    ).all()
+    return [key for key, state in rows if state == "ready"], [key for key, state in rows if state != "ready"]
 
 
 def count_unverified(connection: Connection, shop_id: str) -> tuple[int, int]:

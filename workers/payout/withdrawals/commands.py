@@ -16,17 +16,26 @@ from accounting.amounts import money
 from accounting.journal.netting import reserve_with_advance
 from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import UnitOfWork
+from infra.postgres.deployment import PROMISES
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.ids import SellerId, ShopId
 from ledger.states import TransferState, WithdrawalState
 from schemas.outgoing import WithdrawalAccepted
 from schemas.reasons import Reason
 from workers.messages import CheckTransfer
+from workers.payout.gate.decisions import GateVerdict
+from workers.payout.gate.store import find_open_transfer
 from workers.payout.passwords import store as password_store
 from workers.payout.sellers import store as seller_store
 from workers.payout.transfers import store as transfer_store
 from workers.payout.transfers.commands import ResolveInstruction, resolution_policy
-from workers.payout.transfers.handlers import PAYOUT
+from workers.payout.transfers.handlers import (
+    PAYOUT,
+    apply_gate,
+    cancel_payout,
+    lock_payouts_of_seller,
+    lock_unsent_payout,
+)
 from workers.payout.transfers.life_cycle import LifeCycle
 from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import (
@@ -62,7 +71,7 @@ def _review_policy(name: str) -> Policy:
 
 
 class _ReviewWithdrawal(Command):
-    """One operator's verdict on a pending withdrawal; it takes effect when a second operator agrees."""
+    """One operator's verdict on an unsent withdrawal; it takes effect when a second operator agrees."""
 
     verdict: ClassVar[Verdict]
 
@@ -76,7 +85,9 @@ class _ReviewWithdrawal(Command):
     def execute(self, context: Context) -> Result:
         work, by, verdict = context.work, context.operator, self.verdict
         pending = self._lock(work.connection)
-        withdrawal, draft = pending.withdrawal, pending.proposal
+        withdrawal, draft, is_accepted = pending.withdrawal, pending.proposal, pending.transfer is not None
+        if is_accepted and verdict is Verdict.REJECT:
+            context.require_finalized(PROMISES, "would send a rejected payout")
         agrees = context.first_approver(draft.proposed_by) if draft and draft.verdict is verdict else None
         first = None if agrees is None else Proposal(verdict, agrees)
         details = {
@@ -92,13 +103,23 @@ class _ReviewWithdrawal(Command):
                 text = f"{by} has already decided; it needs a second operator to {verdict}"
             case ReviewStep.PROPOSED:
                 store.write_proposal(
-                    work.connection, withdrawal.payout_id, Proposal(verdict, by), why=self.why, now=work.now
+                    work.connection,
+                    withdrawal.payout_id,
+                    Proposal(verdict, by),
+                    why=self.why,
+                    now=work.now,
+                    is_accepted=is_accepted,
                 )
                 context.record("withdrawal_reviewed", subject, details)
                 text = f"{by} proposed to {verdict}; it needs a second operator"
             case ReviewStep.DECIDED:
                 store.mark_decided_by(
-                    work.connection, withdrawal.payout_id, by=by, why=self.why, now=work.now
+                    work.connection,
+                    withdrawal.payout_id,
+                    by=by,
+                    why=self.why,
+                    now=work.now,
+                    is_accepted=is_accepted,
                 )
                 state = "approved" if verdict is Verdict.APPROVE else "rejected"
                 text = f"{state}; {self._apply(work, pending)}"
@@ -115,12 +136,22 @@ class _ReviewWithdrawal(Command):
         if (row := store.find_withdrawal(connection, self.shop, self.withdrawal)) is not None:
             password_store.lock_sellers(connection, [(self.shop, row.seller_id)])
         locked = store.lock_pending(connection, [payout_id])
-        if not locked:
-            _, state = _find_withdrawal(connection, self.shop, self.withdrawal)
+        if row is not None:
+            lock_payouts_of_seller(connection, self.shop, row.seller_id)
+        if locked:
+            return locked[0]
+        transfer = lock_unsent_payout(connection, payout_id)
+        _, state = _find_withdrawal(connection, self.shop, self.withdrawal)
+        problem = f"withdrawal {self.withdrawal} of shop {self.shop} is not pending: it is {state}"
+        if transfer is None:
             raise CommandFailed(
-                f"withdrawal {self.withdrawal} of shop {self.shop} is not pending: it is {state}"
+                problem + ", and has been sent or has failed" * (state == WithdrawalState.ACCEPTED)
             )
-        return locked[0]
+        if transfer_store.is_cancelled(connection, payout_id):
+            raise CommandFailed(f"{problem}, and is being cancelled")
+        if self.verdict is Verdict.APPROVE and not transfer.in_review:
+            raise CommandFailed(f"{problem}, and needs no review")
+        return store.read_accepted(connection, transfer)
 
     def _apply(self, work: UnitOfWork, pending: store.PendingWithdrawal) -> str:
         """Apply the verdict that both operators gave; return a message about what happens next."""
@@ -150,7 +181,7 @@ class ApproveWithdrawal(_ReviewWithdrawal):
                 f"withdrawal {self.withdrawal} cools off until {pending.until:%Y-%m-%d %H:%M:%S} UTC and"
                 " then continues automatically; it can only be rejected"
             )
-        if find_needed_for_debts(connection, [pending.withdrawal]):
+        if pending.transfer is None and find_needed_for_debts(connection, [pending.withdrawal]):
             raise CommandFailed(
                 f"cannot approve withdrawal {self.withdrawal}: seller {pending.withdrawal.seller_id} has"
                 " incurred a debt since. Reject it, which pays the debt and makes the rest withdrawable"
@@ -158,6 +189,8 @@ class ApproveWithdrawal(_ReviewWithdrawal):
         return pending
 
     def _apply(self, work: UnitOfWork, pending: store.PendingWithdrawal) -> str:
+        if pending.transfer is not None:
+            return _release(work, pending.withdrawal)
         if execute_approval(work, pending):
             return "it goes to the bank"
         return f"it continues after its cooling-off period, at {pending.until:%Y-%m-%d %H:%M:%S} UTC"
@@ -165,7 +198,7 @@ class ApproveWithdrawal(_ReviewWithdrawal):
 
 class RejectWithdrawal(_ReviewWithdrawal):
     """
-    Reject a pending withdrawal and return its money to the seller. Two operators must each run this.
+    Reject an unsent withdrawal and return its money to the seller. Two operators must each run this.
 
     The first operator's rejection already stops the withdrawal from continuing automatically. It then waits
     for two operators to agree, even if that proposal is rejected or expires.
@@ -186,8 +219,27 @@ class RejectWithdrawal(_ReviewWithdrawal):
             )
 
     def _apply(self, work: UnitOfWork, pending: store.PendingWithdrawal) -> str:
+        if pending.transfer is not None:
+            outcome = cancel_payout(work, pending.transfer.key)
+            refuse_account(work, pending.withdrawal)
+            return outcome
         execute_rejection(work, pending)
         return "its money is available again"
+
+
+def _lift_refusal(work: UnitOfWork, approved: store.Withdrawal) -> None:
+    """End any refusal of an approved withdrawal's account, and resume the seller's transfers."""
+    seller_store.lift_refusal(work.connection, approved.destination)
+    apply_gate(work, lock_payouts_of_seller(work.connection, *approved.seller))
+
+
+def _release(work: UnitOfWork, approved: store.Withdrawal) -> str:
+    """Let an accepted withdrawal continue after its review; return what happens next."""
+    _lift_refusal(work, approved)
+    transfer = find_open_transfer(work.connection, end_to_end_id_of(approved.payout_id))
+    if transfer is None or transfer.verdict is GateVerdict.CANCEL:
+        return "it is cancelled nevertheless, for a debt or a removed account"
+    return "it goes to the bank" if transfer.reason is None else f"it still waits: {transfer.reason}"
 
 
 class ResolveWithdrawal(ResolveInstruction):
@@ -319,7 +371,7 @@ def _lock_known(work: UnitOfWork, lost: LostPayout) -> Row[Any] | None:
 
 def execute_approval(work: UnitOfWork, pending: store.PendingWithdrawal) -> bool:
     """Resume a locked withdrawal approved under dual control; return False if it is still cooling off."""
-    seller_store.lift_refusal(work.connection, pending.withdrawal.destination)
+    _lift_refusal(work, pending.withdrawal)
     decision = decide_resumption(
         reason=Reason.COOLING_OFF,
         until=pending.until or work.certain_now,

@@ -11,11 +11,14 @@ from accounting.amounts import money
 from accounting.journal.balances import read_seller_balances
 from accounting.journal.postings import SellerCurrency
 from ledger.ids import SellerId, ShopId
+from workers.payout.gate.reports import is_unsent
+from workers.payout.gate.store import find_open_transfer
 from workers.payout.sellers.freeze_store import find_freeze
 from workers.payout.sellers.store import find_seller
 from workers.payout.verification.store import find_verdict, find_verification
 from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import ACCOUNT_REFUSED, NAME_MISMATCH, Limits
+from workers.payout.withdrawals.ids import end_to_end_id_of
 from workers.payout.withdrawals.limit_store import find_limits_of
 
 _OTHER_HOLDER = "not the verified name; an approval also allows later withdrawals to this account"
@@ -28,7 +31,10 @@ def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id
         return []
     of_seller, of_shop = find_limits_of(connection, SellerCurrency(shop_id, row.seller_id, row.currency))
     owed = [one for one in read_seller_balances(connection, shop_id, {row.seller_id}) if one.owed > 0]
-    if row.state != "pending":
+    transfer = find_open_transfer(connection, end_to_end_id_of(row.payout_id))
+    if transfer is not None and is_unsent(transfer):
+        state = "accepted, and not sent yet" + "; in review" * transfer.in_review
+    elif row.state != "pending":
         state = f"no longer waits: it is {row.state}"
     elif row.over_limit == store.PASSWORD_CHANGED:
         state = "in review, because the password was changed after the request"

@@ -35,7 +35,7 @@ from workers.payout.schedules.ending import end_schedules
 from workers.payout.sellers import store as seller_store
 from workers.payout.sellers.accounts import find_refused
 from workers.payout.transfers import store as transfer_store
-from workers.payout.transfers.handlers import fail_unsent_transfers
+from workers.payout.transfers.handlers import apply_gate
 from workers.payout.verification.names import find_mismatches
 from workers.payout.verification.store import find_unverified
 from workers.payout.withdrawals import limit_store, store
@@ -335,7 +335,7 @@ def remove_destination(work: UnitOfWork, key: seller_store.DestinationKey) -> Re
     """
     Remove an existing destination and end its schedules; the seller's row must be locked.
 
-    Pending withdrawals are rejected and accepted ones that are still unsent fail. After a database restore
+    Pending withdrawals are rejected, and the gate cancels accepted, unsent ones. After a database restore
     the rows do not show which earlier withdrawals were sent, so these are not given back here: each transfer
     fails later, once the bank confirms that it never received it.
     """
@@ -353,7 +353,7 @@ def _stop_withdrawals(work: UnitOfWork, key: seller_store.DestinationKey) -> Rem
     unsent_ids = store.find_requested_after_data_loss(work.connection, open_ids)
     pending = [one.withdrawal for one in store.lock_pending(work.connection, unsent_ids)]
     # After that lock: a withdrawal that was accepted meanwhile has its transfer by now.
-    stopped = fail_unsent_transfers(work, unsent_ids)
+    stopped, _ = apply_gate(work, open_ids)
     for withdrawal in pending:
         cancel(work, withdrawal, REMOVED_DESTINATION)
         stopped.append(withdrawal.payout_id)

@@ -11,11 +11,18 @@ from sqlalchemy.dialects.postgresql import Insert, insert
 
 from accounting.journal.postings import SellerCurrency
 from infra.postgres.bulk import insert_rows
-from infra.postgres.tables import available_balances, seller_payouts, withdrawal_reviews, withdrawals
+from infra.postgres.tables import (
+    available_balances,
+    seller_payouts,
+    transfer_reviews,
+    withdrawal_reviews,
+    withdrawals,
+)
 from ledger.ids import SellerId, ShopId, new_id
 from ledger.states import SellerPayoutState, WithdrawalState
 from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
+from workers.payout.gate.decisions import OpenTransfer
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING
 from workers.payout.withdrawals.decisions import (
     ACCOUNT_REFUSED,
@@ -352,7 +359,7 @@ def mark_reviewed(connection: Connection, payout_id: UUID) -> None:
 
 @dataclass(frozen=True, slots=True)
 class PendingWithdrawal:
-    """A pending withdrawal and the state of its review."""
+    """A withdrawal that is pending, or accepted but unsent, and the state of its review."""
 
     withdrawal: Withdrawal
     reason: Reason
@@ -360,6 +367,8 @@ class PendingWithdrawal:
     proposal: Proposal | None
     # True if the withdrawal waits only because its seller is or was frozen.
     awaits_unfreezing: bool = False
+    # The unsent transfer of an accepted withdrawal.
+    transfer: OpenTransfer | None = None
 
     @property
     def in_review(self) -> bool:
@@ -406,8 +415,25 @@ def lock_pending(connection: Connection, payout_ids: Iterable[UUID]) -> list[Pen
     ]
 
 
+def read_accepted(connection: Connection, transfer: OpenTransfer) -> PendingWithdrawal:
+    """Return the withdrawal of a locked, unsent transfer, with its open review."""
+    columns = withdrawals.c[tuple(field.name for field in fields(Withdrawal))]
+    withdrawal = Withdrawal(*connection.execute(select(*columns).filter_by(payout_id=transfer.key)).one())
+    review = connection.execute(
+        select(transfer_reviews).filter_by(payout_id=transfer.key, decided_at=None)
+    ).one_or_none()
+    proposal = None if review is None else Proposal(Verdict(review.verdict), review.proposed_by)
+    return PendingWithdrawal(withdrawal, Reason.UNDER_REVIEW, None, proposal, transfer=transfer)
+
+
 def write_proposal(
-    connection: Connection, payout_id: UUID, proposal: Proposal, *, why: str, now: datetime
+    connection: Connection,
+    payout_id: UUID,
+    proposal: Proposal,
+    *,
+    why: str,
+    now: datetime,
+    is_accepted: bool = False,
 ) -> None:
     """Record the maker's proposal, replacing any earlier one."""
     proposed = {
@@ -418,16 +444,18 @@ def write_proposal(
     }
     undecided = {"decided_by": None, "decided_why": None, "decided_at": None}
     connection.execute(
-        insert(withdrawal_reviews)
+        insert(transfer_reviews if is_accepted else withdrawal_reviews)
         .values(payout_id=payout_id, **proposed)
         .on_conflict_do_update(index_elements=["payout_id"], set_={**proposed, **undecided})
     )
 
 
-def mark_decided_by(connection: Connection, payout_id: UUID, *, by: str, why: str, now: datetime) -> None:
+def mark_decided_by(
+    connection: Connection, payout_id: UUID, *, by: str, why: str, now: datetime, is_accepted: bool = False
+) -> None:
     """Record the checker. The database rejects a checker who is also the maker."""
     connection.execute(
-        update(withdrawal_reviews)
+        update(transfer_reviews if is_accepted else withdrawal_reviews)
         .filter_by(payout_id=payout_id)
         .values(decided_by=by, decided_why=why, decided_at=now)
     )
@@ -437,11 +465,16 @@ def count_in_review(connection: Connection) -> tuple[int, datetime | None]:
     """Return the number of withdrawals in manual review, and the reservation time of the oldest."""
     row = connection.execute(
         text("""
-            SELECT count(*) AS waiting, min(w.reserved_at) AS oldest FROM withdrawals AS w
-            WHERE w.state = 'pending' AND (
-                w.pending_reason = 'over_limit' AND w.over_limit IS NOT NULL
-                OR EXISTS (SELECT FROM withdrawal_reviews AS r
-                           WHERE r.payout_id = w.payout_id AND r.decided_at IS NULL))
+            SELECT count(*) AS waiting, min(since) AS oldest FROM (
+                SELECT w.reserved_at AS since FROM withdrawals AS w
+                WHERE w.state = 'pending' AND (
+                    w.pending_reason = 'over_limit' AND w.over_limit IS NOT NULL
+                    OR EXISTS (SELECT FROM withdrawal_reviews AS r
+                               WHERE r.payout_id = w.payout_id AND r.decided_at IS NULL))
+                UNION ALL
+                SELECT created_at FROM transfer_gate
+                WHERE in_review AND verdict = 'wait' AND stage NOT IN ('bank', 'rejected')
+            ) AS reviews
         """)
     ).one()
     return row.waiting, row.oldest

@@ -96,7 +96,7 @@ def test_every_table_has_a_line_and_every_line_a_table() -> None:
         "credit_owners",
         "cash_lines",
     }
-    views |= {"seller_verifications", "unverified_transfers"}
+    views |= {"seller_verifications", "unverified_transfers", "transfer_gate", "transfer_verdicts"}
     views |= {"signing_keys", "sealing_keys"}
     assert listed == {*metadata.tables, "alembic_version", *views}
     only_operators = {

@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 from uuid import UUID
@@ -21,7 +20,7 @@ from infra.rabbitmq.probes import Probe, ProbeReport
 from tests.workflow_support.events import order_data, order_paid
 from tests.workflow_support.harness import DAY_SECONDS, Harness, database_engine
 from tests.workflow_support.wal_functions import refuse_wal_function
-from workers.payout.pauses.store import find_stopped
+from workers.payout.pauses.store import may_have_lost_data
 from workers.recovery.data_loss_detection import HighWater
 from workers.recovery.data_loss_store import Loss, end_losses, find_losses
 from workers.recovery.high_water_store import find_forgotten_actions, find_newest
@@ -93,19 +92,9 @@ def newest(engine: Engine) -> datetime:
     return mark.at
 
 
-@dataclass(frozen=True)
-class AnInstruction:
-    shop_id: str = "shop"
-    seller_id: str = ""
-
-    @property
-    def key(self) -> UUID:
-        return UUID(int=1)
-
-
 def is_stopped(engine: Engine) -> bool:
     with engine.connect() as connection:
-        return bool(find_stopped(connection, [AnInstruction()]))
+        return may_have_lost_data(connection)
 
 
 def test_a_database_that_has_all_that_it_had_goes_on(copies: Copies) -> None:

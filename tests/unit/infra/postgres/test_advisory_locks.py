@@ -22,6 +22,7 @@ def test_numbers_are_those_of_the_first_release() -> None:
         "OWN_KEYS": 4_417_093_265,
         "RETENTION": 4_862_517_309,
         "SWEEP": 5_120_883_641,
+        "FILE_UPLOAD": 5_774_209_318,
         "PAYOUT_PAUSES": 6_338_102_957,
         "CHAIN": 6_640_225_917,
         "WHOSE_MONEY": 6_981_540_233,

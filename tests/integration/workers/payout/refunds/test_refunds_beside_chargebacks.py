@@ -58,7 +58,7 @@ def test_chargeback_waits_for_a_refund_being_submitted(
     harness.receive_recourse(refund_requested(shop, order, {SELLER: 4_000}, refund_id=refund_id))
     while_paused(
         harness.engine,
-        "workers.payout.transfers.life_cycle.find_stopped",
+        "workers.payout.transfers.life_cycle.pass_gate",
         harness.run,
         lambda: charged_back(harness, order),
     )

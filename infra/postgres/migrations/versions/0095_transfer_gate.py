@@ -1,0 +1,196 @@
+"""The gate, which decides whether an outgoing transfer may leave, and reviews of accepted payouts."""
+
+from alembic import op
+
+revision = "0095"
+down_revision = "0094"
+
+# Payouts are stopped by a known or possible data loss, as opposed to a pause.
+_DATA_LOSS = "(SELECT (SELECT count(*) FROM stopped_payouts) > (SELECT count(*) FROM payout_pauses))"
+_IS_OPEN = "IN ('ready', 'sending', 'unknown', 'submitted')"
+_UNSENT = "('holdfast', 'connector', 'file')"
+
+
+def _stage(transfer: str, requested_at: str) -> str:
+    """Join `place.stage`. The journal is empty unless the ISO 20022 connector shares this database."""
+    return f"""
+        CROSS JOIN LATERAL (SELECT coalesce(
+            (SELECT CASE WHEN c.state = 'rejected' THEN 'rejected'
+                         WHEN c.state <> 'pending' THEN 'bank'
+                         WHEN (SELECT stage <> 'decided' AND upload_stage IS DISTINCT FROM 'not_started'
+                               FROM connector.payment_files WHERE message_id = c.message_id) THEN 'bank'
+                         WHEN {_DATA_LOSS} THEN 'unknown'
+                         WHEN c.message_id IS NULL THEN 'connector' ELSE 'file' END
+             FROM connector.transfers AS c WHERE c.end_to_end_id = {transfer}.end_to_end_id),
+            CASE WHEN {transfer}.state = 'submitted' THEN 'bank'
+                 WHEN {transfer}.state IN ('sending', 'unknown') OR {_DATA_LOSS}
+                      OR EXISTS (SELECT FROM forgotten WHERE ended_at >= {requested_at})
+                      OR EXISTS (SELECT FROM replays
+                                 WHERE coalesce(finished_at, 'infinity') >= {requested_at}) THEN 'unknown'
+                 ELSE 'holdfast' END) AS stage OFFSET 0) AS place"""
+
+
+def _is_paused(shop: str) -> str:
+    return f"EXISTS (SELECT FROM payout_pauses WHERE shop_id IN ('*', {shop}))"
+
+
+# Operators have begun a review or refused the account, or have not approved it since a password reset.
+_IN_REVIEW = """(
+    d.refused_payout_id IS NOT NULL
+    OR EXISTS (SELECT FROM transfer_reviews WHERE payout_id = t.payout_id AND decided_at IS NULL)
+    OR EXISTS (
+        SELECT FROM password_resets AS reset
+        WHERE (reset.shop_id, reset.seller_id) = (w.shop_id, w.seller_id) AND reset.decided_at > greatest(
+            w.requested_at,
+            (SELECT decided_at FROM withdrawal_reviews WHERE payout_id = t.payout_id),
+            (SELECT decided_at FROM transfer_reviews WHERE payout_id = t.payout_id))
+        OFFSET 0))"""
+
+# A debt cancels the newest payouts first, and no more of them than it needs.
+_IS_NEEDED_FOR_DEBT = f"""(
+    SELECT debt.owed_minor > (
+        SELECT coalesce(sum(other.amount_minor), 0) FROM withdrawals AS other
+        JOIN transfers AS its ON its.payout_id = other.payout_id AND its.state {_IS_OPEN}
+        {_stage("its", "other.requested_at")}
+        WHERE (other.shop_id, other.seller_id, other.currency) = (w.shop_id, w.seller_id, w.currency)
+          AND other.reserved_at IS NOT NULL AND other.payout_id <> w.payout_id
+          AND (place.stage = 'rejected' OR place.stage IN {_UNSENT} AND (
+                   its.cancel_reason IS NOT NULL
+                   OR (its.created_at, its.payout_id) > (t.created_at, t.payout_id))))
+    FROM receivables AS debt
+    WHERE (debt.shop_id, debt.seller_id, debt.currency) = (w.shop_id, w.seller_id, w.currency)
+      AND debt.owed_minor > 0)"""
+
+_WITHDRAWALS = f"""
+    SELECT 'withdrawal' AS kind, t.payout_id AS key, t.end_to_end_id, w.shop_id, w.seller_id,
+           w.withdrawal_id AS reference, w.destination_id, w.amount_minor, w.currency, t.created_at,
+           place.stage, {_IN_REVIEW} AS in_review,
+           CASE WHEN {_DATA_LOSS} THEN 'data_loss'
+                WHEN t.cancel_reason IS NOT NULL THEN t.cancel_reason
+                WHEN d.removed_at IS NOT NULL THEN 'destination_removed'
+                WHEN s.verification_since IS NOT NULL AND v.recorded_at IS NULL THEN 'not_verified'
+                WHEN s.verification_since IS NOT NULL AND place.stage IN ('connector', 'file')
+                     AND greatest(v.recorded_at, s.verification_since)
+                         > coalesce(t.names_compared_at, t.sent_at) THEN 'name_check'
+                WHEN {_IN_REVIEW} THEN 'under_review'
+                WHEN EXISTS (SELECT FROM seller_freezes
+                             WHERE (shop_id, seller_id) = (w.shop_id, w.seller_id) AND ended_at IS NULL
+                             OFFSET 0) THEN 'frozen'
+                WHEN {_is_paused("w.shop_id")} THEN 'paused'
+                WHEN place.stage <> 'bank' AND {_IS_NEEDED_FOR_DEBT} THEN 'insufficient_funds'
+           END AS reason
+    FROM transfers AS t
+    JOIN withdrawals AS w ON w.payout_id = t.payout_id AND w.reserved_at IS NOT NULL
+    JOIN shops AS s ON s.shop_id = w.shop_id
+    CROSS JOIN LATERAL (
+        SELECT removed_at, refused_payout_id FROM destinations
+        WHERE (shop_id, seller_id, destination_id) = (w.shop_id, w.seller_id, w.destination_id) LIMIT 1) AS d
+    LEFT JOIN LATERAL (
+        SELECT recorded_at FROM seller_verifications
+        WHERE (shop_id, seller_id) = (w.shop_id, w.seller_id) AND s.verification_since IS NOT NULL
+          AND status = 'verified' AND coalesce(valid_until > statement_timestamp(), true) LIMIT 1
+    ) AS v ON true
+    {_stage("t", "w.requested_at")}
+    WHERE t.state {_IS_OPEN}"""
+
+_SHOP_PAYOUTS = f"""
+    SELECT 'shop_payout', t.payout_id, t.end_to_end_id, p.shop_id, '', p.reference, p.destination_id,
+           p.amount_minor, p.currency, t.created_at, place.stage, false,
+           CASE WHEN {_DATA_LOSS} THEN 'data_loss'
+                WHEN t.cancel_reason IS NOT NULL THEN t.cancel_reason
+                WHEN {_is_paused("p.shop_id")} THEN 'paused' END
+    FROM transfers AS t JOIN shop_payouts AS p ON p.payout_id = t.payout_id
+    {_stage("t", "p.proposed_at")}
+    WHERE t.state {_IS_OPEN}"""
+
+# No stop or debt of a seller holds a refund. A chargeback has repaid the buyer already.
+_REFUNDS = f"""
+    SELECT 'refund', r.refund_key, r.end_to_end_id, r.shop_id, '', r.refund_id, NULL,
+           coalesce(r.open_minor, r.amount_minor), r.currency, r.requested_at, place.stage, false,
+           CASE WHEN {_DATA_LOSS} THEN 'data_loss'
+                WHEN p.funded_at IS NULL THEN 'charged_back'
+                WHEN {_is_paused("r.shop_id")} THEN 'paused' END
+    FROM refunds AS r
+    CROSS JOIN LATERAL (SELECT funded_at, provider FROM payments WHERE payment_id = r.payment_id LIMIT 1) AS p
+    {_stage("r", "r.requested_at")}
+    WHERE r.state IN ('waiting', 'ready', 'sending', 'unknown', 'submitted')
+      AND NOT r.by_credits AND p.provider IS NULL
+      AND (r.state NOT IN ('waiting', 'ready')
+           OR p.funded_at IS NOT NULL AND coalesce(r.open_minor, 1) > 0)"""
+
+# The parts of a refund of an order with several credits, and credits sent back from suspense.
+_CREDIT_RETURNS = f"""
+    SELECT CASE WHEN b.refund_key IS NULL THEN 'credit_return' ELSE 'refund' END, b.return_id,
+           b.end_to_end_id, coalesce(r.shop_id, '_house'), '',
+           coalesce(r.refund_id, (SELECT statement_line FROM bank_credits WHERE credit_id = b.credit_id)),
+           NULL, b.amount_minor, b.currency, b.created_at, place.stage, false,
+           CASE WHEN {_DATA_LOSS} THEN 'data_loss'
+                WHEN (SELECT funded_at IS NULL FROM payments WHERE payment_id = r.payment_id)
+                THEN 'charged_back'
+                WHEN {_is_paused("r.shop_id")} THEN 'paused' END
+    FROM credit_returns AS b LEFT JOIN refunds AS r ON r.refund_key = b.refund_key
+    {_stage("b", "b.created_at")}
+    WHERE b.state {_IS_OPEN}"""
+
+_STATEMENTS = (
+    "ALTER TABLE transfers ADD COLUMN cancel_reason text, ADD COLUMN names_compared_at timestamptz",
+    "ALTER TABLE destinations ADD COLUMN IF NOT EXISTS refused_payout_id uuid",
+    "ALTER TABLE connector.payment_files ADD COLUMN upload_stage text",
+    """
+    CREATE TABLE transfer_reviews (
+        payout_id uuid NOT NULL,
+        verdict text NOT NULL,
+        proposed_by text NOT NULL,
+        proposed_why text NOT NULL,
+        proposed_at timestamptz NOT NULL,
+        decided_by text,
+        decided_why text,
+        decided_at timestamptz,
+        CONSTRAINT transfer_reviews_pkey PRIMARY KEY (payout_id),
+        CONSTRAINT transfer_reviews_verdict_check CHECK (verdict IN ('approve', 'reject')),
+        CONSTRAINT transfer_reviews_decided_check CHECK ((decided_by IS NULL) = (decided_at IS NULL)),
+        CONSTRAINT transfer_reviews_two_names_check
+            CHECK (lower(trim(decided_by)) <> lower(trim(proposed_by)))
+    )
+    """,
+    """
+    CREATE TRIGGER transfer_reviews_logged AFTER INSERT OR UPDATE OR DELETE ON transfer_reviews
+    FOR EACH ROW EXECUTE FUNCTION log_safeguard_change('{payout_id}', '{}')
+    """,
+    # One row for each outgoing transfer without a final status. The first reason that applies counts.
+    f"""
+    CREATE VIEW transfer_gate AS
+    SELECT judged.*,
+           CASE WHEN reason IS NULL THEN 'send'
+                WHEN reason IN ('data_loss', 'not_verified', 'name_check', 'under_review', 'frozen', 'paused')
+                THEN 'wait' ELSE 'cancel' END AS verdict
+    FROM ({_WITHDRAWALS} UNION ALL {_SHOP_PAYOUTS} UNION ALL {_REFUNDS} UNION ALL {_CREDIT_RETURNS}) AS judged
+    """,
+    # All that the connector may read. It learns the reason for a cancellation, which it must report.
+    # The gate has no row for a payment that operators have resolved, that a restore lost, or that was
+    # submitted from another database.
+    f"""
+    CREATE VIEW transfer_verdicts AS
+    SELECT c.end_to_end_id,
+           CASE WHEN g.verdict IS NOT NULL THEN g.verdict
+                WHEN {_DATA_LOSS} THEN 'wait'
+                WHEN e.verdict = 'not_made' THEN 'cancel'
+                WHEN {_is_paused("'*'")} THEN 'wait' ELSE 'send' END AS verdict,
+           CASE WHEN g.verdict = 'cancel' THEN g.reason
+                WHEN e.verdict = 'not_made' THEN e.verdict END AS reason
+    FROM connector.transfers AS c
+    LEFT JOIN LATERAL (
+        SELECT verdict, reason FROM transfer_gate WHERE end_to_end_id = c.end_to_end_id LIMIT 1) AS g ON true
+    LEFT JOIN ended_instructions AS e ON e.end_to_end_id = c.end_to_end_id
+    """,
+    # A connector of the previous release puts these into no file.
+    """
+    CREATE OR REPLACE VIEW unverified_transfers AS
+    SELECT end_to_end_id FROM transfer_gate WHERE verdict <> 'send'
+    """,
+)
+
+
+def upgrade() -> None:
+    for statement in _STATEMENTS:
+        op.execute(statement)

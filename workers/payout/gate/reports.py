@@ -1,0 +1,68 @@
+"""What operators are shown: the transfers that a stop caught or missed, and those that its end lets go."""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Final, cast
+
+from accounting.actions.result import Result
+from accounting.amounts import money
+from workers.payout.gate.decisions import UNSENT, GateVerdict, OpenTransfer, Stage
+
+_NAMED_AT_MOST: Final = 20
+
+
+def with_stop_report(result: Result, covered: Iterable[OpenTransfer]) -> Result:
+    """
+    Add to a stop's result which of the transfers that it covers are stopped, and which the bank may have.
+
+    Read them after the stop is written, under `lock_pauses` or `block_uploads`.
+    """
+    held = [one for one in covered if one.verdict is not GateVerdict.SEND and one.stage is not Stage.REJECTED]
+    stopped = [one for one in held if one.stage in UNSENT]
+    gone = [one for one in held if one.stage not in UNSENT]
+    lines = [f"stopped: {line}" for line in describe_transfers(stopped)]
+    lines += [f"the bank may already have: {line}" for line in describe_transfers(gone)]
+    if gone:
+        lines.append("ask the bank to recall what it has")
+    if any(one.stage is Stage.FILE for one in stopped):
+        lines.append("a payment file now waits with all its payments: see `holdfast bank files list`")
+    data = {
+        **cast("Mapping[str, object]", result.data),
+        "stopped": [one.end_to_end_id for one in stopped],
+        "may_be_at_bank": [one.end_to_end_id for one in gone],
+    }
+    return replace(result, data=data, text=[cast("str", result.text), *lines] if lines else result.text)
+
+
+def describe_leaving(transfers: Iterable[OpenTransfer]) -> list[str]:
+    """Describe the transfers that nothing holds, and that the bank is not known to have."""
+    return describe_transfers(
+        [one for one in transfers if one.verdict is GateVerdict.SEND and is_unsent(one)]
+    )
+
+
+def is_unsent(transfer: OpenTransfer) -> bool:
+    """Return whether a transfer is certainly or possibly unsent."""
+    return transfer.stage not in {Stage.BANK, Stage.REJECTED}
+
+
+def describe_transfer(transfer: OpenTransfer) -> str:
+    to = f" to {transfer.destination_id}" if transfer.destination_id else ""
+    return (
+        f"{transfer.kind.replace('_', ' ')} {transfer.shop}/{transfer.reference},"
+        f" {money(transfer.amount, transfer.currency)}{to} ({transfer.end_to_end_id})"
+    )
+
+
+def describe_transfers(transfers: Sequence[OpenTransfer]) -> list[str]:
+    """Return one line for each transfer; of many, the largest and then the total of the others."""
+    ordered = sorted(transfers, key=lambda one: -one.amount)
+    lines = [describe_transfer(one) for one in ordered[:_NAMED_AT_MOST]]
+    totals = Counter[str]()
+    for one in ordered[_NAMED_AT_MOST:]:
+        totals[one.currency] += one.amount
+    if totals:
+        amounts = ", ".join(money(minor, currency) for currency, minor in sorted(totals.items()))
+        lines.append(f"{len(ordered) - _NAMED_AT_MOST} more, of {amounts}")
+    return lines
