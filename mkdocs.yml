@@ -59,6 +59,7 @@ nav:
       - Upgrade: upgrade.md
       - Web console: console.md
       - Security and approvals: security.md
+      - Stop payouts: stopping-payouts.md
       - Personal data: personal-data.md
       - Ledger and reconciliation: ledger.md
       - Backup and recovery: backup.md

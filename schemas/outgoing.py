@@ -309,7 +309,11 @@ class PayoutSettled(PayoutSubmitted):
 
 
 class PayoutFailed(PayoutSubmitted):
-    """The payout was not made, and its money is available again. `reason` is usually the bank's code."""
+    """The payout was not made, and its money is available again.
+
+    `reason` is the bank's code, or why Holdfast cancelled the payout before it left: `cancelled` (by
+    operators), `destination_removed`, `name_mismatch` or `insufficient_funds` (it pays a debt).
+    """
 
     TYPE: ClassVar[str] = "payout.failed"
 
@@ -395,6 +399,7 @@ class RefundSettled(RefundAccepted):
 class RefundFailed(RefundAccepted):
     """The bank rejected or returned the refund with `reason`. `refund_id` is as in `refund.settled`.
 
+    With `charged_back`, it was not sent because a chargeback had repaid the buyer.
     With `order_paid_again`, the refund had been netted against an underpayment that the buyer has now paid.
     A card refund fails with `reversed_by_provider` if its provider returned the money, which is reserved
     again, and with `cancelled` if operators returned its open amount to the sellers.

@@ -42,6 +42,7 @@ _SET_BY = {
         metrics.BANK_FILES_REFUSED,
         metrics.BANK_FILES_UNANSWERED,
         metrics.BANK_FILES_UNKNOWN,
+        metrics.BANK_FILES_STOPPED,
         metrics.BANK_PAYMENTS_HELD,
         metrics.BANK_PGP_KEY_REMAINING_SECONDS,
         metrics.BANK_REJECTIONS_UNMATCHED,

@@ -12,7 +12,9 @@ from sqlalchemy import Connection, Engine
 
 from banks.interface import Answer, Submitted
 from banks.iso20022 import reading_store, store
+from banks.iso20022.cancelling import recall_cancellation
 from banks.iso20022.ibans import is_iban
+from banks.iso20022.kept_files import KeptFiles
 from banks.iso20022.pain001 import Payee, is_writable
 from banks.iso20022.profile import Profile
 from banks.iso20022.schemes import Refusal, Route, choose_route
@@ -40,11 +42,17 @@ class JournalBook:
     """Accepts transfers and reports their status from the connector's journal (its tables). Thread-safe."""
 
     def __init__(
-        self, engine: Engine, vault: Vault, profile: Profile, recall: Callable[[Connection], int]
+        self,
+        engine: Engine,
+        vault: Vault,
+        profile: Profile,
+        kept: KeptFiles,
+        recall: Callable[[Connection], int],
     ) -> None:
         self._engine = engine
         self._vault = vault
         self._profile = profile
+        self._kept = kept
         self._recall = recall
         # Serialise submissions, so that `seq` order equals commit order.
         self._taking = threading.Lock()
@@ -59,7 +67,8 @@ class JournalBook:
         with self._taking, self._engine.begin() as connection:
             known = store.find_transfer(connection, request.end_to_end_id)
             if known is None:
-                self._take(connection, request, content_hash)
+                if not recall_cancellation(connection, self._kept, request.end_to_end_id):
+                    self._take(connection, request, content_hash)
                 known = store.find_transfer(connection, request.end_to_end_id)
         if known is None:
             raise AssertionError("it was just written")
@@ -76,8 +85,10 @@ class JournalBook:
         """
         with self._engine.begin() as connection:
             known = store.find_transfer(connection, end_to_end_id)
-            # A restore may have lost a payment file from the journal since the last check.
-            if known is None and self._recall(connection):
+            # A restore may have lost a cancellation or a payment file from the journal.
+            if known is None and (
+                recall_cancellation(connection, self._kept, end_to_end_id) or self._recall(connection)
+            ):
                 known = store.find_transfer(connection, end_to_end_id)
         if known is None:
             raise never_seen(end_to_end_id)
@@ -208,7 +219,7 @@ def _valid_address(parts: Mapping[str, str]) -> PostalAddress | None:
 def _is_same(known: Mapping[str, Any], request: TransferRequest, content_hash: str) -> bool:
     if known["content_hash"] is not None:
         return bool(known["content_hash"] == content_hash)
-    # The transfer was recovered from a kept file, so only amount and currency can be compared.
+    # The transfer was recovered from the archive, so only amount and currency can be compared.
     return (known["amount_minor"], known["currency"]) == (request.amount, request.currency)
 
 

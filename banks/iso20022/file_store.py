@@ -5,19 +5,21 @@ from typing import Any
 
 from sqlalchemy import Connection, text
 
-from banks.iso20022.upload_stages import Resolution
+from banks.iso20022.gate_store import is_stopped_sql
+from banks.iso20022.upload_stages import DISCARD, Resolution
 from banks.iso20022.upload_store import is_answered_sql
 from banks.settlements.store import find_settlements
 
 # Incoming and outgoing files in one list. Payment files in stage `decided` have no bytes yet and are omitted.
-_FILES = """
+_FILES = f"""
     SELECT file, 'in' AS direction, CASE state WHEN 'read' THEN 'read' ELSE 'refused' END AS state,
            CASE state WHEN 'retry' THEN 'waits to be read again' ELSE coalesce(sentence, '') END AS sentence,
            statements, entries, received_at AS at
     FROM connector.received_files
     UNION ALL
     SELECT f.message_id, 'out',
-           CASE WHEN f.upload_stage IN ('unknown', 'cancelled') THEN f.upload_stage
+           CASE WHEN f.upload_stage IN ('unknown', 'cancelled', 'discarded') THEN f.upload_stage
+                WHEN {is_stopped_sql("f")} THEN 'stopped'
                 WHEN f.answered_at IS NULL THEN 'written' ELSE 'answered' END,
            CASE WHEN f.lost_at IS NOT NULL THEN 'its bytes are lost, two operators said'
                 WHEN f.missing_since IS NOT NULL THEN 'its bytes are missing from the folder of kept files'
@@ -118,6 +120,21 @@ def resolve_file(connection: Connection, file: str, resolution: Resolution) -> N
         text("UPDATE connector.payment_files SET resolution = :resolution WHERE message_id = :file"),
         {"file": file, "resolution": resolution.value},
     )
+
+
+def discard_stopped_file(connection: Connection, file: str) -> dict[str, Any] | None:
+    """Have the connector discard a file that a stop holds; return its totals, or None if no stop does."""
+    rows = connection.execute(
+        text(f"""
+            UPDATE connector.payment_files AS f SET resolution = :discard
+            FROM (SELECT count(*) AS payments, CAST(sum(amount_minor) AS bigint) AS amount
+                  FROM connector.transfers WHERE message_id = :file) AS totals
+            WHERE message_id = :file AND resolution IS NULL AND {is_stopped_sql("f")}
+            RETURNING payments, amount, currency
+        """),
+        {"file": file, "discard": DISCARD},
+    )
+    return next((dict(row) for row in rows.mappings()), None)
 
 
 def give_up_bank_files(connection: Connection) -> list[str]:

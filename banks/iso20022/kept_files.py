@@ -8,6 +8,7 @@ import fcntl
 import os
 import re
 import secrets
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import IO
@@ -21,7 +22,17 @@ from banks.startup_errors import CannotStart
 
 _OWNER_ONLY = 0o600
 _SUFFIX = ".xml"
+_CANCELLED = ".cancelled"
 _MESSAGE_ID = re.compile(r"[A-Za-z0-9-]{1,35}\Z")
+
+
+class Cancellation(msgspec.Struct, frozen=True):
+    """A payment that was cancelled while it was in no file, and must never be sent."""
+
+    end_to_end_id: str
+    amount_minor: int
+    currency: str
+    reason: str
 
 
 class KeptFiles:
@@ -40,6 +51,8 @@ class KeptFiles:
             self._lock = os.open(folder / ".lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, _OWNER_ONLY)
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             self.id = self._read_id()
+            # By end-to-end id. The lock makes this process the only one that adds any.
+            self.cancellations = self._read_cancellations()
         except BlockingIOError:
             raise CannotStart(f"another connector is using {folder}") from None
         except OSError as error:
@@ -77,6 +90,25 @@ class KeptFiles:
 
     def record_upload(self, message_id: str, upload: Upload) -> None:
         write_durably(self._upload_path(message_id), msgspec.json.encode(upload) + b"\n")
+
+    def record_cancellations(self, cancelled: Sequence[Cancellation]) -> None:
+        """Store cancellations durably and permanently."""
+        if cancelled:
+            content = msgspec.json.encode(cancelled) + b"\n"
+            write_durably(self._folder / f"{secrets.token_hex(8)}{_CANCELLED}", content)
+            self.cancellations.update((one.end_to_end_id, one) for one in cancelled)
+
+    def _read_cancellations(self) -> dict[str, Cancellation]:
+        found: list[Cancellation] = []
+        for path in self._folder.glob(f"*{_CANCELLED}"):
+            try:
+                found += msgspec.json.decode(path.read_bytes(), type=list[Cancellation])
+            except msgspec.DecodeError as error:
+                self.close()
+                raise CannotStart(
+                    f"{path} is damaged ({error}): restore it from the folder's backup"
+                ) from None
+        return {one.end_to_end_id: one for one in found}
 
     def _upload_path(self, message_id: str) -> Path:
         return self.path(message_id).with_suffix(".upload")

@@ -97,7 +97,7 @@ def _run(settings: Settings, profile: Profile, keyring: Keyring | None) -> int:
         publisher.close()
 
     return service.run(
-        create_app(JournalBook(engine, vault, profile, writer.recall), credentials),
+        create_app(JournalBook(engine, vault, profile, kept, writer.recall), credentials),
         {
             "payments": repeated("payments", lambda: writer.write_due(datetime.now(UTC)), _PASS_SECONDS),
             "statements": _reading(reader, feed),

@@ -7,12 +7,15 @@ from typing import Any
 
 from sqlalchemy import Connection, text
 
+from banks.iso20022.gate_store import verdict_sql
+
 Row = Mapping[str, Any]
 
 _ANSWERED = "end_to_end_id, seq, state, reason, amount_minor, currency, returned_minor, content_hash"
 # For a transfer `t`: it may go into the next payment file.
-_IS_WAITING = """message_id IS NULL AND state = 'pending'
-    AND (SELECT verdict = 'send' FROM transfer_verdicts WHERE end_to_end_id = t.end_to_end_id)"""
+_IS_WAITING = (
+    f"message_id IS NULL AND state = 'pending' AND payee IS NOT NULL AND {verdict_sql('t')} = 'send'"
+)
 
 
 def insert_rows(connection: Connection, table: str, rows: Sequence[Row], *, returning: str) -> list[Any]:
@@ -80,6 +83,7 @@ def lock_unrouted(connection: Connection, *, limit: int) -> list[Row]:
         text("""
             SELECT end_to_end_id, amount_minor, currency, account, payee, payee_location
             FROM connector.transfers WHERE message_id IS NULL AND state = 'pending' AND service_level IS NULL
+                AND payee IS NOT NULL
             ORDER BY seq LIMIT :limit FOR UPDATE
         """),
         {"limit": limit},
@@ -216,7 +220,7 @@ def find_payments(connection: Connection, message_id: str) -> list[Row]:
 
 
 def mark_kept(connection: Connection, message_id: str) -> bool:
-    """Mark a file as archived and erase its payees, which the file now holds; False if it was abandoned."""
+    """Mark a file as archived; False if it was abandoned."""
     marked = connection.execute(
         text("""
             UPDATE connector.payment_files SET stage = 'kept'
@@ -224,13 +228,7 @@ def mark_kept(connection: Connection, message_id: str) -> bool:
         """),
         {"id": message_id},
     )
-    if not marked.rowcount:
-        return False
-    connection.execute(
-        text("UPDATE connector.transfers SET payee = NULL, payee_location = NULL WHERE message_id = :id"),
-        {"id": message_id},
-    )
-    return True
+    return marked.rowcount > 0
 
 
 def abandon_files(connection: Connection, message_ids: Sequence[str]) -> None:

@@ -1,6 +1,7 @@
 """The stages of a payment file's upload, and the decisions with which operators end an unknown outcome."""
 
 from enum import StrEnum
+from typing import Final
 
 from msgspec import Struct
 
@@ -20,6 +21,12 @@ class Stage(StrEnum):
     UNKNOWN = "unknown"
     # Operators have established that the bank will not execute it; its payments fail.
     CANCELLED = "cancelled"
+    # A stop caught it before its upload, and operators gave it up; its payments pass the gate again.
+    DISCARDED = "discarded"
+
+
+# The stored `resolution` of a file that operators want discarded.
+DISCARD: Final = "discard"
 
 
 class Resolution(StrEnum):

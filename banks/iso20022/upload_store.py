@@ -41,7 +41,8 @@ def find_open_uploads(connection: Connection, folder: str) -> list[Row]:
                    resolution, {is_answered_sql("f")} AS is_answered
             FROM connector.payment_files AS f
             WHERE folder = :folder AND lost_at IS NULL
-              AND (stage = 'kept' OR upload_stage NOT IN ('submitted', 'cancelled') OR resolution IS NOT NULL)
+              AND (stage = 'kept' OR upload_stage NOT IN ('submitted', 'cancelled', 'discarded')
+                   OR resolution IS NOT NULL)
             ORDER BY created_at
         """),
         {"folder": folder},
@@ -67,9 +68,17 @@ def _values(message_id: str, upload: Upload) -> dict[str, object]:
         "step": upload.step,
         "problem": upload.problem,
         "may_resend": upload.may_resend,
-        "is_final": upload.stage in (Stage.SUBMITTED, Stage.CANCELLED),
+        "is_final": upload.stage in (Stage.SUBMITTED, Stage.CANCELLED, Stage.DISCARDED),
         "is_submitted": upload.stage is Stage.SUBMITTED,
     }
+
+
+def erase_payees(connection: Connection, message_id: str) -> None:
+    """Erase the payees of a file whose payments will go into no other file."""
+    connection.execute(
+        text("UPDATE connector.transfers SET payee = NULL, payee_location = NULL WHERE message_id = :id"),
+        {"id": message_id},
+    )
 
 
 def reject_payments(connection: Connection, message_id: str) -> None:

@@ -12,21 +12,20 @@ import structlog
 from msgspec.structs import replace
 from sqlalchemy import Connection, Engine
 
-from banks.iso20022 import upload_store
+from banks.iso20022 import gate_store, upload_store
 from banks.iso20022.folders import NothingSent, Refused, Session, unfinished_name
 from banks.iso20022.kept_files import KeptFiles
 from banks.iso20022.pain001 import read_payment_file
 from banks.iso20022.pgp import Keyring
 from banks.iso20022.profile import Profile
 from banks.iso20022.retention_store import find_pending
-from banks.iso20022.upload_stages import Resolution, Stage, Upload
+from banks.iso20022.upload_stages import DISCARD, Resolution, Stage, Upload
 from infra.failpoints import failpoint
 
 log = structlog.get_logger(__name__)
 
 File = Mapping[str, Any]
 
-_NEEDS_THE_BANK = (Stage.NOT_STARTED, Stage.STARTED, Stage.UPLOADED)
 _VANISHED = "its temporary file has vanished, so the bank may have collected or discarded it"
 _CHANGED = "its temporary file does not have the size that was uploaded"
 
@@ -50,7 +49,13 @@ class Uploader:
         with self._engine.begin() as connection:
             files = upload_store.find_open_uploads(connection, self._kept.id)
         uploads = [(file, self._reconcile(file)) for file in files]
-        return [(file, upload) for file, upload in uploads if upload.stage in _NEEDS_THE_BANK]
+        return [(file, upload) for file, upload in uploads if self._needs_the_bank(file, upload)]
+
+    def _needs_the_bank(self, file: File, upload: Upload) -> bool:
+        if upload.stage is not Stage.NOT_STARTED:
+            return upload.stage in (Stage.STARTED, Stage.UPLOADED)
+        with self._engine.begin() as connection:
+            return not gate_store.is_stopped(connection, file["message_id"])
 
     def _reconcile(self, file: File) -> Upload:
         message_id = file["message_id"]
@@ -66,10 +71,13 @@ class Uploader:
             with self._engine.begin() as connection:
                 upload_store.catch_up(connection, message_id, upload)
                 self._apply(connection, message_id, upload)
-        if upload.stage is Stage.CANCELLED:
+        if upload.stage in (Stage.CANCELLED, Stage.DISCARDED):
             return upload
         if file["is_answered"] or message_id in self._delivered:
             return self._submitted(message_id, upload)
+        if resolution == DISCARD:
+            is_unsent = upload.stage is Stage.NOT_STARTED
+            return self._advance(message_id, upload, Stage.DISCARDED) if is_unsent else upload
         return upload if resolution is None else self._resolve(message_id, upload, Resolution(resolution))
 
     def _unrecorded(self, file: File) -> Upload:
@@ -151,7 +159,9 @@ class Uploader:
         """Pass the point of no return, unless the file may not leave now. Every attempt begins here."""
         payments = {one.end_to_end_id for one in read_payment_file(self._kept.path(message_id)).payments}
         with self._engine.begin() as connection:
-            if upload_store.has_open_data_loss(connection):
+            # A stop either has committed and is seen here, or waits and finds the upload started.
+            gate_store.block_stops(connection)
+            if upload_store.has_open_data_loss(connection) or gate_store.is_stopped(connection, message_id):
                 return upload
             if payments == find_pending(connection, message_id):
                 return self._record(connection, message_id, upload, Stage.STARTED)
@@ -177,6 +187,7 @@ class Uploader:
         failpoint("payments: submitted")
         with self._engine.begin() as connection:
             upload_store.catch_up(connection, message_id, upload)
+            self._apply(connection, message_id, upload)
         log.info("payment_file_handed_over", message_id=message_id)
         return upload
 
@@ -215,6 +226,10 @@ class Uploader:
         """Bring a file's payments into line with a stage that the archive has recorded."""
         if upload.stage is Stage.CANCELLED:
             upload_store.reject_payments(connection, message_id)
+        if upload.stage is Stage.DISCARDED:
+            gate_store.free_payments(connection, message_id)
+        if upload.stage in (Stage.SUBMITTED, Stage.CANCELLED):
+            upload_store.erase_payees(connection, message_id)
 
     def _name(self, file: File) -> str:
         return self._profile.folders.name.format(

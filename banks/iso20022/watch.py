@@ -10,10 +10,12 @@ from sqlalchemy import Connection, text
 
 from banks.iso20022 import reading_store
 from banks.iso20022.continuity import Break, Problem, ReadStatement, find_problems
+from banks.iso20022.gate_store import is_stopped_sql
 from banks.iso20022.profile import Profile
 from banks.iso20022.upload_store import is_unknown_sql
 from infra.observability.metrics import (
     BANK_FILES_REFUSED,
+    BANK_FILES_STOPPED,
     BANK_FILES_UNANSWERED,
     BANK_FILES_UNKNOWN,
     BANK_PAYMENTS_HELD,
@@ -42,6 +44,7 @@ def report_problems(connection: Connection, profile: Profile, now: datetime) -> 
         text(f"""
             SELECT (SELECT count(*) FROM connector.received_files WHERE state = 'refused') AS refused,
                    (SELECT count(*) FROM connector.payment_files AS f WHERE {is_unknown_sql("f")}) AS unknown,
+                   (SELECT count(*) FROM connector.payment_files AS f WHERE {is_stopped_sql("f")}) AS stopped,
                    (SELECT count(*) FROM connector.payment_files AS f
                     WHERE stage = 'handed_over' AND answered_at IS NULL AND lost_at IS NULL
                         AND handed_over_at < clock_timestamp() - interval '1 day'
@@ -58,6 +61,7 @@ def report_problems(connection: Connection, profile: Profile, now: datetime) -> 
     BANK_FILES_REFUSED.set(counts.refused)
     BANK_FILES_UNANSWERED.set(counts.unanswered)
     BANK_FILES_UNKNOWN.set(counts.unknown)
+    BANK_FILES_STOPPED.set(counts.stopped)
     BANK_PAYMENTS_HELD.set(counts.held)
     BANK_REJECTIONS_UNMATCHED.set(counts.unmatched)
 

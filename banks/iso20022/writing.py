@@ -16,8 +16,9 @@ from typing import Any
 import structlog
 from sqlalchemy import Connection, Engine
 
-from banks.iso20022 import store, upload_store
+from banks.iso20022 import gate_store, store, upload_store
 from banks.iso20022.calendars import last_due
+from banks.iso20022.cancelling import cancel_payments
 from banks.iso20022.folders import BankSide
 from banks.iso20022.kept_files import KeptFiles
 from banks.iso20022.own_ids import new_file_id
@@ -95,9 +96,17 @@ class PaymentWriter:
         if missing:
             raise FilesMissing(missing)
         forgotten = sorted(names - {row["message_id"] for row in known})
+        # A forgotten file may have the payments of a discarded one.
+        for row in known if forgotten else ():
+            if row["stage"] != "handed_over" and self._is_discarded(row["message_id"]):
+                gate_store.free_payments(connection, row["message_id"])
         for message_id in forgotten:
             self._import_file(connection, message_id)
         return len(forgotten)
+
+    def _is_discarded(self, message_id: str) -> bool:
+        upload = self._kept.find_upload(message_id)
+        return upload is not None and upload.stage is Stage.DISCARDED
 
     def _lacks(self, row: Mapping[str, Any], names: Collection[str]) -> bool:
         message_id = row["message_id"]
@@ -125,7 +134,7 @@ class PaymentWriter:
                     "state": "pending",
                     **terms,
                 }
-                for payment in file.payments
+                for payment in (() if self._is_discarded(message_id) else file.payments)
             ],
         )
         log.warning("payment_file_recalled", message_id=message_id, payments=len(file.payments))
@@ -151,6 +160,8 @@ class PaymentWriter:
     def _recalling(self) -> Iterator[Connection]:
         """Open a transaction, after importing any archived payment files that the journal lacks.
 
+        It also cancels the payments that the gate refuses, so that none of them gets into a file.
+
         Every pass abandons the files that another process decided on but did not keep: that process's COMMIT
         may have been waiting for a standby while this process started.
         """
@@ -159,6 +170,7 @@ class PaymentWriter:
                 self.recall(connection)
                 decided = [file["message_id"] for file in store.find_decided(connection, self._kept.id)]
                 store.abandon_files(connection, [file for file in decided if not self._can_leave(file)])
+                cancel_payments(connection, self._kept)
                 yield connection
         except FilesMissing as error:
             with self._engine.begin() as connection:

@@ -13,6 +13,7 @@ EFFECTS: Final[Mapping[str, str]] = {
     "bank account end": "end the bank account",
     "bank account payouts": "pay out from this account",
     "bank files cancel": "fail the payments",
+    "bank files discard": "discard the file",
     "bank files lost": "declare the files lost",
     "bank files resolve": "resolve the file",
     "bank key add": "add the bank's key",

@@ -100,6 +100,7 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "bank files list": "--limit 10",
     "bank files show": "HFNR6JLFHCQEWMJW",
     "bank files retry": f"camt053-2026-11-23.xml {_WHY}",
+    "bank files discard": f"HFNR6JLFHCQEWMJW {_WHY}",
     "bank files lost": _WHY,
     "bank files cancel": "HFNR6JLFHCQEWMJW --payment 27b25d14 --evidence 'the bank, by letter'",
     "bank files resolve": "HFNR6JLFHCQEWMJW --outcome resend --evidence 'the bank, by letter'",

@@ -253,6 +253,10 @@ BANK_FILES_UNKNOWN = Gauge(
     "holdfast_bank_files_unknown",
     "Payment files that the bank may or may not have received. Normal: 0.",
 )
+BANK_FILES_STOPPED = Gauge(
+    "holdfast_bank_files_stopped",
+    "Payment files that are not uploaded because a stop caught one of their payments. Normal: 0.",
+)
 BANK_PAYMENTS_HELD = Gauge(
     "holdfast_bank_payments_held",
     "Payments that the bank has neither accepted nor rejected, as after a Verification of Payee mismatch."

@@ -78,7 +78,7 @@ class Connector:
         self.writer = PaymentWriter(
             self.engine, self.vault, self.profile, self.kept, side, keyring=self.keyring
         )
-        self.book = JournalBook(self.engine, self.vault, self.profile, self.writer.recall)
+        self.book = JournalBook(self.engine, self.vault, self.profile, self.kept, self.writer.recall)
         self.reader = FileReader(
             self.engine, self.vault, self.profile, side, self.writer.recall, keyring=self.keyring
         )

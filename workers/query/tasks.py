@@ -13,6 +13,7 @@ from accounting.day_close.store import NEWEST_RECORDS
 from accounting.reconciliation.open_transfers import is_sent_transfer_sql
 from accounting.reconciliation.settlement_store import IS_REPLACED
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
+from banks.iso20022.gate_store import is_stopped_sql
 from banks.iso20022.upload_store import is_unknown_sql
 from workers.query.deposits import MissingDeposit, find_missing_deposits
 from workers.query.paging import Page, read_page
@@ -314,6 +315,17 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         currency="currency",
         detail="'outcome unknown: ' || upload_problem",
         variant="'unknown'",
+        target=_object(file="message_id"),
+    )
+    + " UNION ALL "
+    + _cases(
+        f"connector.payment_files AS f WHERE f.resolution IS NULL AND {is_stopped_sql('f')}",
+        "upload_changed_at",
+        "message_id",
+        what="'file'",
+        id="message_id",
+        detail="'a stop caught one of its payments before the upload'",
+        variant="'stopped'",
         target=_object(file="message_id"),
     )
     + " UNION ALL "

@@ -22,6 +22,7 @@ ALWAYS: Final = {
     "actions accept": ACCEPTED,
     "bank account assign": "cash_assigned",
     "bank files cancel": "bank_payments_cancelled",
+    "bank files discard": "bank_file_discarded",
     "bank files lost": "bank_files_lost",
     "bank files resolve": "bank_file_resolved",
     "book charge": "line_booked",

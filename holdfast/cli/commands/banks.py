@@ -32,6 +32,7 @@ from workers.shops.bank_accounts.store import find_accounts_with_cash
 from workers.shops.bank_files.commands import (
     CancelHeldPayments,
     DeclareFilesLost,
+    DiscardBankFile,
     ResolveBankFile,
     RetryBankFile,
 )
@@ -61,6 +62,7 @@ add_command(account_app, "payouts", ChoosePayoutAccount)
 add_command(files_app, "retry", RetryBankFile)
 add_command(files_app, "cancel", CancelHeldPayments)
 add_command(files_app, "resolve", ResolveBankFile)
+add_command(files_app, "discard", DiscardBankFile)
 add_command(files_app, "lost", DeclareFilesLost)
 
 FileArgument = Annotated[

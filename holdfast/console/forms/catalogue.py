@@ -255,6 +255,7 @@ FORMS: Final[Mapping[str, Form]] = {
         "Resolve a payment file",
         "Ask the bank first. If it has the file after all, resending or cancelling can pay twice.",
     ),
+    "bank-files-discard": Form("bank files discard", "Discard a payment file that a stop holds"),
     "bank-files-cancel": Form("bank files cancel", "Fail payments that the bank cancelled"),
     "replay": Form(
         "quarantine replay",

@@ -101,10 +101,11 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     ),
     TaskKind.BANK_FILES: _Wording(
         "Check bank files",
-        "A file was refused, an upload's outcome is unknown, or the bank holds a payment.",
+        "A file was refused or stopped, an upload's outcome is unknown, or the bank holds a payment.",
         forms={
             "refused": {"bank-files-retry": "Read again"},
             "unknown": {"bank-files-resolve": "Resolve"},
+            "stopped": {"bank-files-discard": "Discard"},
             "held": {"bank-files-cancel": "Mark as failed"},
         },
     ),

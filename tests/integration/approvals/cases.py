@@ -180,6 +180,25 @@ def a_held_payment(world):
     return file, "--payment", file, "--evidence", "a letter"
 
 
+@case("bank files discard")
+def a_file_that_a_stop_holds(world):
+    world.harness.execute(
+        "UPDATE connector.payment_files SET upload_stage = 'not_started', upload_changed_at = now()"
+        " WHERE message_id = :file",
+        file=(file := _a_payment_file(world, "NULL")),
+    )
+    with world.at_a_bank(NO_ANSWER) as harness:
+        harness.seller_withdraws(world.platform.withdraws(seller := world.seller(), 4_000))
+    world.harness.execute(
+        "INSERT INTO connector.transfers (end_to_end_id, amount_minor, currency, account, instant, state,"
+        " message_id) VALUES (:id, 4000, 'EUR', 'ACC', false, 'pending', :file)",
+        id=harness.bank.submitted[-1].end_to_end_id,
+        file=file,
+    )
+    execute(world.harness, FreezeSeller(shop=world.shop, seller=seller, reason="review"))
+    return (file,)
+
+
 @case("bank files lost")
 def a_missing_file(world):
     _a_payment_file(world, "now()")

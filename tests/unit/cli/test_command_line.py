@@ -113,6 +113,7 @@ _TWO_NAMES = {
     "actions accept": ("shops/acme",),
     "bank files cancel": ("HF-1", "--payment=p-1", "--evidence=letter"),
     "bank files resolve": ("HF-1", "--outcome=cancel", "--evidence=letter"),
+    "bank files discard": ("HF-1",),
     "bank files lost": (),
     "clawback add": ("--shop=acme", "--seller=s-1", "--amount=1", "--currency=EUR", "--id=c-1"),
     "clawback undo": ("c-1", "--shop=acme"),

@@ -24,6 +24,7 @@ from workers.payout.gate.store import find_open_transfers
 from workers.payout.passwords import reset_store as store
 from workers.payout.schedules.ending import end_schedules
 from workers.payout.sellers.store import find_seller
+from workers.payout.transfers.handlers import lock_payouts_of_seller
 from workers.payout.withdrawals.facts import read_seller_facts
 from workers.payout.withdrawals.processing import send_to_review
 

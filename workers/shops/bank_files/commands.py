@@ -13,6 +13,7 @@ from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, command_line
 from banks.iso20022 import file_store
 from banks.iso20022.upload_stages import Resolution, Stage
+from infra.postgres.deployment import PROMISES
 
 _FileArgument = Annotated[str, Argument("FILE", "The file name, as `bank files list` shows it.")]
 
@@ -128,6 +129,32 @@ class ResolveBankFile(Command):
             Resolution.CANCEL: "will be cancelled; its payments fail at the next status check",
         }[outcome]
         return Result({"file": file, "outcome": outcome.value}, f"{file} {effect}")
+
+
+class DiscardBankFile(Command):
+    """
+    Give up a payment file that a stop caught before its upload. Needs two operators.
+
+    The file is never sent. Its stopped payments wait or are cancelled, and the others go into a new file.
+    """
+
+    policy = Policy("bank files discard", Approval.TWO, "discarding a payment file")
+
+    file: _FileArgument
+
+    def execute(self, context: Context) -> Result:
+        context.require_finalized(PROMISES, "would upload a discarded file")
+        totals = file_store.discard_stopped_file(context.connection, self.file)
+        if totals is None:
+            raise CommandFailed(
+                f"no stop holds a payment file {self.file}, or it is being discarded:"
+                " see `holdfast bank files list`"
+            )
+        context.record("bank_file_discarded", self.file, totals)
+        return Result(
+            {"file": self.file, "payments": totals["payments"]},
+            f"{self.file} will be discarded; those of its payments that may leave go into a new file",
+        )
 
 
 class DeclareFilesLost(Command):

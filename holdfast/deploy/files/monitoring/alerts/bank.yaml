@@ -45,6 +45,14 @@ groups:
           summary: 'It is unknown whether the bank has {{ $value | humanize }} payment files'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-outcome-of-an-upload-is-unknown'
 
+      - alert: HoldfastBankFileStopped
+        expr: max(holdfast_bank_files_stopped) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A stop keeps {{ $value | humanize }} payment files from being uploaded'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-stop-holds-a-payment-file'
+
       - alert: HoldfastBankPaymentsHeld
         expr: max(holdfast_bank_payments_held) > 0
         for: 15m

@@ -138,6 +138,32 @@ tests:
         alertname: HoldfastBankFileOutcomeUnknown
         exp_alerts: []
 
+  - name: HoldfastBankFileStopped fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_bank_files_stopped'
+        values: '1x40'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: HoldfastBankFileStopped
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: 'A stop keeps 1 payment files from being uploaded'
+              runbook_url: 'https://docs.example.com/runbook.html#a-stop-holds-a-payment-file'
+
+  - name: HoldfastBankFileStopped stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_bank_files_stopped'
+        values: '0x40'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: HoldfastBankFileStopped
+        exp_alerts: []
+
   - name: HoldfastBankPaymentsHeld fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}

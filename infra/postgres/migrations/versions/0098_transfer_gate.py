@@ -1,9 +1,9 @@
-"""The gate, which decides whether an outgoing transfer may leave, and reviews of accepted payouts."""
+"""The gate, which decides whether an outgoing transfer may leave."""
 
 from alembic import op
 
-revision = "0095"
-down_revision = "0094"
+revision = "0098"
+down_revision = "0097"
 
 # Payouts are stopped by a known or possible data loss, as opposed to a pause.
 _DATA_LOSS = "(SELECT (SELECT count(*) FROM stopped_payouts) > (SELECT count(*) FROM payout_pauses))"
@@ -133,30 +133,6 @@ _CREDIT_RETURNS = f"""
     WHERE b.state {_IS_OPEN}"""
 
 _STATEMENTS = (
-    "ALTER TABLE transfers ADD COLUMN cancel_reason text, ADD COLUMN names_compared_at timestamptz",
-    "ALTER TABLE destinations ADD COLUMN IF NOT EXISTS refused_payout_id uuid",
-    "ALTER TABLE connector.payment_files ADD COLUMN upload_stage text",
-    """
-    CREATE TABLE transfer_reviews (
-        payout_id uuid NOT NULL,
-        verdict text NOT NULL,
-        proposed_by text NOT NULL,
-        proposed_why text NOT NULL,
-        proposed_at timestamptz NOT NULL,
-        decided_by text,
-        decided_why text,
-        decided_at timestamptz,
-        CONSTRAINT transfer_reviews_pkey PRIMARY KEY (payout_id),
-        CONSTRAINT transfer_reviews_verdict_check CHECK (verdict IN ('approve', 'reject')),
-        CONSTRAINT transfer_reviews_decided_check CHECK ((decided_by IS NULL) = (decided_at IS NULL)),
-        CONSTRAINT transfer_reviews_two_names_check
-            CHECK (lower(trim(decided_by)) <> lower(trim(proposed_by)))
-    )
-    """,
-    """
-    CREATE TRIGGER transfer_reviews_logged AFTER INSERT OR UPDATE OR DELETE ON transfer_reviews
-    FOR EACH ROW EXECUTE FUNCTION log_safeguard_change('{payout_id}', '{}')
-    """,
     # One row for each outgoing transfer without a final status. The first reason that applies counts.
     f"""
     CREATE VIEW transfer_gate AS

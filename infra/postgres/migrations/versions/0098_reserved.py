@@ -1,8 +1,0 @@
-"""Reserved."""
-
-revision = "0098"
-down_revision = "0097"
-
-
-def upgrade() -> None:
-    pass

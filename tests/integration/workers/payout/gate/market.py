@@ -1,0 +1,201 @@
+"""A shop with one outgoing transfer of each kind, paid through the ISO 20022 connector."""
+
+import asyncio
+import json
+from dataclasses import replace
+
+import httpx
+from pydantic import SecretStr
+
+from accounting.actions.fields import InputFile
+from accounting.audit.run import CHECKS
+from banks.iso20022.pain001 import read_payment_file
+from banks.iso20022.server import create_app
+from tests.workflow_support import iso_files as iso
+from tests.workflow_support.books import balance
+from tests.workflow_support.commands import execute
+from tests.workflow_support.events import (
+    bank_credited,
+    bank_debited,
+    credit_data,
+    debit_data,
+    fresh,
+    order_data,
+    order_paid,
+    refund_requested,
+)
+from tests.workflow_support.harness import ENCRYPTION_KEY
+from workers.payment.statement_entries import handlers as payment
+from workers.payment.statement_entries.commands import CombineCredits, ReturnCredit
+from workers.payout.bank import HttpBank
+from workers.payout.gate.store import find_open_transfers
+from workers.payout.passwords.commands import ResetPassword
+from workers.payout.sellers.commands import AddShopDestination
+from workers.payout.transfers.platform_payout_commands import ApproveShopPayout, ProposeShopPayout
+from workers.shops.terms.commands import AddShop
+
+# Each transfer is known by its amount, in the bank's files as here.
+WITHDRAWAL, OTHER_WITHDRAWAL, SHOP_PAYOUT, REFUND, CREDIT_RETURN = 5_000, 4_000, 300, 2_000, 700
+# A refund of an order that two credits paid is split when it is submitted.
+SPLIT_REFUND, REFUND_PARTS = 1_500, {600, 900}
+OF_SHOP = {WITHDRAWAL, OTHER_WITHDRAWAL, SHOP_PAYOUT, REFUND, *REFUND_PARTS}
+EVERYTHING = OF_SHOP | {CREDIT_RETURN}
+_SUBMISSIONS = {"submit_transfer", "submit_refund", "send_credit_back"}
+_AUDITED = {
+    *("nothing_left_to_unverified_sellers", "nothing_left_to_frozen_sellers", "reviews_had_two_names"),
+    *("payouts_follow_the_bank", "transfers_are_asked_for", "removed_destinations_are_unused"),
+    *("debts_are_repaid_by_what_came_back", "every_fact_has_its_event"),
+}
+
+
+class Market:
+    """Workers and a connector on one database. Submissions are kept back until `submit`."""
+
+    def __init__(self, harness, connector):
+        self.harness, self.connector = harness, connector
+        self.connect()
+        self.shop = harness.a_shop(fee_bps=1_000)
+        self.platform = harness.platform(self.shop)
+        self.run(AddShop(shop=self.shop, verification="required"))
+        self._submissions = []
+        self.seller, self.order = self.a_seller(10_000)
+
+    def connect(self):
+        """Let the workers call the connector's HTTP interface, in this process."""
+        bank = HttpBank("http://127.0.0.1", timeout_s=5)
+        bank.close()
+        transport = httpx.ASGITransport(create_app(self.connector.book, None))
+
+        async def serve(request):
+            response = await transport.handle_async_request(request)
+            return httpx.Response(response.status_code, stream=httpx.ByteStream(await response.aread()))
+
+        bank._client = httpx.Client(
+            base_url="http://127.0.0.1", transport=httpx.MockTransport(lambda one: asyncio.run(serve(one)))
+        )
+        self.harness.transfer_tools = replace(self.harness.transfer_tools, bank=bank, arrival_seconds=0)
+
+    def restart_connector(self):
+        self.connector.restart()
+        self.connect()
+
+    def run(self, command, operator="ada"):
+        return execute(self.harness, command, operator=operator, encryption_key=SecretStr(ENCRYPTION_KEY))
+
+    def by_two(self, command):
+        return [self.run(command, operator) for operator in ("ada", "ben")][-1]
+
+    def a_seller(self, price):
+        seller = self.harness.a_seller(self.platform)
+        self.harness.send_seller_requests(self.platform.verdict(seller))
+        return seller, self.harness.released_order(self.shop, splits={seller: price}, currency="EUR")
+
+    def withdraw(self, amount=WITHDRAWAL, seller=None):
+        request = self.platform.withdraws(
+            seller or self.seller, amount, currency="EUR", withdrawal_id=f"w-{amount}"
+        )
+        self.harness.book_withdrawals(request)
+        self.settle()
+
+    def with_every_kind(self):
+        harness, (other, _) = self.harness, self.a_seller(10_000)
+        self.refunded, in_parts = (
+            order_data(splits={self.seller: one}, currency="EUR") for one in (REFUND, SPLIT_REFUND)
+        )
+        stray = order_data(splits={self.seller: CREDIT_RETURN}, currency="EUR")
+        paid_in = [
+            (self.refunded, REFUND),
+            *((in_parts, one) for one in REFUND_PARTS),
+            (stray, CREDIT_RETURN),
+        ]
+        entries = [iso.Entry(f"{minor / 100:.2f}", servicer_reference=fresh("r")) for _, minor in paid_in]
+        self.connector.receive("day.xml", iso.statement(entries, closing="42.00"))
+        lines = {line["amount"]: line["statement_line"] for line in self.connector.emitted()}
+        harness.send_orders(order_paid(self.shop, self.refunded), order_paid(self.shop, in_parts))
+        for order, minor in paid_in:
+            credit = credit_data(order, amount=minor, statement_line=lines[minor])
+            harness.send_bank_events(bank_credited(credit, bank="haus"))
+        parts = [lines[one] for one in REFUND_PARTS]
+        self.run(
+            CombineCredits(bank="haus", lines=parts, shop=self.shop, order=in_parts["order_id"], why="x")
+        )
+        self.settle()
+        self.run(ReturnCredit(bank="haus", line=lines[CREDIT_RETURN], why="x"))
+        for order in (self.refunded, in_parts):
+            harness.receive_recourse(refund_requested(self.shop, order, {self.seller: order["amount"]}))
+        self.withdraw()
+        self.withdraw(OTHER_WITHDRAWAL, other)
+        self._pay_shop()
+        self.settle()
+        return self
+
+    def _pay_shop(self):
+        account = json.dumps({"type": "iban", "iban": iso.BUYERS, "holder_name": "The Shop"})
+        about = {"shop": self.shop, "why": "x"}
+        self.run(AddShopDestination(**about, destination="own", file=InputFile("own.json", account)))
+        terms = {"source": "fees", "amount": "3.00 EUR", "destination": "own"}
+        self.run(ProposeShopPayout(**about, reference="fees", **terms))
+        self.run(ApproveShopPayout(**about, reference="fees"), "ben")
+
+    def settle(self):
+        """Handle all commands but submissions."""
+        harness = self.harness
+        while harness.commands:
+            row = harness.commands.pop(0)
+            self._submissions.append(row) if row.command in _SUBMISSIONS else harness.handle(row)
+
+    def submit(self):
+        self.harness.commands += self._submissions
+        self._submissions = []
+        self.harness.run()
+
+    def go_on(self):
+        """Let the workers and the connector do all that they can; return the amounts in the bank's files."""
+        self.submit()
+        self.connector.write()
+        for name in ("check_transfer", "check_refund", "check_credit_return"):
+            self.harness.fire_timers(name)
+        self.connector.write()
+        return self.at_bank()
+
+    def at_bank(self):
+        amounts = [
+            one.amount_minor for path in self.connector.out() for one in read_payment_file(path).payments
+        ]
+        assert len(amounts) == len(set(amounts)), "paid twice"
+        return set(amounts)
+
+    def charge_back(self, order, bank="sim"):
+        payment.receive_bank_events(self.harness.transactions, [bank_debited(debit_data(order), bank=bank)])
+        self.settle()
+
+    def reset_password(self):
+        request = self.platform.enrols(self.seller, password=fresh("an entirely new one"))
+        self.harness.book_seller_requests(request)
+        self.settle()
+        return self.by_two(ResetPassword(**self.whom, event=request.envelope.id))
+
+    @property
+    def whom(self):
+        return {"shop": self.shop, "seller": self.seller, "why": "x"}
+
+    def money(self):
+        accounts = balance(self.harness.engine, self.shop, self.seller, currency="EUR")
+        return {name: accounts[name] for name in ("available", "in_payout", "receivable") if name in accounts}
+
+    def failures(self):
+        failed = [one for one in self.harness.emitted if one.type in {"payout.failed", "refund.failed"}]
+        return [one.data["reason"] for one in failed]
+
+    def open_transfers(self):
+        with self.harness.engine.connect() as connection:
+            return {one.amount: one for one in find_open_transfers(connection, self.shop)}
+
+    def violations(self):
+        checks = [
+            f"SELECT '{one.name}', example FROM ({one.statement}) AS c WHERE broken IS NOT FALSE"
+            for one in CHECKS
+            if one.name in _AUDITED
+        ]
+        assert len(checks) == len(_AUDITED)
+        return self.harness.execute(" UNION ALL ".join(checks))

@@ -1,0 +1,245 @@
+"""A payout that a stop has kept back: debts, names, reviews, and restores of the connector."""
+
+from unittest.mock import patch
+
+import pytest
+
+from accounting.actions.errors import CommandFailed
+from tests.integration.workers.payout.gate.market import WITHDRAWAL
+from tests.integration.workers.payout.gate.test_stops_hold import STOPS, commit_file, discard_file
+from tests.integration.workers.payout.verification.verification_support import ago
+from tests.workflow_support.commands import execute
+from workers.payout.pauses.commands import ResumePayouts
+from workers.payout.sellers.commands import UnfreezeSeller
+from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal, ResolveWithdrawal
+from workers.payout.withdrawals.store import count_in_review
+from workers.query.status import find_withdrawal_statuses
+
+at_each_stage = pytest.mark.parametrize("is_submitted", [False, True])
+
+
+def verdict(market, status, minutes_ago, **more):
+    market.harness.book_seller_requests(
+        market.platform.verdict(market.seller, status, decided_at=ago(minutes_ago), **more)
+    )
+    market.settle()
+
+
+def why(market, **more):
+    with market.harness.engine.connect() as connection:
+        [status] = find_withdrawal_statuses(connection, [(market.shop, f"w-{WITHDRAWAL}")], **more).values()
+    return status.why
+
+
+def review(market, kind, amount=WITHDRAWAL):
+    return kind(shop=market.shop, withdrawal=f"w-{amount}", why="x")
+
+
+@at_each_stage
+def test_a_debt_takes_only_the_payouts_that_it_needs_once_the_seller_is_verified(market, is_submitted):
+    small = market.harness.released_order(market.shop, splits={market.seller: 1_000}, currency="EUR")
+    for amount in (WITHDRAWAL, 4_400, 500):
+        market.withdraw(amount)
+    if is_submitted:
+        market.submit()
+    verdict(market, "unverified", 30)
+    market.charge_back(small)
+    assert (market.go_on(), market.failures(), why(market)) == (set(), [], "not_verified")
+    verdict(market, "verified", 20)
+    assert (market.go_on(), market.failures()) == ({WITHDRAWAL}, ["insufficient_funds"] * 2)
+    assert market.money() == {"in_payout": WITHDRAWAL, "available": 4_000}
+
+
+def test_a_payout_that_was_kept_back_waits_for_a_chargeback_in_a_backlog(market):
+    market.withdraw()
+    market.harness.execute("UPDATE transfers SET created_at = created_at - interval '1 hour'")
+    with market.harness.backlog("payment.bank"):
+        market.submit()
+        assert market.open_transfers()[WITHDRAWAL].stage == "holdfast"
+        market.charge_back(market.order)
+    assert (market.go_on(), market.money()) == (set(), {})
+
+
+def test_a_payment_at_the_connector_is_cancelled_if_the_seller_is_verified_under_another_name(market):
+    market.withdraw()
+    market.submit()
+    market.harness.book_seller_requests(
+        market.platform.verdict(market.seller, decided_at=ago(1), name="Eve Stranger")
+    )
+    market.connector.write()
+    assert (market.go_on(), market.failures()) == (set(), ["name_mismatch"])
+
+
+@at_each_stage
+def test_a_thief_is_not_paid_after_a_freeze_a_reset_and_an_unfreeze(market, is_submitted):
+    market.withdraw()
+    if is_submitted:
+        market.submit()
+    STOPS["freeze"].make(market)
+    with pytest.raises(CommandFailed, match="needs no review"):
+        market.run(review(market, ApproveWithdrawal))
+    with market.harness.engine.connect() as connection:
+        before, _ = count_in_review(connection)
+        market.reset_password()
+        assert count_in_review(connection)[0] == before + 1
+    assert "leaving" not in str(market.run(UnfreezeSeller(**market.whom)).text)
+    assert (market.go_on(), why(market), why(market, for_operators=True)) == (
+        set(),
+        "paused",
+        "payout_review",
+    )
+    market.run(review(market, ApproveWithdrawal))
+    assert market.go_on() == set(), "one operator is not enough"
+    market.by_two(review(market, RejectWithdrawal))
+    assert (market.go_on(), market.failures(), market.money()) == (set(), ["cancelled"], {"available": 9_000})
+    assert "withdrawal.pending" not in {one.type for one in market.harness.emitted}
+    assert market.violations() == []
+
+
+def test_a_second_reset_needs_a_second_review(market):
+    market.withdraw()
+    STOPS["pause"].make(market)
+    market.reset_password()
+    assert "still waits: paused" in market.by_two(review(market, ApproveWithdrawal)).text
+    market.harness.send_seller_requests(market.platform.enrols(market.seller, password="the second password"))
+    market.reset_password()
+    STOPS["pause"].lift(market)
+    assert market.go_on() == set()
+
+
+def test_the_first_operators_rejection_holds_the_payment_until_two_agree(market):
+    market.withdraw()
+    market.submit()
+    market.run(review(market, RejectWithdrawal))
+    assert (market.go_on(), market.failures()) == (set(), [])
+    market.by_two(review(market, ApproveWithdrawal))
+    assert market.go_on() == {WITHDRAWAL}
+
+
+def test_a_rejection_lasts(market):
+    market.withdraw()
+    market.withdraw(1_000)
+    market.submit()
+    market.by_two(review(market, RejectWithdrawal))
+    market.withdraw(2_000)
+    assert market.go_on() == set()
+    market.by_two(review(market, ApproveWithdrawal, 1_000))
+    assert market.go_on() == {1_000}
+
+
+@pytest.mark.parametrize("stop", ["freeze", "pause"])
+def test_the_end_of_a_stop_records_what_will_leave_for_its_approver(market, stop):
+    market.withdraw()
+    market.submit()
+    STOPS[stop].make(market)
+    market.withdraw(1_000)
+    market.run(
+        UnfreezeSeller(**market.whom) if stop == "freeze" else ResumePayouts(shop=market.shop, why="x")
+    )
+    leaving = market.harness.value(
+        "SELECT details ->> 'leaving' FROM operator_actions ORDER BY action_id DESC"
+    )
+    assert all(text in leaving for text in ("w-5000, 50.00 EUR to d-1", "w-1000, 10.00 EUR to d-1"))
+
+
+def test_nothing_is_cancelled_at_the_connector_before_the_upgrade_is_finalized(market):
+    market.withdraw()
+    market.submit()
+    market.harness.execute("UPDATE deployment SET oldest_code = '0090'")
+    with pytest.raises(CommandFailed, match="--finalize"):
+        market.run(review(market, RejectWithdrawal))
+    STOPS["removal"].make(market)
+    assert (market.go_on(), market.failures()) == (set(), [])
+    market.harness.execute("UPDATE deployment SET oldest_code = '9999'")
+    assert (market.go_on(), market.failures()) == (set(), ["destination_removed"])
+
+
+def backup(market):
+    """Copy the journal; return the function that restores it."""
+    connector, tables = market.connector, ("payment_files", "transfers")
+    copies = [
+        connector.query(f"SELECT CAST(json_agg(t) AS text) FROM connector.{one} AS t")[0] for one in tables
+    ]
+
+    def restore():
+        connector.forget_everything()
+        for table, rows in zip(tables, copies, strict=True):
+            market.harness.execute(
+                f"INSERT INTO connector.{table} OVERRIDING SYSTEM VALUE"
+                f" SELECT * FROM json_populate_recordset(NULL::connector.{table}, CAST(:rows AS json))",
+                rows=rows,
+            )
+        market.restart_connector()
+
+    return restore
+
+
+@pytest.mark.parametrize("restored_to", ["holdfast", "connector", "file"])
+def test_a_restore_neither_revives_a_cancelled_payment_nor_repeats_one_of_a_discarded_file(
+    market, restored_to
+):
+    market.withdraw()
+    market.withdraw(1_000, market.a_seller(10_000)[0])
+    ids = {amount: one.end_to_end_id for amount, one in market.open_transfers().items()}
+    restore = {"holdfast": backup(market)}
+    market.submit()
+    restore["connector"] = backup(market)
+    commit_file(market)
+    restore["file"] = backup(market)
+    STOPS["removal"].make(market)
+    discard_file(market)
+    assert (market.go_on(), market.failures()) == ({1_000}, ["destination_removed"])
+    # The gate has no row for the failed payout, so only the connector's record stops it now.
+    restore[restored_to]()
+    assert market.go_on() == {1_000}
+    assert [market.connector.state(ids[one]) for one in (WITHDRAWAL, 1_000)] == [
+        ("rejected", "destination_removed"),
+        ("pending", None),
+    ]
+
+
+def test_a_cancelled_payment_that_is_submitted_again_after_a_restore_stays_rejected(market):
+    market.withdraw()
+    market.submit()
+    id_ = market.open_transfers()[WITHDRAWAL].end_to_end_id
+    STOPS["removal"].make(market)
+    market.go_on()
+    market.connector.forget_everything()
+    market.restart_connector()
+    assert (market.connector.pay(id_, WITHDRAWAL)["state"], market.go_on()) == ("rejected", set())
+
+
+def test_a_payment_that_a_restored_journal_has_in_no_file_is_not_cancelled_if_it_was_sent(market):
+    market.withdraw()
+    market.submit()
+    restore = backup(market)
+    assert market.go_on() == {WITHDRAWAL}
+    restore()
+    STOPS["removal"].make(market)
+    assert (market.go_on(), market.failures()) == ({WITHDRAWAL}, [])
+
+
+def test_a_cancellation_is_not_answered_before_it_is_recorded(market):
+    market.withdraw()
+    market.submit()
+    STOPS["removal"].make(market)
+    with (
+        patch("banks.iso20022.kept_files.write_durably", side_effect=OSError("full")),
+        pytest.raises(OSError, match="full"),
+    ):
+        market.connector.write()
+    market.harness.fire_timers("check_transfer")
+    assert market.failures() == []
+    assert (market.go_on(), market.failures()) == (set(), ["destination_removed"])
+
+
+def test_a_payment_that_operators_resolved_as_not_paid_is_not_uploaded_later(market):
+    market.withdraw()
+    market.submit()
+    market.harness.execute(
+        "UPDATE transfers SET state = 'unknown' WHERE payout_id = :id",
+        id=market.open_transfers()[WITHDRAWAL].key,
+    )
+    command = ResolveWithdrawal(shop=market.shop, withdrawal=f"w-{WITHDRAWAL}", made=False, evidence="x")
+    execute(market.harness, command, end_unknown_after_seconds=0)
+    assert (market.go_on(), market.money()) == (set(), {"available": 9_000})
