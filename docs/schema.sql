@@ -2360,6 +2360,20 @@ CREATE TABLE public.trace_contexts (
     recorded_at timestamp with time zone NOT NULL
 );
 
+CREATE TABLE public.transfer_reviews (
+    payout_id uuid NOT NULL,
+    verdict text NOT NULL,
+    proposed_by text NOT NULL,
+    proposed_why text NOT NULL,
+    proposed_at timestamp with time zone NOT NULL,
+    decided_by text,
+    decided_why text,
+    decided_at timestamp with time zone,
+    CONSTRAINT transfer_reviews_decided_check CHECK (((decided_by IS NULL) = (decided_at IS NULL))),
+    CONSTRAINT transfer_reviews_two_names_check CHECK ((lower(TRIM(BOTH FROM decided_by)) <> lower(TRIM(BOTH FROM proposed_by)))),
+    CONSTRAINT transfer_reviews_verdict_check CHECK ((verdict = ANY (ARRAY['approve'::text, 'reject'::text])))
+);
+
 CREATE TABLE public.transfers (
     payout_id uuid NOT NULL,
     end_to_end_id text NOT NULL,
@@ -2379,18 +2393,367 @@ CREATE TABLE public.transfers (
     cash_account text,
     made_good_minor bigint DEFAULT '0'::bigint NOT NULL,
     difference_borne_by text,
+    cancel_reason text,
+    names_compared_at timestamp with time zone,
     CONSTRAINT transfers_state_check CHECK ((state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text, 'settled'::text, 'failed'::text, 'returned'::text])))
 );
 
+CREATE TABLE public.withdrawal_reviews (
+    payout_id uuid NOT NULL,
+    verdict text NOT NULL,
+    proposed_by text NOT NULL,
+    proposed_why text NOT NULL,
+    proposed_at timestamp with time zone NOT NULL,
+    decided_by text,
+    decided_why text,
+    decided_at timestamp with time zone,
+    CONSTRAINT withdrawal_reviews_decided_check CHECK (((decided_by IS NULL) = (decided_at IS NULL))),
+    CONSTRAINT withdrawal_reviews_two_names_check CHECK ((lower(TRIM(BOTH FROM decided_by)) <> lower(TRIM(BOTH FROM proposed_by)))),
+    CONSTRAINT withdrawal_reviews_verdict_check CHECK ((verdict = ANY (ARRAY['approve'::text, 'reject'::text])))
+);
+
+CREATE VIEW public.transfer_gate AS
+ SELECT judged.kind,
+    judged.key,
+    judged.end_to_end_id,
+    judged.shop_id,
+    judged.seller_id,
+    judged.reference,
+    judged.destination_id,
+    judged.amount_minor,
+    judged.currency,
+    judged.created_at,
+    judged.stage,
+    judged.in_review,
+    judged.reason,
+        CASE
+            WHEN (judged.reason IS NULL) THEN 'send'::text
+            WHEN (judged.reason = ANY (ARRAY['data_loss'::text, 'not_verified'::text, 'name_check'::text, 'under_review'::text, 'frozen'::text, 'paused'::text])) THEN 'wait'::text
+            ELSE 'cancel'::text
+        END AS verdict
+   FROM ( SELECT 'withdrawal'::text AS kind,
+            t.payout_id AS key,
+            t.end_to_end_id,
+            w.shop_id,
+            w.seller_id,
+            w.withdrawal_id AS reference,
+            w.destination_id,
+            w.amount_minor,
+            w.currency,
+            t.created_at,
+            place.stage,
+            ((d.refused_payout_id IS NOT NULL) OR (EXISTS ( SELECT
+                   FROM public.transfer_reviews
+                  WHERE ((transfer_reviews.payout_id = t.payout_id) AND (transfer_reviews.decided_at IS NULL)))) OR (EXISTS ( SELECT
+                   FROM public.password_resets reset
+                  WHERE (((reset.shop_id = w.shop_id) AND (reset.seller_id = w.seller_id)) AND (reset.decided_at > GREATEST(w.requested_at, ( SELECT withdrawal_reviews.decided_at
+                           FROM public.withdrawal_reviews
+                          WHERE (withdrawal_reviews.payout_id = t.payout_id)), ( SELECT transfer_reviews.decided_at
+                           FROM public.transfer_reviews
+                          WHERE (transfer_reviews.payout_id = t.payout_id)))))
+                 OFFSET 0))) AS in_review,
+                CASE
+                    WHEN ( SELECT (( SELECT count(*) AS count
+                               FROM public.stopped_payouts) > ( SELECT count(*) AS count
+                               FROM public.payout_pauses))) THEN 'data_loss'::text
+                    WHEN (t.cancel_reason IS NOT NULL) THEN t.cancel_reason
+                    WHEN (d.removed_at IS NOT NULL) THEN 'destination_removed'::text
+                    WHEN ((s.verification_since IS NOT NULL) AND (v.recorded_at IS NULL)) THEN 'not_verified'::text
+                    WHEN ((s.verification_since IS NOT NULL) AND (place.stage = ANY (ARRAY['connector'::text, 'file'::text])) AND (GREATEST(v.recorded_at, s.verification_since) > COALESCE(t.names_compared_at, t.sent_at))) THEN 'name_check'::text
+                    WHEN ((d.refused_payout_id IS NOT NULL) OR (EXISTS ( SELECT
+                       FROM public.transfer_reviews
+                      WHERE ((transfer_reviews.payout_id = t.payout_id) AND (transfer_reviews.decided_at IS NULL)))) OR (EXISTS ( SELECT
+                       FROM public.password_resets reset
+                      WHERE (((reset.shop_id = w.shop_id) AND (reset.seller_id = w.seller_id)) AND (reset.decided_at > GREATEST(w.requested_at, ( SELECT withdrawal_reviews.decided_at
+                               FROM public.withdrawal_reviews
+                              WHERE (withdrawal_reviews.payout_id = t.payout_id)), ( SELECT transfer_reviews.decided_at
+                               FROM public.transfer_reviews
+                              WHERE (transfer_reviews.payout_id = t.payout_id)))))
+                     OFFSET 0))) THEN 'under_review'::text
+                    WHEN (EXISTS ( SELECT
+                       FROM public.seller_freezes
+                      WHERE (((seller_freezes.shop_id = w.shop_id) AND (seller_freezes.seller_id = w.seller_id)) AND (seller_freezes.ended_at IS NULL))
+                     OFFSET 0)) THEN 'frozen'::text
+                    WHEN (EXISTS ( SELECT
+                       FROM public.payout_pauses
+                      WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, w.shop_id])))) THEN 'paused'::text
+                    WHEN ((place.stage <> 'bank'::text) AND ( SELECT (debt.owed_minor > ( SELECT COALESCE(sum(other.amount_minor), (0)::numeric) AS "coalesce"
+                               FROM ((public.withdrawals other
+                                 JOIN public.transfers its ON (((its.payout_id = other.payout_id) AND (its.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text])))))
+                                 CROSS JOIN LATERAL ( SELECT COALESCE(( SELECT
+   CASE
+    WHEN (c.state = 'rejected'::text) THEN 'rejected'::text
+    WHEN (c.state <> 'pending'::text) THEN 'bank'::text
+    WHEN ( SELECT ((payment_files.stage <> 'decided'::text) AND (payment_files.upload_stage IS DISTINCT FROM 'not_started'::text))
+       FROM connector.payment_files
+      WHERE (payment_files.message_id = c.message_id)) THEN 'bank'::text
+    WHEN ( SELECT (( SELECT count(*) AS count
+         FROM public.stopped_payouts) > ( SELECT count(*) AS count
+         FROM public.payout_pauses))) THEN 'unknown'::text
+    WHEN (c.message_id IS NULL) THEN 'connector'::text
+    ELSE 'file'::text
+   END AS "case"
+    FROM connector.transfers c
+   WHERE (c.end_to_end_id = its.end_to_end_id)),
+ CASE
+  WHEN (its.state = 'submitted'::text) THEN 'bank'::text
+  WHEN ((its.state = ANY (ARRAY['sending'::text, 'unknown'::text])) OR ( SELECT (( SELECT count(*) AS count
+       FROM public.stopped_payouts) > ( SELECT count(*) AS count
+       FROM public.payout_pauses))) OR (EXISTS ( SELECT
+     FROM public.forgotten
+    WHERE (forgotten.ended_at >= other.requested_at))) OR (EXISTS ( SELECT
+     FROM public.replays
+    WHERE (COALESCE(replays.finished_at, 'infinity'::timestamp with time zone) >= other.requested_at)))) THEN 'unknown'::text
+  ELSE 'holdfast'::text
+ END) AS stage
+                                     OFFSET 0) place_1)
+                              WHERE (((other.shop_id = w.shop_id) AND (other.seller_id = w.seller_id) AND (other.currency = w.currency)) AND (other.reserved_at IS NOT NULL) AND (other.payout_id <> w.payout_id) AND ((place_1.stage = 'rejected'::text) OR ((place_1.stage = ANY (ARRAY['holdfast'::text, 'connector'::text, 'file'::text])) AND ((its.cancel_reason IS NOT NULL) OR (ROW(its.created_at, its.payout_id) > ROW(t.created_at, t.payout_id))))))))
+                       FROM public.receivables debt
+                      WHERE (((debt.shop_id = w.shop_id) AND (debt.seller_id = w.seller_id) AND (debt.currency = w.currency)) AND (debt.owed_minor > (0)::numeric)))) THEN 'insufficient_funds'::text
+                    ELSE NULL::text
+                END AS reason
+           FROM (((((public.transfers t
+             JOIN public.withdrawals w ON (((w.payout_id = t.payout_id) AND (w.reserved_at IS NOT NULL))))
+             JOIN public.shops s ON ((s.shop_id = w.shop_id)))
+             CROSS JOIN LATERAL ( SELECT destinations.removed_at,
+                    destinations.refused_payout_id
+                   FROM public.destinations
+                  WHERE ((destinations.shop_id = w.shop_id) AND (destinations.seller_id = w.seller_id) AND (destinations.destination_id = w.destination_id))
+                 LIMIT 1) d)
+             LEFT JOIN LATERAL ( SELECT seller_verifications.recorded_at
+                   FROM public.seller_verifications
+                  WHERE (((seller_verifications.shop_id = w.shop_id) AND (seller_verifications.seller_id = w.seller_id)) AND (s.verification_since IS NOT NULL) AND (seller_verifications.status = 'verified'::text) AND COALESCE((seller_verifications.valid_until > statement_timestamp()), true))
+                 LIMIT 1) v ON (true))
+             CROSS JOIN LATERAL ( SELECT COALESCE(( SELECT
+                                CASE
+                                    WHEN (c.state = 'rejected'::text) THEN 'rejected'::text
+                                    WHEN (c.state <> 'pending'::text) THEN 'bank'::text
+                                    WHEN ( SELECT ((payment_files.stage <> 'decided'::text) AND (payment_files.upload_stage IS DISTINCT FROM 'not_started'::text))
+                                       FROM connector.payment_files
+                                      WHERE (payment_files.message_id = c.message_id)) THEN 'bank'::text
+                                    WHEN ( SELECT (( SELECT count(*) AS count
+    FROM public.stopped_payouts) > ( SELECT count(*) AS count
+    FROM public.payout_pauses))) THEN 'unknown'::text
+                                    WHEN (c.message_id IS NULL) THEN 'connector'::text
+                                    ELSE 'file'::text
+                                END AS "case"
+                           FROM connector.transfers c
+                          WHERE (c.end_to_end_id = t.end_to_end_id)),
+                        CASE
+                            WHEN (t.state = 'submitted'::text) THEN 'bank'::text
+                            WHEN ((t.state = ANY (ARRAY['sending'::text, 'unknown'::text])) OR ( SELECT (( SELECT count(*) AS count
+                                       FROM public.stopped_payouts) > ( SELECT count(*) AS count
+                                       FROM public.payout_pauses))) OR (EXISTS ( SELECT
+                               FROM public.forgotten
+                              WHERE (forgotten.ended_at >= w.requested_at))) OR (EXISTS ( SELECT
+                               FROM public.replays
+                              WHERE (COALESCE(replays.finished_at, 'infinity'::timestamp with time zone) >= w.requested_at)))) THEN 'unknown'::text
+                            ELSE 'holdfast'::text
+                        END) AS stage
+                 OFFSET 0) place)
+          WHERE (t.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]))
+        UNION ALL
+         SELECT 'shop_payout'::text,
+            t.payout_id,
+            t.end_to_end_id,
+            p.shop_id,
+            ''::text,
+            p.reference,
+            p.destination_id,
+            p.amount_minor,
+            p.currency,
+            t.created_at,
+            place.stage,
+            false,
+                CASE
+                    WHEN ( SELECT (( SELECT count(*) AS count
+                               FROM public.stopped_payouts) > ( SELECT count(*) AS count
+                               FROM public.payout_pauses))) THEN 'data_loss'::text
+                    WHEN (t.cancel_reason IS NOT NULL) THEN t.cancel_reason
+                    WHEN (EXISTS ( SELECT
+                       FROM public.payout_pauses
+                      WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, p.shop_id])))) THEN 'paused'::text
+                    ELSE NULL::text
+                END AS "case"
+           FROM ((public.transfers t
+             JOIN public.shop_payouts p ON ((p.payout_id = t.payout_id)))
+             CROSS JOIN LATERAL ( SELECT COALESCE(( SELECT
+                                CASE
+                                    WHEN (c.state = 'rejected'::text) THEN 'rejected'::text
+                                    WHEN (c.state <> 'pending'::text) THEN 'bank'::text
+                                    WHEN ( SELECT ((payment_files.stage <> 'decided'::text) AND (payment_files.upload_stage IS DISTINCT FROM 'not_started'::text))
+                                       FROM connector.payment_files
+                                      WHERE (payment_files.message_id = c.message_id)) THEN 'bank'::text
+                                    WHEN ( SELECT (( SELECT count(*) AS count
+    FROM public.stopped_payouts) > ( SELECT count(*) AS count
+    FROM public.payout_pauses))) THEN 'unknown'::text
+                                    WHEN (c.message_id IS NULL) THEN 'connector'::text
+                                    ELSE 'file'::text
+                                END AS "case"
+                           FROM connector.transfers c
+                          WHERE (c.end_to_end_id = t.end_to_end_id)),
+                        CASE
+                            WHEN (t.state = 'submitted'::text) THEN 'bank'::text
+                            WHEN ((t.state = ANY (ARRAY['sending'::text, 'unknown'::text])) OR ( SELECT (( SELECT count(*) AS count
+                                       FROM public.stopped_payouts) > ( SELECT count(*) AS count
+                                       FROM public.payout_pauses))) OR (EXISTS ( SELECT
+                               FROM public.forgotten
+                              WHERE (forgotten.ended_at >= p.proposed_at))) OR (EXISTS ( SELECT
+                               FROM public.replays
+                              WHERE (COALESCE(replays.finished_at, 'infinity'::timestamp with time zone) >= p.proposed_at)))) THEN 'unknown'::text
+                            ELSE 'holdfast'::text
+                        END) AS stage
+                 OFFSET 0) place)
+          WHERE (t.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]))
+        UNION ALL
+         SELECT 'refund'::text,
+            r.refund_key,
+            r.end_to_end_id,
+            r.shop_id,
+            ''::text,
+            r.refund_id,
+            NULL::text,
+            COALESCE(r.open_minor, r.amount_minor) AS "coalesce",
+            r.currency,
+            r.requested_at,
+            place.stage,
+            false,
+                CASE
+                    WHEN ( SELECT (( SELECT count(*) AS count
+                               FROM public.stopped_payouts) > ( SELECT count(*) AS count
+                               FROM public.payout_pauses))) THEN 'data_loss'::text
+                    WHEN (p.funded_at IS NULL) THEN 'charged_back'::text
+                    WHEN (EXISTS ( SELECT
+                       FROM public.payout_pauses
+                      WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, r.shop_id])))) THEN 'paused'::text
+                    ELSE NULL::text
+                END AS "case"
+           FROM ((public.refunds r
+             CROSS JOIN LATERAL ( SELECT payments.funded_at,
+                    payments.provider
+                   FROM public.payments
+                  WHERE (payments.payment_id = r.payment_id)
+                 LIMIT 1) p)
+             CROSS JOIN LATERAL ( SELECT COALESCE(( SELECT
+                                CASE
+                                    WHEN (c.state = 'rejected'::text) THEN 'rejected'::text
+                                    WHEN (c.state <> 'pending'::text) THEN 'bank'::text
+                                    WHEN ( SELECT ((payment_files.stage <> 'decided'::text) AND (payment_files.upload_stage IS DISTINCT FROM 'not_started'::text))
+                                       FROM connector.payment_files
+                                      WHERE (payment_files.message_id = c.message_id)) THEN 'bank'::text
+                                    WHEN ( SELECT (( SELECT count(*) AS count
+    FROM public.stopped_payouts) > ( SELECT count(*) AS count
+    FROM public.payout_pauses))) THEN 'unknown'::text
+                                    WHEN (c.message_id IS NULL) THEN 'connector'::text
+                                    ELSE 'file'::text
+                                END AS "case"
+                           FROM connector.transfers c
+                          WHERE (c.end_to_end_id = r.end_to_end_id)),
+                        CASE
+                            WHEN (r.state = 'submitted'::text) THEN 'bank'::text
+                            WHEN ((r.state = ANY (ARRAY['sending'::text, 'unknown'::text])) OR ( SELECT (( SELECT count(*) AS count
+                                       FROM public.stopped_payouts) > ( SELECT count(*) AS count
+                                       FROM public.payout_pauses))) OR (EXISTS ( SELECT
+                               FROM public.forgotten
+                              WHERE (forgotten.ended_at >= r.requested_at))) OR (EXISTS ( SELECT
+                               FROM public.replays
+                              WHERE (COALESCE(replays.finished_at, 'infinity'::timestamp with time zone) >= r.requested_at)))) THEN 'unknown'::text
+                            ELSE 'holdfast'::text
+                        END) AS stage
+                 OFFSET 0) place)
+          WHERE ((r.state = ANY (ARRAY['waiting'::text, 'ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text])) AND (NOT r.by_credits) AND (p.provider IS NULL) AND ((r.state <> ALL (ARRAY['waiting'::text, 'ready'::text])) OR ((p.funded_at IS NOT NULL) AND (COALESCE(r.open_minor, (1)::bigint) > 0))))
+        UNION ALL
+         SELECT
+                CASE
+                    WHEN (b.refund_key IS NULL) THEN 'credit_return'::text
+                    ELSE 'refund'::text
+                END AS "case",
+            b.return_id,
+            b.end_to_end_id,
+            COALESCE(r.shop_id, '_house'::text) AS "coalesce",
+            ''::text,
+            COALESCE(r.refund_id, ( SELECT bank_credits.statement_line
+                   FROM public.bank_credits
+                  WHERE (bank_credits.credit_id = b.credit_id))) AS "coalesce",
+            NULL::text,
+            b.amount_minor,
+            b.currency,
+            b.created_at,
+            place.stage,
+            false,
+                CASE
+                    WHEN ( SELECT (( SELECT count(*) AS count
+                               FROM public.stopped_payouts) > ( SELECT count(*) AS count
+                               FROM public.payout_pauses))) THEN 'data_loss'::text
+                    WHEN ( SELECT (payments.funded_at IS NULL)
+                       FROM public.payments
+                      WHERE (payments.payment_id = r.payment_id)) THEN 'charged_back'::text
+                    WHEN (EXISTS ( SELECT
+                       FROM public.payout_pauses
+                      WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, r.shop_id])))) THEN 'paused'::text
+                    ELSE NULL::text
+                END AS "case"
+           FROM ((public.credit_returns b
+             LEFT JOIN public.refunds r ON ((r.refund_key = b.refund_key)))
+             CROSS JOIN LATERAL ( SELECT COALESCE(( SELECT
+                                CASE
+                                    WHEN (c.state = 'rejected'::text) THEN 'rejected'::text
+                                    WHEN (c.state <> 'pending'::text) THEN 'bank'::text
+                                    WHEN ( SELECT ((payment_files.stage <> 'decided'::text) AND (payment_files.upload_stage IS DISTINCT FROM 'not_started'::text))
+                                       FROM connector.payment_files
+                                      WHERE (payment_files.message_id = c.message_id)) THEN 'bank'::text
+                                    WHEN ( SELECT (( SELECT count(*) AS count
+    FROM public.stopped_payouts) > ( SELECT count(*) AS count
+    FROM public.payout_pauses))) THEN 'unknown'::text
+                                    WHEN (c.message_id IS NULL) THEN 'connector'::text
+                                    ELSE 'file'::text
+                                END AS "case"
+                           FROM connector.transfers c
+                          WHERE (c.end_to_end_id = b.end_to_end_id)),
+                        CASE
+                            WHEN (b.state = 'submitted'::text) THEN 'bank'::text
+                            WHEN ((b.state = ANY (ARRAY['sending'::text, 'unknown'::text])) OR ( SELECT (( SELECT count(*) AS count
+                                       FROM public.stopped_payouts) > ( SELECT count(*) AS count
+                                       FROM public.payout_pauses))) OR (EXISTS ( SELECT
+                               FROM public.forgotten
+                              WHERE (forgotten.ended_at >= b.created_at))) OR (EXISTS ( SELECT
+                               FROM public.replays
+                              WHERE (COALESCE(replays.finished_at, 'infinity'::timestamp with time zone) >= b.created_at)))) THEN 'unknown'::text
+                            ELSE 'holdfast'::text
+                        END) AS stage
+                 OFFSET 0) place)
+          WHERE (b.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]))) judged;
+
+CREATE VIEW public.transfer_verdicts AS
+ SELECT c.end_to_end_id,
+        CASE
+            WHEN (g.verdict IS NOT NULL) THEN g.verdict
+            WHEN ( SELECT (( SELECT count(*) AS count
+                       FROM public.stopped_payouts) > ( SELECT count(*) AS count
+                       FROM public.payout_pauses))) THEN 'wait'::text
+            WHEN (e.verdict = 'not_made'::text) THEN 'cancel'::text
+            WHEN (EXISTS ( SELECT
+               FROM public.payout_pauses
+              WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, '*'::text])))) THEN 'wait'::text
+            ELSE 'send'::text
+        END AS verdict,
+        CASE
+            WHEN (g.verdict = 'cancel'::text) THEN g.reason
+            WHEN (e.verdict = 'not_made'::text) THEN e.verdict
+            ELSE NULL::text
+        END AS reason
+   FROM ((connector.transfers c
+     LEFT JOIN LATERAL ( SELECT transfer_gate.verdict,
+            transfer_gate.reason
+           FROM public.transfer_gate
+          WHERE (transfer_gate.end_to_end_id = c.end_to_end_id)
+         LIMIT 1) g ON (true))
+     LEFT JOIN public.ended_instructions e ON ((e.end_to_end_id = c.end_to_end_id)));
+
 CREATE VIEW public.unverified_transfers AS
- SELECT t.end_to_end_id
-   FROM ((public.transfers t
-     JOIN public.withdrawals w ON ((w.payout_id = t.payout_id)))
-     JOIN public.shops s ON (((s.shop_id = w.shop_id) AND (s.verification_since IS NOT NULL))))
-  WHERE ((t.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text])) AND (NOT (EXISTS ( SELECT
-           FROM public.seller_verifications v
-          WHERE (((v.shop_id = w.shop_id) AND (v.seller_id = w.seller_id)) AND (v.status = 'verified'::text) AND COALESCE((v.valid_until > statement_timestamp()), true))
-         OFFSET 0))));
+ SELECT transfer_gate.end_to_end_id
+   FROM public.transfer_gate
+  WHERE (transfer_gate.verdict <> 'send'::text);
 
 CREATE TABLE public.verified_names (
     shop_id text NOT NULL,
@@ -2456,20 +2819,6 @@ CREATE TABLE public.withdrawal_limits (
     CONSTRAINT withdrawal_limits_limits_check CHECK (((per_withdrawal_minor >= 0) AND (per_day_minor >= 0) AND (per_hour_count >= 0))),
     CONSTRAINT withdrawal_limits_scope_check CHECK ((scope = ANY (ARRAY['shop'::text, 'sellers'::text, 'seller'::text]))),
     CONSTRAINT withdrawal_limits_seller_check CHECK (((scope = 'seller'::text) = (seller_id <> ''::text)))
-);
-
-CREATE TABLE public.withdrawal_reviews (
-    payout_id uuid NOT NULL,
-    verdict text NOT NULL,
-    proposed_by text NOT NULL,
-    proposed_why text NOT NULL,
-    proposed_at timestamp with time zone NOT NULL,
-    decided_by text,
-    decided_why text,
-    decided_at timestamp with time zone,
-    CONSTRAINT withdrawal_reviews_decided_check CHECK (((decided_by IS NULL) = (decided_at IS NULL))),
-    CONSTRAINT withdrawal_reviews_two_names_check CHECK ((lower(TRIM(BOTH FROM decided_by)) <> lower(TRIM(BOTH FROM proposed_by)))),
-    CONSTRAINT withdrawal_reviews_verdict_check CHECK ((verdict = ANY (ARRAY['approve'::text, 'reject'::text])))
 );
 
 CREATE TABLE public.withdrawal_terms (
@@ -2825,6 +3174,9 @@ ALTER TABLE ONLY public.taken_parts
 
 ALTER TABLE ONLY public.trace_contexts
     ADD CONSTRAINT trace_contexts_pkey PRIMARY KEY (source, event_id);
+
+ALTER TABLE ONLY public.transfer_reviews
+    ADD CONSTRAINT transfer_reviews_pkey PRIMARY KEY (payout_id);
 
 ALTER TABLE ONLY public.transfers
     ADD CONSTRAINT transfers_end_to_end_id_key UNIQUE (end_to_end_id);
@@ -3220,6 +3572,8 @@ CREATE TRIGGER shop_payouts_logged AFTER INSERT OR DELETE OR UPDATE ON public.sh
 CREATE TRIGGER shop_tolerances_logged AFTER INSERT OR DELETE OR UPDATE ON public.shop_tolerances FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,currency}', '{}');
 
 CREATE TRIGGER shops_logged AFTER INSERT OR DELETE OR UPDATE ON public.shops FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id}', '{}');
+
+CREATE TRIGGER transfer_reviews_logged AFTER INSERT OR DELETE OR UPDATE ON public.transfer_reviews FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{payout_id}', '{}');
 
 CREATE TRIGGER webhook_endpoints_logged AFTER INSERT OR DELETE OR UPDATE ON public.webhook_endpoints FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id}', '{}');
 
