@@ -12,10 +12,9 @@ from banks.iso20022.gate_store import verdict_sql
 Row = Mapping[str, Any]
 
 _ANSWERED = "end_to_end_id, seq, state, reason, amount_minor, currency, returned_minor, content_hash"
-# For a transfer `t`: it may go into the next payment file.
-_IS_WAITING = (
-    f"message_id IS NULL AND state = 'pending' AND payee IS NOT NULL AND {verdict_sql('t')} = 'send'"
-)
+# For a transfer `t`: it is in no file, and may go into the next one.
+_IS_UNFILED = "message_id IS NULL AND state = 'pending' AND payee IS NOT NULL"
+_IS_WAITING = f"{_IS_UNFILED} AND {verdict_sql('t')} = 'send'"
 
 
 def insert_rows(connection: Connection, table: str, rows: Sequence[Row], *, returning: str) -> list[Any]:
@@ -160,7 +159,7 @@ def import_file(connection: Connection, file: Row, payments: Sequence[Row]) -> N
     )
 
 
-def find_waiting(connection: Connection) -> list[Row]:
+def find_waiting(connection: Connection, *, ask_gate: bool = True) -> list[Row]:
     """Count the pending transfers that are in no file yet, grouped by the fields that a file's payments
     share.
     """
@@ -168,7 +167,7 @@ def find_waiting(connection: Connection) -> list[Row]:
         text(f"""
             SELECT account, currency, instant, service_level, count(*) AS payments, min(accepted_at) AS since
             FROM connector.transfers AS t
-            WHERE {_IS_WAITING} AND service_level IS NOT NULL
+            WHERE {_IS_WAITING if ask_gate else _IS_UNFILED} AND service_level IS NOT NULL
             GROUP BY account, currency, instant, service_level
             ORDER BY account, currency, instant, service_level
         """)

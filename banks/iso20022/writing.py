@@ -8,6 +8,7 @@ puts their payments in a new file. So neither a copied folder nor a process pres
 """
 
 import json
+import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import datetime, timedelta
@@ -43,6 +44,7 @@ log = structlog.get_logger(__name__)
 
 _NAMED_AT_MOST = 3
 _ROUTED_AT_ONCE = 1_000
+_CANCEL_EVERY_SECONDS = 30
 
 
 class FilesMissing(CannotStart):
@@ -79,6 +81,7 @@ class PaymentWriter:
         self._uploader = Uploader(engine, profile, kept, keyring)
         # Payment files that this process has created in the journal but not archived yet.
         self._decided: set[str] = set()
+        self._cancel_at = 0.0
 
     def recall(self, connection: Connection) -> int:
         """Import the archived payment files that the journal lost in a restore; return how many.
@@ -160,8 +163,6 @@ class PaymentWriter:
     def _recalling(self) -> Iterator[Connection]:
         """Open a transaction, after importing any archived payment files that the journal lacks.
 
-        It also cancels the payments that the gate refuses, so that none of them gets into a file.
-
         Every pass abandons the files that another process decided on but did not keep: that process's COMMIT
         may have been waiting for a standby while this process started.
         """
@@ -170,7 +171,6 @@ class PaymentWriter:
                 self.recall(connection)
                 decided = [file["message_id"] for file in store.find_decided(connection, self._kept.id)]
                 store.abandon_files(connection, [file for file in decided if not self._can_leave(file)])
-                cancel_payments(connection, self._kept)
                 yield connection
         except FilesMissing as error:
             with self._engine.begin() as connection:
@@ -188,6 +188,7 @@ class PaymentWriter:
         """
         self._catch_up()
         uploads = self._uploader.reconcile()
+        self._cancel_now_and_then(now)
         with self._engine.begin() as connection:
             has_work = self._find_due(connection, now) or self._decided or uploads
             if not has_work or upload_store.has_open_data_loss(connection):
@@ -197,11 +198,26 @@ class PaymentWriter:
             self._commit_files(now)
             return sum(self._uploader.send(session, *waiting) for waiting in self._uploader.reconcile())
 
+    def _cancel_now_and_then(self, now: datetime) -> None:
+        """Cancel what the gate refuses; not in each pass, because thousands may wait for a file for hours."""
+        with self._engine.begin() as connection:
+            is_any_due = self._is_any_due(connection, now)
+        if is_any_due or time.monotonic() >= self._cancel_at:
+            with self._recalling() as connection:
+                cancel_payments(connection, self._kept)
+            self._cancel_at = time.monotonic() + _CANCEL_EVERY_SECONDS
+
+    def _is_any_due(self, connection: Connection, now: datetime) -> bool:
+        """Return whether a file would be due if the gate let every payment pass."""
+        return any(self._is_due(one, now) for one in store.find_waiting(connection, ask_gate=False))
+
     def _find_due(self, connection: Connection, now: datetime) -> list[Mapping[str, Any]]:
         """Return the groups of waiting payments that are due for a file."""
         # In batches, so that the transaction is never idle for long.
         while unrouted := store.lock_unrouted(connection, limit=_ROUTED_AT_ONCE):
             self._route(connection, unrouted)
+        if not self._is_any_due(connection, now):
+            return []
         return [waiting for waiting in store.find_waiting(connection) if self._is_due(waiting, now)]
 
     def _commit_files(self, now: datetime) -> None:
@@ -210,6 +226,8 @@ class PaymentWriter:
         with self._recalling() as connection:
             if upload_store.has_open_data_loss(connection):
                 return
+            # In this transaction too: a restore may have revived a cancelled payment.
+            cancel_payments(connection, self._kept)
             for waiting in self._find_due(connection, now):
                 self._decide(connection, waiting, now)
         with self._engine.begin() as connection:

@@ -98,6 +98,23 @@ def test_two_operators_reject_and_the_money_is_restored(
     assert money(harness, platform.shop, seller) == (10_000, 0)
 
 
+def test_operators_list_and_reject_an_accepted_withdrawal_that_is_unsent(set_up, harness, platform):
+    seller, withdrawal = harness.a_seller(platform, available=10_000), fresh("w")
+    set_up("payouts", "pause", "--shop", platform.shop, "--why", "x", "--by", "ada")
+    harness.seller_withdraws(platform.withdraws(seller, 4_000, withdrawal_id=withdrawal))
+    frozen = set_up("seller", "freeze", platform.shop, seller, "--reason=legal", "--why=x", "--by=ada")
+    assert f"stopped: withdrawal {platform.shop}/{withdrawal}, 40.00 CNY to d-1" in frozen.out
+    [listed] = set_up("payouts", "list", "--shop", platform.shop, "--json").json
+    assert (listed["reference"], listed["stage"], listed["verdict"]) == (withdrawal, "holdfast", "wait")
+    assert "wait (frozen)" in set_up("payouts", "list", "--seller", seller).out
+    assert "second operator" in decide(set_up, "reject", platform, withdrawal, "ada").out
+    assert "available again" in decide(set_up, "reject", platform, withdrawal, "bob").out
+    harness.relay()
+    assert (harness.emitted[-1].type, harness.emitted[-1].data["reason"]) == ("payout.failed", "cancelled")
+    assert money(harness, platform.shop, seller) == (10_000, 0)
+    assert set_up("payouts", "list", "--shop", platform.shop).out == "nothing is unsent\n"
+
+
 def test_two_concurrent_approvals_pay_once(
     set_up: Holdfast, harness: Harness, platform: SellersPlatform
 ) -> None:
