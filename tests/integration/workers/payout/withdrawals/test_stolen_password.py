@@ -230,7 +230,7 @@ def test_removal_after_a_restore_gives_nothing_back_that_the_bank_has_paid(make_
     harness.execute("DELETE FROM forgotten")
     assert money(harness, platform, seller) == (6_000, 4_000)
     end_cooling_off(harness, seller)
-    assert outcomes(harness.fire_timers("check_transfer"))[-1] == ("payout.settled", None)
+    assert outcomes(harness.emitted)[-1] == ("payout.settled", None)
     assert (money(harness, platform, seller), harness.bank.submitted) == ((6_000, 0), [])
 
 
