@@ -137,6 +137,7 @@ def clear_cards(team):
     team.do(team.ada.get_by_role("row", name="txn-odd-0"), "Resolve", {"Book to the shop": True})
     team.do(team.settlement(), "Book all to the shop")
     team.do(team.row("Follow up card refunds", "r-card"), "Cancel")
+    team.do(team.row("Cancel refunds of won disputes", "d-won"), "Cancel")
 
 
 def clear_suspense(team):
@@ -205,7 +206,9 @@ def test_two_operators_clear_every_kind_of_to_do_and_export_the_journal(office, 
     assert (team.kinds, team.uninspected) == (set(TaskKind) - FOR_ADMINISTRATORS, set())
 
     refunds = dict(harness.execute("SELECT refund_id, state FROM refunds"))
-    assert refunds == dict.fromkeys(("r-1", "r-2", "r-3", "r-4", "d-1"), "settled") | {"r-card": "cancelled"}
+    assert refunds == dict.fromkeys(("r-1", "r-2", "r-3", "r-4", "d-1"), "settled") | dict.fromkeys(
+        ("r-card", "d-won"), "cancelled"
+    )
     payouts = dict(harness.execute("SELECT reference, state FROM transfers JOIN payouts USING (payout_id)"))
     assert (payouts["w-90"], payouts["w-92"]) == ("settled", "failed")
     unpaid = harness.execute("SELECT order_id FROM payments WHERE funded_at IS NULL ORDER BY 1")

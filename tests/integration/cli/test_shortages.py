@@ -325,6 +325,8 @@ def test_a_netted_sum_that_is_paid_in_two_steps_is_refunded_in_two(make_harness,
     bank, order = a_netted_order_charged_back(make_harness, shop, 8_000)
     accept_and_charge_back(shop, order, 9_200)
     shop.gets(order, 10_000)
+    # In a slow run the relay would repeat an earlier command, which adds the rest to the first retry.
+    shop.harness.execute("UPDATE outbox SET published_at = clock_timestamp() WHERE published_at IS NULL")
     retry_refund(shop)
     sweep(shop.harness.transactions, grace_seconds=0, queue_depth=lambda _queue: 0)
     shop.harness.run()

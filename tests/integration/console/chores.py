@@ -10,6 +10,8 @@ from tests.workflow_support.days import today
 from tests.workflow_support.events import (
     bank_credited,
     credit_data,
+    dispute_opened,
+    dispute_resolved,
     order_data,
     order_paid,
     refund_requested,
@@ -81,6 +83,16 @@ def add_cards(harness):
     return shop
 
 
+def add_won_dispute(harness):
+    """The provider reverses the chargeback of the dispute d-won, which its shop had resolved as lost."""
+    shop = CardShop(harness, currency="USD")
+    shop.settle(line("payment", order := shop.order()))
+    harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-won"))
+    harness.send_buyer_requests(dispute_resolved(shop.id, "d-won", {"s-1": 1_100}))
+    shop.settle(line("chargeback", order, -1_100))
+    shop.settle(line("chargeback_reversal", order, 1_100))
+
+
 def add_cash_without_account(harness):
     """The 5.00 GBP on a newly registered account were booked without it, so today's check fails."""
     harness.execute(
@@ -118,4 +130,5 @@ def add_chores(office):
         " WHERE end_to_end_id = (SELECT min(end_to_end_id) FROM connector.transfers)"
     )
     add_cash_without_account(harness)
+    add_won_dispute(harness)
     return add_cards(harness)
