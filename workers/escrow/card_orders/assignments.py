@@ -48,7 +48,7 @@ def receive_losses(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
     orders = lock_orders(work.connection, keys, exclusive=True)
     changed: list[Order] = []
     conflicts: list[InboundEvent] = []
-    answers: dict[tuple[str, str], UUID] = {}
+    answers: dict[tuple[str, str], UUID | None] = {}
     for (event, data), key in zip(losses, keys, strict=True):
         outcome: Recorded | Refused = Refused(Reason.SHOP_SUSPENDED, "the shop is suspended")
         if event.sender_active:
@@ -59,11 +59,11 @@ def receive_losses(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
         elif outcome is Recorded.CONFLICT:
             conflicts.append(event)
         else:
-            answers[event.key] = _accepted_id(event.shop_id, data)
+            answers[event.key] = answer_id = _accepted_id(event.shop_id, data)
             if outcome is Recorded.NEW:
                 changed.append(orders[key])
             else:
-                work.answer_again([answers[event.key]], shop_id=event.shop_id, event_id=event.envelope.id)
+                work.answer_again([answer_id], shop_id=event.shop_id, event_id=event.envelope.id)
     rebook_orders(work, changed)
     change_answers(work.connection, answers)
     refuse_conflicts(work, conflicts, _rejection_of, _find_known)
@@ -143,4 +143,4 @@ def _find_known(connection: Connection, event: InboundEvent) -> Known | None:
     if not isinstance(event.data, LossAssigned):
         return None
     known = store.find_losses(connection, event.shop_id, event.data.order_id).get(event.data.loss_id)
-    return known and Known(known.assignment_event_id or "", "shares")
+    return Known(known.assignment_event_id or "", "shares") if known else None

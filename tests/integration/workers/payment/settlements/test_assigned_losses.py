@@ -230,7 +230,7 @@ def test_a_refund_never_charges_the_shop_more_than_it_covers(shop):
 
 
 def test_repeats_change_nothing_and_a_rejection_does_not_use_up_the_id(shop):
-    order, transfer = cart(shop), order_data(currency=shop.currency)
+    order, transfer = cart(shop), order_data(splits={"s-9": 100}, currency=shop.currency)
     shop.harness.send_orders(order_paid(shop.id, transfer))
     shop.settle(line("chargeback", order, -2_000))
     for of_order, shares, reason in (
