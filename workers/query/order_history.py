@@ -303,20 +303,24 @@ def _causes(states: dict[str, list[Row]]) -> list[UUID]:
     ]
 
 
+def _scheduled_ids(states: dict[str, list[Row]]) -> list[UUID]:
+    """Return the ids that `hold.scheduled` may have: after a delivery, and after each funding."""
+    credited = [row["received_at"] for row in states["bank_credits"]]
+    return [derive_id("hold_scheduled", row["hold_id"]) for row in states["holds"]] + [
+        period_started_id(row["hold_id"], funded_at)
+        for row in states["holds"]
+        if "period_started_at" in row
+        for funded_at in {row["period_started_at"], *credited}
+    ]
+
+
 def _event_ids(
     shop_id: ShopId, order_id: OrderId, states: dict[str, list[Row]], matches: _Matches
 ) -> list[UUID]:
     """Return the ids of all events that may exist for an order; keep in step with the handlers."""
     hold_ids = values_of(states["holds"], "hold_id")
     ids = [order_answer_id(shop_id, order_id), order_closed_id(shop_id, order_id)]
-    ids += [derive_id("hold_scheduled", hold_id) for hold_id in hold_ids]
-    credited = [row["received_at"] for row in states["bank_credits"]]
-    ids += [
-        period_started_id(row["hold_id"], funded_at)
-        for row in states["holds"]
-        if "period_started_at" in row
-        for funded_at in {row["period_started_at"], *credited}
-    ]
+    ids += _scheduled_ids(states)
     ids += [derive_id(told, cause) for cause in matches.booked for told in _OF_CREDITS]
     ids += [derive_id("order_unfunded", id_) for id_ in matches.undone]
     ids += [derive_id("order_unfunded", row["debit_id"]) for row in states["bank_debits"]]
