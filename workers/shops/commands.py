@@ -91,7 +91,11 @@ def describe_remaining(shop: ShopId, remaining: list[dict[str, Any]]) -> str | T
     return Table(
         ("owner", "what", "amount#"),
         [
-            (row["seller"] or "the shop", row["what"], money(row["amount"], row["currency"]))
+            (
+                row["seller"] or ("card buyers" if row["what"] == "surplus" else "the shop"),
+                row["what"],
+                money(row["amount"], row["currency"]),
+            )
             for row in remaining
         ],
     )

@@ -30,6 +30,12 @@ _REMAINING = """
     WHERE shop_id = :shop
       AND account IN ('available', 'in_payout', 'fees', 'recovered', 'shop_in_payout', 'clearing')
     GROUP BY 1, 2, 3 HAVING sum(net_minor) > 0
+    UNION ALL
+    -- What card buyers have paid beyond their orders.
+    SELECT '', 'surplus', currency, sum(net_minor) FROM balance_lines
+    WHERE shop_id = :shop AND account = 'received'
+      AND kind IN ('card_surplus_received', 'card_surplus_returned')
+    GROUP BY currency HAVING sum(net_minor) > 0
 """
 
 

@@ -1,0 +1,47 @@
+"""The runbook's table of ways out has every state and reason for waiting, each with commands that end it."""
+
+import re
+from pathlib import Path
+
+import typer.main
+
+from holdfast.cli import app as cli
+from ledger.states import HoldState, LineState, RefundState, TransferState
+from ledger.waiting import Why
+from workers.payout.gate.decisions import WAITING_REASONS
+from workers.query.timeline import WAITS
+
+NAMES = {
+    "order": set(Why),
+    "hold": set(HoldState),
+    "withdrawal": WAITS.keys() - set(Why),
+    "refund": set(RefundState),
+    "transfer": {*TransferState, *WAITING_REASONS},
+    "line": set(LineState),
+}
+FINAL = {"refunded", "cancelled", "settled", "rejected", "applied"}
+
+
+def rows():
+    runbook = (Path(__file__).parents[3] / "docs/runbook.md").read_text(encoding="utf-8")
+    section = runbook.split("\n## Ways out\n")[1].split("\n## ")[0]
+    for row in re.findall(r"^\| (\w+) \| (`.*) \| .* \| (.*) \|$", section, flags=re.MULTILINE)[1:]:
+        yield from ((row[0], name, row[2]) for name in re.findall(r"`(\w+)`", row[1]))
+
+
+def test_the_table_has_each_state_and_reason_once():
+    listed = sorted((of, name) for of, name, _ in rows())
+    assert listed == sorted((of, name) for of, names in NAMES.items() for name in names)
+
+
+def test_each_wait_names_commands_that_exist():
+    holdfast = typer.main.get_command(cli.build_app())
+    for of, name, end in rows():
+        commands = [span.split() for span in re.findall(r"`([^`]+)`", end) if " " in span]
+        is_final = name in FINAL or (of == "transfer" and name in {"failed", "returned"})
+        assert (end.startswith("final"), bool(commands)) == (is_final, not is_final), (of, name)
+        for words in commands:
+            command = holdfast
+            for word in words:
+                command = command.commands[word]
+            assert not hasattr(command, "commands"), words
