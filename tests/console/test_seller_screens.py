@@ -14,6 +14,7 @@ from tests.workflow_support.events import WRONG_PASSWORD, dispute_opened, fresh
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.seller_page import serving_page
 from workers.payout.erasure.commands import EraseSeller
+from workers.payout.instructions import BankStatus, TransferAnswer
 
 PAID = "page-5f1c0a7be2d94c6f8a3b7d10e4c29a56"
 
@@ -39,7 +40,7 @@ def fill(market):
         market.sell("ada", amount, f"A-1024{number}")
     market.withdraw("ada", 75_000, withdrawal_id=PAID)
     market.sell("ada", 310_000, "A-10255")
-    market.withdraw("ada", 20_000, withdrawal_id="failed", bank=REJECTED)
+    market.withdraw("ada", 20_000, withdrawal_id="failed", bank=TransferAnswer(BankStatus.REJECTED, "AC06"))
     market.withdraw("ada", 25_000, withdrawal_id="sent", bank=PENDING)
     market.withdraw("ada", 120_000, withdrawal_id="review")
     market.enrol("ada", destination_id="d-2", destination=SECOND_ACCOUNT)
@@ -55,6 +56,10 @@ def fill(market):
         *(market.platform.sets_schedule(one, **weekly) for one in ("ada", "ended"))
     )
     market.harness.send_seller_requests(market.platform.removes_destination("ended", "d-1"))
+    market.sell(market.enrol("closed"), 10_000)
+    market.harness.send_seller_requests(market.platform.sets_schedule("closed", **weekly))
+    market.withdraw("closed", 1_000, bank=REJECTED)
+    market.harness.execute("UPDATE sellers SET password_reset_until = now() WHERE seller_id = 'closed'")
     market.hold("new", 8_900, "A-10271", left="5 days")
     execute(market.harness, EraseSeller(shop=market.shop, seller=market.enrol("erased"), why="asked for it"))
     market.sell(market.enrol("locked"), 10**13)
@@ -130,6 +135,16 @@ def check_other_sellers(phone, market, language):
     phone.open("/schedule", "schedule.title")
     phone.sees("schedule.ended.destination_removed")
     phone.check("17-schedule-ended")
+    phone.open(market.link("closed", locale=language), "balance.title")
+    phone.sees("enrol.reset_lapsed")
+    for path, title, text in (
+        ("/schedule", "schedule.title", "schedule.ended.destination_closed"),
+        ("/withdraw", "withdraw.title", "accounts.needed"),
+        ("/accounts", "accounts.title", "accounts.closed"),
+    ):
+        phone.open(path, title)
+        phone.sees(text)
+    phone.check("26-account-closed")
     strict = Market(market.harness)
     strict.sell(strict.enrol("ada"), 10_000)
     market.harness.execute(

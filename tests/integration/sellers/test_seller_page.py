@@ -248,6 +248,18 @@ def test_a_lock_and_a_cooling_off_are_shown_with_their_ends(market, ada):
     assert (password["is_locked"], password["locked_until"] is None) == (True, False)
 
 
+def test_a_closed_account_and_a_lapsed_reset_are_shown(market, ada):
+    market.sell("ada", 10_000)
+    market.enrol("ada", destination_id="d-2", destination=SECOND_ACCOUNT)
+    market.withdraw("ada", 100, bank=REJECTED)
+    assert [one["is_closed"] for one in read(ada, "overview")["accounts"]] == [True, False]
+    reset = "UPDATE sellers SET password_reset_until = now() + CAST(:left AS interval) WHERE shop_id = :shop"
+    for left, shown in (("1 hour", (True, False)), ("-1 hour", (False, True)), (None, (False, False))):
+        market.harness.execute(reset, left=left, shop=market.shop)
+        password = read(ada, "overview")["password"]
+        assert (password["is_reset"], password["is_reset_lapsed"]) == shown
+
+
 def test_nothing_reveals_a_silent_freeze_or_a_reason_in_words(market, ada):
     market.sell("ada", 10_000)
     market.hold("ada", 2_000)
