@@ -3,7 +3,9 @@
 import json
 
 import pytest
+from sqlalchemy import text
 
+from accounting.audit.run import run_audit
 from tests.workflow_support.schedules import allow_schedules
 
 WHY = ("--why", "confirmed by letter")
@@ -64,3 +66,12 @@ def test_the_account_is_in_the_verified_name_and_takes_no_other_payout(set_up, h
     answers += harness.send_seller_requests(platform.sets_schedule(seller, destination_id="final"))
     assert [one.data["reason"] for one in answers] == ["unknown_destination"] * 2
     assert "registered by operators" in set_up("seller", "show", shop, seller).out
+
+
+def test_the_audit_reports_a_withdrawal_to_such_an_account(harness, platform):
+    harness.seller_withdraws(platform.withdraws(harness.a_seller(platform, available=100), 100))
+    with harness.engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
+        change = "UPDATE destinations SET is_by_operators = true WHERE shop_id = :shop"
+        connection.execute(text(change), {"shop": platform.shop})
+        failed = {one.check.name for one in run_audit(connection) if not one.ok}
+    assert {"closed_shops_payouts_had_two_names", "changes_are_on_record"} <= failed

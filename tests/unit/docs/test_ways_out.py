@@ -8,7 +8,7 @@ import typer.main
 from holdfast.cli import app as cli
 from ledger.states import HoldState, LineState, RefundState, TransferState
 from ledger.waiting import Why
-from workers.payout.gate.decisions import WAITING_REASONS
+from workers.payout.gate.decisions import GateReason
 from workers.query.timeline import WAITS
 
 NAMES = {
@@ -16,10 +16,15 @@ NAMES = {
     "hold": set(HoldState),
     "withdrawal": WAITS.keys() - set(Why),
     "refund": set(RefundState),
-    "transfer": {*TransferState, *WAITING_REASONS},
+    "transfer": {*TransferState, *GateReason},
     "line": set(LineState),
 }
-FINAL = {"refunded", "cancelled", "settled", "rejected", "applied"}
+FINAL = {
+    "hold": {"refunded", "cancelled"},
+    "refund": {"settled", "rejected", "cancelled"},
+    "transfer": {"settled", "failed", "returned"},
+    "line": {"applied"},
+}
 
 
 def rows():
@@ -38,7 +43,7 @@ def test_each_wait_names_commands_that_exist():
     holdfast = typer.main.get_command(cli.build_app())
     for of, name, end in rows():
         commands = [span.split() for span in re.findall(r"`([^`]+)`", end) if " " in span]
-        is_final = name in FINAL or (of == "transfer" and name in {"failed", "returned"})
+        is_final = name in FINAL.get(of, ())
         assert (end.startswith("final"), bool(commands)) == (is_final, not is_final), (of, name)
         for words in commands:
             command = holdfast

@@ -20,6 +20,7 @@ from tests.workflow_support.events import fresh, register_signers
 from tests.workflow_support.harness import DAY_SECONDS
 from tests.workflow_support.races import side_by_side
 from tests.workflow_support.schedules import a_run, allow_schedules
+from workers.payout.pauses.commands import submit_waiting
 from workers.payout.sellers.commands import FreezeSeller, UnfreezeSeller
 from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal
 from workers.payout.withdrawals.facts import read_withdrawal_facts
@@ -183,6 +184,29 @@ def test_a_replayed_withdrawal_is_reviewed_too(harness, seller):
     replayed = replace(seller.request("w-2", 200), is_replayed=True)
     assert withdrawal_answers(harness.seller_withdraws(replayed)) == [IN_REVIEW]
     assert seller.paid() == []
+
+
+@pytest.mark.parametrize(("verdict", "paid"), [(ApproveWithdrawal, [200]), (RejectWithdrawal, [])])
+def test_a_rejection_repeated_after_a_restore_holds_what_the_replay_has_accepted(
+    harness, platform, seller, verdict, paid
+):
+    seller.withdraws("w-1", 5_000)
+    harness.execute(
+        "INSERT INTO forgotten (forgotten_id, forgotten_until, server)"
+        " VALUES (gen_random_uuid(), now(), '{}')"
+    )
+    try:
+        replayed = replace(seller.request("w-2", 200), is_replayed=True)
+        assert withdrawal_answers(harness.seller_withdraws(replayed)) == [ACCEPTED]
+        seller.reviewed(RejectWithdrawal, "w-1")
+    finally:
+        harness.execute("DELETE FROM forgotten")
+    with harness.transactions.begin("recover") as work:
+        submit_waiting(work, platform.shop)
+    harness.run()
+    assert seller.paid() == []
+    seller.reviewed(verdict, "w-2")
+    assert seller.paid() == paid
 
 
 @pytest.mark.parametrize("script", [REJECTED, SETTLED], ids=["failed", "returned"])
