@@ -2012,6 +2012,7 @@ CREATE TABLE public.receivables (
     seller_id text NOT NULL,
     currency text NOT NULL,
     owed_minor numeric(38,0) NOT NULL,
+    advanced_minor bigint DEFAULT 0 NOT NULL,
     CONSTRAINT receivables_not_negative_check CHECK ((owed_minor >= (0)::numeric))
 );
 
@@ -2108,6 +2109,21 @@ CREATE VIEW public.sealing_keys WITH (security_barrier='true') AS
     "substring"(holdfast_keys.private_encrypted, 1, 9) AS encrypted_under
    FROM public.holdfast_keys
   WHERE ((holdfast_keys.use = 'enc'::text) AND (holdfast_keys.private_encrypted <> '\x'::bytea));
+
+CREATE TABLE public.seller_credits (
+    credit_key uuid NOT NULL,
+    shop_id text NOT NULL,
+    credit_id text NOT NULL,
+    seller_id text NOT NULL,
+    amount_minor bigint NOT NULL,
+    currency text NOT NULL,
+    reason text NOT NULL,
+    event_id text,
+    counted_on date,
+    credited_at timestamp with time zone NOT NULL,
+    CONSTRAINT seller_credits_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint))),
+    CONSTRAINT seller_credits_origin_check CHECK (((event_id IS NULL) = (counted_on IS NULL)))
+);
 
 CREATE TABLE public.seller_freezes (
     freeze_id uuid NOT NULL,
@@ -2261,6 +2277,14 @@ CREATE TABLE public.settlements (
     entry_id uuid,
     booked_at timestamp with time zone,
     CONSTRAINT settlements_counted_check CHECK (((counted_at IS NULL) OR ((lines_received = line_count) AND (received_minor = (net_minor)::numeric) AND (booked_at IS NOT NULL) AND ((entry_id IS NOT NULL) OR (net_minor = 0)))))
+);
+
+CREATE TABLE public.shop_cost_limits (
+    shop_id text NOT NULL,
+    currency text NOT NULL,
+    refund_advance_minor bigint DEFAULT 0 NOT NULL,
+    credit_limit_minor bigint DEFAULT 0 NOT NULL,
+    CONSTRAINT shop_cost_limits_amounts_check CHECK (((refund_advance_minor >= 0) AND (credit_limit_minor >= 0)))
 );
 
 CREATE TABLE public.shop_tolerances (
@@ -3121,6 +3145,9 @@ ALTER TABLE ONLY public.safeguard_changes
 ALTER TABLE ONLY public.seal
     ADD CONSTRAINT seal_pkey PRIMARY KEY (seal_id);
 
+ALTER TABLE ONLY public.seller_credits
+    ADD CONSTRAINT seller_credits_pkey PRIMARY KEY (credit_key);
+
 ALTER TABLE ONLY public.seller_freezes
     ADD CONSTRAINT seller_freezes_pkey PRIMARY KEY (freeze_id);
 
@@ -3147,6 +3174,9 @@ ALTER TABLE ONLY public.settlement_lines
 
 ALTER TABLE ONLY public.settlements
     ADD CONSTRAINT settlements_pkey PRIMARY KEY (settlement_key);
+
+ALTER TABLE ONLY public.shop_cost_limits
+    ADD CONSTRAINT shop_cost_limits_pkey PRIMARY KEY (shop_id, currency);
 
 ALTER TABLE ONLY public.shop_payouts
     ADD CONSTRAINT shop_payouts_pkey PRIMARY KEY (payout_id);
@@ -3455,6 +3485,8 @@ CREATE UNIQUE INDEX replays_open_key ON public.replays USING btree ((true)) WHER
 
 CREATE INDEX safeguard_changes_xact_idx ON public.safeguard_changes USING btree (xact);
 
+CREATE INDEX seller_credits_shop_id_counted_on_idx ON public.seller_credits USING btree (shop_id, counted_on);
+
 CREATE UNIQUE INDEX seller_freezes_standing_key ON public.seller_freezes USING btree (shop_id, seller_id) WHERE (ended_at IS NULL);
 
 CREATE INDEX seller_links_expires_at_idx ON public.seller_links USING btree (expires_at);
@@ -3566,6 +3598,8 @@ CREATE TRIGGER sellers_logged AFTER INSERT OR DELETE OR UPDATE ON public.sellers
 CREATE TRIGGER sellers_witness BEFORE UPDATE OF password_hash ON public.sellers FOR EACH ROW WHEN (((new.password_hash <> old.password_hash) AND (new.password_witness = old.password_witness))) EXECUTE FUNCTION public.forget_witness();
 
 CREATE TRIGGER sender_keys_logged AFTER INSERT OR DELETE OR UPDATE ON public.sender_keys FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{key_id}', '{secret_encrypted}');
+
+CREATE TRIGGER shop_cost_limits_logged AFTER INSERT OR DELETE OR UPDATE ON public.shop_cost_limits FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,currency}', '{}');
 
 CREATE TRIGGER shop_payouts_logged AFTER INSERT OR DELETE OR UPDATE ON public.shop_payouts FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{payout_id}', '{}');
 

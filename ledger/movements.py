@@ -22,6 +22,7 @@ class MovementKind(StrEnum):
     CLAIM_REVERSED = "claim_reversed"
     DEBT_PAID = "debt_paid"
     ADOPTED = "adopted"
+    CREDITED = "credited"
 
 
 # These accounts sum to a seller's net balance: withdrawable minus owed.
@@ -44,9 +45,11 @@ _MOVEMENTS: Final = {
     _K.CLAIM_WAIVED: _M.CLAIM_REVERSED,
     _K.REPAYMENT_RECEIVED: _M.DEBT_PAID,
     _K.REPAYMENT_REVERSED: _M.CLAIMED,
+    _K.SELLER_CREDITED: _M.CREDITED,
+    _K.SELLER_CREDITED_RECOVERED: _M.CREDITED,
 }
 # Repaid from money that arrived with the same cause and time.
-_PAY_DEBTS: Final = frozenset({_K.CLAIM_PAID, _K.DEBT_REPAID, _K.REPAYMENT_NETTED})
+_PAY_DEBTS: Final = frozenset({_K.CLAIM_PAID, _K.DEBT_REPAID, _K.REPAYMENT_NETTED, _K.SELLER_CREDIT_NETTED})
 
 
 def effect_of(kind: PostingKind, amount_minor: int) -> int:

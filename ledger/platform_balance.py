@@ -6,6 +6,16 @@ from ledger.accounts import AccountKind
 
 
 @dataclass(frozen=True, slots=True)
+class CostLimits:
+    """How much of its platform balance a shop's own events may spend; minor units."""
+
+    # The most that sellers may owe, in total, for refunds that the shop advanced.
+    refund_advance_minor: int = 0
+    # The most that `credit.requested` may give to sellers in a UTC day.
+    credit_limit_minor: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class PlatformBalance:
     """
     A shop's platform balance and the deductions that limit its payout; minor units.

@@ -95,6 +95,9 @@ class PostingKind(StrEnum):
     CLAIM_RETURNED = "claim_returned"  # cause: clawback
     CLAIM_WAIVED = "claim_waived"  # cause: clawback
     FEE_RESTORED = "fee_restored"  # cause: clawback
+    SELLER_CREDITED = "seller_credited"  # cause: seller's credit
+    SELLER_CREDITED_RECOVERED = "seller_credited_recovered"  # cause: the same
+    SELLER_CREDIT_NETTED = "seller_credit_netted"  # cause: the same; the part that repaid a debt
     FEES_PAYOUT_RESERVED = "fees_payout_reserved"  # cause: shop payout
     FEES_PAYOUT_FAILED = "fees_payout_failed"  # cause: shop payout
     FEES_PAYOUT_RETURNED = "fees_payout_returned"  # cause: shop payout
@@ -187,6 +190,9 @@ ACCOUNTS_OF: dict[PostingKind, tuple[AccountKind, AccountKind]] = {
     PostingKind.CLAIM_RETURNED: (_K.RECOVERED, _K.AVAILABLE),
     PostingKind.CLAIM_WAIVED: (_K.RECOVERED, _K.RECEIVABLE),
     PostingKind.FEE_RESTORED: (_K.RECOVERED, _K.FEES),
+    PostingKind.SELLER_CREDITED: (_K.FEES, _K.AVAILABLE),
+    PostingKind.SELLER_CREDITED_RECOVERED: (_K.RECOVERED, _K.AVAILABLE),
+    PostingKind.SELLER_CREDIT_NETTED: (_K.AVAILABLE, _K.RECEIVABLE),
     PostingKind.FEES_PAYOUT_RESERVED: (_K.FEES, _K.SHOP_IN_PAYOUT),
     PostingKind.FEES_PAYOUT_FAILED: (_K.SHOP_IN_PAYOUT, _K.FEES),
     PostingKind.FEES_PAYOUT_RETURNED: (_K.BANK_CASH, _K.FEES),

@@ -83,6 +83,7 @@ MovementKind = Literal[
     "claim_reversed",
     "debt_paid",
     "adopted",
+    "credited",
 ]
 
 

@@ -64,6 +64,13 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     },
     "order.delivered": {"order_id": "o-1", "seller_ids": ["s-1"]},
     "order.cancelled": {"order_id": "o-1"},
+    "credit.requested": {
+        "credit_id": "c-1",
+        "seller_id": "s-1",
+        "amount": 500,
+        "currency": "EUR",
+        "reason": "voucher of order o-1",
+    },
     "loss.assigned": {"loss_id": "dp_1", "order_id": "o-1", "shares": [{"seller_id": "s-1", "amount": 400}]},
     "loss.withdrawn": {"loss_id": "dp_1", "order_id": "o-1"},
     "seller.enrolled": {"seller_id": "s-1", "destination_id": "d-1", "sealed": _SEALED},
@@ -246,6 +253,19 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     },
     "refund.settled": {"refund_id": "r-1", "order_id": "o-1", "event_id": "e-4"},
     "refund.failed": {"refund_id": "r-1", "order_id": "o-1", "event_id": "e-4", "reason": "AC04"},
+    "credit.accepted": {
+        "credit_id": "c-1",
+        "seller_id": "s-1",
+        "amount": 500,
+        "currency": "EUR",
+        "event_id": "e-30",
+    },
+    "credit.rejected": {
+        "credit_id": "c-2",
+        "event_id": "e-31",
+        "reason": "over_limit",
+        "detail": "amount: it exceeds what is left of the daily credit limit",
+    },
     "seller.accepted": {"seller_id": "s-1", "event_id": "e-6"},
     "seller.link_created": {
         "link_id": _LINK_ID,

@@ -15,6 +15,7 @@ from pydantic import ValidationError
 from schemas.bank_credited import BankCredited
 from schemas.bank_debited import BankDebited
 from schemas.bank_statement_closed import BankStatementClosed
+from schemas.credit_requested import CreditRequested
 from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
 from schemas.envelope import MAX_EVENT_BYTES, AmbiguousData, OversizedData
 from schemas.event_data import EventData
@@ -76,6 +77,7 @@ INBOUND = by_type(
     OrderCancelled,
     LossAssigned,
     LossWithdrawn,
+    CreditRequested,
     BalanceRequested,
     StatementRequested,
     OrderStatusRequested,

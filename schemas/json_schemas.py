@@ -105,6 +105,11 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
     "loss.withdrawn": ("The order is paid through a provider. The assignment may still be on its way.",),
     "order.delivered": ("Each seller in `seller_ids` appears once and belongs to the order.",),
     "order.cancelled": ("The order has never had a credit, and none of its holds is released.",),
+    "credit.requested": (
+        "The seller is enrolled or has had an order.",
+        "The day's credits stay within the shop's limit.",
+        "The payable platform balance covers what exceeds the seller's debt.",
+    ),
     "balance.requested": ("`as_of` is not in the future.", _PAGED),
     "statement.requested": (
         f"`to` is later than `from`, by {MAX_STATEMENT_DAYS} days at most.",

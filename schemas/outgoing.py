@@ -157,7 +157,7 @@ class SellerDebitReversed(OutgoingData):
 class SellerDebtPaid(SellerDebitReversed):
     """Incoming money repaid `amount` of the seller's debt.
 
-    `order_id` is present if it came from a release, and absent for a returned payout or a repayment.
+    `order_id` is present if it came from a release, and absent for a returned payout, repayment or credit.
     """
 
     TYPE: ClassVar[str] = "seller.debt_paid"
@@ -422,6 +422,32 @@ class LossRejected(LossAccepted):
     TYPE: ClassVar[str] = "loss.rejected"
 
 
+class CreditAccepted(OutgoingData):
+    """The seller received `amount` from the platform balance, once for each `credit_id`.
+
+    It becomes withdrawable; where it pays a debt first, `seller.debt_paid` follows. For a credit by
+    operators, `event_id` is this event's own id.
+    """
+
+    TYPE: ClassVar[str] = "credit.accepted"
+    credit_id: str
+    seller_id: str
+    amount: int
+    currency: str
+    event_id: str
+    asked_again_by: str | None = None
+
+
+class CreditRejected(OutgoingData):
+    """No money moved. A new event may request the same `credit_id` again."""
+
+    TYPE: ClassVar[str] = "credit.rejected"
+    credit_id: str
+    event_id: str
+    reason: str
+    detail: str
+
+
 class HoldScheduled(OutgoingData):
     """The answer to a delivery, one per hold; or a hold's period has started with its order's funding.
 
@@ -545,6 +571,8 @@ OUTGOING: dict[str, type[OutgoingData]] = {
         RefundFailed,
         LossAccepted,
         LossRejected,
+        CreditAccepted,
+        CreditRejected,
         HoldScheduled,
         DeliveryRejected,
         OrderClosed,

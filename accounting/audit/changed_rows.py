@@ -145,6 +145,7 @@ _OF_MONEY: Final = (
         f"""hold_id IN (SELECT hold_id FROM pg_temp.holds) OR claim_id {_TOUCHED}
             OR greatest(made_at, returned_at) >= :moment""",
     ),
+    ("seller_credits", "credit_key", f"credit_key {_TOUCHED} OR credited_at >= :moment"),
     (
         "withdrawals",
         "payout_id",
@@ -194,6 +195,7 @@ _POSTINGS: Final = (
         UNION SELECT credit_id FROM pg_temp.bank_credits
         UNION SELECT debit_id FROM pg_temp.bank_debits
         UNION SELECT claim_id FROM pg_temp.claims
+        UNION SELECT credit_key FROM pg_temp.seller_credits
         UNION SELECT payout_id FROM pg_temp.withdrawals
         UNION SELECT payout_id FROM public.shop_payouts
         UNION SELECT {_REFUND_PART}

@@ -117,11 +117,22 @@ def _lock_rows(connection: Connection, ordered: Sequence[SellerCurrency]) -> dic
 def write_debts(connection: Connection, debts: Mapping[SellerCurrency, int]) -> None:
     connection.execute(
         text("""
-            UPDATE receivables SET owed_minor = given.owed
+            UPDATE receivables SET owed_minor = given.owed, advanced_minor = least(advanced_minor, given.owed)
             FROM unnest(CAST(:shops AS text[]), CAST(:sellers AS text[]), CAST(:currencies AS text[]),
                         CAST(:owed AS numeric[])) AS given(shop_id, seller_id, currency, owed)
             WHERE (receivables.shop_id, receivables.seller_id, receivables.currency)
                 = (given.shop_id, given.seller_id, given.currency)
         """),
         {**key_arrays(list(debts)), "owed": list(debts.values())},
+    )
+
+
+def add_advance(connection: Connection, key: SellerCurrency, amount_minor: int) -> None:
+    """Record that the shop advanced this much of a seller's locked debt for a refund."""
+    connection.execute(
+        text("""
+            UPDATE receivables SET advanced_minor = least(advanced_minor + :amount, owed_minor)
+            WHERE (shop_id, seller_id, currency) = (:shop_id, :seller_id, :currency)
+        """),
+        {**key._asdict(), "amount": amount_minor},
     )

@@ -8,15 +8,16 @@ from collections.abc import Collection
 from typing import Final
 from uuid import UUID
 
-from sqlalchemy import Connection, text
+from sqlalchemy import Connection, func, select, text
 
 from accounting.journal.card_refunds import reimbursed_sql
 from accounting.journal.debts import OVER_NETTED
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import lookup_sql
+from infra.postgres.tables import receivables, shop_cost_limits
 from ledger.ids import ShopId
-from ledger.platform_balance import PlatformBalance
+from ledger.platform_balance import CostLimits, PlatformBalance
 
 _PLATFORM_BALANCE: Final = """
     WITH balances AS (
@@ -160,3 +161,17 @@ def find_platform_balance(
 def lock_platform_balance(connection: Connection, shop_id: ShopId, currency: str) -> None:
     """Lock a shop's platform balance, so that two transactions cannot spend the same money."""
     lock_names(connection, "own money", [f"{shop_id} {currency}"])
+
+
+def find_cost_limits(connection: Connection, shop_id: ShopId, currency: str) -> CostLimits:
+    query = select(*shop_cost_limits.c["refund_advance_minor", "credit_limit_minor"])
+    return CostLimits(*connection.execute(query.filter_by(shop_id=shop_id, currency=currency)).first() or ())
+
+
+def find_advance_headroom(connection: Connection, shop_id: ShopId, currency: str) -> int:
+    """Return how much more a shop may advance for refunds, in minor units. Lock its balance first."""
+    limit_minor = find_cost_limits(connection, shop_id, currency).refund_advance_minor
+    if not limit_minor:
+        return 0
+    query = select(func.sum(receivables.c.advanced_minor)).filter_by(shop_id=shop_id, currency=currency)
+    return max(0, limit_minor - int(connection.scalar(query) or 0))

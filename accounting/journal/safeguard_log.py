@@ -71,6 +71,7 @@ SAFEGUARDS: Final[Mapping[str, Safeguard]] = {
     "exposure_bounds": Safeguard(),
     # No row means 0, so setting a first tolerance of 0 records no action.
     "shop_tolerances": Safeguard(routine="before IS NULL AND after ->> 'tolerance_minor' = '0'"),
+    "shop_cost_limits": Safeguard(),
     "reference_prefixes": Safeguard(),
     "collection_accounts": Safeguard(),
     "providers": Safeguard(),

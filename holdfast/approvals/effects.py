@@ -46,6 +46,7 @@ EFFECTS: Final[Mapping[str, str]] = {
     "refund retry": "send the refund again",
     "refund settle": "close the refund",
     "releases resume": "resume releases",
+    "seller credit": "credit the seller",
     "seller destination add": "add the seller's account",
     "seller erase": "erase the seller",
     "seller limits": "change the seller's limits",

@@ -73,6 +73,7 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "suspense list": "--shop acme --kind credit",
     "seller list": "acme --currency EUR --owing",
     "seller show": "acme s-1",
+    "seller credit": f"acme s-1 --id goodwill-7 --amount '10.50 EUR' {_WHY}",
     "seller freeze": f"acme s-1 --reason review {_WHY}",
     "seller frozen": "--shop acme",
     "seller erase": f"acme s-1 {_WHY}",

@@ -85,6 +85,8 @@ LABELS: Final[Mapping[str, Mapping[str, str]]] = {
         "claim_paid": "debt repaid",
         "claim_returned": "clawback reversed",
         "claim_waived": "debt waived",
+        "seller_credited_recovered": "seller credited from recovered money",
+        "seller_credit_netted": "debt repaid by a credit",
     },
     "account": {
         "incoming": "awaited from buyers",

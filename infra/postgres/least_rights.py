@@ -240,6 +240,7 @@ KINDS: Final[Mapping[str, tuple[str, Mapping[str, tuple[str, ...]]]]] = {
                 # For a card order whose commission pays its provider's fee.
                 *(_K.PROVIDER_FEE, _K.PROVIDER_FEE_RETURNED),
                 _K.CARD_SURPLUS_RECEIVED,
+                *(_K.SELLER_CREDITED, _K.SELLER_CREDITED_RECOVERED, _K.SELLER_CREDIT_NETTED),
             ),
             "payout": (
                 *(_K.PAYOUT_RESERVED, _K.PAYOUT_SETTLED, _K.PAYOUT_FAILED, _K.PAYOUT_RETURNED),

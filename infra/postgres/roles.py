@@ -120,6 +120,8 @@ _WRITTEN_FOR_OPERATORS: Final = {
     "verified_names": "riu",
     "exposure_bounds": "riu",
     "shop_tolerances": "riu",
+    "shop_cost_limits": "riu",
+    "seller_credits": "ri",
     "providers": "riu",
     "settlements": "ru",
     "settlement_lines": "ru",
@@ -236,6 +238,8 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "card_movements": "ri",
         "exposure_bounds": "r",
         "credit_owners": "r",
+        "shop_cost_limits": "r",
+        "seller_credits": "ri",
         # To compute whether a shop can return its fee on a refund after the release.
         "balance_lines": "r",
     },
@@ -338,6 +342,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "card_adjustments": "r",
         "losses": "r",
         "needed_deposits": "riu",
+        "shop_cost_limits": "r",
         "balance_lines": "r",
         "day_records": "ri",
         "archives": "r",
@@ -422,6 +427,7 @@ _PUBLIC_HALVES: Final = {
 }
 # Readable columns of otherwise closed tables: enough to count waiting messages, without their content.
 COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
+    "escrow": {"sellers": ("shop_id", "seller_id", "erased_at")},
     "query": {"sellers": ("shop_id", "seller_id")},
     "api": {"sellers": ("shop_id", "seller_id"), **_PUBLIC_HALVES},
     "sellers": {

@@ -237,6 +237,18 @@ shop_tolerances = Table(
     CheckConstraint("tolerance_minor >= 0", name="tolerance"),
 )
 
+# The most that a shop's refund advances may have outstanding, and that its own requests may credit to sellers
+# in a day. No row means 0.
+shop_cost_limits = Table(
+    "shop_cost_limits",
+    metadata,
+    Column("shop_id", Text, primary_key=True),
+    Column("currency", Text, primary_key=True),
+    _minor("refund_advance_minor"),
+    _minor("credit_limit_minor"),
+    CheckConstraint("refund_advance_minor >= 0 AND credit_limit_minor >= 0", name="amounts"),
+)
+
 banks = Table(
     "banks",
     metadata,
@@ -1398,7 +1410,30 @@ receivables = Table(
     Column("seller_id", Text, primary_key=True),
     Column("currency", Text, primary_key=True),
     Column("owed_minor", Numeric(38, 0), nullable=False),
+    # The part of the debt that the shop advanced for refunds. It is repaid last.
+    _minor("advanced_minor"),
     CheckConstraint("owed_minor >= 0", name="not_negative"),
+)
+
+# Money that a shop gave to a seller. Rejected requests have no row.
+seller_credits = Table(
+    "seller_credits",
+    metadata,
+    # Derived from the shop and `credit_id`.
+    Column("credit_key", Uuid, primary_key=True),
+    Column("shop_id", Text, nullable=False),
+    Column("credit_id", Text, nullable=False),
+    Column("seller_id", Text, nullable=False),
+    Column("amount_minor", BigInteger, nullable=False),
+    Column("currency", Text, nullable=False),
+    Column("reason", Text, nullable=False),
+    # The shop's request, and the UTC day whose limit it uses. Null for an operators' credit.
+    Column("event_id", Text, nullable=True),
+    Column("counted_on", Date, nullable=True),
+    _moment("credited_at"),
+    CheckConstraint("amount_minor BETWEEN 1 AND 1000000000000000", name="amount"),
+    CheckConstraint("(event_id IS NULL) = (counted_on IS NULL)", name="origin"),
+    Index(None, "shop_id", "counted_on"),  # what a shop has credited in a day
 )
 
 # --- sellers and payouts --------------------------------------------------------------------------

@@ -34,6 +34,7 @@ OWNERS = {
     "infra/postgres/": "deployment sweep_marks",
     "workers/escrow/card_orders/": "losses",
     "workers/escrow/clawbacks/": "claims taken_parts",
+    "workers/escrow/credits/": "seller_credits",
     "workers/escrow/disputes/": "dispute_holds disputes",
     "workers/escrow/holds/": "holds",
     "workers/escrow/interruptions/": "outages release_pauses",
@@ -61,6 +62,7 @@ OWNERS = {
     """,
     "workers/shops/": """
         bank_accounts banks collection_accounts exposure_bounds reference_prefixes shop_tolerances shops
+        shop_cost_limits
     """,
 }
 FOREIGN_WRITES = [

@@ -96,6 +96,7 @@ _CHECKS = {
         SELECT * FROM (
             SELECT shop_id, currency, sum(credit_minor) - sum(debit_minor) AS booked
             FROM entries WHERE account = 'recovered' AND kind NOT LIKE 'recovered_payout_%'
+              AND kind <> 'seller_credited_recovered'
             GROUP BY shop_id, currency
         ) AS e FULL JOIN (
             SELECT shop_id, currency, sum(amount_minor + fee_minor) AS claimed FROM claims

@@ -187,6 +187,11 @@ def refund_requested(
     return an_event(f"/shops/{shop}", "refund.requested", data, **event)
 
 
+def credit_requested(shop, seller, amount, *, credit_id=None, currency="CNY", **event):
+    data = {"credit_id": credit_id or fresh("c"), "seller_id": seller, "amount": amount, "currency": currency}
+    return an_event(f"/shops/{shop}", "credit.requested", data | {"reason": 'goodwill "für" s'}, **event)
+
+
 def order_delivered(shop, order, *seller_ids, **event):
     data = {"order_id": order["order_id"]} | ({"seller_ids": list(seller_ids)} if seller_ids else {})
     return an_event(f"/shops/{shop}", "order.delivered", data, **event)

@@ -60,6 +60,7 @@ SECTIONS: Final[Mapping[str, Section]] = {
         rows="r.hold_id IN (SELECT hold_id FROM holds WHERE (shop_id, seller_id) = (:shop, :seller))",
     ),
     "clawbacks": Section("claims", "made_at, claim_id", internal=("reason", "operator", "second_operator")),
+    "credits": Section("seller_credits", "credited_at, credit_key", internal=("reason",)),
     "withdrawals": Section(
         "withdrawals", "requested_at, payout_id", internal=("pending_reason", "over_limit")
     ),

@@ -28,6 +28,17 @@ def find_tolerances(connection: Connection, shop_id: ShopId) -> dict[str, int]:
     return dict(connection.execute(query).all())
 
 
+def find_shop_cost_limits(connection: Connection, shop_id: ShopId) -> list[dict[str, Any]]:
+    """Return a shop's refund advance and credit limits by currency, with its outstanding advances."""
+    query = """
+        SELECT currency, refund_advance_minor AS refund_advance, credit_limit_minor AS credit_limit,
+               (SELECT CAST(coalesce(sum(advanced_minor), 0) AS bigint) FROM receivables AS r
+                WHERE (r.shop_id, r.currency) = (l.shop_id, l.currency)) AS advanced
+        FROM shop_cost_limits AS l WHERE shop_id = :shop ORDER BY currency
+    """
+    return [dict(row) for row in connection.execute(text(query), {"shop": shop_id}).mappings()]
+
+
 def find_latest_payouts(connection: Connection, shop_id: ShopId, *, limit: int) -> list[dict[str, Any]]:
     """Return payouts of a shop's platform balance, latest first, each with its transfer's state if any."""
     c = shop_payouts.c

@@ -59,6 +59,10 @@ _CAUSES: Final = (
         """SELECT adjustment_id, shop_id, CAST(NULL AS text), currency
            FROM card_adjustments JOIN payments USING (payment_id)""",
     ),
+    _Cause(
+        (_K.SELLER_CREDITED, _K.SELLER_CREDITED_RECOVERED, _K.SELLER_CREDIT_NETTED),
+        "SELECT credit_key, shop_id, seller_id, currency FROM seller_credits",
+    ),
     _Cause((_K.PAYOUT_RESERVED,), "SELECT payout_id, shop_id, seller_id, currency FROM withdrawals"),
     _Cause(
         (_K.FEES_PAYOUT_RESERVED, _K.RECOVERED_PAYOUT_RESERVED),

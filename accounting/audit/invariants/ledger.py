@@ -128,7 +128,7 @@ _NO_BALANCE_IS_NEGATIVE = f"""
               '{PostingKind.DIFFERENCE_BORNE}', '{PostingKind.PROVIDER_FEE}',
               '{PostingKind.PROVIDER_FEE_RETURNED}', '{PostingKind.DEPOSIT_RETURNED}',
               '{PostingKind.SHORTAGE_REPAID}', '{PostingKind.CARD_EXCESS_BORNE}',
-              '{PostingKind.CARD_EXCESS_RETURNED}'))
+              '{PostingKind.CARD_EXCESS_RETURNED}', '{PostingKind.SELLER_CREDITED}'))
         GROUP BY 1, 2, 3, 4
     ) AS balances
 """

@@ -41,6 +41,7 @@ ALWAYS: Final = {
     "refund cancel": "refund_cancelled",
     "refund end": "refund_ended",
     "refund request": "refund_requested",
+    "seller credit": "seller_credited",
     "seller destination add": "seller_destination_added",
     "seller erase": "seller_erased",
     "seller unfreeze": "seller_unfrozen",

@@ -3,9 +3,11 @@
 from typing import Final
 
 from accounting.audit.invariants.check import OVERLAP, Check, attempt_suffix, derived_id
+from accounting.audit.invariants.shop_costs import highest_limit_sql
 from ledger.postings import PostingKind
 
 _CAUSE: Final = derived_id("'refund_part:' || one.hold_id || " + attempt_suffix("tried"), "one.refund_key")
+_ADVANCE_LIMIT: Final = highest_limit_sql("shop_refund_advance_changed", "c")
 
 _REFUNDS_ADD_UP = f"""
     SELECT 'hold ' || h.hold_id AS example,
@@ -127,8 +129,8 @@ _CLAWBACKS_ADD_UP = f"""
         GROUP BY cause_id
     ) AS booked ON booked.cause_id = c.claim_id
     UNION ALL
-    -- A refund after the release is within its period, leaves no debt and is final. With all other clawbacks,
-    -- it takes no more than the seller and the shop received.
+    -- A refund after the release is within its period and final, and leaves a debt only as an advance. With
+    -- all other clawbacks, it takes no more than the seller and the shop received.
     SELECT 'refund clawback ' || c.claim_id,
            NOT (h.refund_days IS NOT NULL
                 AND (undone.is_rest
@@ -142,7 +144,8 @@ _CLAWBACKS_ADD_UP = f"""
                                 JOIN operator_actions AS o ON o.action = 'refund_adopted'
                                  AND o.details ->> 'refund_key' = r.refund_key::text
                                 WHERE part.hold_id = c.hold_id AND r.requested_at = c.made_at))
-                AND (c.taken_minor = c.amount_minor OR undone.is_rest)
+                AND (c.taken_minor = c.amount_minor OR undone.is_rest
+                     OR c.amount_minor - c.taken_minor <= {_ADVANCE_LIMIT})
                 AND (c.returned_at IS NULL OR undone.is_cancelled)
                 AND (c.amount_minor = 0 OR total.seller <= h.amount_minor - h.refunded_minor - h.fee_minor)
                 AND total.fee <= h.fee_minor)

@@ -87,6 +87,13 @@ SCHEDULE_HASH: Final = _content_hash(
     _text("interval", "frequency") + _if_given(_number("day", "day")),
 )
 
+# For a row of `seller_credits`.
+CREDIT_HASH: Final = _content_hash(
+    "credit.requested",
+    *(_text("credit_id", "credit_id"), _text("seller_id", "seller_id"), _number("amount", "amount_minor")),
+    *(_text("currency", "currency"), _text("reason", "reason")),
+)
+
 # Applies only since messages have been stored: earlier releases hashed differently.
 _SINCE: Final = "coalesce({moment} > (SELECT signed_since FROM deployment), false)"
 

@@ -27,6 +27,7 @@ from infra.documents import json_chunks
 from infra.postgres.engine import lift_time_outs, read_now
 from ledger.ids import SellerId
 from workers.escrow.clawbacks.store import find_clawbacks, find_owed
+from workers.escrow.credits.commands import CreditSeller
 from workers.payout.erasure.commands import EraseSeller
 from workers.payout.passwords.commands import ResetPassword, UnlockSeller
 from workers.payout.passwords.reset_store import find_proposals
@@ -68,6 +69,7 @@ destination_app = typer.Typer(
     help="Manage sellers' payout destinations (bank accounts).", no_args_is_help=True
 )
 add_command(app, "reset-password", ResetPassword)
+add_command(app, "credit", CreditSeller)
 add_command(app, "freeze", FreezeSeller)
 add_command(app, "unfreeze", UnfreezeSeller)
 add_command(app, "erase", EraseSeller)

@@ -85,6 +85,13 @@ FORMS: Final[Mapping[str, Form]] = {
         " seller, 0 replaces the shop's minimum or holdback, and “none” returns to it.",
         labels={"holdback_bps": "Holdback share (basis points)", "clear": "Clear the limits"},
     ),
+    "seller-credit": Form(
+        "seller credit",
+        "Credit a seller",
+        "The amount comes from the shop's platform balance. It repays the seller's debt first, and the rest"
+        " is withdrawable at once.",
+        labels={"credit": "Id"},
+    ),
     "clawback": Form(
         "clawback add",
         "Claw back money",

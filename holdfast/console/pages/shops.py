@@ -16,7 +16,13 @@ from workers.payout.withdrawals.terms_commands import label_terms
 from workers.payout.withdrawals.terms_store import find_terms as find_withdrawal_terms
 from workers.query.activity import find_actions
 from workers.query.settlements import find_providers
-from workers.query.shops import find_exposure, find_latest_payouts, find_tolerances, read_shop_balances
+from workers.query.shops import (
+    find_exposure,
+    find_latest_payouts,
+    find_shop_cost_limits,
+    find_tolerances,
+    read_shop_balances,
+)
 from workers.query.webhooks import find_webhook
 from workers.shops.collection.store import find_ownership
 from workers.shops.store import find_shops
@@ -48,6 +54,7 @@ def show_shop(visit: Visit) -> Response:
             is_paused=any(pause["shop"] in {None, shop} for pause in find_pauses(connection)),
             exposure=find_exposure(connection, shop),
             tolerances=find_tolerances(connection, shop),
+            cost_limits=find_shop_cost_limits(connection, shop),
             limits={scope: find_limits(connection, LimitKey(shop, scope)) for scope in ("shop", "sellers")},
             withdrawal_terms=label_terms(find_withdrawal_terms(connection, shop)),
             keys=list_sender_keys(connection, "shop", shop),

@@ -22,6 +22,7 @@ from tests.workflow_support.events import (
     bank_credited,
     bank_debited,
     credit_data,
+    credit_requested,
     debit_data,
     dispute_opened,
     dispute_resolved,
@@ -37,7 +38,9 @@ from tests.workflow_support.events import (
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness, database_engine
 from tests.workflow_support.links import link_requested
 from tests.workflow_support.schedules import allow_schedules
+from tests.workflow_support.shop_costs import allow_costs
 from tests.workflow_support.stepped_clock import stepped_clock
+from workers.escrow.clawbacks.commands import AddClawback
 from workers.payment.settlements.commands import AddProvider
 from workers.query.handlers import QueryTools, answer_questions
 from workers.query.snapshots import Snapshots
@@ -53,6 +56,7 @@ _EFFECTS = (
     *("postings", "payments", "holds", "bank_credits", "bank_debits", "bank_statements", "disputes"),
     *("refunds", "withdrawals", "transfers", "sellers", "destinations", "password_attempts", "settlements"),
     *("settlement_lines", "available_balances", "recorded_messages", "payout_schedules", "losses"),
+    "seller_credits",
 )
 
 
@@ -125,7 +129,10 @@ def _live_through_every_type(shop, clock):
     clock.step(4 * DAY_SECONDS)
     shop.harness.fire_timers()
     allow_schedules(shop.harness, platform.shop)
+    allow_costs(shop.harness, shop.id, credit_limit=10)
+    execute(shop.harness, AddClawback(shop=shop.id, seller="s-1", amount="0.10 CNY", why="x"))
     shop.send(
+        credit_requested(shop.id, "s-1", 10),
         link_requested(platform.shop, "s-1"),
         platform.withdraws("s-1", 1_000, withdrawal_id="w-1"),
         platform.withdraws("s-1", 1_000, withdrawal_id="w-refused", password=WRONG_PASSWORD),

@@ -427,6 +427,13 @@ def a_forgotten_password(world):
     return world.shop, seller, "--event", request.envelope.id
 
 
+@case("seller credit")
+def a_seller_with_a_debt(world):
+    seller = world.harness.a_seller(world.platform)
+    execute(world.harness, AddClawback(shop=world.shop, seller=seller, amount="1.00 CNY", why="x"))
+    return world.shop, seller, "--id", "c-1", "--amount", "1.00 CNY"
+
+
 @case("seller destination add")
 def a_seller_without_an_account(world):
     world.harness.released_order(world.shop, splits={"s-1": 1_000})

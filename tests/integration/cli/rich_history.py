@@ -26,6 +26,7 @@ from tests.workflow_support.events import (
     bank_credited,
     bank_debited,
     credit_data,
+    credit_requested,
     debit_data,
     dispute_opened,
     dispute_resolved,
@@ -40,6 +41,7 @@ from tests.workflow_support.events import (
 from tests.workflow_support.harness import DAY_SECONDS, Harness
 from tests.workflow_support.links import add_link, enable_page
 from tests.workflow_support.schedules import a_run, allow_schedules
+from tests.workflow_support.shop_costs import allow_costs
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.payment.statement_entries.commands import RepayDebt, SplitCredit
 from workers.payment.statement_entries.store import close_statements
@@ -133,6 +135,14 @@ def _money_that_differs(harness: Harness, shop: str) -> None:
     with harness.transactions.begin("send_credit_back") as work:
         send_credit_back(work, bank_id="sim", statement_line=str(paid_twice["statement_line"]))
     harness.run()
+
+
+def _a_shop_that_credits_a_seller(harness: Harness) -> None:
+    shop = harness.a_shop(fee_bps=1_000)
+    allow_costs(harness, shop, credit_limit=500)
+    harness.released_order(shop, splits={"s-1": 1_000})
+    execute(harness, AddClawback(shop=shop, seller="s-1", amount=920, currency="CNY", why="x"))
+    harness.send_buyer_requests(credit_requested(shop, "s-1", 70))
 
 
 def _credits_in_parts(harness: Harness, shop: str) -> None:
@@ -341,6 +351,7 @@ def history(engine: Engine) -> Iterator[Engine]:
     a_part_is_taken_back(harness, shop)
     _money_that_differs(harness, shop)
     _credits_in_parts(harness, harness.a_shop())
+    _a_shop_that_credits_a_seller(harness)
     _withdrawals(engine, shop)
     passwords_that_change(harness, harness.platform(shop))
     _money_of_the_shops_own(engine, shop)

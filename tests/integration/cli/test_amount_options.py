@@ -31,9 +31,9 @@ def test_limits_take_major_units(set_up, harness):
     assert changed.json["limits"] == {"EUR": {"per_withdrawal": None, "per_day": 2_500, "per_hour": 3}}
 
 
-def test_shop_add_reports_a_changed_tolerance_or_exposure(house, harness):
+def test_shop_add_reports_a_changed_limit(house, harness):
     shop = harness.a_shop()
-    for option in ("tolerance", "exposure"):
+    for option in ("tolerance", "exposure", "refund-advance", "credit-limit"):
         first, again = (house.ada("shop", "add", shop, f"--{option}", "25.00 EUR").out for _ in range(2))
         assert "has new terms" in first
         assert f"{option} 25.00 EUR" in first

@@ -49,6 +49,14 @@ def test_in_production_one_operator_lowers_exposure_and_tolerance(house, harness
     assert limits() == (999, 50)
     assert change("--exposure", "0", "--tolerance", "0") is None
     assert limits() == (0, 0)
+    raised = change("--refund-advance", "500", "--credit-limit", "100")
+    assert house.ben("proposal", "approve", str(raised)).exit_code == 0
+    assert change("--refund-advance", "501") is not None
+    assert change("--refund-advance", "0", "--credit-limit", "101") is not None
+    assert change("--credit-limit", "0") is None
+    assert harness.execute("SELECT * FROM shop_cost_limits WHERE shop_id = :s", s=shop) == [
+        (shop, "CNY", 500, 0)
+    ]
     new_shop = house.ada("shop", "add", fresh("new"), "--exposure", "0", "--currency", "CNY", "--json")
     assert new_shop.exit_code or new_shop.json["state"] == "proposed"
 

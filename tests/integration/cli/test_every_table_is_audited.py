@@ -24,6 +24,7 @@ _SAFEGUARD_ROWS = {
     "shops": ("closing_since IS NOT NULL", "closing_since = NULL", "shop_id = 'mine'"),
     "exposure_bounds": ("true", "bound_minor = bound_minor + 1", "currency = 'XTS'"),
     "shop_tolerances": ("true", "tolerance_minor = 999", "currency = 'XTS'"),
+    "shop_cost_limits": ("true", "credit_limit_minor = 999999", "currency = 'XTS'"),
     "reference_prefixes": ("true", "shop_id = 'mine'", "prefix = 'MINE'"),
     "collection_accounts": ("true", "shop_id = 'mine'", "account_key = 'MINE'"),
     "providers": ("true", "payer_account = 'MINE'", "provider = 'mine'"),
@@ -82,6 +83,11 @@ _MONEY_ROWS = {
     ),
     "taken_parts": ("true", f"payment_id = {_A_UUID}", f"part_id = {_A_UUID}"),
     "claims": ("true", "seller_id = 'mine'", f"claim_id = {_A_UUID}"),
+    "seller_credits": (
+        "true",
+        "amount_minor = amount_minor + 1",
+        f"credit_key = {_A_UUID}, credit_id = 'mine'",
+    ),
     "bank_credits": (
         "payment_id IS NULL",
         "bank_reference = 'mine'",

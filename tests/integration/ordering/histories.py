@@ -22,6 +22,7 @@ from tests.workflow_support.events import (
     bank_credited,
     bank_debited,
     credit_data,
+    credit_requested,
     debit_data,
     dispute_opened,
     dispute_resolved,
@@ -184,6 +185,8 @@ class History:
             order, seller, hold = self.random.choice(released)
             amount = self.random.randint(1, hold.remaining)
             self.add(refund_requested(self.shop, order.data, {seller: amount}), "refund after the release")
+        if released and not self.bursts[-1]:
+            self.add(credit_requested(self.shop, released[0][1], 5))
         for seller in SELLERS:
             before = self.passwords.get(seller, PASSWORD)
             self.change_seller(seller)

@@ -82,7 +82,8 @@ def begin(queues, histories):
         queues.harness.execute(
             """
             WITH provider AS (
-                INSERT INTO providers (provider, shop_id, format) VALUES (:shop, :shop, 'generic'))
+                INSERT INTO providers (provider, shop_id, format) VALUES (:shop, :shop, 'generic')),
+            limits AS (INSERT INTO shop_cost_limits VALUES (:shop, 'CNY', 0, 100))
             INSERT INTO shops
                 (shop_id, protection_days, funding, fee_bps, refund_days, period_starts, delivery_days,
                  verification_since, scheduled_payouts)

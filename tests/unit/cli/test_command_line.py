@@ -134,6 +134,7 @@ _TWO_NAMES = {
     "refund request": ("acme", "r-1", "--order=o-1", "--part=s-1=1"),
     "refund retry": ("--shop=acme", "--refund=r-1"),
     "refund settle": ("--shop=acme", "--refund=r-1"),
+    "seller credit": ("acme", "s-1", "--id=c-1", "--amount=1", "--currency=EUR"),
     "seller destination add": ("acme", "s-1", "d-2", f"--file={_ACCOUNT_FILE}"),
     "seller erase": ("acme", "s-1", "--why=requested"),
     "seller unfreeze": ("acme", "s-1"),

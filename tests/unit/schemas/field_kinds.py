@@ -329,6 +329,13 @@ TABLE: dict[str, dict[str, Kind]] = {
     },
     "order.delivered": {"order_id": ID, "seller_ids": SELLERS},
     "order.cancelled": {"order_id": ID},
+    "credit.requested": {
+        "credit_id": ID,
+        "seller_id": ID,
+        "amount": AMOUNT,
+        "currency": CURRENCY,
+        "reason": EXPLANATION,
+    },
     "loss.assigned": {
         "loss_id": ID,
         "order_id": ID,

@@ -129,6 +129,13 @@ VALID_DATA: dict[str, dict[str, Any]] = {
     },
     "order.delivered": {"order_id": "o-1", "seller_ids": ["s-1", "s-2"]},
     "order.cancelled": {"order_id": "o-1"},
+    "credit.requested": {
+        "credit_id": "c-1",
+        "seller_id": "s-1",
+        "amount": 1,
+        "currency": "EUR",
+        "reason": "x",
+    },
     "loss.assigned": {"loss_id": "dp_1", "order_id": "o-1", "shares": [{"seller_id": "s-1", "amount": 1}]},
     "loss.withdrawn": {"loss_id": "dp_1", "order_id": "o-1"},
     "balance.requested": {

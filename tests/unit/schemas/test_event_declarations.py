@@ -30,6 +30,10 @@ _HANDLERS = {
     "payout.seller": ["workers/payout/sellers/handlers.py"],
     "query.question": ["workers/query/answers.py"],
 }
+# The types that their queue's handler passes on to another subject.
+_PASSED_ON = {
+    "credit.requested": ["workers/escrow/disputes/handlers.py", "workers/escrow/credits/handlers.py"]
+}
 _FIELDS = {
     Blocks.ORDER: {"order_id"},
     Blocks.PAYMENT: {"order_id", "bank_reference"},
@@ -106,7 +110,10 @@ def find_missing_places(model):
         "its model: add the fields that `blocks` names": all(
             _FIELDS[one] <= model.model_fields.keys() for one in handling.blocks
         ),
-        **{f"{place}: handle it": _has(place, model.__name__) for place in _HANDLERS[handling.queue]},
+        **{
+            f"{place}: handle it": _has(place, model.__name__)
+            for place in _PASSED_ON.get(type_, _HANDLERS[handling.queue])
+        },
         "docs/contract.md: list its answers": not is_in_contract
         or _answers_in_the_contract(type_) == answers,
         "tests/unit/schemas/schema_examples.py: add it to VALID_DATA": type_ in VALID_DATA,

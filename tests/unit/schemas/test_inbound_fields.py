@@ -277,7 +277,7 @@ def test_every_type_says_who_may_send_it_and_what_refuses_it() -> None:
         if issubclass(model, Question):
             assert (model.SUBJECT, model.REJECTED) == ("request_id", "question.rejected")
             continue
-        scope = {"order": "orders", "dispute": "orders", "refund": "orders", "loss": "orders"}.get(
+        scope = dict.fromkeys(("order", "dispute", "refund", "loss", "credit"), "orders").get(
             type_.split(".")[0], "sellers"
         )
         scope = "compliance" if type_ == "seller.verification_changed" else scope

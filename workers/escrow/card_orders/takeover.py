@@ -111,7 +111,7 @@ class Takeover:
         working_set.orders[card.shop_id, card.order_id] = replace(self._order, funded=True)
         if keys := [hold.key for hold in self._losses.released]:
             working_set.available |= lock_available(work.connection, keys)
-            working_set.payable_fees[card.shop_id, card.currency] += self._losses.fee_gain_minor
+            working_set.cover[card.shop_id, card.currency].fees_minor += self._losses.fee_gain_minor
 
     def _write_holds(self) -> None:
         changed = self._working_set.changed

@@ -75,6 +75,8 @@ class RefundOf:
     hold: ProtectedHold
     amount_minor: int
     fee_minor: int = 0
+    # What the seller's balance lacks. The shop advances it, and the seller owes it.
+    advance_minor: int = 0
 
     @property
     def is_late(self) -> bool:
@@ -160,19 +162,54 @@ def decide_late_refund(
     return RefundOf(hold, amount_minor, fee_minor)
 
 
-def find_shortfall(
-    late: Sequence[RefundOf], available: Mapping[SellerId, int], *, payable_fees_minor: int
-) -> Refused | None:
-    """Refuse refunds of released money that the sellers' balances or the shop's fees do not cover."""
-    for part in late:
-        if part.seller_minor > available[part.hold.seller_id]:
-            return Refused(
-                Reason.INSUFFICIENT_FUNDS,
-                f"refunds: the withdrawable balance of seller {part.hold.seller_id} is too low",
-            )
-    if sum(part.fee_minor for part in late) > payable_fees_minor:
+@dataclass(slots=True)
+class RefundCover:
+    """What a shop's locked platform balance can still contribute to refunds after release; minor units."""
+
+    # The payable platform balance, as its part in `fees` and the rest.
+    fees_minor: int
+    recovered_minor: int = 0
+    # The shop's limit on advances, less those that are outstanding.
+    advance_headroom_minor: int = 0
+
+    def spend(self, part: RefundOf) -> None:
+        recovered_minor = min(part.advance_minor, self.recovered_minor)
+        self.recovered_minor -= recovered_minor
+        self.fees_minor -= part.fee_minor + part.advance_minor - recovered_minor
+        self.advance_headroom_minor -= part.advance_minor
+
+
+def decide_cover(
+    late: Sequence[RefundOf],
+    available: Mapping[SellerId, int],
+    cover: RefundCover,
+    *,
+    returned_fees_minor: int = 0,
+) -> list[RefundOf] | Refused:
+    """
+    Add to refunds of released money what the shop must advance; refuse them if it cannot bear that.
+
+    A refund of 50.00 has a fee of 5.00, and the seller has 15.00. The shop advances 30.00, so 35.00 of its
+    balance must be payable. `returned_fees_minor` are fees that it gets back with this refund.
+    """
+    parts = [
+        replace(part, advance_minor=max(0, part.seller_minor - available[part.hold.seller_id]))
+        for part in late
+    ]
+    advance_minor = sum(part.advance_minor for part in parts)
+    if advance_minor > cover.advance_headroom_minor:
+        seller_id = next(part.hold.seller_id for part in parts if part.advance_minor)
+        beyond = ", by more than the shop may still advance" if cover.advance_headroom_minor else ""
+        return Refused(
+            Reason.INSUFFICIENT_FUNDS,
+            f"refunds: the withdrawable balance of seller {seller_id} is too low{beyond}",
+        )
+    fee_minor = sum(part.fee_minor for part in late) - returned_fees_minor
+    if fee_minor > cover.fees_minor:
         return Refused(Reason.INSUFFICIENT_FUNDS, "refunds: the platform balance does not cover the fee")
-    return None
+    if advance_minor and advance_minor + max(0, fee_minor) > cover.fees_minor + cover.recovered_minor:
+        return Refused(Reason.INSUFFICIENT_FUNDS, "refunds: the platform balance does not cover the advance")
+    return parts
 
 
 def decide_delivery(

@@ -16,6 +16,7 @@ from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYMENT_BANK, PAYMENT_INTAKE
 from ledger.ids import OrderId, SellerId, derive_id, key_id
 from ledger.references import comparable
 from ledger.states import DisputeState, HoldState
+from schemas.credit_requested import CreditRequested
 from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
 from schemas.handling import Asset
 from schemas.inbound import queues_that_reduce
@@ -29,6 +30,7 @@ from schemas.outgoing import (
 from schemas.reasons import Reason
 from workers.escrow.card_orders.assignments import receive_losses
 from workers.escrow.card_orders.takeover import holds_to_refund
+from workers.escrow.credits.handlers import receive_credits
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import (
     Freeze,
@@ -73,7 +75,7 @@ _BEFORE_LATE_REFUNDS = [queue for queue in queues_that_reduce(Asset.BALANCE) if 
 @batch_actor(queue=ESCROW_DISPUTE, message=InboundEvent, name="recourse_asked", max_events=256)
 def receive_recourse(transactions: Transactions, events: Sequence[InboundEvent]) -> list[Deferral]:
     """
-    Book disputes, resolutions, refunds, deliveries, cancellations and losses; return those that must wait.
+    Book disputes, resolutions, refunds, deliveries, cancellations, losses and credits; return deferrals.
 
     Each round is a transaction of its own. A second round in the same one would take its locks out of order.
     """
@@ -84,7 +86,10 @@ def receive_recourse(transactions: Transactions, events: Sequence[InboundEvent])
                 deferred = _await_orders(work, losses)
                 receive_losses(work, leave_out(losses, deferred))
                 deferrals += deferred
-        round_ = [event for event in mixed if event.envelope.type not in _LOSS_TYPES]
+        if credits_ := [event for event in mixed if event.envelope.type == CreditRequested.TYPE]:
+            with transactions.begin("receive_recourse") as work:
+                deferrals += receive_credits(work, credits_)
+        round_ = [event for event in mixed if event.envelope.type not in {*_LOSS_TYPES, CreditRequested.TYPE}]
         if not round_:
             continue
         with transactions.begin("receive_recourse") as work:

@@ -3,13 +3,20 @@ Refunds after release: the seller's part comes from the withdrawable balance, th
 
 Both are booked as one clawback, so refunds, chargebacks and operators' clawbacks share one limit per hold.
 From `refundable` on, the refund is like any other.
+
+Within the shop's `--refund-advance`, what the seller's balance lacks becomes a debt. The platform balance
+deducts debts, so it is the shop that pays meanwhile.
 """
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 
-from accounting.journal.debts import lock_debts
-from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
+from accounting.journal.debts import add_advance, lock_debts
+from accounting.journal.platform_balance import (
+    find_advance_headroom,
+    find_platform_balance,
+    lock_platform_balance,
+)
 from accounting.journal.postings import SellerCurrency, lock_available
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
@@ -23,10 +30,11 @@ from workers.escrow.clawbacks.store import Clawback
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import (
     GiveBack,
+    RefundCover,
     RefundOf,
+    decide_cover,
     decide_late_refund,
     decide_refund,
-    find_shortfall,
 )
 from workers.escrow.disputes.working_set import WorkingSet
 from workers.ordering.handlers import find_earliest_arrivals
@@ -66,7 +74,12 @@ def lock_balances(
     for platform in sorted({(key.shop_id, key.currency) for key in keys}):
         lock_platform_balance(work.connection, *platform)
         balance = find_platform_balance(work.connection, *platform)
-        working_set.payable_fees[platform] = balance.payable_minor(AccountKind.FEES)
+        fees_minor = balance.payable_minor(AccountKind.FEES)
+        working_set.cover[platform] = RefundCover(
+            fees_minor,
+            max(0, balance.left_minor - fees_minor),
+            find_advance_headroom(work.connection, *platform),
+        )
     lock_debts(work.connection, keys)
     working_set.available = lock_available(work.connection, keys)
 
@@ -102,12 +115,14 @@ def evaluate_refund(
         if isinstance(part, Refused):
             return part
         late.append(part)
-    parts, fees_minor = (*of_held.parts, *late), working_set.payable_fees[order.shop_id, order.currency]
+    cover, returned_minor = working_set.cover[order.shop_id, order.currency], 0
     if takeover:
-        available, fees_minor = takeover.find_spendable(parts), fees_minor + takeover.returned_fees_minor
+        available = takeover.find_spendable((*of_held.parts, *late))
+        returned_minor = takeover.returned_fees_minor
     else:
         available = {seller_id: working_set.available[_key(order, seller_id)] for seller_id in released}
-    return find_shortfall(late, available, payable_fees_minor=fees_minor) or GiveBack(parts)
+    covered = decide_cover(late, available, cover, returned_fees_minor=returned_minor)
+    return covered if isinstance(covered, Refused) else GiveBack((*of_held.parts, *covered))
 
 
 def claw_back(
@@ -121,8 +136,11 @@ def claw_back(
 ) -> None:
     """Claw back a refund of released money from the seller's balance and the shop's fees into `recovered`."""
     hold = part.hold
-    working_set.available[_key(order, hold.seller_id)] -= part.seller_minor
-    working_set.payable_fees[order.shop_id, order.currency] -= part.fee_minor
+    working_set.available[_key(order, hold.seller_id)] -= part.seller_minor - part.advance_minor
+    working_set.cover[order.shop_id, order.currency].spend(part)
+    if part.advance_minor:
+        # The clawback takes what is left, so it must see the round's earlier refunds.
+        work.book_postings()
     clawback = Clawback(
         claim_id=refund_clawback_id(refund.refund_key, hold.hold_id),
         shop_id=order.shop_id,
@@ -137,6 +155,13 @@ def claw_back(
         arrived_after=asked_at,
     )
     make_clawbacks(work, [clawback])
+
+
+def record_advances(work: UnitOfWork, order: store.Order, parts: Sequence[RefundOf]) -> None:
+    """Count a booked refund's advances as outstanding, until the sellers' debts fall below them."""
+    for part in parts:
+        if part.advance_minor:
+            add_advance(work.connection, _key(order, part.hold.seller_id), part.advance_minor)
 
 
 def _key(order: store.Order, seller_id: SellerId) -> SellerCurrency:

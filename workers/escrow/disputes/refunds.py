@@ -14,7 +14,7 @@ from workers.escrow.card_orders.rebooking import request_rebooking
 from workers.escrow.card_orders.takeover import find_takeover
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import GiveBack, give_back
-from workers.escrow.disputes.late_refunds import claw_back, evaluate_refund
+from workers.escrow.disputes.late_refunds import claw_back, evaluate_refund, record_advances
 from workers.escrow.disputes.working_set import WorkingSet, answer_again, answer_id, reject
 from workers.messages import SubmitRefund
 from workers.payout.refunds.store import NewRefund, RefundPart, insert_refund
@@ -122,6 +122,7 @@ def give_back_parts(
         takeover.finish(row.refund_key, decision.parts)
     elif row.state == "ready":
         work.command(PAYOUT_BANK, SubmitRefund(refund_keys=(row.refund_key,)))
+    record_advances(work, order, decision.parts)
     request_rebooking(work, order)
 
 

@@ -18,7 +18,7 @@ from schemas.outgoing import CancellationRejected, DeliveryRejected, DisputeReje
 from schemas.reasons import Reason
 from schemas.told import OutgoingData
 from workers.escrow.disputes import store
-from workers.escrow.disputes.decisions import ProtectedHold
+from workers.escrow.disputes.decisions import ProtectedHold, RefundCover
 from workers.refusals import Refused
 from workers.runtime.intake import Known, first_difference
 
@@ -40,9 +40,9 @@ class WorkingSet:
     holds: dict[UUID, dict[UUID, ProtectedHold]]
     known_refunds: dict[tuple[str, str], bytes]
     changed: dict[UUID, ProtectedHold] = field(default_factory=dict)
-    # The locked balances that refunds after release draw on, in minor units; fees by shop and currency.
+    # The locked balances that refunds after release draw on, in minor units; `cover` by shop and currency.
     available: dict[SellerCurrency, int] = field(default_factory=dict)
-    payable_fees: dict[tuple[ShopId, str], int] = field(default_factory=dict)
+    cover: dict[tuple[ShopId, str], RefundCover] = field(default_factory=dict)
     # By event key: when a refund counts as requested. None for an imported one, which the bank has paid.
     asked_at: dict[tuple[str, str], datetime | None] = field(default_factory=dict)
 

@@ -226,8 +226,9 @@ class _Replaying:
         if kind is ReplayKind.DISPUTE_OR_REFUND:
             # A refund after release also needs the balance that its sellers had then.
             orders, refunding = _named(window, "order_id"), _named(window, "seller_id")
+            shops = [shop_id for shop_id, _ in refunding]
             self._release(
-                lambda connection: store.find_due_holds(connection, orders=orders, sellers=refunding)
+                partial(store.find_due_holds, orders=orders, sellers=refunding, spending_shops=shops)
             )
             return self._publish(window)
         sellers = _sellers(window)

@@ -310,8 +310,13 @@ def find_due_holds(
     *,
     orders: Sequence[tuple[str, str]] = (),
     sellers: Sequence[tuple[str, str]] = (),
+    spending_shops: Sequence[str] = (),
 ) -> list[UUID]:
-    """Return the releasable holds of these orders or sellers, each given as `(shop, id)`."""
+    """
+    Return the releasable holds of these orders or sellers, each given as `(shop, id)`.
+
+    `spending_shops` adds all holds of those shops whose commission may pay for advances or credits.
+    """
     return [
         row.hold_id
         for row in connection.execute(
@@ -330,10 +335,15 @@ def find_due_holds(
                   AND ((h.shop_id, h.order_id) IN (
                           SELECT * FROM unnest(CAST(:order_shops AS text[]), CAST(:orders AS text[])))
                       OR (h.shop_id, h.seller_id) IN (
-                          SELECT * FROM unnest(CAST(:seller_shops AS text[]), CAST(:sellers AS text[]))))
+                          SELECT * FROM unnest(CAST(:seller_shops AS text[]), CAST(:sellers AS text[])))
+                      OR (h.shop_id, h.currency) IN (
+                          SELECT shop_id, currency FROM shop_cost_limits
+                          WHERE shop_id = ANY(CAST(:shops AS text[]))
+                            AND greatest(refund_advance_minor, credit_limit_minor) > 0))
                 ORDER BY h.hold_id
             """),
             {
+                "shops": list(spending_shops),
                 "order_shops": [shop for shop, _ in orders],
                 "orders": [order for _, order in orders],
                 "seller_shops": [shop for shop, _ in sellers],

@@ -12,10 +12,12 @@ from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from accounting.amounts import common_currency, money
+from accounting.journal.platform_balance import find_cost_limits
 from infra.postgres.deployment import ORDER_LIFECYCLE, PROMISES, SELLER_FEATURES
 from infra.rabbitmq.declaring import declare_shop_queue
 from infra.rabbitmq.topology import shop_queue
 from infra.settings import Environment
+from ledger.platform_balance import CostLimits
 from ledger.protection_period import PeriodStart
 from schemas.fields import MAX_PROTECTION_DAYS, MIN_PROTECTION_DAYS
 from workers.escrow.holds.decisions import Funding
@@ -41,7 +43,16 @@ _MAX_DELIVERY_DAYS: Final = 90
 _MAX_REFUND_DAYS: Final = 3_650
 # Any one operator may give these options, if they lower the limits.
 _LOWERING_OPTIONS: Final = frozenset(
-    {"shop", "exposure", "tolerance", "currency", "refund_days", "scheduled_payouts"}
+    {
+        "shop",
+        "exposure",
+        "tolerance",
+        "refund_advance",
+        "credit_limit",
+        "currency",
+        "refund_days",
+        "scheduled_payouts",
+    }
 )
 
 
@@ -59,8 +70,8 @@ class AddShop(Command):
         Approval.TWO_IN_PRODUCTION,
         area=Area.SETTINGS,
         uses=Resource.DATABASE | Resource.BROKER,
-        remark="; one to lower `--exposure`, `--tolerance` or `--refund-days`, or to stop scheduled payouts;"
-        " always two for `--verification off`",
+        remark="; one to lower `--exposure`, `--tolerance`, `--refund-advance`, `--credit-limit` or"
+        " `--refund-days`, or to stop scheduled payouts; always two for `--verification off`",
     )
 
     shop: fields.ShopArgument
@@ -99,6 +110,16 @@ class AddShop(Command):
         fields.amount_option(
             "The largest underpayment to accept automatically; it is taken from the shop's fees."
         ),
+    ] = None
+    refund_advance: Annotated[
+        fields.AmountOrZero | None,
+        fields.amount_option(
+            "The most that the shop may have outstanding for refunds that exceed a seller's balance."
+        ),
+    ] = None
+    credit_limit: Annotated[
+        fields.AmountOrZero | None,
+        fields.amount_option("The most that the shop's credit requests may give to sellers in a UTC day."),
     ] = None
     currency: fields.AmountCurrencyOption = None
     period_starts: Annotated[
@@ -139,12 +160,14 @@ class AddShop(Command):
     def _limits(self) -> dict[str, int]:
         """The given limits in minor units, by option."""
         given = {"exposure": self.exposure, "tolerance": self.tolerance}
+        given |= {"refund-advance": self.refund_advance, "credit-limit": self.credit_limit}
         return {name: amount.minor for name, amount in given.items() if amount is not None}
 
     @property
     def _currency(self) -> str:
         """The currency of the limits; empty only if none is given."""
-        return common_currency(self.currency, self.exposure, self.tolerance) or ""
+        amounts = (self.exposure, self.tolerance, self.refund_advance, self.credit_limit)
+        return common_currency(self.currency, *amounts) or ""
 
     def _collection(self) -> AddCollection | None:
         if self.prefix is None and self.account is None and self.bank is None and self.grace_days is None:
@@ -188,7 +211,10 @@ class AddShop(Command):
         terms = store.lock_terms(connection, self.shop)
         if terms is None or (self.refund_days or 0) > terms.refund_days:
             return False
+        costs = find_cost_limits(connection, self.shop, self._currency)
         before = {
+            "refund-advance": costs.refund_advance_minor,
+            "credit-limit": costs.credit_limit_minor,
             # An exposure limit that is not set may mean 0: see `exposure_store`.
             "exposure": store.lock_exposure_limit(connection, self.shop, self._currency) or 0,
             "tolerance": store.lock_tolerance(connection, self.shop, self._currency),
@@ -204,6 +230,7 @@ class AddShop(Command):
             self._write_exposure_limit(context, self.exposure.minor)
         if self.tolerance is not None:
             self._write_tolerance(context, self.tolerance.minor)
+        self._write_cost_limits(context)
         warning = None
         if (collection := self._collection()) is not None:
             collection.register(context, is_new_shop=before is None)
@@ -293,6 +320,25 @@ class AddShop(Command):
             store.write_tolerance(connection, self.shop, currency, tolerance_minor)
             details = {"currency": currency, "before": before, "after": tolerance_minor}
             context.record("shop_tolerance_changed", self.shop, details)
+
+    def _write_cost_limits(self, context: Context) -> None:
+        if self.refund_advance is None and self.credit_limit is None:
+            return
+        connection, currency = context.connection, self._currency
+        context.require_finalized(PROMISES, "know no refund advances or credits")
+        before = find_cost_limits(connection, self.shop, currency)
+        after = CostLimits(
+            self._limits.get("refund-advance", before.refund_advance_minor),
+            self._limits.get("credit-limit", before.credit_limit_minor),
+        )
+        if after != before:
+            store.write_cost_limits(connection, self.shop, currency, after)
+        for action, old, new in (
+            ("shop_refund_advance_changed", before.refund_advance_minor, after.refund_advance_minor),
+            ("shop_credit_limit_changed", before.credit_limit_minor, after.credit_limit_minor),
+        ):
+            if old != new:
+                context.record(action, self.shop, {"currency": currency, "before": old, "after": new})
 
     def _check_unidentified(self, context: Context) -> str | None:
         """Refuse a second shop with neither a prefix nor an account; outside production, return a warning."""

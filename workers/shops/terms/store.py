@@ -6,8 +6,9 @@ from datetime import datetime
 from sqlalchemy import Connection, exists, func, select, update
 from sqlalchemy.dialects.postgresql import insert
 
-from infra.postgres.tables import exposure_bounds, shop_tolerances, shops
+from infra.postgres.tables import exposure_bounds, shop_cost_limits, shop_tolerances, shops
 from ledger.ids import ShopId
+from ledger.platform_balance import CostLimits
 from ledger.protection_period import PeriodStart
 
 
@@ -91,3 +92,9 @@ def lock_requires_verification(connection: Connection, shop_id: ShopId) -> bool:
 
 def write_verification_since(connection: Connection, shop_id: ShopId, since: datetime | None) -> None:
     connection.execute(update(shops).filter_by(shop_id=shop_id).values(verification_since=since))
+
+
+def write_cost_limits(connection: Connection, shop_id: ShopId, currency: str, limits: CostLimits) -> None:
+    """Store the cost limits of a shop whose terms are locked."""
+    new = insert(shop_cost_limits).values(shop_id=shop_id, currency=currency, **asdict(limits))
+    connection.execute(new.on_conflict_do_update(index_elements=["shop_id", "currency"], set_=asdict(limits)))

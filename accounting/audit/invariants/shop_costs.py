@@ -1,0 +1,73 @@
+"""Invariants for what shops give to sellers: each credit was requested, allowed and booked once."""
+
+from typing import Final
+
+from accounting.audit.invariants.check import Check, key_id
+from accounting.audit.invariants.signed_content import CREDIT_HASH
+from ledger.postings import PostingKind
+
+_K: Final = PostingKind
+_KEY: Final = key_id("seller_credit", "c.shop_id", "c.credit_id")
+_ANSWER: Final = key_id("answer:credit.requested", "c.shop_id", "c.credit_id")
+
+
+def highest_limit_sql(action: str, row: str) -> str:
+    """SQL for the highest limit that operators have ever set for the row's shop and currency."""
+    return f"""(
+        SELECT coalesce(max(CAST(details ->> 'after' AS bigint)), 0) FROM operator_actions
+        WHERE (subject, action) = ({row}.shop_id, '{action}') AND details ->> 'currency' = {row}.currency
+    )"""
+
+
+_SELLER_CREDITS_ADD_UP: Final = f"""
+    SELECT 'credit ' || c.shop_id || '/' || c.credit_id AS example,
+           c.credit_key <> {_KEY} OR booked.given IS DISTINCT FROM c.amount_minor
+           OR coalesce(booked.netted, 0) > c.amount_minor
+           OR NOT EXISTS (SELECT FROM events AS e WHERE e.event_id = {_ANSWER} AND e.type = 'credit.accepted')
+           AS broken
+    FROM seller_credits AS c
+    LEFT JOIN (
+        SELECT cause_id, sum(amount_minor) FILTER (WHERE kind <> '{_K.SELLER_CREDIT_NETTED}') AS given,
+               sum(amount_minor) FILTER (WHERE kind = '{_K.SELLER_CREDIT_NETTED}') AS netted
+        FROM postings
+        WHERE kind IN ('{_K.SELLER_CREDITED}', '{_K.SELLER_CREDITED_RECOVERED}', '{_K.SELLER_CREDIT_NETTED}')
+        GROUP BY cause_id
+    ) AS booked ON booked.cause_id = c.credit_key
+"""
+
+_SELLER_CREDITS_WERE_REQUESTED: Final = f"""
+    SELECT 'credit ' || c.shop_id || '/' || c.credit_id AS example,
+           CASE WHEN c.event_id IS NULL THEN NOT EXISTS (
+               SELECT FROM operator_actions
+               WHERE (subject, action) = (c.shop_id || '/' || c.seller_id, 'seller_credited')
+                 AND (details ->> 'id', details ->> 'amount', details ->> 'currency')
+                   = (c.credit_id, CAST(c.amount_minor AS text), c.currency))
+           ELSE NOT EXISTS (
+               SELECT FROM inbox AS i
+               WHERE (i.source, i.event_id) = ('/shops/' || c.shop_id, c.event_id)
+                 AND i.content_hash = {CREDIT_HASH})
+           END AS broken
+    FROM seller_credits AS c
+    UNION ALL
+    SELECT concat_ws(' ', 'credits of', d.shop_id, 'in', d.currency, 'on', d.counted_on),
+           d.minor > {highest_limit_sql("shop_credit_limit_changed", "d")}
+    FROM (
+        SELECT shop_id, currency, counted_on, sum(amount_minor) AS minor
+        FROM seller_credits WHERE counted_on IS NOT NULL GROUP BY shop_id, currency, counted_on
+    ) AS d
+"""
+
+CHECKS: Final = (
+    Check(
+        4,
+        "seller_credits_add_up",
+        "each credit to a seller was booked once, and reported to the shop",
+        _SELLER_CREDITS_ADD_UP,
+    ),
+    Check(
+        6,
+        "seller_credits_were_requested",
+        "each credit to a seller is the operators', or was signed by the shop within a daily limit it had",
+        _SELLER_CREDITS_WERE_REQUESTED,
+    ),
+)

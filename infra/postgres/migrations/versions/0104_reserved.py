@@ -1,8 +1,0 @@
-"""Reserved."""
-
-revision = "0104"
-down_revision = "0103"
-
-
-def upgrade() -> None:
-    pass

@@ -1,0 +1,33 @@
+"""`credit.requested`: a shop gives some of its own money to a seller."""
+
+from typing import Annotated, ClassVar
+
+from annotated_types import Len
+
+from schemas.event_data import EventData
+from schemas.fields import AmountMinor, CurrencyCode, ExternalId, OneLine
+from schemas.handling import Handling, ReplayKind
+
+
+class CreditRequested(EventData):
+    """Move `amount` from the platform balance to a seller. It repays the seller's debt first."""
+
+    TYPE: ClassVar[str] = "credit.requested"
+    SCOPE: ClassVar[str | None] = "orders"
+    SUBJECT: ClassVar[str] = "credit_id"
+    REJECTED: ClassVar[str | None] = "credit.rejected"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="escrow.dispute",
+        answers=("credit.accepted",),
+        # It spends only what is payable when it is processed, so whatever overtakes it loses nothing.
+        reduces=(),
+        blocks=(),
+        # Its cover is the commission of the holds that were released by then.
+        replay=ReplayKind.DISPUTE_OR_REFUND,
+    )
+
+    credit_id: ExternalId
+    seller_id: ExternalId
+    amount: AmountMinor
+    currency: CurrencyCode
+    reason: Annotated[OneLine, Len(1, 200)]

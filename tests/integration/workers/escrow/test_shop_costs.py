@@ -1,0 +1,384 @@
+"""A shop advances refunds and credits sellers, only from its own money and within its limits."""
+
+import itertools
+from collections import Counter
+from contextlib import closing
+from datetime import timedelta
+from functools import partial
+
+import pytest
+from msgspec import structs
+from sqlalchemy import event
+
+from accounting.actions.errors import CommandFailed
+from infra.postgres.roles import grant_roles, role_name
+from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
+from tests.workflow_support.books import balance
+from tests.workflow_support.cards import CardShop, audit_findings, line
+from tests.workflow_support.events import (
+    bank_credited,
+    bank_debited,
+    credit_data,
+    credit_requested,
+    debit_data,
+    order_paid,
+    refund_requested,
+)
+from tests.workflow_support.harness import Harness, database_engine
+from tests.workflow_support.races import while_paused
+from tests.workflow_support.shop_costs import allow_costs
+from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
+from workers.escrow.credits.commands import CreditSeller
+from workers.payout.erasure.commands import EraseSeller
+from workers.recovery.replay.store import find_due_holds
+
+# Safeguarding is by currency, so each shop has its own.
+_CURRENCIES = iter(sorted(CURRENCY_DIGITS.keys() - WITHDRAWN_CURRENCIES))
+
+
+class Shop(CardShop):
+    """A shop with a commission of 10%, whose buyers pay by transfer."""
+
+    def __init__(self, harness, currency=None):
+        super().__init__(harness, currency=currency or next(_CURRENCIES), fee_bps=1_000, refund_days=14)
+        self.platform = harness.platform(self.id)
+
+    def allow(self, **limits):
+        allow_costs(self.harness, self.id, currency=self.currency, **limits)
+
+    def sell(self, **splits):
+        return self.harness.released_order(self.id, splits=splits, currency=self.currency)
+
+    def enrol(self, *sellers):
+        self.harness.send_seller_requests(*map(self.platform.enrols, sellers))
+
+    def pay_out(self, seller, amount):
+        self.harness.seller_withdraws(self.platform.withdraws(seller, amount, currency=self.currency))
+        self.harness.fire_timers("check_transfer")
+
+    def credit(self, seller, amount, **more):
+        return credit_requested(self.id, seller, amount, currency=self.currency, **more)
+
+    def refund(self, order, **parts):
+        return refund_requested(self.id, order, parts)
+
+    def ask(self, *events):
+        """Send one batch, and return each event's rejection reason; None if it is accepted."""
+        emitted = self.harness.send_buyer_requests(*events)
+        self.harness.fire_timers("check_refund")
+        return [self.answer(one, emitted) for one in events]
+
+    def answer(self, request, emitted=None):
+        [reason] = {
+            one.data.get("reason")
+            for one in emitted or self.harness.emitted
+            if one.type.endswith((".accepted", ".rejected"))
+            and one.data.get("asked_again_by", one.data["event_id"]) == request.envelope.id
+        }
+        return reason
+
+    def has(self, seller):
+        """Return a seller's withdrawable balance, less their debt."""
+        own = balance(self.harness.engine, self.id, seller, currency=self.currency)
+        assert not (own.get("available") and own.get("receivable"))
+        return own.get("available", 0) + own.get("receivable", 0)
+
+
+@pytest.fixture
+def shop(harness):
+    shop = Shop(harness)
+    shop.enrol("a", "b")
+    yield shop
+    assert audit_findings(harness.engine) == {}
+
+
+def sold_and_paid_out(shop, seller="a", amount=10_000):
+    order = shop.sell(**{seller: amount})
+    shop.pay_out(seller, amount * 9 // 10)
+    return order
+
+
+# --- refund advances ------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("limit", "deposit", "reason"),
+    [
+        (0, 9_000, "insufficient_funds"),
+        (6_999, 9_000, "insufficient_funds"),
+        (7_000, 6_999, "insufficient_funds"),
+        (7_000, 7_000, None),
+    ],
+)
+def test_a_refund_is_advanced_within_the_limit_and_the_shops_own_money(shop, limit, deposit, reason):
+    Shop(shop.harness, shop.currency).deposit(100_000)
+    shop.allow(refund_advance=limit)
+    shop.deposit(deposit)
+    order = shop.sell(a=10_000)
+    shop.pay_out("a", 7_000)
+    assert (shop.ask(shop.refund(order, a=10_000)), shop.surplus()) == ([reason], 0)
+    paid = [one.amount_minor for one in shop.harness.bank.submitted]
+    assert (paid, shop.has("a")) == (([7_000], 2_000) if reason else ([7_000, 10_000], -7_000))
+    if not reason:
+        shop.sell(a=10_000)
+        assert shop.balances() == {"bank_cash": -10_000, "available": 2_000, "fees": 8_000}
+
+
+def test_only_what_is_still_owed_for_advances_counts_against_the_limit(shop):
+    shop.allow(refund_advance=9_000)
+    shop.deposit(100_000)
+    first, lost = sold_and_paid_out(shop), sold_and_paid_out(shop)
+    other = sold_and_paid_out(shop, "b")
+    assert shop.ask(shop.refund(first, a=10_000), shop.refund(other, b=10)) == [None, "insufficient_funds"]
+    shop.sell(a=1_000)
+    assert shop.ask(shop.refund(other, b=1_010), shop.refund(other, b=1_000)) == ["insufficient_funds", None]
+    shop.sell(a=9_000)
+    shop.harness.send_bank_events(bank_debited(debit_data(lost)))
+    assert (shop.ask(shop.refund(other, b=9_000)), shop.has("a"), shop.has("b")) == ([None], -9_000, -9_000)
+
+
+def test_refunds_in_one_batch_share_the_sellers_balance_and_the_shops(shop):
+    shop.allow(refund_advance=100_000)
+    shop.deposit(3_000)
+    orders = [shop.sell(a=10_000) for _ in range(3)]
+    shop.pay_out("a", 15_000)
+    answers = shop.ask(
+        *(shop.refund(order, a=amount) for order, amount in zip(orders, (10_000, 8_000, 10), strict=True))
+    )
+    assert (answers, shop.has("a"), shop.surplus()) == ([None, None, "insufficient_funds"], -4_200, 0)
+
+
+def test_a_card_refund_is_advanced_beside_a_chargeback_that_it_takes_over(shop):
+    shop.allow(refund_advance=10_000)
+    shop.deposit(10_000)
+    order = shop.order(splits={"a": 6_000, "b": 4_000})
+    shop.settle(line("payment", order))
+    shop.release(order)
+    shop.pay_out("a", 5_400)
+    shop.settle(line("refund", order, -2_000))
+    assert shop.ask(shop.refund(order, a=6_000)) == [None]
+    shop.settle(line("refund", order, -4_000))
+    assert (shop.has("a"), shop.has("b"), shop.surplus()) == (-5_400, 3_600, 0)
+
+
+@pytest.mark.parametrize(
+    ("kinds", "bound"),
+    [
+        *(((first, second), "balance") for first in ("refund", "credit") for second in ("refund", "credit")),
+        (("refund", "refund"), "limit"),
+        (("credit", "credit"), "limit"),
+    ],
+    ids=str,
+)
+def test_two_at_once_cannot_spend_the_same_money_or_limit(shop, kinds, bound):
+    limit = 9_000 if bound == "limit" else 100_000
+    shop.allow(refund_advance=limit, credit_limit=limit)
+    shop.deposit(100_000 if bound == "limit" else 9_000)
+    requests = [
+        shop.refund(order, **{seller: 10_000}) if kind == "refund" else shop.credit(seller, 9_000)
+        for kind, seller in zip(kinds, "ab", strict=True)
+        for order in (sold_and_paid_out(shop, seller),)
+    ]
+    acts = [partial(shop.harness.receive_recourse, request) for request in requests]
+    while_paused(shop.harness.engine, "accounting.journal.unit_of_work.write_events", *acts)
+    shop.harness.run()
+    assert ([shop.answer(one) is None for one in requests], shop.has("b")) == ([True, False], 0)
+    assert shop.surplus() == 0
+
+
+# --- credits --------------------------------------------------------------------------------------
+
+
+def test_a_rejected_credit_is_retried_under_its_id_and_paid_once(shop):
+    shop.sell(b=10_000)
+    first, second, third, fourth = (shop.credit("a", 1_500, credit_id="c-1") for _ in range(4))
+    assert shop.ask(first) == ["insufficient_funds"]
+    shop.deposit(10_000)
+    assert shop.ask(second) == ["over_limit"]
+    shop.allow(credit_limit=100_000)
+    assert shop.ask(first, third, third, fourth) == ["insufficient_funds", None, None, None]
+    assert shop.ask(shop.credit("b", 1_500, credit_id="c-1")) == ["conflicting_duplicate"]
+    shop.pay_out("a", 1_500)
+    assert shop.balances() == {"bank_cash": -18_500, "available": 9_000, "fees": 9_500}
+
+
+def test_one_credit_sent_twice_at_once_is_paid_once(shop):
+    shop.allow(credit_limit=10_000)
+    shop.deposit(10_000)
+    requests = [shop.credit("a", 1_000, credit_id="c-1") for _ in range(2)]
+    acts = [partial(shop.harness.receive_recourse, request) for request in requests]
+    while_paused(shop.harness.engine, "accounting.journal.unit_of_work.write_events", *acts)
+    assert ([shop.answer(one) for one in requests], shop.has("a")) == ([None, None], 1_000)
+
+
+def test_the_limit_is_for_a_day_and_not_for_operators(shop):
+    shop.allow(credit_limit=1_000)
+    shop.deposit(10_000)
+    given = {"shop": shop.id, "seller": "a", "credit": "c-1", "currency": shop.currency, "why": "x"}
+    assert [shop.command(CreditSeller(**given, amount=5_000)).data["again"] for _ in range(2)] == [
+        False,
+        True,
+    ]
+    with pytest.raises(CommandFailed, match="already exists with different details"):
+        shop.command(CreditSeller(**given, amount=1))
+    with pytest.raises(CommandFailed, match="the platform balance does not cover it"):
+        shop.command(CreditSeller(**given | {"credit": "c-2"}, amount=5_001))
+    answers = shop.ask(shop.credit("a", 600), shop.credit("b", 401), shop.credit("b", 400))
+    assert answers == [None, "over_limit", None]
+    shop.harness.execute(
+        "UPDATE seller_credits SET counted_on = counted_on - 1 WHERE shop_id = :s", s=shop.id
+    )
+    assert (shop.ask(shop.credit("b", 1_000)), shop.has("a"), shop.has("b")) == ([None], 5_600, 1_400)
+
+
+def test_replayed_credits_count_on_their_own_days_and_new_ones_wait(shop):
+    harness = shop.harness
+    shop.allow(credit_limit=1_000)
+    shop.deposit(10_000)
+    now = harness.value("SELECT clock_timestamp()")
+    harness.execute(
+        "INSERT INTO replays (since, reached_at, asked_by, why) VALUES (:at, :at, 'ada', 'x')",
+        at=now - timedelta(days=2),
+    )
+    new = shop.credit("b", 1_000)
+    try:
+        assert harness.send_buyer_requests(new) == []
+        for expected in ([None, "over_limit"], [None, "over_limit"]):
+            assert (
+                shop.ask(*(structs.replace(shop.credit("a", 1_000), is_replayed=True) for _ in range(2)))
+                == expected
+            )
+            harness.execute("UPDATE replays SET reached_at = reached_at + interval '1 day'")
+    finally:
+        harness.execute("DELETE FROM replays")
+    assert (shop.ask(new), shop.has("a"), shop.has("b")) == ([None], 2_000, 1_000)
+
+
+def test_a_replay_first_releases_the_holds_whose_commission_a_credit_may_need(shop):
+    harness, order = shop.harness, shop.order(splits={"b": 10_000})
+    shop.settle(line("payment", order))
+    harness.pass_protection(shop.id, order["order_id"])
+    harness.execute(
+        "INSERT INTO replays (since, reached_at, asked_by, why) VALUES (now(), now(), 'ada', 'x')"
+    )
+    try:
+        for limit, expected in ((0, 0), (1, 1)):
+            shop.allow(credit_limit=limit)
+            with harness.engine.connect() as connection:
+                due = find_due_holds(connection, sellers=[(shop.id, "a")], spending_shops=[shop.id])
+            assert len(due) == expected
+    finally:
+        harness.execute("DELETE FROM replays")
+    shop.release(order)
+
+
+def test_a_credit_needs_an_active_shop_and_a_seller_who_can_be_paid(shop):
+    shop.allow(credit_limit=10_000)
+    shop.deposit(10_000)
+    shop.order(splits={"unenrolled": 100})
+    shop.command(EraseSeller(shop=shop.id, seller="b", why="requested"))
+    answers = shop.ask(
+        *(shop.credit(seller, 1) for seller in ("nobody", "b", "unenrolled")),
+        shop.credit("a", 1, active=False),
+        shop.credit("a", 0),
+    )
+    assert answers == ["unknown_seller", "seller_erased", None, "shop_suspended", "invalid_data"]
+
+
+def test_a_credit_waits_for_an_earlier_chargeback(shop):
+    shop.allow(credit_limit=10_000)
+    order, request = sold_and_paid_out(shop), shop.credit("b", 1_000)
+    with shop.harness.backlog("payment.bank"):
+        assert shop.harness.send_buyer_requests(request) == []
+    shop.harness.send_bank_events(bank_debited(debit_data(order)))
+    assert shop.ask(request) == ["insufficient_funds"]
+
+
+def test_a_debt_is_forgiven_without_cover_but_not_a_cent_more(shop):
+    shop.allow(credit_limit=100_000)
+    order = sold_and_paid_out(shop)
+    shop.harness.send_bank_events(bank_debited(debit_data(order)))
+    answers = shop.ask(*(shop.credit("a", amount) for amount in (9_001, 5_000, 4_001, 4_000)))
+    assert answers == ["insufficient_funds", None, "insufficient_funds", None]
+    assert (shop.has("a"), shop.surplus()) == (0, -9_000)
+    # The buyer pays after all, and the seller has both the price and the gift.
+    shop.harness.send_bank_events(bank_credited(credit_data(order)))
+    shop.deposit(8_000)
+    assert (shop.balances(), shop.surplus()) == ({"bank_cash": -9_000, "available": 9_000}, 0)
+
+
+def test_forgiving_a_clawback_leaves_no_balance_and_cannot_be_paid_again(shop):
+    named = {"shop": shop.id, "seller": "a", "currency": shop.currency, "amount": 700, "why": "x"}
+    shop.command(AddClawback(**named, name="k-1"))
+    shop.command(CreditSeller(**named, credit="c-1"))
+    assert shop.balances() == {}
+    with pytest.raises(CommandFailed, match="cannot reverse"):
+        shop.command(UndoClawback(shop=shop.id, claim="k-1", why="x"))
+
+
+def books_from_events(shop):
+    """Return seller a's available balance and debt as a shop computes them."""
+    books = Counter()
+    for one in {
+        one.event_id: one for one in shop.harness.emitted if one.data.get("seller_id") == "a"
+    }.values():
+        data = one.data
+        if one.type in {"hold.released", "credit.accepted"}:
+            books["available"] += data["amount"]
+        elif one.type == "withdrawal.accepted":
+            books["available"] -= data["amount"]
+        elif one.type == "seller.debited":
+            books.update(available=-data["taken"], owed=data["amount"] - data["taken"])
+        elif one.type == "seller.debt_paid":
+            books.update(available=0 if "order_id" in data else -data["amount"], owed=-data["amount"])
+    return books["available"], books["owed"]
+
+
+@pytest.mark.parametrize("steps", list(itertools.permutations(["refund", "credit", "sale"])), ids="-".join)
+def test_an_advance_a_credit_and_a_sale_end_the_same_in_any_order(shop, steps):
+    shop.allow(refund_advance=9_000, credit_limit=5_000)
+    shop.deposit(14_000)
+    order = sold_and_paid_out(shop)
+    acts = {
+        "refund": lambda: shop.ask(shop.refund(order, a=10_000)),
+        "credit": lambda: shop.ask(shop.credit("a", 5_000)),
+        "sale": lambda: shop.sell(a=6_000),
+    }
+    for step in steps:
+        acts[step]()
+        assert (books_from_events(shop), shop.surplus()) == (
+            (max(0, shop.has("a")), max(0, -shop.has("a"))),
+            0,
+        )
+    assert shop.balances() == {"bank_cash": -11_000, "available": 1_400, "fees": 9_600}
+
+
+def test_the_voucher_of_the_guide(shop):
+    shop.allow(credit_limit=10_000)
+    shop.deposit(2_000)
+    data = {"splits": [{"seller_id": "a", "amount": 7_000, "fee": 0}], "amount": 7_000}
+    order = shop.order_data(7_000) | data
+    shop.harness.send_orders(order_paid(shop.id, order))
+    shop.settle(line("payment", order))
+    shop.ask(shop.refund(order, a=3_500))
+    shop.release(order)
+    assert (shop.ask(shop.credit("a", 1_000)), shop.has("a"), shop.balances()["fees"]) == (
+        [None],
+        4_500,
+        1_000,
+    )
+
+
+def test_the_escrow_worker_has_the_rights(shop, database_url):
+    shop.allow(refund_advance=10_000, credit_limit=10_000)
+    shop.deposit(20_000)
+    order = sold_and_paid_out(shop)
+    with shop.harness.engine.begin() as connection:
+        grant_roles(connection)
+    with database_engine(database_url) as engine, closing(Harness(engine)) as restricted:
+        event.listen(
+            engine, "begin", lambda one: one.exec_driver_sql(f"SET LOCAL ROLE {role_name('escrow')}")
+        )
+        restricted.receive_recourse(shop.refund(order, a=10_000))
+        restricted.receive_recourse(shop.credit("a", 10_000), shop.credit("a", 1))
+    assert shop.has("a") == 1_000

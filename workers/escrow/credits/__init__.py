@@ -1,0 +1,1 @@
+"""Credits: money that a shop gives to its sellers."""

@@ -1,0 +1,79 @@
+"""The operator command that credits a shop's money to a seller."""
+
+from typing import Annotated
+
+from sqlalchemy import Connection
+
+from accounting.actions import fields
+from accounting.actions.command import Command, Facts
+from accounting.actions.context import Context
+from accounting.actions.errors import CommandFailed
+from accounting.actions.fields import Option
+from accounting.actions.policy import Approval, Policy
+from accounting.actions.result import Result
+from accounting.amounts import money, required_currency
+from accounting.journal.platform_balance import find_platform_balance
+from infra.postgres.deployment import PROMISES
+from schemas.reasons import Reason
+from workers.escrow.clawbacks.store import find_owed
+from workers.escrow.credits import store
+from workers.escrow.credits.booking import CreditBooking
+from workers.escrow.credits.store import Credit
+
+
+class CreditSeller(Command):
+    """
+    Give a seller money from the shop's platform balance. Needs two operators.
+
+    It repays the seller's debt first, and the rest is withdrawable at once. Only that rest must be payable.
+    The shop's --credit-limit does not apply. Repeating a credit with the same --id moves no money.
+    """
+
+    policy = Policy("seller credit", Approval.TWO, "crediting a seller")
+
+    shop: fields.ShopArgument
+    seller: fields.SellerArgument
+    credit: Annotated[
+        fields.ExternalId, Option("--id", help="The credit's id; it must differ from the shop's own credits.")
+    ]
+    amount: Annotated[fields.PositiveAmount, fields.amount_option("The amount to credit.")]
+    currency: fields.AmountCurrencyOption = None
+    why: fields.RequiredWhyOption
+
+    def check(self) -> None:
+        required_currency(self.currency, self.amount)
+
+    def facts(self, connection: Connection) -> Facts:
+        currency = required_currency(self.currency, self.amount)
+        owed_minor = find_owed(connection, self.shop, self.seller).get(currency, 0)
+        payable_minor = max(0, find_platform_balance(connection, self.shop, currency).left_minor)
+        return [
+            ("Debt now", money(owed_minor, currency)),
+            ("Becomes withdrawable", money(max(0, self.amount.minor - owed_minor), currency)),
+            ("Payable platform balance", money(payable_minor, currency)),
+        ]
+
+    def execute(self, context: Context) -> Result:
+        context.require_shop(self.shop)
+        context.require_finalized(PROMISES, "know no credits to sellers")
+        currency = required_currency(self.currency, self.amount)
+        credit = Credit(self.shop, self.credit, self.seller, self.amount.minor, currency, self.why)
+        what = f"{money(credit.amount_minor, currency)} to seller {self.seller} of {self.shop}"
+        booking = CreditBooking(context.work, [credit])
+        known = store.find_credit(context.connection, self.shop, self.credit)
+        details = {"id": self.credit, "amount": credit.amount_minor, "currency": currency}
+        data = {"shop": self.shop, "seller": self.seller, **details, "again": known is not None}
+        if known is not None and known.content != credit.content:
+            raise CommandFailed(
+                f"credit {self.credit} already exists with different details:"
+                f" {money(known.amount_minor, known.currency)} to seller {known.seller_id}; use another --id"
+            )
+        if known is not None:
+            return Result(data, f"credit {self.credit} of {what} is already booked; no money was moved")
+        if refused := booking.book(credit):
+            cause = refused.detail.partition(": ")[2]
+            if refused.reason is Reason.INSUFFICIENT_FUNDS:
+                cause += f"; see `holdfast shop payout list {self.shop}`"
+            raise CommandFailed(f"cannot credit {what}: {cause}")
+        context.record("seller_credited", f"{self.shop}/{self.seller}", details)
+        return Result(data, f"credited {what}")

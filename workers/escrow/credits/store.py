@@ -1,0 +1,65 @@
+"""SQL for shops' credits to sellers (`seller_credits`)."""
+
+from dataclasses import asdict, dataclass, fields
+from datetime import date, datetime
+from uuid import UUID
+
+from sqlalchemy import Connection, func, insert, select
+
+from accounting.journal.postings import SellerCurrency
+from infra.postgres.tables import seller_credits, sellers
+from ledger.ids import SellerId, ShopId, key_id
+
+
+def credit_key_of(shop_id: ShopId, credit_id: str) -> UUID:
+    """Derive a credit's key, which is also the cause of its postings."""
+    return key_id("seller_credit", shop_id, credit_id)
+
+
+@dataclass(frozen=True, slots=True)
+class Credit:
+    """A credit to a seller; minor units. An operators' credit has no `event_id` and no `counted_on`."""
+
+    shop_id: ShopId
+    credit_id: str
+    seller_id: SellerId
+    amount_minor: int
+    currency: str
+    reason: str
+    event_id: str | None = None
+    counted_on: date | None = None
+
+    @property
+    def credit_key(self) -> UUID:
+        return credit_key_of(self.shop_id, self.credit_id)
+
+    @property
+    def seller(self) -> SellerCurrency:
+        return SellerCurrency(self.shop_id, self.seller_id, self.currency)
+
+    @property
+    def content(self) -> dict[str, object]:
+        """What a repeat must agree on, by the request's field names. The reason may differ."""
+        return {"seller_id": self.seller_id, "amount": self.amount_minor, "currency": self.currency}
+
+
+def find_credit(connection: Connection, shop_id: ShopId, credit_id: str) -> Credit | None:
+    query = select(*(seller_credits.c[field.name] for field in fields(Credit)))
+    row = connection.execute(query.filter_by(credit_key=credit_key_of(shop_id, credit_id))).one_or_none()
+    return None if row is None else Credit(*row)
+
+
+def insert_credit(connection: Connection, credit: Credit, *, now: datetime) -> None:
+    row = asdict(credit) | {"credit_key": credit.credit_key, "credited_at": now}
+    connection.execute(insert(seller_credits).values(row))
+
+
+def sum_requested(connection: Connection, credit: Credit) -> int:
+    """Return what the shop's requests have credited so far on this request's day; minor units."""
+    same_day = {"shop_id": credit.shop_id, "counted_on": credit.counted_on, "currency": credit.currency}
+    return int(connection.scalar(select(func.sum(seller_credits.c.amount_minor)).filter_by(**same_day)) or 0)
+
+
+def is_erased(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> bool:
+    query = select(sellers.c.erased_at).filter_by(shop_id=shop_id, seller_id=seller_id)
+    return connection.scalar(query) is not None
