@@ -13,6 +13,8 @@ from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import filter_sql
 from ledger.ids import ShopId
 from ledger.money import BASIS_POINTS
+from workers.escrow.interruptions.store import due_at_sql
+from workers.ordering.replay_store import find_release_limit
 
 
 class AwaitingFee(NamedTuple):
@@ -85,11 +87,18 @@ def find_to_retry(connection: Connection, *, now: datetime, tried_before: dateti
                       AND {_IS_UNFUNDED_CARD} OFFSET 0
                 ) AS p
                 {_AWAITING_FEE}
+                  -- An interruption or a replay sets timers of its own.
+                  AND {due_at_sql("h")} <= least(:now, CAST(:reached AS timestamptz))
                   AND (h.rearmed_at IS NULL OR h.rearmed_at <= :tried_before
                        -- Recorded while the clock was ahead; it has since been set back.
                        OR h.rearmed_at > CAST(:now AS timestamptz) + interval '2 minutes')
                 ORDER BY h.rearmed_at NULLS FIRST, h.payment_id LIMIT :limit
             """),
-            {"now": now, "tried_before": tried_before, "limit": limit},
+            {
+                "now": now,
+                "tried_before": tried_before,
+                "reached": find_release_limit(connection),
+                "limit": limit,
+            },
         )
     )

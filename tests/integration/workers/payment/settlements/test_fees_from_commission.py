@@ -14,6 +14,7 @@ from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.events import dispute_opened, dispute_resolved, fresh, refund_requested
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.races import while_paused
+from workers.escrow.interruptions.commands import PauseReleases
 from workers.messages import ApplySettlements
 from workers.payment.settlements.handlers import apply_settlements
 from workers.relay.reconciler import sweep
@@ -126,6 +127,16 @@ def test_a_frozen_hold_stays_while_the_other_pays_the_fee(shop):
     shop.settle(line("payment", order, fee=600))
     shop.release(order)
     assert shop.balances() == {"bank_cash": -9_400, "available": 5_400, "held": 4_000}
+
+
+def test_paused_releases_fund_nothing(shop):
+    harness, order = shop.harness, shop.order(5_000)
+    shop.settle(line("payment", order, fee=100))
+    shop.command(PauseReleases(shop=shop.id, why="x"))
+    shop.release(order)
+    scan(harness)
+    assert shop.credited(order) == [0]
+    assert harness.value("SELECT rearmed_at FROM holds WHERE shop_id = :shop", shop=shop.id) is None
 
 
 def test_an_unbooked_chargeback_blocks_the_release(shop):
