@@ -106,6 +106,27 @@ def every_request(client):
 # --- answers ---
 
 
+def test_a_rejected_credit_is_accepted_under_a_new_idempotency_key(system, api):
+    shop, signer = an_http_shop(system, api)
+    order, key = shop.order(), fresh("e")
+    answer(shop.ask("order.paid", order), "order.held")
+    seller = order["splits"][0]["seller_id"]
+    credit = {
+        "credit_id": "c-1",
+        "seller_id": seller,
+        "amount": 5,
+        "currency": order["currency"],
+        "reason": "x",
+    }
+    amount = ("5", "--currency", order["currency"])
+    clawback = ("--shop", signer.id, "--seller", seller, "--amount", *amount, "--why", "x")
+    system.holdfast_json("clawback", "add", *clawback, "--second-operator", "ben")
+    assert problem(shop.ask("credit.requested", credit, key), 422)["reason"] == "over_limit"
+    system.holdfast_json("shop", "add", signer.id, "--credit-limit", *amount)
+    assert problem(shop.ask("credit.requested", credit, key), 422)["reason"] == "over_limit"
+    assert answer(shop.ask("credit.requested", credit), "credit.accepted")["amount"] == 5
+
+
 def test_an_order_is_answered_with_the_event_that_the_queue_and_the_feed_have(shop, signer):
     order, key = shop.order(), fresh("e")
     response = shop.ask("order.paid", order, key)
