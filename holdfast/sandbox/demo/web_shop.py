@@ -24,7 +24,7 @@ from holdfast.sandbox.ports import LOOPBACK
 _SHOP = "webshop"
 _SELLER = "s-01"
 _AMOUNTS_MINOR = (4_500, 12_000, 990)
-_EVENTS_OF_AN_ORDER = ("order.held", "order.funded", "hold.released")
+_EVENTS_OF_AN_ORDER = ("order.held", "order.funded", "hold.scheduled", "hold.released")
 _REQUEST_SECONDS = 30
 
 
