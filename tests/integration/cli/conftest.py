@@ -15,16 +15,6 @@ from tests.workflow_support.events import SellersPlatform
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness
 from workers.recovery import restore_reconciliation
 
-# Files that have not been moved to enforced logins. The list may only shrink: remove a name, and mark the
-# tests that call `execute` or type an approver's name as `typed_names`.
-_WITH_TYPED_NAMES = """
-    a_month_of_card_payments accountants_reports bank_files bank_files_reconcile changing_secrets
-    closing_a_shop daily_records data_loss_commands doctor foreign_database_settings forgotten_passwords
-    inspection_commands pausing_payouts printed_values quarantine_decisions reconciling
-    recovery_expects_transfers recovery_report reviewing_withdrawals safeguarding searches seller_commands
-    shop_identifiers shop_payouts statements withdrawn_currencies
-"""
-
 
 @pytest.fixture
 def holdfast(
@@ -67,8 +57,7 @@ def set_up(
     if database_url not in migrated:
         assert holdfast("migrate").exit_code == 0
         migrated.add(database_url)
-    is_listed = request.path.stem.removeprefix("test_") in _WITH_TYPED_NAMES.split()
-    if is_listed or request.node.get_closest_marker("typed_names"):
+    if request.node.get_closest_marker("typed_names"):
         logins.trust_typed_names()
     else:
         holdfast.log_in(logins)

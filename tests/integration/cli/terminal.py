@@ -119,6 +119,7 @@ class Terminal:
         assert self._logins is None or current_thread() is main_thread(), "mark a race as `typed_names`"
         if self._logins is None or os.environ.get(_URL) != self._logins.owner_url or _needs_owner(arguments):
             return self._run(*arguments, stdin=stdin)
+        arguments = tuple(word for one in arguments for word in _split_name_option(one))
         maker = _name_after(arguments, "--operator", "--by") or os.environ["USER"]
         approver = _name_after(arguments, "--second-operator")
         if approver is not None and not is_same_person(maker, approver):
@@ -134,6 +135,10 @@ class Terminal:
             return self._refuse(maker, number, arguments, stdin)
         with self._as(approver):
             return self._run("proposal", "approve", number, *{"--json"}.intersection(arguments))
+
+    def approved(self, *arguments):
+        """Run a command that needs a second operator only where logins are enforced."""
+        return self(*arguments, *(("--second-operator", "ben") if self._logins else ()))
 
     def _refuse(self, maker, number, arguments, stdin):
         with self._as(maker):
@@ -164,6 +169,14 @@ def _needs_owner(arguments):
     words = released_name(" ".join(arguments[:3])).split()
     owners = (name for name, policy in all_policies().items() if policy.approval is Approval.OWNER)
     return any(name.split() == words[: name.count(" ") + 1] for name in (*owners, "migrate"))
+
+
+def _split_name_option(argument):
+    """Return `--by=ada` as two words, and any other argument as one."""
+    option, is_joined, name = argument.partition("=")
+    return (
+        (option, name) if is_joined and option in {"--operator", "--by", "--second-operator"} else (argument,)
+    )
 
 
 def _name_after(arguments, *options):

@@ -31,7 +31,7 @@ def receive(content, connector, harness, holdfast):
         commands = [*find_commands(connection, connector.profile)]
     for command in commands:
         if command[4].startswith(connector.profile.accounts[0].id):
-            assert holdfast(*command).exit_code == 0
+            assert holdfast.approved(*command).exit_code == 0
 
 
 @pytest.mark.parametrize("is_late", [True, False])

@@ -109,6 +109,7 @@ def test_while_signing_keys_overlap_events_carry_a_signature_by_each(
         )
 
 
+@pytest.mark.typed_names
 def test_everything_moves_to_a_new_encryption_key_while_the_old_one_still_reads(
     set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:

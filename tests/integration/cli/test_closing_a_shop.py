@@ -93,6 +93,7 @@ def test_a_payout_to_a_closed_shops_seller_leaves_time_to_object(
     assert "to object" in set_up("seller", "payout", "approve", *pay, "--operator", "bob").err
 
 
+@pytest.mark.typed_names
 def test_production_limits_releases_on_announced_funding(
     set_up: Holdfast, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -160,6 +160,7 @@ def full_disk(database_url: str, test_servers: Any) -> Iterator[None]:
     kept.rename(file)
 
 
+@pytest.mark.typed_names
 def test_a_full_disk_of_the_database_is_found(set_up: Holdfast, full_disk: None) -> None:
     checks = examine(set_up)
     assert "disk is full" in checks["writes"]["detail"]

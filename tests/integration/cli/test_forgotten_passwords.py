@@ -297,6 +297,7 @@ def test_a_known_destination_with_other_details_leaves_the_reset_open(
     assert said(harness.send_seller_requests(added)) == ("seller.accepted", None)
 
 
+@pytest.mark.typed_names
 def test_two_concurrent_approvals_open_one_reset(
     harness: Harness, platform: SellersPlatform, seller: str, asked: str, reset: Reset
 ) -> None:

@@ -108,6 +108,7 @@ def test_refunds_wait_for_the_end_of_a_pause_too(
     assert harness.emitted[-1].type == "refund.settled"
 
 
+@pytest.mark.typed_names
 def test_a_pause_and_a_transfer_at_once_are_one_after_the_other(
     set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness], resume_after: None
 ) -> None:

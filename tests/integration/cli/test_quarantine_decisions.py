@@ -8,18 +8,18 @@ import pytest
 from sqlalchemy import Engine, text
 
 from infra.messaging.recorded_messages import RecordedMessage, record_messages
+from infra.rabbitmq import declaring
 from tests.integration.cli.broker_access import take_all
 from tests.integration.cli.command_runs import Holdfast
 from tests.workflow_support.events import fresh
+from tests.workflow_support.harness import DAY_SECONDS
 
 HEADERS = {"webhook-id": "e-1", "webhook-timestamp": "1", "webhook-signature": "v1a,AAAA"}
 
 
-@pytest.fixture
-def set_up(holdfast: Holdfast) -> Holdfast:
-    for arguments in (("migrate",), ("topology", "apply")):
-        assert holdfast(*arguments).exit_code == 0
-    return holdfast
+@pytest.fixture(scope="module", autouse=True)
+def _topology(broker_url: str) -> None:
+    declaring.apply(broker_url, DAY_SECONDS)
 
 
 def a_message(**changes: Any) -> RecordedMessage:

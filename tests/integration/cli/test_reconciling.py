@@ -50,7 +50,7 @@ def account(set_up: Holdfast, harness: Harness) -> str:
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     account = fresh("ACC")
     terms = ("--currency", "CNY", "--purpose", "clients", "--opening", "500", "--as-of", str(yesterday()))
-    assert set_up("bank", "account", "add", "sim", account, *terms).exit_code == 0
+    assert set_up.approved("bank", "account", "add", "sim", account, *terms).exit_code == 0
     assert set_up("bank", "account", "payouts", "sim", account).exit_code == 0
     return account
 
@@ -130,7 +130,7 @@ def test_a_business_day_without_a_statement_is_a_no(set_up: Holdfast, harness: H
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     account = fresh("ACC")
     terms = ("--currency", "CNY", "--purpose", "clients")
-    assert set_up("bank", "account", "add", "sim", account, *terms).exit_code == 0
+    assert set_up.approved("bank", "account", "add", "sim", account, *terms).exit_code == 0
     assert reconciled(set_up, account) == [], "registered today, so no day is over"
     for day in ("2026-11-20", "2026-11-24"):
         harness.send_bank_events(statement_closed(statement_data(account, day, 0)))
@@ -155,7 +155,7 @@ def test_cash_from_before_an_account_was_registered_is_in_transit_to_it(
     )
     harness.send_bank_events(bank_credited(line))
     terms = ("--currency", "CNY", "--purpose", "clients")
-    assert set_up("bank", "account", "add", "sim", account, *terms).exit_code == 0
+    assert set_up.approved("bank", "account", "add", "sim", account, *terms).exit_code == 0
     harness.send_bank_events(
         statement_closed(statement_data(account, str(today()), 0, 10_000, statement_id=statement))
     )
@@ -218,7 +218,7 @@ def test_an_order_goes_from_credit_to_payout_at_a_bank_that_nobody_here_wrote(
             commands = [*find_commands(connection, profile)]
         for command in commands:
             if MockBank.ACCOUNT in command:
-                assert set_up(*command).exit_code == 0
+                assert set_up.approved(*command).exit_code == 0
         return reconciled(set_up, MockBank.ACCOUNT)
 
     with closing(connector.kept), closing(MockBank(*_folders(profile), tmp_path)) as bank:

@@ -1,5 +1,6 @@
 """Two operators approve or reject a withdrawal in manual review, once."""
 
+import pytest
 from prometheus_client import REGISTRY
 
 from accounting.actions.errors import CommandFailed
@@ -115,6 +116,7 @@ def test_operators_list_and_reject_an_accepted_withdrawal_that_is_unsent(set_up,
     assert set_up("payouts", "list", "--shop", platform.shop).out == "nothing is unsent\n"
 
 
+@pytest.mark.typed_names
 def test_two_concurrent_approvals_pay_once(
     set_up: Holdfast, harness: Harness, platform: SellersPlatform
 ) -> None:

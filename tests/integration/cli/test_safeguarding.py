@@ -31,7 +31,7 @@ def an_account(holdfast: Holdfast, harness: Harness, currency: str, *more: str) 
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     account = fresh("ACC")
     terms = ("--currency", currency, "--purpose", "clients", *more)
-    assert holdfast("bank", "account", "add", "sim", account, *terms).exit_code == 0
+    assert holdfast.approved("bank", "account", "add", "sim", account, *terms).exit_code == 0
     return account
 
 

@@ -13,6 +13,7 @@ WHY = ("--why", "because")
 # Locks.
 
 
+@pytest.mark.typed_names
 def test_unlocking_clears_failed_attempts_and_is_recorded(
     set_up: Holdfast, harness: Harness, platform: SellersPlatform
 ) -> None:

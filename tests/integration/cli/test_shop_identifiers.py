@@ -141,7 +141,7 @@ def test_an_account_was_one_shops_and_is_never_anothers(ready: Holdfast) -> None
 def test_payouts_of_a_currency_leave_from_one_account(ready: Holdfast) -> None:
     one, other = fresh("ONE"), fresh("OTHER")
     terms = ("--currency", "KWD", "--purpose", "clients")
-    added = ready(
+    added = ready.approved(
         "bank", "account", "add", "sim", one, *terms, "--opening", "100", "--as-of", "2026-11-01", "--json"
     )
     assert (added.json["opening"], added.json["as_of"], added.json["payouts"]) == (100, "2026-11-01", False)

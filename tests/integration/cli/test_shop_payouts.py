@@ -222,6 +222,7 @@ def test_no_more_leaves_than_is_the_shops(till: Till, source: str) -> None:
     assert till.payable(Source(source)) == 0
 
 
+@pytest.mark.typed_names
 def test_two_approvals_at_once_take_no_cent_twice(till: Till) -> None:
     for reference in ("p-1", "p-2"):
         till.proposes(7_000, reference=reference)
