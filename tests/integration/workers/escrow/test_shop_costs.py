@@ -1,4 +1,4 @@
-"""A shop advances refunds and credits sellers, only from its own money and within its limits."""
+"""A shop advances refunds and credits sellers, only from its platform balance and within its limits."""
 
 import itertools
 from collections import Counter
@@ -110,7 +110,7 @@ def sold_and_paid_out(shop, seller="a", amount=10_000):
         (7_000, 7_000, None),
     ],
 )
-def test_a_refund_is_advanced_within_the_limit_and_the_shops_own_money(shop, limit, deposit, reason):
+def test_a_refund_is_advanced_within_the_limit_and_the_platform_balance(shop, limit, deposit, reason):
     Shop(shop.harness, shop.currency).deposit(100_000)
     shop.allow(refund_advance=limit)
     shop.deposit(deposit)
