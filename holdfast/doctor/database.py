@@ -317,7 +317,7 @@ def _reviews(connection: Connection) -> Diagnosis:
     if oldest is None:
         return Diagnosis("reviews", True, "no withdrawal awaits review")
     detail = f"{count} withdrawals await review, the oldest since {oldest:%Y-%m-%d %H:%M} UTC"
-    return Diagnosis("reviews", True, detail, "see `holdfast withdrawal list`")
+    return Diagnosis("reviews", True, detail, "see `holdfast withdrawal list` and `holdfast payouts list`")
 
 
 def _encryption(connection: Connection, _settings: Settings) -> Iterator[Diagnosis]:

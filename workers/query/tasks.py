@@ -15,6 +15,7 @@ from accounting.reconciliation.settlement_store import IS_REPLACED
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from banks.iso20022.gate_store import is_stopped_sql
 from banks.iso20022.upload_store import is_unknown_sql
+from workers.payout.gate.store import AWAITS_REVIEW
 from workers.query.deposits import MissingDeposit, find_missing_deposits
 from workers.query.paging import Page, read_page
 
@@ -208,6 +209,17 @@ _CASES: Final[Mapping[TaskKind, str]] = {
                   || CASE WHEN mismatched_verdict IS NOT NULL AND over_limit <> 'name_mismatch'
                           THEN ', name mismatch' ELSE '' END""",
         target=_object(shop="shop_id", withdrawal="withdrawal_id"),
+        **_MONEY,
+    )
+    + " UNION ALL "
+    + _cases(
+        f"transfer_gate WHERE {AWAITS_REVIEW}",
+        "created_at",
+        "key",
+        what="'withdrawal'",
+        id="reference",
+        detail="'seller ' || seller_id || ': accepted, and held for review'",
+        target=_object(shop="shop_id", withdrawal="reference"),
         **_MONEY,
     ),
     TaskKind.FAILED_REFUNDS: _cases(

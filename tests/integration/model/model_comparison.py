@@ -20,6 +20,7 @@ from tests.workflow_support.books import find_violations
 from tests.workflow_support.events import bank_credited, credit_data
 from tests.workflow_support.harness import DAY_SECONDS, EmittedEvent, Harness
 from tests.workflow_support.stepped_clock import SteppedClock
+from workers.payout.instructions import BankStatus
 
 BEGINNING = datetime(2030, 1, 1, 12, tzinfo=UTC)
 PERIOD_SECONDS = 3 * DAY_SECONDS
@@ -114,6 +115,13 @@ class ModelComparison(RuleBasedStateMachine):
             word = self.bank.words.get(at_bank.end_to_end_id)
             if at_bank.state in OPEN_AT_BANK and word is not None:
                 self.books.hear(at_bank, word)
+            elif at_bank.state in OPEN_AT_BANK and self._was_cancelled_for_a_debt(at_bank):
+                self.books.hear(at_bank, BankStatus.REJECTED)
+
+    def _was_cancelled_for_a_debt(self, at_bank: AtBank) -> bool:
+        """A payout that the bank lost is not sent again while its seller has a debt, and fails later."""
+        failed = "SELECT FROM transfers WHERE (end_to_end_id, state, reason) = (:id, 'failed', 'insufficient_funds')"
+        return self.harness.value(f"SELECT EXISTS ({failed})", id=at_bank.end_to_end_id)
 
     def _gather_timers(self) -> None:
         """Alarms are set at the present time; the clock stands still until the next step."""

@@ -48,7 +48,7 @@ UNSENT: Final = frozenset({Stage.HOLDFAST, Stage.CONNECTOR, Stage.FILE})
 
 
 @dataclass(frozen=True, slots=True)
-class Judgement:
+class GateAnswer:
     """The gate's answer for one transfer."""
 
     verdict: GateVerdict

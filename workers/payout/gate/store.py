@@ -12,13 +12,15 @@ from sqlalchemy import Connection, Row, text
 
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.arrays import text_array
-from workers.payout.gate.decisions import GateReason, GateVerdict, Judgement, OpenTransfer, Stage
+from workers.payout.gate.decisions import GateAnswer, GateReason, GateVerdict, OpenTransfer, Stage
 from workers.payout.pauses.store import share_pauses
 
 _COLUMNS: Final = """
     kind, key, end_to_end_id, shop_id AS shop, seller_id AS seller, reference, destination_id,
     amount_minor AS amount, currency, created_at AS since, stage, verdict, reason, in_review
 """
+# For a row of the gate: an accepted withdrawal that waits for two operators.
+AWAITS_REVIEW: Final = "in_review AND verdict = 'wait' AND stage NOT IN ('bank', 'rejected')"
 
 
 def gate_sql(transfer: str) -> str:
@@ -26,7 +28,7 @@ def gate_sql(transfer: str) -> str:
     return f"(SELECT * FROM transfer_gate WHERE end_to_end_id = {transfer}.end_to_end_id LIMIT 1)"
 
 
-def pass_gate(connection: Connection, end_to_end_ids: Collection[str]) -> Mapping[str, Judgement]:
+def pass_gate(connection: Connection, end_to_end_ids: Collection[str]) -> Mapping[str, GateAnswer]:
     """
     Return the verdicts for locked transfers that are about to be submitted; one that has ended waits.
 
@@ -35,12 +37,12 @@ def pass_gate(connection: Connection, end_to_end_ids: Collection[str]) -> Mappin
     """
     if end_to_end_ids:
         share_pauses(connection)
-    return judge_transfers(connection, end_to_end_ids)
+    return find_verdicts(connection, end_to_end_ids)
 
 
-def judge_transfers(connection: Connection, end_to_end_ids: Collection[str]) -> Mapping[str, Judgement]:
+def find_verdicts(connection: Connection, end_to_end_ids: Collection[str]) -> Mapping[str, GateAnswer]:
     """Return the present verdicts, without a lock; a transfer that has ended waits."""
-    verdicts = defaultdict[str, Judgement](lambda: Judgement(GateVerdict.WAIT))
+    verdicts = defaultdict[str, GateAnswer](lambda: GateAnswer(GateVerdict.WAIT))
     if not end_to_end_ids:
         return verdicts
     rows = connection.execute(
@@ -52,7 +54,7 @@ def judge_transfers(connection: Connection, end_to_end_ids: Collection[str]) -> 
         {"ids": text_array(list(end_to_end_ids))},
     )
     for row in rows:
-        verdicts[row.end_to_end_id] = Judgement(**_values(row))
+        verdicts[row.end_to_end_id] = GateAnswer(**_values(row))
     return verdicts
 
 

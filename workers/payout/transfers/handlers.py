@@ -20,9 +20,9 @@ from ledger.states import OPEN_STATES, EndVerdict, ScheduleEnd, TransferState
 from schemas.outgoing import OUTGOING
 from workers.messages import CheckTransfer, SubmitTransfer
 from workers.payout.earlier_events import defer_delayed_transfers, defer_for_verdicts
-from workers.payout.gate.decisions import GateReason, GateVerdict, Judgement, OpenTransfer, Stage
+from workers.payout.gate.decisions import GateAnswer, GateReason, GateVerdict, OpenTransfer, Stage
 from workers.payout.gate.reports import is_unsent
-from workers.payout.gate.store import block_uploads, find_open_transfer, find_open_transfers, judge_transfers
+from workers.payout.gate.store import block_uploads, find_open_transfer, find_open_transfers, find_verdicts
 from workers.payout.instructions import TransferInstruction
 from workers.payout.schedules.ending import end_schedules_of_payouts
 from workers.payout.sellers.accounts import close_accounts
@@ -88,7 +88,7 @@ def _compare_names(
     gate = {one.end_to_end_id: to_ask.gate[one.end_to_end_id] for one in to_ask.rows}
     for one in leaving:
         if one.destination_key in mismatched:
-            gate[one.end_to_end_id] = Judgement(GateVerdict.CANCEL, GateReason.NAME_MISMATCH)
+            gate[one.end_to_end_id] = GateAnswer(GateVerdict.CANCEL, GateReason.NAME_MISMATCH)
     return replace(to_ask, gate=gate)
 
 
@@ -102,7 +102,7 @@ def apply_gate(work: UnitOfWork, payout_ids: Sequence[UUID]) -> tuple[list[UUID]
     if not locked:
         return [], []
     block_uploads(work.connection)
-    gate = judge_transfers(work.connection, [one.end_to_end_id for one in locked])
+    gate = find_verdicts(work.connection, [one.end_to_end_id for one in locked])
     failed = life_cycle.fail_cancelled(work, PAYOUT, locked, gate)
     ready = [one.key for one in locked if one.state is TransferState.READY and one.key not in failed]
     if ready:

@@ -26,7 +26,7 @@ from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.postings import PostingKind
 from ledger.states import OPEN_STATES, SENT_STATES, EndVerdict, TransferState
 from workers.payout.bank import Bank
-from workers.payout.gate.decisions import GateReason, GateVerdict, Judgement, Stage
+from workers.payout.gate.decisions import GateAnswer, GateReason, GateVerdict, Stage
 from workers.payout.gate.store import pass_gate
 from workers.payout.instructions import BankStatus, TransferAnswer, TransferInstruction
 from workers.payout.transfers.decisions import (
@@ -114,7 +114,7 @@ class ToAsk(Generic[RowT]):
     rows: Sequence[RowT]
     unsent: Collection[UUID]
     # The gate's verdicts, by end-to-end id.
-    gate: Mapping[str, Judgement]
+    gate: Mapping[str, GateAnswer]
     asked_at: datetime
 
 
@@ -200,14 +200,14 @@ def begin_sending(work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[UUID])
     unsent: list[RowT] = []
     marks: list[InstructionUpdate] = []
     for row in rows:
-        judgement = gate[row.end_to_end_id]
-        if row.state is not TransferState.READY or judgement.verdict is GateVerdict.WAIT or row.key in failed:
+        decision = gate[row.end_to_end_id]
+        if row.state is not TransferState.READY or decision.verdict is GateVerdict.WAIT or row.key in failed:
             continue
         mark = InstructionUpdate(row.key, TransferState.SENDING, cash_account=row.cash_account)
-        if judgement.verdict is GateVerdict.SEND:
+        if decision.verdict is GateVerdict.SEND:
             unsent.append(row)
         else:
-            mark = replace(mark, reason=judgement.reason, refused=True)
+            mark = replace(mark, reason=decision.reason, refused=True)
             to_query.append(replace(row, refused_at=work.now))
         marks.append(mark)
     if marks:
@@ -216,7 +216,7 @@ def begin_sending(work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[UUID])
 
 
 def fail_cancelled(
-    work: UnitOfWork, life: LifeCycle[RowT], locked: Sequence[RowT], gate: Mapping[str, Judgement]
+    work: UnitOfWork, life: LifeCycle[RowT], locked: Sequence[RowT], gate: Mapping[str, GateAnswer]
 ) -> set[UUID]:
     """Fail the instructions that the gate cancels and that were certainly never sent; return their keys."""
     answers = {
@@ -250,33 +250,33 @@ def call_bank(life: LifeCycle[RowT], to_ask: ToAsk[RowT], tools: TransferTools) 
     """Submit or query outside any transaction; return the responses by end-to-end id."""
 
     def call(row: RowT) -> TransferAnswer:
-        judgement = to_ask.gate[row.end_to_end_id]
+        decision = to_ask.gate[row.end_to_end_id]
         if row.key in to_ask.unsent:
-            return _submit(life, row, judgement, tools)
+            return _submit(life, row, decision, tools)
         answer = tools.bank.find(row.end_to_end_id)
-        if answer.word is BankStatus.NEVER_SEEN and _may_resubmit(row, judgement):
-            return _submit(life, row, judgement, tools)
+        if answer.word is BankStatus.NEVER_SEEN and _may_resubmit(row, decision):
+            return _submit(life, row, decision, tools)
         return answer
 
     answers = list(tools.pool.map(call, to_ask.rows))
     return {row.end_to_end_id: answer for row, answer in zip(to_ask.rows, answers, strict=True)}
 
 
-def _submit(life: LifeCycle[RowT], row: RowT, judgement: Judgement, tools: TransferTools) -> TransferAnswer:
-    if judgement.verdict is GateVerdict.CANCEL:
+def _submit(life: LifeCycle[RowT], row: RowT, decision: GateAnswer, tools: TransferTools) -> TransferAnswer:
+    if decision.verdict is GateVerdict.CANCEL:
         # Handled like the bank's refusal: it fails once the bank confirms that no earlier request arrived.
-        return TransferAnswer(BankStatus.REFUSED, judgement.reason, posted=True)
+        return TransferAnswer(BankStatus.REFUSED, decision.reason, posted=True)
     return replace(tools.bank.submit(life.instruct(row, tools)), posted=True)
 
 
-def _may_resubmit(row: BankInstruction, judgement: Judgement) -> bool:
+def _may_resubmit(row: BankInstruction, decision: GateAnswer) -> bool:
     """Allow resubmission, under the same id, only if the bank has certainly never seen or refused it."""
     return (
         row.state is not TransferState.SUBMITTED
         and not row.is_doubted
         and row.refused_at is None
         and row.may_be_sent
-        and judgement.verdict is not GateVerdict.WAIT
+        and decision.verdict is not GateVerdict.WAIT
     )
 
 

@@ -23,6 +23,7 @@ from ledger.states import SellerPayoutState, WithdrawalState
 from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.payout.gate.decisions import OpenTransfer
+from workers.payout.gate.store import AWAITS_REVIEW
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING
 from workers.payout.withdrawals.decisions import (
     ACCOUNT_REFUSED,
@@ -464,7 +465,7 @@ def mark_decided_by(
 def count_in_review(connection: Connection) -> tuple[int, datetime | None]:
     """Return the number of withdrawals in manual review, and the reservation time of the oldest."""
     row = connection.execute(
-        text("""
+        text(f"""
             SELECT count(*) AS waiting, min(since) AS oldest FROM (
                 SELECT w.reserved_at AS since FROM withdrawals AS w
                 WHERE w.state = 'pending' AND (
@@ -472,8 +473,7 @@ def count_in_review(connection: Connection) -> tuple[int, datetime | None]:
                     OR EXISTS (SELECT FROM withdrawal_reviews AS r
                                WHERE r.payout_id = w.payout_id AND r.decided_at IS NULL))
                 UNION ALL
-                SELECT created_at FROM transfer_gate
-                WHERE in_review AND verdict = 'wait' AND stage NOT IN ('bank', 'rejected')
+                SELECT created_at FROM transfer_gate WHERE {AWAITS_REVIEW}
             ) AS reviews
         """)
     ).one()

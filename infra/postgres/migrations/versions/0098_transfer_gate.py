@@ -136,11 +136,12 @@ _STATEMENTS = (
     # One row for each outgoing transfer without a final status. The first reason that applies counts.
     f"""
     CREATE VIEW transfer_gate AS
-    SELECT judged.*,
+    SELECT evaluated.*,
            CASE WHEN reason IS NULL THEN 'send'
                 WHEN reason IN ('data_loss', 'not_verified', 'name_check', 'under_review', 'frozen', 'paused')
                 THEN 'wait' ELSE 'cancel' END AS verdict
-    FROM ({_WITHDRAWALS} UNION ALL {_SHOP_PAYOUTS} UNION ALL {_REFUNDS} UNION ALL {_CREDIT_RETURNS}) AS judged
+    FROM ({_WITHDRAWALS} UNION ALL {_SHOP_PAYOUTS}
+          UNION ALL {_REFUNDS} UNION ALL {_CREDIT_RETURNS}) AS evaluated
     """,
     # All that the connector may read. It learns the reason for a cancellation, which it must report.
     # The gate has no row for a payment that operators have resolved, that a restore lost, or that was

@@ -1,5 +1,6 @@
 """A payout that a stop has kept back: debts, names, reviews, and restores of the connector."""
 
+from dataclasses import replace
 from unittest.mock import patch
 
 import pytest
@@ -8,6 +9,7 @@ from accounting.actions.errors import CommandFailed
 from tests.integration.workers.payout.gate.market import WITHDRAWAL
 from tests.integration.workers.payout.gate.test_stops_hold import STOPS, commit_file, discard_file
 from tests.integration.workers.payout.verification.verification_support import ago
+from tests.workflow_support.banks import NEVER_SEEN, SETTLED, ScriptedBank
 from tests.workflow_support.commands import execute
 from workers.payout.pauses.commands import ResumePayouts
 from workers.payout.sellers.commands import UnfreezeSeller
@@ -243,3 +245,22 @@ def test_a_payment_that_operators_resolved_as_not_paid_is_not_uploaded_later(mar
     command = ResolveWithdrawal(shop=market.shop, withdrawal=f"w-{WITHDRAWAL}", made=False, evidence="x")
     execute(market.harness, command, end_unknown_after_seconds=0)
     assert (market.go_on(), market.money()) == (set(), {"available": 9_000})
+
+
+@pytest.mark.parametrize("was_sent", [False, True])
+def test_a_rejection_after_a_data_loss_returns_only_what_the_bank_does_not_know(market, was_sent):
+    harness = market.harness
+    bank = ScriptedBank(find=[SETTLED if was_sent else NEVER_SEEN])
+    harness.transfer_tools = replace(harness.transfer_tools, bank=bank)
+    market.withdraw()
+    STOPS["freeze"].make(market)
+    STOPS["data loss"].make(market)
+    assert "may already have it" in market.by_two(review(market, RejectWithdrawal)).text
+    market.submit()
+    assert (bank.asked, market.failures()) == ([], [])
+    STOPS["data loss"].lift(market)
+    market.submit()
+    for _ in range(2):
+        harness.fire_timers("check_transfer")
+    assert (bank.submitted, market.money()) == ([], {"available": 4_000 if was_sent else 9_000})
+    assert market.violations() == []
