@@ -120,8 +120,8 @@ class ModelComparison(RuleBasedStateMachine):
 
     def _was_cancelled_for_a_debt(self, at_bank: AtBank) -> bool:
         """A payout that the bank lost is not sent again while its seller has a debt, and fails later."""
-        failed = "SELECT FROM transfers WHERE (end_to_end_id, state, reason) = (:id, 'failed', 'insufficient_funds')"
-        return self.harness.value(f"SELECT EXISTS ({failed})", id=at_bank.end_to_end_id)
+        outcome = "SELECT state, reason FROM transfers WHERE end_to_end_id = :id"
+        return self.harness.execute(outcome, id=at_bank.end_to_end_id) == [("failed", "insufficient_funds")]
 
     def _gather_timers(self) -> None:
         """Alarms are set at the present time; the clock stands still until the next step."""

@@ -111,7 +111,7 @@ def test_every_table_has_a_line_and_every_line_a_table() -> None:
         ),
         *("operators", "proposals", "bounds", "bound_uses", "proven_marks", "audit_failures"),
     }
-    only_operators |= {"seller_payouts"}
+    only_operators |= {"seller_payouts", "transfer_reviews"}
     assert {*metadata.tables} - used <= only_operators, "a table that no worker may use: name it here"
 
 

@@ -42,7 +42,9 @@ from tests.workflow_support.schedules import a_run, allow_schedules
 from workers.ordering.handlers import record_failure
 from workers.payout.instructions import BankStatus, TransferAnswer
 from workers.payout.passwords.commands import ResetPassword
+from workers.payout.pauses.commands import PausePayouts, ResumePayouts
 from workers.payout.sellers.commands import freeze_seller
+from workers.payout.withdrawals.commands import RejectWithdrawal
 from workers.query.withdrawal_history import trace_withdrawal
 from workers.recovery.replay.store import ask_for_replay, find_not_taken_in, give_up_replay
 from workers.relay.reconciler import sweep
@@ -499,3 +501,24 @@ def test_the_option_of_the_shop(harness, platform, seller):
     assert (
         "shop page enable" in execute(harness, AddShop(shop=harness.a_shop(), scheduled_payouts=True)).warning
     )
+
+
+@pytest.mark.parametrize(("stop", "ended"), [("debt", []), ("rejection", ["payout_rejected"])])
+def test_an_unsent_run_that_is_cancelled_ends_its_schedule_unless_it_pays_a_debt(
+    harness, platform, stop, ended
+):
+    seller = harness.a_seller(platform)
+    order = harness.released_order(platform.shop, splits={seller: 10_000})
+    harness.send_seller_requests(platform.sets_schedule(seller))
+    execute(harness, PausePayouts(shop=platform.shop, why="x"))
+    [accepted] = harness.seller_withdraws(a_run(platform.shop, seller, 10_000))
+    if stop == "debt":
+        harness.send_bank_events(bank_debited(debit_data(order)))
+    else:
+        reject = RejectWithdrawal(shop=platform.shop, withdrawal=accepted.data["withdrawal_id"], why="x")
+        for operator in ("ada", "ben"):
+            execute(harness, reject, operator=operator)
+    execute(harness, ResumePayouts(shop=platform.shop, why="x"))
+    harness.run()
+    assert [one.data["reason"] for one in harness.emitted if one.type == "seller.schedule_ended"] == ended
+    assert (harness.bank.submitted, money(harness, platform, seller)) == ([], (10_000 if ended else 0, 0))
