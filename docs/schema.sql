@@ -2437,22 +2437,22 @@ CREATE TABLE public.withdrawal_reviews (
 );
 
 CREATE VIEW public.transfer_gate AS
- SELECT judged.kind,
-    judged.key,
-    judged.end_to_end_id,
-    judged.shop_id,
-    judged.seller_id,
-    judged.reference,
-    judged.destination_id,
-    judged.amount_minor,
-    judged.currency,
-    judged.created_at,
-    judged.stage,
-    judged.in_review,
-    judged.reason,
+ SELECT evaluated.kind,
+    evaluated.key,
+    evaluated.end_to_end_id,
+    evaluated.shop_id,
+    evaluated.seller_id,
+    evaluated.reference,
+    evaluated.destination_id,
+    evaluated.amount_minor,
+    evaluated.currency,
+    evaluated.created_at,
+    evaluated.stage,
+    evaluated.in_review,
+    evaluated.reason,
         CASE
-            WHEN (judged.reason IS NULL) THEN 'send'::text
-            WHEN (judged.reason = ANY (ARRAY['data_loss'::text, 'not_verified'::text, 'name_check'::text, 'under_review'::text, 'frozen'::text, 'paused'::text])) THEN 'wait'::text
+            WHEN (evaluated.reason IS NULL) THEN 'send'::text
+            WHEN (evaluated.reason = ANY (ARRAY['data_loss'::text, 'not_verified'::text, 'name_check'::text, 'under_review'::text, 'frozen'::text, 'paused'::text])) THEN 'wait'::text
             ELSE 'cancel'::text
         END AS verdict
    FROM ( SELECT 'withdrawal'::text AS kind,
@@ -2746,7 +2746,7 @@ CREATE VIEW public.transfer_gate AS
                             ELSE 'holdfast'::text
                         END) AS stage
                  OFFSET 0) place)
-          WHERE (b.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]))) judged;
+          WHERE (b.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]))) evaluated;
 
 CREATE VIEW public.transfer_verdicts AS
  SELECT c.end_to_end_id,
