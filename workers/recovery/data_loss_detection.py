@@ -109,7 +109,7 @@ class HighWater:
             loss = self._check(connection, server)
             last = find_last_checkpoint(connection)
             mark = write_mark(connection, server, self._identity, self.gap)
-            outage = last and notice_outage(
+            outage = notice_outage(
                 connection, last, now=mark.at, interval=self._interval, has_failed=has_failed
             )
         self._unchecked.clear()

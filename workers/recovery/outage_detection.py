@@ -29,7 +29,12 @@ class Outage:
 
 
 def notice_outage(
-    connection: Connection, last: LastCheckpoint, *, now: datetime, interval: timedelta, has_failed: bool
+    connection: Connection,
+    last: LastCheckpoint | None,
+    *,
+    now: datetime,
+    interval: timedelta,
+    has_failed: bool,
 ) -> Outage | None:
     """
     Record the time since the last checkpoint as an outage, if it may have been one.
@@ -41,7 +46,7 @@ def notice_outage(
     lost a connection, since its own last one.
     """
     grace = _GRACE_AFTER_FAILURE if has_failed else _GRACE
-    if last.is_of_this_server and now - last.at <= interval + grace:
+    if last is None or (last.is_of_this_server and now - last.at <= interval + grace):
         return None
     ended_at = max(last.at, now)
     return Outage(last.at, ended_at, record_outage(connection, last.at, ended_at))

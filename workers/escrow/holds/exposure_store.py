@@ -21,6 +21,7 @@ from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
 from ledger.ids import ShopId
 from ledger.release_conditions import Waiting, find_fitting
+from workers.escrow.interruptions.store import due_at_sql
 
 
 class ShopCurrency(NamedTuple):
@@ -99,7 +100,10 @@ def find_fitting_again(connection: Connection) -> list[UUID]:
         return []
     fitting = _find_fitting(connection, shops, ())
     waiting = connection.execute(
-        text("SELECT hold_id, shop_id FROM holds WHERE awaits_room AND state = 'held'")
+        text(f"""
+            SELECT hold_id, shop_id FROM holds
+            WHERE awaits_room AND state = 'held' AND {due_at_sql("holds")} <= statement_timestamp()
+        """)
     )
     bounded = _find_bounds(connection, shops)
     return sorted(row.hold_id for row in waiting if row.hold_id in fitting or row.shop_id not in bounded)

@@ -14,6 +14,7 @@ from tests.workflow_support.commands import execute
 from tests.workflow_support.events import bank_credited, credit_data
 from tests.workflow_support.harness import DAY_SECONDS, database_engine
 from tests.workflow_support.stepped_clock import stepped_clock
+from workers.escrow.holds.exposure_store import find_fitting_again
 from workers.escrow.interruptions.commands import PauseReleases, ResumeReleases
 from workers.escrow.interruptions.store import record_outage
 from workers.query.gauges import read_gauges
@@ -181,6 +182,19 @@ def test_a_pause_stops_one_shops_releases_until_as_long_after_its_end(day, harne
     assert day.is_released_at(14, order)
     assert state_of(harness, unpaid) == "released"
     assert day.is_released_at(15, later)
+
+
+def test_the_overdue_scan_sets_no_timers_for_a_paused_hold_that_fits_its_exposure_limit(day, harness):
+    order = day.order_due(9, funded=False)
+    day.go_to(10)
+    hold_id = harness.value(
+        "UPDATE holds SET awaits_room = true WHERE order_id = :o RETURNING hold_id", o=order["order_id"]
+    )
+    with harness.engine.connect() as connection:
+        assert hold_id in find_fitting_again(connection)
+        execute(harness, PauseReleases(shop=day.shop, why="its site is down"))
+        assert hold_id not in find_fitting_again(connection)
+    execute(harness, ResumeReleases(shop=day.shop, why="it is back"))
 
 
 def test_a_shop_stays_paused_when_the_pause_of_all_ends(day, harness):
