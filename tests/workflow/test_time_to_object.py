@@ -1,6 +1,7 @@
 """A dispute that is sent in time finds the money held, whatever keeps it from its queue or its handler."""
 
 from contextlib import closing
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pika
@@ -54,6 +55,8 @@ def test_an_unrouted_dispute_blocks_its_order_and_is_published_again(system, mis
             else:
                 connection.channel().queue_unbind(ESCROW_DISPUTE, ROUTING_EXCHANGE, "dispute.opened")
         shop.send_event("dispute.opened", dispute_of(disputed))
+        badly_signed = shop.message(shop.event("dispute.opened", dispute_of(kept)))
+        shop.publish(replace(badly_signed, body=badly_signed.body + b" "))
         assert datetime.now(UTC) < release_at
         waiting = "SELECT FROM deferred_commands JOIN holds ON hold_id = ANY(ids) WHERE order_id = %s"
         wait_until(lambda: sql(system, waiting, disputed["order_id"]), what="its release is deferred")

@@ -156,6 +156,17 @@ def test_unvalidated_messages_are_also_counted_by_broker_user(books: Engine) -> 
     assert kept(books) == {"users/shop.other": 1}
 
 
+def test_an_authentic_event_whose_queue_was_missing_is_stored_beyond_the_quotas(books: Engine) -> None:
+    labels = {"holdfast-queue": "escrow.dispute", "holdfast-signed-by": "shops/acme"}
+    unrouted = [
+        Delivery(QUARANTINE_QUEUE, "holdfast.inbound", "dispute.opened", fresh("d").encode(), headers=headers)
+        for headers in (labels, {})
+        for _ in range(BOUNDS.records + 1)
+    ]
+    recorded(books, *unrouted)
+    assert kept(books) == {"shops/acme": BOUNDS.records + 1, "": BOUNDS.records_per_sender}
+
+
 def test_bank_signed_messages_do_not_use_the_unauthenticated_quota(books: Engine) -> None:
     envelope = Envelope(fresh("e"), "/banks/sim", "bank.credited", {})
     with books.begin() as connection:
