@@ -6,7 +6,13 @@ from types import SimpleNamespace
 from sqlalchemy import text
 from structlog.testing import capture_logs
 
-from infra.messaging.queue_progress import advance_watermarks, find_processed_until, new_lease, store_report
+from infra.messaging.queue_progress import (
+    NEVER,
+    advance_watermarks,
+    find_processed_until,
+    new_lease,
+    store_report,
+)
 from infra.postgres.deployment import ensure_day_length
 from infra.postgres.engine import read_now
 from infra.rabbitmq import declaring
@@ -60,3 +66,23 @@ def test_a_watermark_advances_through_a_lasting_backlog_but_never_past_an_unfini
             session.settle([session.delivered.popleft().tag])
         wait_until(lambda: session.pump(0.05) or watermark() >= moment)
         assert depth(broker_url, QUEUE) > 20
+
+
+def test_probes_wait_a_bounded_time_for_quarantined_messages_to_be_recorded(
+    make_vhost, database_url, monkeypatch
+):
+    """One of them may be an unrouted dispute, which blocks nothing until it is recorded."""
+    url = make_vhost()
+    declaring.apply(url, DAY_SECONDS)
+    settings = SimpleNamespace(broker_url=url, broker_requeue_seconds=140, publish_timeout_seconds=30)
+    send(url, "holdfast.unrouted", "dispute.opened", b"not recorded yet")
+    wait_until(lambda: depth(url, "quarantine") == 1)
+    with (
+        database_engine(database_url) as engine,
+        closing(Publisher(url)) as publisher,
+        closing(Session(url, QUEUE, 2, lambda _report: None, new_lease(engine, QUEUE, 140))),
+    ):
+        prober = probing.Prober(SimpleNamespace(settings=settings, engine=engine, publisher=publisher))
+        assert not prober.probe({QUEUE: NEVER})
+        monkeypatch.setattr(probing, "_QUARANTINE_SECONDS", 0)
+        assert prober.probe({QUEUE: NEVER})
