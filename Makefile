@@ -19,7 +19,7 @@ in_parallel = --numprocesses $(1) --dist loadfile --no-loadscope-reorder
 
 tests_of_dir = $(if $(DIR),$(wildcard tests/unit/$(DIR) tests/integration/$(DIR)))
 
-.PHONY: help demo demo-bank test test-system test-servers test-crashes test-guides test-install test-console test-lowest test-deploy test-image test-upgrade test-cluster one quick model chaos check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract schema diagrams dependencies
+.PHONY: help demo demo-bank test test-system test-servers test-crashes test-guides test-install test-console test-lowest test-deploy test-image test-upgrade test-cluster one quick model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract schema diagrams dependencies
 
 help: ## this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -112,6 +112,11 @@ model: ## manual: run the model and property tests on new random examples (EXAMP
 chaos: ## manual: inject every fault under load and account for each event (CHAOS="--seconds 600 --seed 7")
 	@$(set_up) dev
 	@$(bin)/python -m tests.chaos $(CHAOS)
+
+simulate: ## manual: run a marketplace and check who ends with the money (SEED=7 ORDERS=1000 MIX=ordinary STORY=o-17)
+	@$(set_up) dev
+	@$(bin)/python -m tests.marketplace $(if $(SEED),--seed $(SEED)) $(if $(ORDERS),--orders $(ORDERS)) \
+		$(if $(MIX),--mix $(MIX)) $(if $(STORY),--story $(STORY))
 
 dependencies: ## audit pinned packages for known vulnerabilities (needs the package index) and write .local/sbom.json
 	@$(set_up) pages

@@ -4,7 +4,7 @@ import pytest
 from xdist.scheduler import LoadScopeScheduling
 
 # Whoever comes to an end last should be at something short.
-_LONGEST_FIRST = ("workflow", "chaos", "crash", "recovery", "integration", "unit")
+_LONGEST_FIRST = ("marketplace", "workflow", "chaos", "crash", "recovery", "integration", "unit")
 # Its tests share a running system, which nobody starts twice.
 _TOGETHER = "tests/workflow/"
 

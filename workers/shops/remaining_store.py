@@ -44,7 +44,7 @@ def find_remaining(connection: Connection, shop_id: ShopId) -> list[dict[str, An
     Return the money of a shop, its sellers and its buyers that is still here; minor units.
 
     The shop's balances leave out what has gone back to buyers, or was never paid. After a chargeback of
-    100.00, the 100.00 in `recovered` are nobody's.
+    100.00, the buyer has the 100.00 that `recovered` shows.
     """
     rows = [
         {

@@ -1,0 +1,1 @@
+"""A simulated marketplace that checks who ends with the money; see docs/guarantees.md."""

@@ -1,0 +1,224 @@
+"""What buyers do after paying, and what the guides tell their shop to send."""
+
+from tests.marketplace import paying
+from tests.marketplace.behaviours import Behaviours
+from tests.marketplace.clock import days, until
+
+AFTER_SALE = Behaviours()
+_ONE_CREDIT = (
+    paying.pays_exactly,
+    paying.pays_before_the_order_is_reported,
+    paying.pays_late,
+    paying.damages_the_reference,
+)
+
+
+@AFTER_SALE.add(900)
+async def keeps_everything(order):
+    pass
+
+
+@AFTER_SALE.add(50)
+async def returns_an_item(order):
+    await _within_the_period(order)
+    await take_back(order, *_complaint(order))
+
+
+@AFTER_SALE.add(15)
+async def returns_an_item_after_the_release(order):
+    await order.released()
+    await days(order.rng.uniform(0, 4))
+    await take_back(order, *_complaint(order))
+
+
+@AFTER_SALE.add(1, method="transfer", after=(*_ONE_CREDIT, paying.pays_in_parts, paying.pays_short))
+async def has_a_refund_bounce(order):
+    order.buyer.fates.append(order.rng.choice(("rejected", "returned")))
+    if await take_back(order, *_complaint(order)):
+        await until(lambda: not order.buyer.fates, "the refund in a payment file")
+        await order.shop.event("refund.failed", order_id=order.id)
+
+
+@AFTER_SALE.add(1, method="card")
+async def has_a_card_refund_fail(order):
+    item, amount = _complaint(order)
+    await take_back(order, item, amount)
+    await days(order.rng.uniform(1, 3))
+    order.shop.provider.report("refund_reversal", amount, order)
+    await days(order.rng.uniform(0, 2))
+    order.shop.provider.refund(order, amount)
+
+
+@AFTER_SALE.add(10)
+async def disputes_an_item(order):
+    await _within_the_period(order)
+    item, amount = _complaint(order)
+    if dispute := await open_dispute(order, item):
+        await days(order.rng.uniform(0, 4))
+        is_upheld = order.rng.random() < 0.6
+        await resolve(order, dispute, item.part(amount) if is_upheld else [])
+        if is_upheld:
+            _refund(order, item, amount)
+
+
+@AFTER_SALE.add(1)
+async def disputes_and_the_shop_never_decides(order):
+    item, _ = _complaint(order)
+    if dispute := await open_dispute(order, item):
+        order.shop.world.operators.abandoned_disputes.add((order.shop.id, dispute))
+
+
+@AFTER_SALE.add(5, method="card")
+async def is_refunded_in_the_dashboard(order):
+    await days(order.rng.uniform(0, 2 * order.protection_days))
+    item, amount = _complaint(order)
+    _refund(order, item, amount)
+    await days(order.rng.uniform(0, 2))
+    if not await _request_refund(order, item, amount):
+        await _assign_loss(order, item, amount)
+
+
+@AFTER_SALE.add(4, method="card")
+async def charges_back(order):
+    await days(order.rng.uniform(0, 2 * order.protection_days))
+    await charge_back(order, *_complaint(order), is_upheld=True)
+
+
+@AFTER_SALE.add(2, method="card")
+async def charges_back_and_loses(order):
+    await days(order.rng.uniform(0, 2 * order.protection_days))
+    await charge_back(order, *_complaint(order), is_upheld=False)
+
+
+@AFTER_SALE.add(0.5, method="card")
+async def charges_back_and_loses_on_appeal(order):
+    item, amount = _complaint(order)
+    dispute, loss = await charge_back(order, item, amount, is_upheld=True)
+    await days(order.rng.uniform(2, 4))
+    order.shop.provider.report("chargeback_reversal", amount, order)
+    item.kept += amount
+    if loss:
+        await order.send("loss.withdrawn", loss_id=loss)
+    else:
+        order.shop.world.operators.won_disputes.add((order.shop.id, dispute))
+
+
+@AFTER_SALE.add(0.5, method="card")
+async def is_refunded_and_charges_back_too(order):
+    item, _ = _complaint(order)
+    amount = item.kept
+    await take_back(order, item, amount)
+    await order.released()
+    order.shop.provider.charge_back(order, amount)
+    order.discount += amount
+    await _assign_loss(order, item, amount)
+
+
+@AFTER_SALE.add(1, method="transfer", after=_ONE_CREDIT)
+async def recalls_the_transfer(order):
+    await order.funded()
+    await days(order.rng.choice((0, 2 * order.protection_days * order.rng.random())))
+    await recall(order)
+    for item in order.items:
+        item.kept = 0
+    answer = await order.send("order.cancelled", may=["already_resolved"])
+    if answer.rejection:
+        await until(lambda: order.events("hold.released"), f"the release that would explain `{answer}`")
+
+
+@AFTER_SALE.add(0.5, method="transfer", after=_ONE_CREDIT)
+async def recalls_the_transfer_and_pays_again(order):
+    await order.funded()
+    await days(order.rng.choice((0, 2 * order.protection_days * order.rng.random())))
+    await recall(order)
+    await days(order.rng.uniform(0, order.protection_days))
+    order.pay()
+    await order.funded(times=2)
+
+
+async def take_back(order, item, amount):
+    """Refund goods if that is still possible, and return whether it was."""
+    is_accepted = await _request_refund(order, item, amount)
+    if is_accepted or order.is_card:
+        _refund(order, item, amount)
+    if order.is_card and not is_accepted:
+        await _assign_loss(order, item, amount)
+    return is_accepted
+
+
+async def open_dispute(order, item):
+    """Return the dispute's id, or None if it came too late."""
+    dispute = order.shop.new_id("x")
+    complaint = {"dispute_id": dispute, "reason": "not as described", "seller_ids": [item.seller.id]}
+    answer = await order.send("dispute.opened", **complaint, may=["not_refundable"])
+    if answer.rejection:
+        await order.was_too_late(item, answer)
+        return None
+    return dispute
+
+
+async def resolve(order, dispute, refunds):
+    await order.shop.send(order, "dispute.resolved", {"dispute_id": dispute, "refunds": refunds})
+
+
+async def charge_back(order, item, amount, *, is_upheld):
+    """Play a card dispute as the cards guide says; return the ids of its dispute and its loss."""
+    dispute = await open_dispute(order, item)
+    order.shop.provider.charge_back(order, amount)
+    loss = None if dispute else await _assign_loss(order, item, amount)
+    await days(order.rng.uniform(0, 4))
+    if is_upheld:
+        item.kept -= amount
+    else:
+        order.shop.provider.report("chargeback_reversal", amount, order)
+    if loss and not is_upheld:
+        await order.send("loss.withdrawn", loss_id=loss)
+    if dispute:
+        await resolve(order, dispute, item.part(amount) if is_upheld else [])
+    return dispute, loss
+
+
+async def recall(order):
+    credit, bank = order.credit, order.shop.world.bank
+    bank.debit(order.buyer, credit.amount, credit.text, "recall", credit, reversal=True, return_reason="FOCR")
+    order.changes += 2
+    await order.shop.event("order.unfunded", order_id=order.id)
+
+
+async def _within_the_period(order):
+    await days(order.rng.uniform(0, order.protection_days))
+
+
+def _complaint(order):
+    """Choose an item, and all or part of its price."""
+    item = order.rng.choice([item for item in order.items if item.kept])
+    # A buyer who paid too little gets no more back than they paid.
+    most = item.kept - max(order.discount, 0)
+    return item, order.rng.choice((most, order.rng.randint(1, most)))
+
+
+async def _request_refund(order, item, amount):
+    terms = order.shop.terms
+    may = ["insufficient_funds"] if terms.refund_days else []
+    if terms.refund_days < 100 or terms.funding == "announced":
+        may.append("not_refundable")
+    refund = {"refund_id": order.shop.new_id("r"), "refunds": item.part(amount)}
+    answer = await order.send("refund.requested", **refund, may=may)
+    order.changes += 1
+    if answer.rejection:
+        await order.was_too_late(item, answer)
+    return not answer.rejection
+
+
+def _refund(order, item, amount):
+    """Take the goods back. Holdfast repays a transfer, and the shop a card payment."""
+    item.kept -= amount
+    if order.is_card:
+        order.shop.provider.refund(order, amount)
+
+
+async def _assign_loss(order, item, amount):
+    loss = order.shop.new_id("l")
+    await order.send("loss.assigned", loss_id=loss, shares=item.part(amount))
+    order.changes += 1
+    return loss

@@ -1,0 +1,27 @@
+"""The simulation's time: short days, and waiting for conditions."""
+
+import asyncio
+import inspect
+import time
+
+from tests.marketplace.promises import Broken, Promise
+
+DAY_SECONDS = 3
+# Only a failing run waits this long.
+patience_seconds = 150.0
+
+
+async def days(count):
+    """Let time pass in a story. Nothing may depend on what Holdfast has done meanwhile."""
+    await asyncio.sleep(count * DAY_SECONDS)
+
+
+async def until(condition, what, promise=Promise.EVERYONE):
+    """Return the condition's first true result. `what` is the expectation, or a function that words it."""
+    deadline = time.monotonic() + patience_seconds
+    is_query = inspect.iscoroutinefunction(condition)
+    while not (result := await condition() if is_query else condition()):
+        if time.monotonic() > deadline:
+            raise Broken(promise, f"waited in vain: {what() if callable(what) else what}")
+        await asyncio.sleep(1.0 if is_query else 0.1)
+    return result

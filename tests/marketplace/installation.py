@@ -1,0 +1,142 @@
+"""The running Holdfast and its command line. No other file of the simulation imports Holdfast."""
+
+import asyncio
+import io
+import json
+import multiprocessing
+import os
+import sys
+import tempfile
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import redirect_stdout
+from dataclasses import dataclass
+from urllib.parse import urlsplit
+
+from holdfast.cli.app import run_command
+from holdfast.cli.output import silence_logs
+from holdfast.sandbox.installation import LOCAL, Installation
+from holdfast.sandbox.private_bank import BANK_ID
+from holdfast.sandbox.services import services_in
+from tests.marketplace.clock import DAY_SECONDS
+from tests.workflow_support import outsider, shortcuts
+from tests.workflow_support.iso_files import OURS
+
+RUNS = LOCAL / "marketplace"
+_TERMINALS = 4
+
+_PROFILE = f"""
+[bank]
+id = "{BANK_ID}"
+time_zone = "UTC"
+holidays = []
+signing_key = "../secrets/bank.key"
+
+[[accounts]]
+id = "{OURS}"
+currency = "EUR"
+holder = "Escrow Ltd"
+
+[payments]
+initiating_party = "Escrow Ltd"
+every_seconds = {DAY_SECONDS}
+
+[statements]
+every_business_day = false
+references = ["M[A-Z]{{4}}-[0-9]{{6}}"]
+
+[folders]
+settle_seconds = 0
+"""
+_SETTINGS = {
+    "HOLDFAST_BANK": "iso20022",
+    "HOLDFAST_PROTECTION_DAY_SECONDS": DAY_SECONDS,
+    "HOLDFAST_COOLING_OFF_SECONDS": 2 * DAY_SECONDS,
+    "HOLDFAST_CLOSING_NOTICE_SECONDS": DAY_SECONDS,
+    "HOLDFAST_DISPUTE_ALARM_SECONDS": 5 * DAY_SECONDS,
+    "HOLDFAST_BANK_POLL_SECONDS": 1,
+    "HOLDFAST_SWEEP_SECONDS": 2,
+    # It would follow a run that passes midnight while a shop owes its deposit.
+    "HOLDFAST_PAUSE_PAYOUTS_ON": "never",
+    "HOLDFAST_SCALE": "exporter=0,bank-accounts=0",
+    # A minute here is weeks of trading.
+    "HOLDFAST_QUESTIONS_PER_MINUTE": 60_000,
+    "HOLDFAST_LOG_FORMAT": "json",
+}
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """A command's exit code, its JSON output and its error message."""
+
+    exit_code: int
+    output: object
+    error: str
+
+
+class Holdfast:
+    """A whole installation under one folder, with the ISO 20022 connector and two operators' logins."""
+
+    bank_id = BANK_ID
+
+    def __init__(self, folder):
+        self.folder = folder
+        self.bank_folder = folder / "bank"
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith("HOLDFAST_")}
+        settings = {name: str(value) for name, value in _SETTINGS.items()}
+        self._installation = Installation(folder, caller=inherited | settings)
+        self._terminals = ProcessPoolExecutor(
+            _TERMINALS, multiprocessing.get_context("forkserver"), shortcuts.cache_setup_work
+        )
+
+    def start(self):
+        self.bank_folder.mkdir(parents=True, exist_ok=True)
+        (self.bank_folder / "profile.toml").write_text(_PROFILE)
+        self._installation.up(lambda _line: None)
+        self.connect()
+
+    def connect(self):
+        installation = self._installation
+        self._logins = {"first": installation.environment(), "second": installation.second_environment()}
+        self.api_url, self.console_url = installation.api_url, installation.console_url
+        self.sellers_url = self._logins["first"]["HOLDFAST_SELLERS_URL"]
+        login = urlsplit(installation.database_url)
+        self.console_login = {"login": login.username, "password": login.password}
+
+    def stop(self):
+        self._terminals.shutdown(cancel_futures=True)
+        self._installation.down()
+
+    def broker_url(self, shop_id):
+        """Create the shop's broker user, as RabbitMQ's administrator would."""
+        return self._installation.shop_broker_url(shop_id)
+
+    async def run(self, *arguments, login="first"):
+        """Run `holdfast ARGUMENTS --json` with an operator's login."""
+        words = [*map(str, arguments), "--json"]
+        return await asyncio.wrap_future(self._terminals.submit(_run, self._logins[login], words))
+
+    def delete_queue(self, name):
+        broker = outsider.Amqp(self._installation.broker_url)
+        broker.channel.queue_delete(name)
+        broker.close()
+
+    def stop_database(self):
+        services_in(self.folder).postgres.stop()
+
+    def start_database(self):
+        server = services_in(self.folder).postgres
+        server.start()
+        server.wait_until_ready(timeout_s=240)
+
+
+def _run(environment, words):
+    os.environ.clear()
+    os.environ.update(environment)
+    silence_logs()
+    with tempfile.TemporaryFile("w+") as errors, redirect_stdout(io.StringIO()) as printed:
+        os.dup2(errors.fileno(), sys.stderr.fileno())
+        ended = run_command(words)
+        errors.seek(0)
+        error = ended.message or errors.read().strip()
+    text = printed.getvalue()
+    return Outcome(ended.exit_code, json.loads(text) if text.startswith(("{", "[")) else text, error)

@@ -1,0 +1,169 @@
+"""Two operators with their own logins: their commands, and the stops that they rely on."""
+
+import math
+import time
+from collections import Counter
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+
+from tests.marketplace.clock import DAY_SECONDS, until
+from tests.marketplace.promises import Broken, Promise, Subject, money, require
+
+_WHY = "--why=simulation"
+
+
+class Refused(Broken):
+    def __init__(self, command, error, subject=None):
+        super().__init__(Promise.EVERYONE, f"`holdfast {command}` fails: {error}", subject)
+
+
+@dataclass
+class Stop:
+    """An interval in which the bank must get no payment to an account that `covers` accepts."""
+
+    name: str
+    subject: Subject
+    covers: object
+    since: float
+    may_be_at_bank: list = field(default_factory=list)
+    """The payments that the command named as too late to stop."""
+    end: float = math.inf
+
+    def check(self, payment):
+        is_stopped = self.covers(payment.account) and self.since < payment.submitted_at < self.end
+        require(
+            not is_stopped or payment.end_to_end_id in self.may_be_at_bank,
+            Promise.OPERATOR,
+            f"{money(payment.amount)} to {payment.account.holder} ({payment.end_to_end_id}) went to the bank"
+            f" {(payment.submitted_at - self.since) / DAY_SECONDS:.2f} days after the {self.name}",
+            self.subject,
+        )
+
+
+class Operators:
+    def __init__(self, world):
+        self._world, self._run = world, world.holdfast.run
+        self.decisions = Counter()
+        self.stops = []
+        # What the shops would answer if operators asked them, by shop and dispute.
+        self.abandoned_disputes = set()
+        self.won_disputes = set()
+
+    async def read(self, *arguments, login="first"):
+        """Run one command, and return its output."""
+        outcome = await self._run(*arguments, login=login)
+        if outcome.exit_code:
+            raise Refused(" ".join(map(str, arguments)), outcome.error or outcome.output)
+        return outcome.output
+
+    async def set_up(self, *arguments):
+        """Run a command, and have the second operator approve it if it needs that."""
+        output = await self.read(*arguments, _WHY)
+        if isinstance(output, dict) and output.get("state") == "proposed" and "proposal" in output:
+            return await self.read("proposal", "approve", output["proposal"], login="second")
+        return output
+
+    async def each(self, *arguments):
+        """Run a command that both operators must give."""
+        await self.read(*arguments, _WHY)
+        return await self.read(*arguments, _WHY, login="second")
+
+    async def decide(self, subject, cause, *arguments, run=None):
+        """Run a command about an order, a seller or a shop, and count it."""
+        subject.note(f"operators: {' '.join(map(str, arguments))}")
+        try:
+            output = await (run or self.set_up)(*arguments)
+        except Refused as refusal:
+            subject.note(f"  -> {refusal}")
+            raise
+        self.decisions[cause] += 1
+        return output
+
+    async def insist(self, subject, cause, *arguments):
+        """Repeat a decision that needs cover from the shop, which pays in a deposit meanwhile."""
+
+        async def is_done():
+            try:
+                await self.decide(subject, cause, *arguments)
+            except Refused:
+                await subject.shop.top_up(100_00)
+                return False
+            return True
+
+        await until(is_done, f"`holdfast {' '.join(arguments)}` to succeed")
+
+    def open_entries(self, shop):
+        """Return the shop's own transfers that operators have not booked yet."""
+        entries = self._world.bank.entries.values()
+        return [one for one in entries if one.account is shop.account and one.purpose and not one.is_booked]
+
+    async def _stop(self, name, subject, covers, *arguments, run=None):
+        output = await self.decide(subject, name, *arguments, run=run)
+        self.stops.append(Stop(name, subject, covers, time.time(), output.get("may_be_at_bank", [])))
+        return self.stops[-1]
+
+    @asynccontextmanager
+    async def _stopping(self, name, subject, covers, begin, lift):
+        stop = await self._stop(name, subject, covers, *begin)
+        try:
+            yield stop
+        finally:
+            stop.end = time.time()
+            await self.decide(subject, name, *lift)
+
+    def freezing(self, seller):
+        who = (seller.shop.id, seller.id)
+        commands = ("seller", "freeze", *who, "--reason=legal"), ("seller", "unfreeze", *who)
+        return self._stopping("freeze", seller, lambda account: account.owner is seller, *commands)
+
+    def unverifying(self, seller):
+        who = (seller.shop.id, seller.id)
+        commands = ("seller", "unverify", *who), ("seller", "verify", *who, "--reference=case-2")
+        return self._stopping("failed verification", seller, lambda to: to.owner is seller, *commands)
+
+    def pausing_payouts(self, shop):
+        commands = [("payouts", verb, f"--shop={shop.id}") for verb in ("pause", "resume")]
+        return self._stopping("pause of payouts", shop, lambda account: account.shop is shop, *commands)
+
+    @asynccontextmanager
+    async def suspending(self, shop):
+        await self.decide(shop, "suspension", "shop", "suspend", shop.id)
+        try:
+            yield
+        finally:
+            await self.decide(shop, "suspension", "shop", "resume", shop.id)
+
+    @asynccontextmanager
+    async def pausing_releases(self, shop):
+        await self.decide(shop, "pause of releases", "releases", "pause", f"--shop={shop.id}")
+        pause = [time.time(), math.inf]
+        shop.release_pauses.append(pause)
+        try:
+            yield
+        finally:
+            pause[1] = time.time() + DAY_SECONDS
+            await self.decide(shop, "pause of releases", "releases", "resume", f"--shop={shop.id}")
+
+    def refuse(self, account, earlier=None):
+        """Expect no payment to an account from now on, or from the beginning of an earlier stop."""
+        since, gone = (earlier.since, earlier.may_be_at_bank) if earlier else (time.time(), [])
+        self.stops.append(
+            Stop("refusal of the account", account.owner, lambda to: to is account, since, gone)
+        )
+
+    async def remove_account(self, seller, destination):
+        command = ("seller", "destination", "remove", seller.shop.id, seller.id, destination.id)
+        await self._stop("removal of the account", seller, lambda to: to is destination.account, *command)
+
+    async def reset_password(self, seller, event_id):
+        command = ("seller", "reset-password", seller.shop.id, seller.id, f"--event={event_id}")
+        await self.decide(seller, "forgotten or stolen password", *command, run=self.each)
+
+    async def reject_unsent_payouts(self, seller):
+        """Reject all that a frozen seller has asked for, and that the bank cannot have yet."""
+        where = (f"--shop={seller.shop.id}", f"--seller={seller.id}")
+        pending = [one["withdrawal"] for one in await self.read("withdrawal", "list", *where)]
+        unsent = [one["reference"] for one in await self.read("payouts", "list", *where)]
+        for withdrawal in {*pending, *unsent}:
+            command = ("withdrawal", "reject", seller.shop.id, withdrawal)
+            await self.decide(seller, "rejected payout", *command, run=self.each)

@@ -1,0 +1,193 @@
+"""The truth about one order: what its buyer paid and kept, and until when they could object."""
+
+import math
+import time
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from fractions import Fraction
+
+from tests.marketplace.clock import DAY_SECONDS, days, until
+from tests.marketplace.promises import Promise, Subject, money, require
+
+
+@dataclass(eq=False)
+class Item:
+    """One seller's part of an order. `fee` replaces the shop's rate of commission."""
+
+    seller: Subject
+    price: int
+    fee: int | None = None
+
+    def __post_init__(self):
+        self.kept = self.price
+
+    @property
+    def due(self):
+        """The price of what the buyer kept, less commission."""
+        bps = self.seller.shop.terms.fee_bps
+        rate = Fraction(bps, 10_000) if self.fee is None else Fraction(self.fee, self.price)
+        return self.kept * (1 - rate)
+
+    def part(self, amount):
+        return [{"seller_id": self.seller.id, "amount": amount}]
+
+
+class Order(Subject):
+    def __init__(self, parent, id_, items, *, is_card):
+        """`parent` is the shop, or the subject whose story includes this order."""
+        self.shop = shop = items[0].seller.shop
+        super().__init__(id_, parent.story if parent else id_, shop.world.rng(id_))
+        self.items, self.is_card = items, is_card
+        self.amount = sum(item.price for item in items)
+        self.reference = f"{shop.prefix}-{len(shop.orders) + 1:06d}"
+        self.card_reference = f"pi_{self.reference}"
+        self.buyer = shop.world.bank.open_account("Buyer", self, shop)
+        self.protection_days = self.rng.choice((shop.terms.protection_days,) * 4 + (3, 5))
+        self.credit = None
+        """The one bank entry that pays the order, if a single one does."""
+        self.discount = 0
+        """What the buyer gained at the shop's cost."""
+        self.changes = 0
+        """How often money moved; each time can round the commission."""
+        self.fundings = []
+        """Functions that return the earliest time at which Holdfast can have had the buyer's money."""
+        self._reported_at = self._delivered_at = math.inf
+        shop.orders[id_] = self
+        for item in items:
+            item.seller.items.append((self, item))
+
+    async def send(self, type_, *, may=(), **fields):
+        return await self.shop.send(self, type_, {"order_id": self.id, **fields}, may=may)
+
+    async def report(self):
+        """Report the order to Holdfast, and later its delivery."""
+        splits = [
+            item.part(item.price)[0] | ({} if item.fee is None else {"fee": item.fee}) for item in self.items
+        ]
+        card = {"provider": self.shop.provider.name, "provider_reference": self.card_reference}
+        self._reported_at = time.time()
+        await self.send(
+            "order.paid",
+            buyer_id="b-1",
+            amount=self.amount,
+            currency="EUR",
+            paid_at=datetime.now(UTC).isoformat(),
+            bank_reference=self.reference,
+            splits=splits,
+            protection_days=self.protection_days,
+            **(card if self.is_card else {}),
+        )
+        if self.shop.terms.period_starts == "delivery" and self.rng.random() < 0.7:
+            self.shop.world.play(self, self._deliver(self.rng.random()))
+
+    async def _deliver(self, after_days):
+        await days(after_days)
+        self._delivered_at = time.time()
+        await self.send("order.delivered", may=["already_resolved"])
+
+    def transfer(self, amount, purpose=None, *related, text=None):
+        return self.shop.world.bank.credit(self.buyer, amount, text or self.reference, purpose, *related)
+
+    def pay(self):
+        """Pay the whole amount."""
+        if self.is_card:
+            self.shop.provider.charge(self, self.amount)
+        else:
+            credit = self.credit = self.transfer(self.amount)
+            self.fundings.append(lambda: credit.reported_at)
+
+    async def sell(self):
+        """Go through the usual life of an order."""
+        await self.report()
+        self.pay()
+        await self.released()
+
+    def events(self, type_, **fields):
+        return self.shop.books.find(type_, order_id=self.id, **fields)
+
+    async def funded(self, times=1):
+        def is_funded():
+            early = any(event["funded"] for event in self.events("order.held"))
+            return max(early, len(self.events("order.funded"))) >= times
+
+        await until(is_funded, f"{self.id} to be funded")
+
+    async def released(self):
+        """Wait for the release of every hold that has money left."""
+        await self.shop.event("order.held", order_id=self.id)
+        for item in self.items:
+            if item.kept:
+                await self.shop.event("hold.released", order_id=self.id, seller_id=item.seller.id)
+
+    async def was_too_late(self, item, answer):
+        """Check a rejection of the buyer's request, which is right only after a timely release."""
+        await until(
+            lambda: self.events("hold.released", seller_id=item.seller.id),
+            f"the release that would explain `{answer}`",
+            Promise.BUYER,
+        )
+        self.check_protection()
+        arrived_by = self.shop.channel.arrived_by[answer["event_id"]]
+        is_late = arrived_by >= self._protected_intervals()[0][1]
+        require(is_late, Promise.BUYER, f"the request arrived in time, and got `{answer}`", self)
+
+    async def ends(self):
+        """Wait until nothing is held, and the buyer and the sellers have what they should."""
+
+        async def has_ended():
+            status = await self.shop.ask("order.status_requested", order_id=self.id)
+            return status["state"] in {"released", "refunded", "cancelled"} and "why" not in status.data
+
+        books = self.shop.books
+        await self.shop.event("order.held", order_id=self.id)
+        await until(
+            lambda: not any(books.held(self.id, item.seller.id) for item in self.items),
+            f"the end of {self.id}",
+        )
+        self.check_protection()
+        await until(lambda: not self.sellers_error(), self.sellers_error, Promise.SELLER)
+        await until(lambda: not self.buyers_error(), self.buyers_error)
+        await until(has_ended, f"{self.id} to wait for nothing")
+
+    def check(self):
+        self.check_protection()
+        require(not self.sellers_error(), Promise.SELLER, self.sellers_error(), self)
+        require(not self.buyers_error(), Promise.EVERYONE, self.buyers_error(), self)
+
+    @property
+    def roundings(self):
+        return 1 + self.changes
+
+    def sellers_error(self):
+        return "; ".join(
+            f"{item.seller.id} has {money(earned)} of {self.id}, and should have {money(item.due)}"
+            for item in self.items
+            for earned in [self.shop.books.earned(order_id=self.id, seller_id=item.seller.id)]
+            if abs(earned - item.due) > self.roundings
+        )
+
+    def buyers_error(self):
+        paid, kept = -self.buyer.received, sum(item.kept for item in self.items)
+        if paid == kept - self.discount:
+            return ""
+        return f"the buyer has paid {money(paid)}, and should have paid {money(kept - self.discount)}"
+
+    def _protected_intervals(self):
+        """Return the times in which the buyer could object, the protection period first."""
+        terms, period = self.shop.terms, self.protection_days * DAY_SECONDS
+        start = min(self._delivered_at, self._reported_at + terms.delivery_days * DAY_SECONDS)
+        fundings = [funded_at() for funded_at in self.fundings] if terms.period_starts == "funding" else []
+        first = (0, max([start, *fundings[:1]]) + period)
+        # A pause may miss the release of a hold that was already due.
+        pauses = [(since, end) for since, end in self.shop.release_pauses if since < first[1]]
+        return [first, *((at, at + period) for at in fundings[1:]), *pauses]
+
+    def check_protection(self):
+        """Check that no hold was released while the buyer could still object."""
+        for event in self.events("hold.released"):
+            released_at = datetime.fromisoformat(event["released_at"]).timestamp()
+            for since, end in self._protected_intervals():
+                # `released_at` is cut off at the millisecond.
+                early = end - released_at - 0.001
+                message = f"{event['seller_id']}'s hold was released {early / DAY_SECONDS:.2f} days early"
+                require(released_at < since or early <= 0, Promise.BUYER, message, self)

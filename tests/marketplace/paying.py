@@ -1,0 +1,142 @@
+"""How buyers pay. Each story reports the order, and ends once nothing is left to do about its payment."""
+
+from tests.marketplace.behaviours import Behaviours
+from tests.marketplace.clock import days, until
+from tests.marketplace.order import Item, Order
+
+PAYMENTS = Behaviours()
+
+
+def is_confirmed(terms):
+    return terms.funding == "confirmed"
+
+
+@PAYMENTS.add(800)
+async def pays_exactly(order):
+    await order.report()
+    order.pay()
+
+
+@PAYMENTS.add(20)
+async def pays_before_the_order_is_reported(order):
+    order.pay()
+    await days(2)
+    await order.report()
+
+
+@PAYMENTS.add(60, method="transfer")
+async def pays_late(order):
+    await order.report()
+    await days(order.protection_days + 1)
+    order.pay()
+    await order.funded()
+
+
+@PAYMENTS.add(10, method="transfer")
+async def pays_short(order):
+    await order.report()
+    order.discount = order.rng.choice((1, 1_50, 3_00))
+    await _funded_by(order, order.transfer(order.amount - order.discount, "short payment"))
+
+
+@PAYMENTS.add(8, method="transfer")
+async def pays_too_much(order):
+    await order.report()
+    await _funded_by(order, order.transfer(order.amount + order.rng.choice((1, 10_00)), "overpayment"))
+
+
+@PAYMENTS.add(6, method="transfer")
+async def pays_twice(order):
+    await order.report()
+    credits_ = [order.transfer(order.amount, "duplicate payment")]
+    await days(order.rng.random())
+    credits_.append(order.transfer(order.amount, "duplicate payment"))
+    order.fundings.append(lambda: min(credit.reported_at for credit in credits_))
+
+
+@PAYMENTS.add(5, method="transfer")
+async def pays_in_parts(order):
+    await order.report()
+    first = order.transfer(order.amount // 2)
+    await days(order.rng.random())
+    await _funded_by(order, order.transfer(order.amount - first.amount, "payment in parts", first))
+
+
+@PAYMENTS.add(30, method="transfer")
+async def damages_the_reference(order):
+    await order.report()
+    order.credit = order.transfer(order.amount, "damaged reference", text="My order, thank you")
+    await _funded_by(order, order.credit)
+
+
+@PAYMENTS.add(3, method="transfer")
+async def pays_two_orders_at_once(order):
+    other = Order(order, f"{order.id}-b", [Item(order.items[0].seller, 25_00)], is_card=False)
+    await order.report()
+    await other.report()
+    credit = order.transfer(order.amount + other.amount, "one transfer for two orders", other)
+    order.discount, other.discount = -other.amount, other.amount
+    await _funded_by(order, credit)
+    await other.ends()
+
+
+@PAYMENTS.add(2, method="transfer", needs=is_confirmed)
+async def deducts_a_promised_refund(order):
+    await order.report()
+    item = order.items[0]
+    amount = item.price // 4
+    await order.send("refund.requested", refund_id=order.shop.new_id("r"), refunds=item.part(amount))
+    item.kept -= amount
+    await _funded_by(order, order.transfer(order.amount - amount))
+
+
+@PAYMENTS.add(40, method="transfer", needs=is_confirmed, is_final=True)
+async def never_pays(order):
+    await order.report()
+    await days(order.rng.uniform(0, order.protection_days + 2))
+    await order.send("order.cancelled")
+    for item in order.items:
+        item.kept = 0
+
+
+@PAYMENTS.add(3, method="transfer", needs=is_confirmed, is_final=True)
+async def pays_after_the_cancellation(order):
+    await never_pays(order)
+    credit = order.transfer(order.amount, "payment of a cancelled order")
+    if order.rng.random() < 0.5:
+        # The first return bounces, and the credit is in suspense again.
+        order.buyer.fates.append(order.rng.choice(("rejected", "returned")))
+        await until(lambda: credit.is_booked and not order.buyer.fates, "the return in a payment file")
+        credit.is_booked = False
+
+
+@PAYMENTS.add(10, method="card")
+async def is_charged_in_parts(order):
+    await order.report()
+    order.shop.provider.charge(order, order.amount // 2)
+    await days(order.rng.uniform(0, 2))
+    order.shop.provider.charge(order, order.amount - order.amount // 2)
+
+
+@PAYMENTS.add(2, method="card")
+async def is_charged_twice(order):
+    await pays_exactly(order)
+    provider, reference = order.shop.provider, f"{order.card_reference}-again"
+    provider.report("payment", order.amount, fee=25, reference=reference)
+    await days(order.rng.uniform(0, 2))
+    provider.report("refund", -order.amount, reference=reference)
+
+
+@PAYMENTS.add(10, method="card", needs=is_confirmed)
+async def is_charged_only_for_what_is_in_stock(order):
+    await order.report()
+    item = order.items[-1]
+    missing = item.price if len(order.items) > 1 else item.price // 3
+    await order.send("refund.requested", refund_id=order.shop.new_id("r"), refunds=item.part(missing))
+    item.kept -= missing
+    order.shop.provider.charge(order, order.amount - missing)
+
+
+async def _funded_by(order, credit):
+    order.fundings.append(lambda: credit.reported_at)
+    await order.funded()

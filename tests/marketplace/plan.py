@@ -1,0 +1,158 @@
+"""Draws the shops, their terms and all stories from a seed. Nothing here runs anything."""
+
+import random
+import string
+from dataclasses import dataclass, field
+
+from tests.marketplace.after_sale import AFTER_SALE, keeps_everything
+from tests.marketplace.behaviours import Behaviour
+from tests.marketplace.paying import PAYMENTS, pays_exactly
+from tests.marketplace.seller_stories import SELLER_STORIES, sells
+from tests.marketplace.shop_stories import INCIDENTS, OWN_SHOPS
+from tests.marketplace.terms import Terms, are_varied
+
+MIXES = ("rough", "ordinary")
+BEHAVIOURS = (*PAYMENTS, *AFTER_SALE, *SELLER_STORIES, *INCIDENTS)
+_UNEVENTFUL = {pays_exactly, keeps_everything, sells}
+_ORDERS_PER_SHOP, _ORDERS_PER_SELLER, _FEWEST_SHOPS = 80, 8, 5
+
+
+@dataclass(frozen=True)
+class OrderPlan:
+    id: str
+    items: list
+    """Each item's seller, price and own fee."""
+    method: str
+    payment: Behaviour
+    after_sale: Behaviour
+
+
+@dataclass
+class ShopPlan:
+    id: str
+    prefix: str
+    terms: Terms
+    behaviours: list = field(default_factory=list)
+    """The subset from which its stories are drawn."""
+    sellers: dict = field(default_factory=dict)
+    orders: list = field(default_factory=list)
+    incidents: list = field(default_factory=list)
+    own_story: object = None
+
+
+class Plan:
+    """
+    In the rough mix every behaviour is dealt once, and then each shop draws evenly from its own subset.
+
+    In the ordinary mix all shops draw from all behaviours, at their assumed rates.
+    """
+
+    def __init__(self, seed, orders, mix="rough"):
+        self._rng, self._is_rough = random.Random(f"{seed} plan"), mix == "rough"
+        self._prefixes = set()
+        self.shops = self._draw_shops(max(_FEWEST_SHOPS, orders // _ORDERS_PER_SHOP))
+        self._draw_sellers(max(2 * len(self.shops), orders // _ORDERS_PER_SELLER))
+        self._draw_orders(orders)
+        self._draw_incidents()
+        if self._is_rough:
+            self.shops += [self._own_shop(play, terms) for play, terms in OWN_SHOPS.items()]
+
+    def _own_shop(self, play, terms):
+        return ShopPlan(play.__name__.replace("_", "-"), self._new_prefix(), terms, own_story=play)
+
+    def _new_prefix(self):
+        while (prefix := "M" + "".join(self._rng.choices(string.ascii_uppercase, k=4))) in self._prefixes:
+            pass
+        self._prefixes.add(prefix)
+        return prefix
+
+    def _draw_shops(self, count):
+        while True:
+            drawn = [Terms.draw(self._rng) for _ in range(count)]
+            if are_varied(drawn) and all(any(map(one.needs, drawn)) for one in BEHAVIOURS):
+                break
+        return [
+            ShopPlan(f"shop-{number}", self._new_prefix(), terms, self._draw_subset(terms))
+            for number, terms in enumerate(drawn, 1)
+        ]
+
+    def _draw_subset(self, terms):
+        return [
+            one
+            for one in BEHAVIOURS
+            if one.needs(terms)
+            and (one.play in _UNEVENTFUL or not self._is_rough or self._rng.random() < 0.5)
+        ]
+
+    def _deal(self, behaviours):
+        """Yield each behaviour once, with a shop whose terms allow it."""
+        for behaviour in behaviours if self._is_rough else ():
+            yield self._rng.choice([shop for shop in self.shops if behaviour.needs(shop.terms)]), behaviour
+
+    def _draw(self, shop, behaviours, fits=bool):
+        candidates = [one for one in behaviours if one in shop.behaviours and fits(one)]
+        rough = [len(candidates) / 3 if one.play in _UNEVENTFUL else 1 for one in candidates]
+        return self._rng.choices(
+            candidates, rough if self._is_rough else [one.ordinary for one in candidates]
+        )[0]
+
+    def _draw_sellers(self, count):
+        drawn = list(self._deal(SELLER_STORIES))
+        shops = self.shops + self._rng.choices(self.shops, k=max(0, count - len(drawn) - len(self.shops)))
+        drawn += [(shop, self._draw(shop, SELLER_STORIES)) for shop in shops]
+        for number, (shop, story) in enumerate(drawn, 1):
+            shop.sellers[f"s-{number}"] = story
+
+    def _draw_orders(self, count):
+        dealt = list(self._deal([*PAYMENTS, *AFTER_SALE]))
+        self._rng.shuffle(dealt)
+        for number in range(1, count + 1):
+            shop, given = dealt.pop() if dealt else (self._rng.choice(self.shops), None)
+            shop.orders.append(self._draw_order(f"o-{number}", shop, given))
+
+    def _draw_order(self, id_, shop, given):
+        rng = self._rng
+        method = (given and given.method) or ("card" if rng.random() < shop.terms.card_share else "transfer")
+
+        def go_together(payment, after_sale):
+            return (
+                {payment.method, after_sale.method} <= {None, method}
+                and (after_sale.after is None or payment.play in after_sale.after)
+                and (not payment.is_final or after_sale.play is keeps_everything)
+            )
+
+        if given in AFTER_SALE:
+            payment, after_sale = self._draw(shop, PAYMENTS, lambda one: go_together(one, given)), given
+        else:
+            payment = given or self._draw(shop, PAYMENTS, lambda one: one.method in {None, method})
+            after_sale = self._draw(shop, AFTER_SALE, lambda one: go_together(payment, one))
+        sellers = rng.sample(list(shop.sellers), min(len(shop.sellers), rng.choice((1, 2, 2, 3))))
+        prices = [rng.randint(12_00, 150_00) for _ in sellers]
+        items = [
+            (seller, price, rng.randint(0, price // 5) if rng.random() < 0.1 else None)
+            for seller, price in zip(sellers, prices, strict=True)
+        ]
+        return OrderPlan(id_, items, method, payment, after_sale)
+
+    def _draw_incidents(self):
+        for shop, incident in self._deal(INCIDENTS):
+            shop.incidents.append(incident)
+        for shop in self.shops:
+            for one in INCIDENTS:
+                chance = 0.3 if self._is_rough else one.ordinary / 1000
+                if one in shop.behaviours and one not in shop.incidents and self._rng.random() < chance:
+                    shop.incidents.append(one)
+
+    def keep_only(self, story):
+        """Leave one order; or one seller, with all their orders; or one shop."""
+        for shop in self.shops:
+            if shop.id != story:
+                sold = [one for one in shop.orders if story in (one.id, *(item[0] for item in one.items))]
+                named = {item[0] for order in sold for item in order.items} | {story}
+                shop.orders, shop.incidents, shop.own_story = sold, [], None
+                shop.sellers = {
+                    id_: own if id_ == story else SELLER_STORIES[0]
+                    for id_, own in shop.sellers.items()
+                    if id_ in named
+                }
+        self.shops = [shop for shop in self.shops if shop.sellers or shop.own_story]

@@ -1,0 +1,164 @@
+"""The operators' routine. They learn of work from the to-do list, and ask the bank or the shop about it."""
+
+import asyncio
+import re
+from contextlib import suppress
+
+import httpx
+
+from tests.marketplace.bank import Entry
+from tests.marketplace.clock import days
+from tests.marketplace.operators import Refused
+from tests.marketplace.order import Order
+from tests.marketplace.todo_list import TodoList
+
+_TAG = re.compile(r"TRN\d+X")
+
+
+class Runbook:
+    def __init__(self, world):
+        self._world, self._operators = world, world.operators
+        self.todo_list = TodoList(world.holdfast.console_url, world.holdfast.console_login)
+        self._in_hand = set()
+        self._steps = {
+            "reviews": self._review_withdrawal,
+            "failed_refunds": self._retry_refund,
+            "won_disputes": self._cancel_refund,
+            "deposits": self._ask_for_deposit,
+            "disputes": self._decide_dispute,
+        }
+
+    async def work(self):
+        while True:
+            # Neither the console nor a command works while the database is down.
+            with suppress(httpx.HTTPStatusError, Refused):
+                for kind in await self.todo_list.kinds():
+                    await self._open(kind)
+            await asyncio.sleep(1)
+
+    async def _open(self, kind):
+        if kind == "/suspense":
+            await self._open_suspense()
+        elif kind == "settlements":
+            for line in await self._operators.read("provider", "lines"):
+                self._take(self._resolve_line, (line["provider"], line["line"]), line)
+        elif kind == "bank_files":
+            for case in await self.todo_list.cases(kind):
+                if "a stop caught" in case.text:
+                    self._take(self._discard_file, case.target["file"], case.target["file"])
+        elif kind in self._steps:
+            for case in await self.todo_list.cases(kind):
+                if shop := self._world.shops.get(case.target.get("shop")):
+                    self._take(self._steps[kind], tuple(case.target.values()), shop, case)
+
+    def _take(self, step, key, *arguments):
+        """Work on a case, unless that is under way. A refused step is repeated while it is listed."""
+
+        async def work_on_it():
+            with suppress(Refused):
+                await step(*arguments)
+            await days(0.5)
+            self._in_hand.remove((step, key))
+
+        if (step, key) not in self._in_hand:
+            self._in_hand.add((step, key))
+            self._world.start(work_on_it())
+
+    async def _review_withdrawal(self, shop, case):
+        withdrawal = case.target["withdrawal"]
+        for event in shop.books.find("withdrawal.pending", "withdrawal.accepted", withdrawal_id=withdrawal)[
+            :1
+        ]:
+            seller = shop.sellers[event["seller_id"]]
+            destination = seller.destinations[event.data.get("schedule_id", withdrawal)]
+            command = ("withdrawal", "approve" if destination.is_own else "reject", shop.id, withdrawal)
+            await self._operators.decide(seller, "withdrawal in review", *command, run=self._operators.each)
+            if not destination.is_own:
+                self._operators.refuse(destination.account)
+
+    async def _retry_refund(self, shop, case):
+        order = _order_of(shop, case)
+        await self._operators.decide(order, "failed refund", "refund", "retry", *case.options)
+
+    async def _cancel_refund(self, shop, case):
+        if (shop.id, case.target["dispute"]) in self._operators.won_disputes:
+            order = _order_of(shop, case)
+            await self._operators.decide(order, "dispute won on appeal", "refund", "cancel", *case.options)
+
+    async def _ask_for_deposit(self, shop, case):
+        if shop.pays_deposits:
+            await shop.top_up(case.amount)
+
+    async def _decide_dispute(self, shop, case):
+        dispute = case.target["dispute"]
+        if (shop.id, dispute) in self._operators.abandoned_disputes:
+            await self._operators.decide(shop, "overdue dispute", "dispute", "resolve", shop.id, dispute)
+
+    async def _discard_file(self, file):
+        command = ("bank", "files", "discard", file)
+        await self._operators.decide(self._world.company.owner, "stopped payment file", *command)
+
+    async def _resolve_line(self, line):
+        for shop in self._world.shops.values():
+            provider = shop.provider
+            if provider.name == line["provider"] and line["line"] in provider.foreign_lines:
+                command = ("provider", "resolve", provider.name, line["settlement"], line["line"])
+                await self._operators.decide(shop, "provider's line without an order", *command, "--to-shop")
+                provider.foreign_lines.remove(line["line"])
+
+    async def _open_suspense(self):
+        for row in await self._operators.read("suspense", "list", "--limit=1000"):
+            tag = _TAG.search(f"{row['text']} {row['bank_reference']}")
+            if entry := tag and self._world.bank.entries.get(tag[0]):
+                entry.line = row["statement_line"]
+                if entry.purpose and not entry.is_booked:
+                    self._take(self._match_entry, entry.tag, entry)
+
+    async def _match_entry(self, entry):
+        owner, step = entry.account.owner, _step_for(entry)
+        if step is None:
+            return
+        command, arguments = step[0].split(), step[1:]
+        bank = self._world.holdfast.bank_id
+        try:
+            await self._operators.decide(owner, entry.purpose, *command, bank, entry.line, *arguments)
+        except Refused:
+            if entry.purpose == "short payment":
+                # The shop's fees must cover the shortage.
+                await owner.shop.top_up(10_00)
+            raise
+        if entry.purpose == "overpayment" and command[1] == "accept":
+            # The surplus stays in suspense.
+            await owner.funded()
+        else:
+            entry.is_booked = True
+
+
+def _order_of(shop, case):
+    return shop.orders[re.search(r"Order (\S+)", case.text)[1]]
+
+
+def _step_for(entry):
+    """Return the runbook's command for an entry and its further arguments, or None if it is too early."""
+    owner, related = entry.account.owner, next(iter(entry.related), None)
+    shop = entry.account.shop and f"--shop={entry.account.shop.id}"
+    order, is_funded = f"--order={owner.id}", isinstance(owner, Order) and owner.events("order.funded")
+    earlier = isinstance(related, Entry) and related.line
+    steps = {
+        "first deposit": ("shop deposit", shop),
+        "deposit": ("shop deposit", shop),
+        "closing deposit": ("shop deposit", shop),
+        "repayment of a debt": ("suspense repay", shop, f"--seller={owner.id}"),
+        "company's funding": ("book funding",),
+        "bank charge": ("book charge",),
+        "payment of a cancelled order": ("suspense return",),
+        "duplicate payment": is_funded and ("suspense return",),
+        "overpayment": ("suspense return",) if is_funded else ("suspense accept", shop, order),
+        "short payment": ("suspense accept", shop, order),
+        "damaged reference": ("suspense assign", shop, order),
+        "payment in parts": earlier and ("suspense combine", earlier, shop, order),
+        "one transfer for two orders": isinstance(related, Order)
+        and ("suspense split", shop, order, f"--order={related.id}"),
+        "recall": earlier and ("suspense debit", f"--reverses={earlier}"),
+    }
+    return steps[entry.purpose] or None

@@ -1,0 +1,228 @@
+"""What happens to a whole shop: amid its trading, or in a shop of its own with fixed amounts."""
+
+import asyncio
+import math
+import time
+
+from tests.marketplace import after_sale
+from tests.marketplace.behaviours import Behaviours
+from tests.marketplace.clock import DAY_SECONDS, days, until
+from tests.marketplace.order import Item, Order
+from tests.marketplace.promises import Promise, require
+from tests.marketplace.seller import Seller
+from tests.marketplace.seller_stories import credit
+from tests.marketplace.terms import Terms
+
+INCIDENTS = Behaviours()
+OWN_SHOPS = {}
+
+
+def in_own_shop(**terms):
+    def declare(play):
+        OWN_SHOPS[play] = Terms(**terms)
+        return play
+
+    return declare
+
+
+async def _new_seller(shop):
+    seller = Seller(shop, f"{shop.id}-s{len(shop.sellers)}", shop.story)
+    await seller.join()
+    return seller
+
+
+async def _paid_order(shop):
+    order = (await _new_seller(shop)).new_order(80_00)
+    await order.report()
+    order.pay()
+    return order
+
+
+async def _dispute_and_refund(order):
+    [item] = order.items
+    if dispute := await after_sale.open_dispute(order, item):
+        await after_sale.resolve(order, dispute, item.part(item.price))
+        item.kept = 0
+    await order.ends()
+
+
+@INCIDENTS.add(50)
+async def has_its_payouts_paused(shop):
+    seller = await _new_seller(shop)
+    withdrawal = await seller.sell_and_withdraw()
+    async with shop.world.operators.pausing_payouts(shop):
+        await days(3)
+    await seller.outcome(withdrawal)
+
+
+@INCIDENTS.add(20)
+async def is_suspended(shop):
+    order = await _paid_order(shop)
+    async with shop.holding_back_requests(), shop.world.operators.suspending(shop):
+        dispute = await after_sale.open_dispute(order, order.items[0])
+        await days(2)
+    if dispute:
+        await after_sale.resolve(order, dispute, [])
+    await order.ends()
+
+
+@INCIDENTS.add(50)
+async def is_down_over_a_deadline(shop):
+    order = await _paid_order(shop)
+    async with shop.world.operators.pausing_releases(shop):
+        await days(order.protection_days + 1)
+    await _dispute_and_refund(order)
+
+
+@INCIDENTS.add(1000)
+async def is_billed_by_its_provider(shop):
+    shop.provider.report("fee", -shop.rng.randint(2_00, 30_00))
+
+
+@INCIDENTS.add(100)
+async def has_a_reserve_withheld(shop):
+    reserve = shop.rng.randint(20_00, 200_00)
+    shop.provider.report("reserve", -reserve)
+    await days(shop.rng.uniform(2, 6))
+    shop.provider.report("reserve", reserve)
+
+
+@INCIDENTS.add(100)
+async def refunds_a_sale_from_before_holdfast(shop):
+    shop.provider.foreign_lines.add(shop.provider.report("refund", -7_00, reference="pi_old"))
+
+
+@INCIDENTS.add(200)
+async def causes_a_bank_charge(shop):
+    world = shop.world
+    world.bank.credit(world.company, 2_50, "Funding", "company's funding")
+    world.bank.debit(world.company, 2_50, "Account fee", "bank charge", code="ACMT/MDOP/CHRG")
+
+
+@in_own_shop(deposit=50_00)
+async def trades_on_after_a_large_chargeback(shop):
+    shop.pays_deposits = False
+    seller, other = await _new_seller(shop), await _new_seller(shop)
+    order = seller.new_order(200_00, is_card=True)
+    await order.sell()
+    await seller.outcome(await seller.withdraw())
+    # Without a fee: that would be missing from the next orders' money, and the last would wait for it.
+    shop.provider.report("chargeback", -200_00, order)
+    order.items[0].kept = 0
+    await shop.event("seller.debited", order_id=order.id)
+    await asyncio.gather(*(other.new_order(50_00, is_card=True).sell() for _ in range(4)))
+    await shop.event("shop.deposit_needed", Promise.SHOP)
+    shop.pays_deposits = True
+
+
+@in_own_shop(refund_days=400, refund_advance=500_00, scheduled_payouts=True, deposit=100_00)
+async def advances_a_refund(shop):
+    seller = await _new_seller(shop)
+    order = await seller.sell(100_00)
+    await seller.set_schedule(seller.destination)
+    await shop.event("payout.settled", seller_id=seller.id)
+    await until(lambda: not shop.world.operators.open_entries(shop), "the deposit to be booked")
+    is_refunded = await after_sale.take_back(order, order.items[0], 100_00)
+    require(is_refunded, Promise.BUYER, "the shop could not advance a refund within its limit", order)
+    await order.ends()
+
+
+@in_own_shop(credit_limit=200_00)
+async def pays_for_a_voucher(shop):
+    """Goods of 100.00, a commission of 10.00 and a voucher of 30.00; the buyer may return half."""
+    seller = await _new_seller(shop)
+    order = Order(seller, f"{seller.id}-o", [item := Item(seller, 70_00, fee=0)], is_card=False)
+    await order.report()
+    order.pay()
+    await after_sale.take_back(order, item, 35_00)
+    released = await shop.event("hold.released", order_id=order.id)
+    await credit(seller, 20_00 * released["amount"] // 70_00)
+    seller.extra = 90_00 * item.kept // 70_00 - item.due
+
+
+@in_own_shop(verification="required", deposit=50_00)
+async def keeps_back_the_payout_of_a_debtor(shop):
+    seller = await _new_seller(shop)
+    order = await seller.sell(555_56)
+    withdrawal = await seller.withdraw()
+    async with shop.world.operators.unverifying(seller) as stop:
+        await after_sale.recall(order)
+        order.items[0].kept = 0
+        await shop.event("seller.debited", order_id=order.id)
+        shop.world.operators.refuse(seller.destination.account, stop)
+    await seller.outcome(withdrawal)
+
+
+@in_own_shop(period_starts="funding")
+async def is_paid_after_the_weekend(shop):
+    order = (await _new_seller(shop)).new_order(80_00)
+    await order.report()
+    await days(order.protection_days + 1)
+    order.pay()
+    await order.funded()
+    await days(1)
+    await _dispute_and_refund(order)
+
+
+@in_own_shop(funding="announced", exposure=500_00)
+async def trusts_a_buyer_who_never_pays(shop):
+    seller = await _new_seller(shop)
+    order = seller.new_order(100_00)
+    await order.report()
+    await order.released()
+    await seller.outcome(await seller.withdraw())
+    claim = (f"--shop={shop.id}", f"--seller={seller.id}", f"--order={order.id}", "--amount=90.00 EUR")
+    await shop.world.operators.decide(order, "clawback", "clawback", "add", *claim)
+    order.items[0].kept = 0
+    await order.ends()
+
+
+@in_own_shop(period_starts="funding")
+async def has_a_credit_assigned_to_the_wrong_order(shop):
+    operators, seller = shop.world.operators, await _new_seller(shop)
+    paid, unpaid = seller.new_order(80_00), seller.new_order(80_00)
+    await paid.report()
+    await unpaid.report()
+    credit = paid.transfer(paid.amount, text="My order")
+    entry = (shop.world.holdfast.bank_id, await until(lambda: credit.line, "the credit in suspense"))
+    assign = ("suspense", "assign", *entry, f"--shop={shop.id}")
+    async with operators.pausing_releases(shop):
+        await operators.decide(unpaid, "mistake", *assign, f"--order={unpaid.id}")
+        await operators.decide(unpaid, "mistake", "suspense", "undo", *entry)
+    assigned_at = time.time()
+    paid.fundings.append(lambda: assigned_at)
+    await operators.decide(paid, "damaged reference", *assign, f"--order={paid.id}")
+    await unpaid.send("order.cancelled")
+    unpaid.items[0].kept = 0
+    await asyncio.gather(paid.ends(), unpaid.ends())
+
+
+@in_own_shop()
+async def loses_the_database_over_a_deadline(shop):
+    holdfast = shop.world.holdfast
+    order = await _paid_order(shop)
+    await order.funded()
+    await asyncio.to_thread(holdfast.stop_database)
+    outage = [time.time(), math.inf]
+    shop.release_pauses.append(outage)
+    dispute = asyncio.ensure_future(_dispute_and_refund(order))
+    await days(order.protection_days)
+    outage[1] = time.time() + DAY_SECONDS
+    await asyncio.to_thread(holdfast.start_database)
+    await dispute
+
+
+@in_own_shop(channel="amqp")
+async def loses_the_dispute_queue(shop):
+    operators = shop.world.operators
+    order = await _paid_order(shop)
+    await order.funded()
+    await asyncio.to_thread(shop.world.holdfast.delete_queue, "escrow.dispute")
+    dispute = asyncio.ensure_future(_dispute_and_refund(order))
+    await days(order.protection_days)
+    await operators.decide(shop, "missing queue", "topology", "apply", run=operators.read)
+    await dispute
+
+
+# These would delay every shop, so they run after the trading, one at a time.
+DISRUPTIONS = (loses_the_dispute_queue, loses_the_database_over_a_deadline)

@@ -1,0 +1,82 @@
+"""The marketplace simulation stays outside Holdfast, and leaves nothing out without a reason."""
+
+import ast
+from enum import EnumType
+from pathlib import Path
+
+import pytest
+import typer.main
+
+from holdfast.cli.app import build_app
+from schemas.inbound import INBOUND
+from tests.marketplace.coverage import EXCLUDED_EVENTS, EXCLUDED_OPTIONS, FIXED_ORDERS, FIXED_SEED
+from tests.marketplace.plan import BEHAVIOURS, Plan
+from tests.marketplace.terms import Terms
+
+ROOT = Path(__file__).parents[3]
+FILES = sorted(one for one in (ROOT / "tests/marketplace").glob("*.py") if not one.name.startswith("test_"))
+PRODUCT = ("accounting", "banks", "holdfast", "infra", "ledger", "schemas", "workers", "sqlalchemy")
+OF_EVERY_COMMAND = {"--why", "--operator", "--second-operator", "--json"}
+PLAN = Plan(FIXED_SEED, FIXED_ORDERS)
+
+
+def imports_of(path):
+    """Return the modules that a file imports, also through the tests' shared helpers."""
+    found = set()
+    for node in ast.walk(ast.parse(path.read_text())):
+        if isinstance(node, ast.Import):
+            found |= {alias.name for alias in node.names}
+        elif isinstance(node, ast.ImportFrom):
+            found |= {f"{node.module}.{alias.name}" for alias in node.names}
+    for helper in {name.split(".")[2] for name in found if name.startswith("tests.workflow_support.")}:
+        found |= imports_of(ROOT / "tests/workflow_support" / f"{helper}.py")
+    return found
+
+
+@pytest.mark.parametrize("path", FILES, ids=lambda path: path.name)
+def test_the_simulation_imports_no_rule_or_table(path):
+    allowed = ("holdfast.sandbox.", "holdfast.cli.") if path.name == "installation.py" else ()
+    product = {name for name in imports_of(path) if name.partition(".")[0] in PRODUCT}
+    assert {name for name in product if not name.startswith(allowed)} == set()
+    assert "psycopg" not in path.read_text()
+
+
+@pytest.mark.parametrize(
+    ("command", "options_of"), [("shop add", Terms.shop_options), ("seller limits", Terms.seller_options)]
+)
+def test_every_term_is_drawn_or_excluded(command, options_of):
+    group, word = command.split()
+    parameters = typer.main.get_command(build_app()).commands[group].commands[word].params
+    options = {one.opts[0]: one for one in parameters if one.opts[0].startswith("--")}
+    given = {option for shop in PLAN.shops for option in options_of(shop.terms)}
+    drawn = {option.partition("=")[0] for option in given}
+    assert drawn == options.keys() - OF_EVERY_COMMAND - EXCLUDED_OPTIONS[command].keys()
+    assert EXCLUDED_OPTIONS[command].keys() <= options.keys()
+    kinds = {name: options[name].type_descriptor.annotation for name in drawn}
+    choices = {
+        f"{name}={value}" for name, kind in kinds.items() if isinstance(kind, EnumType) for value in kind
+    }
+    assert choices <= given
+
+
+def test_every_inbound_event_is_in_a_story_or_excluded():
+    """The fixed seed's test checks that each is really sent."""
+    source = "".join(path.read_text() for path in FILES if path.name != "coverage.py")
+    assert {type_ for type_ in INBOUND if f'"{type_}"' not in source} == EXCLUDED_EVENTS.keys()
+
+
+def test_the_fixed_seed_plays_every_story_on_every_channel_and_report_format():
+    orders = [order for shop in PLAN.shops for order in shop.orders]
+    played = {story for order in orders for story in (order.payment, order.after_sale)}
+    played |= {story for shop in PLAN.shops for story in (*shop.sellers.values(), *shop.incidents)}
+    assert played == set(BEHAVIOURS)
+    trading = [shop.terms for shop in PLAN.shops if shop.orders]
+    assert {terms.channel for terms in trading} == {"webhooks", "feed", "amqp"}
+    assert {terms.report_format for terms in trading} == {"generic", "stripe"}
+
+
+def test_a_story_alone_is_the_same_story():
+    shop = PLAN.shops[0]
+    alone = Plan(FIXED_SEED, FIXED_ORDERS)
+    alone.keep_only(shop.orders[-1].id)
+    assert [(one.terms, one.orders) for one in alone.shops] == [(shop.terms, shop.orders[-1:])]
