@@ -14,6 +14,7 @@ from datetime import date
 
 from banks.iso20022.entries import Detail, Entry
 from banks.iso20022.references import MAX_REFERENCE, MAX_TEXT, text_of
+from banks.iso20022.typed_references import without_separators
 from ledger.references import comparable
 
 # A shorter reference is a sequence number that restarts with each statement, so it identifies nothing.
@@ -172,8 +173,8 @@ def _reads_alike(entry: Entry, booked: BookedEntry) -> bool:
     if not (lines or information or any(others)):
         return True
     own = text_of(details[0].text) if details else ""
-    everything = "".join([*lines, *others, information]).upper().replace(" ", "")
-    if booked.bank_reference.upper().replace(" ", "") not in everything:
+    everything = without_separators("".join([*lines, *others, information]))
+    if without_separators(booked.bank_reference) not in everything:
         return False
     texts = {comparable(text[:MAX_TEXT]) for text in (own, information, "")}
     # The text of a batch that was not split is that of its first transactions.

@@ -117,6 +117,11 @@ class Entry:
         """The IBANs that the bank shows outside the parties' fields and the payer's own text."""
         return ()
 
+    @property
+    def subfields(self) -> tuple[str, ...]:
+        """The remittance text as MT940's numbered subfields divide it."""
+        return ()
+
 
 @dataclass(frozen=True, slots=True)
 class Statement:

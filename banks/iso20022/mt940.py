@@ -40,7 +40,8 @@ _BALANCE = re.compile(r"[CD]\d{6}[A-Z]{3}\d+(?:,\d*)?", re.IGNORECASE)
 # Only before one or two decimals: 1.250 could be either amount.
 _DECIMAL_POINT = re.compile(r"^([\d ]*R?[CD][A-Z\d]* ?\d*)(?<=\d)\.(?=\d{0,2}(?![\d.,]))", re.IGNORECASE)
 # The part of :61: up to the transaction type, which has no line break in the standard.
-_MOVEMENT = re.compile(r"[\d ]{6,10}R?[CD][A-Z]? ?[\d,.]+[A-Z][A-Z0-9 ]{3}", re.IGNORECASE)
+_MOVEMENT = re.compile(r"[\d ]{6,10}R?[CD][A-Z]? ?[\d,.]+(?: +[NFS]|[A-Z])[A-Z0-9 ]{3}", re.IGNORECASE)
+_SPACE_BEFORE_TYPE = re.compile(r"^([\d ]{6,10}R?[CD][A-Z]? ?[\d,.]+) +(?=[NFS])", re.IGNORECASE)
 # These never follow an entry, but a time that is wrapped before its minutes looks like them.
 _LIKE_MINUTES = frozenset({"13", "20", "21", "25", "28"})
 _WRAPPED_TIME = re.compile(r"(?<!\d)\d\d?\n:\d\d:[0-5]\d(?!\d)")
@@ -55,6 +56,7 @@ _ANY_SUBFIELD = re.compile(r"/[A-Z]{2,4}/")
 _OTHER_SEPARATOR = re.compile(r"(?:\d{3})?(\d{3})([~<>])(?=\d\d)")
 # The subfields that the payer fills in, besides /REMI/.
 _PAYERS_NUMBERED = re.compile(r"\?(?:2\d|32|33|6\d).*?(?=\?\d\d|$)")
+_PURPOSE = re.compile(r"\?(?:2\d|6[0-5])(.*?)(?=\?\d\d|$)")
 _PAYERS_SUBFIELDS = frozenset({"ADDR", "CDTRREF", "EREF", "NAME", "PREF", "PURP", "ULTB", "ULTC", "ULTD"})
 _REMITTANCE_PREFIX = re.compile(r"^(?:USTD//|STRD/(?:CUR|ISO)/)")
 
@@ -83,6 +85,11 @@ class _Field:
 class _Entry(Entry):
     earlier: Entry | None = None
     ibans: tuple[str, ...] = field(default=(), repr=False)
+    purpose: tuple[str, ...] = field(default=(), repr=False)
+
+    @property
+    def subfields(self) -> tuple[str, ...]:
+        return self.purpose
 
     @property
     def as_release_0_3(self) -> Entry:
@@ -314,7 +321,7 @@ def _movement(one: _Field) -> tuple[str, str]:
     if supplement and not _MOVEMENT.match(first):
         rest, _, supplement = supplement.partition("\n")
         first = first.rstrip() + rest.strip()
-    return _DECIMAL_POINT.sub(r"\1,", first), supplement
+    return _DECIMAL_POINT.sub(r"\1,", _SPACE_BEFORE_TYPE.sub(r"\1", first)), supplement
 
 
 def _parse_entry(one: _Field, lines: Sequence[str], currency: str) -> _Entry:
@@ -359,6 +366,7 @@ def _parse_entry(one: _Field, lines: Sequence[str], currency: str) -> _Entry:
         code=code,
         own_code="+".join(filter(None, (swift_type, business_code))),
         batch_payment_information_id=customer_reference,
+        purpose=tuple(_PURPOSE.findall(narrative)) if business_code else (),
         details=(
             replace(
                 detail,

@@ -80,6 +80,8 @@ class StatementBook:
         )
         self._files_of_0_2 = _files_of_release(profile, "0.2")
         self._files_of_0_3 = _files_of_release(profile, "0.3")
+        self._files_of_0_4 = _files_of_release(profile, "0.4")
+        self._exact_references = ReferenceFinder(terms.references, is_exact=True)
 
     def book(
         self, connection: Connection, path: Path, file: str, surveys: Sequence[Survey]
@@ -88,7 +90,10 @@ class StatementBook:
         size = path.stat().st_size
         is_of_0_2 = self._files_of_0_2.get(file) == size
         is_of_0_3 = is_of_0_2 or self._files_of_0_3.get(file) == size
-        rules = replace(self._rules, as_release_0_2=is_of_0_2, as_release_0_3=is_of_0_3)
+        current = self._rules
+        if is_of_0_3 or self._files_of_0_4.get(file) == size:
+            current = replace(current, references=self._exact_references)
+        rules = replace(current, as_release_0_2=is_of_0_2, as_release_0_3=is_of_0_3)
         overlaps = Overlaps(connection, self._profile, file)
         if not is_of_0_3:
             overlaps.compare(surveys)
@@ -102,7 +107,7 @@ class StatementBook:
             summary.lines += writer.lines
         for earlier, tallies in overlaps.tallies.items():
             if earlier != file:
-                self._book_proven(connection, earlier, tallies, summary)
+                self._book_proven(connection, earlier, tallies, summary, current)
         overlaps.save()
         _complete_paged_statements(connection, summary)
         for warning in summary.warnings:
@@ -111,7 +116,7 @@ class StatementBook:
         return {"statements": len(surveys), "entries": entries, "sentence": summary.describe(entries)}
 
     def _book_proven(
-        self, connection: Connection, file: str, tallies: Mapping[int, Tally], summary: _Summary
+        self, connection: Connection, file: str, tallies: Mapping[int, Tally], summary: _Summary, rules: Rules
     ) -> None:
         """Book the entries of an earlier file that were taken for repeats, and are now proven not to be."""
         path, keep_alive = self._profile.folders.done / file, partial(reading_store.keep_alive, connection)
@@ -134,9 +139,9 @@ class StatementBook:
                 for _ in iter(batches.__next__, []):
                     keep_alive()
                 continue
-            writer = LineWriter(connection, self._vault, self._rules, surveyed, file)
+            writer = LineWriter(connection, self._vault, rules, surveyed, file)
             reading = _Reading(
-                connection, self._vault, self._rules, surveyed, file, writer, _Summary(), tallies[position]
+                connection, self._vault, rules, surveyed, file, writer, _Summary(), tallies[position]
             )
             reading.read(iter(batches.__next__, []))
             lines += writer.lines

@@ -201,3 +201,23 @@ def test_one_odd_line_does_not_refuse_the_statement(read, content):
     [(_, entry), (statement, _)] = read(content)
     assert (entry.signed_minor, statement.closing_minor) == (1250, 1250)
     assert entry.details[0].text[0].startswith(A)
+
+
+@pytest.mark.parametrize(
+    ("subfields", "reference"),
+    [
+        ("?20SVWZ+ACME-100001?2122.12.2026", A),
+        ("?20EREF+E-1?21SVWZ+acme 100?22001?2322.12.2026", A),
+        ("?20SVWZ+Order?21RF185390075?2247034?2322.12.2026", "RF18539007547034"),
+        ("?20SVWZ+for orders ACME-100001?217", "for orders ACME-1000017"),
+    ],
+)
+def test_a_subfield_may_or_may_not_end_a_reference(lines, subfields, reference):
+    [line] = lines(CREDIT, f":86:166{subfields}")
+    assert line.bank_reference == reference
+
+
+@pytest.mark.parametrize("rest", ["", "//B-1\r\nmore"])
+def test_a_space_may_precede_the_transaction_type(read, rest):
+    spaced, plain = (f":61:2612221222C25,00{gap}NTRFNONREF{rest}" for gap in (" ", ""))
+    assert read(mt940("0", "25", spaced, GERMAN)) == read(mt940("0", "25", plain, GERMAN))

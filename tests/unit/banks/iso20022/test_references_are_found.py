@@ -1,7 +1,11 @@
 """A reference is found where the payer wrote it; where two could be meant, none is."""
 
+from dataclasses import replace
+from types import SimpleNamespace
+
 import pytest
 
+from banks.iso20022.duplicates import _reads_alike
 from banks.iso20022.entries import Detail, Entry
 from banks.iso20022.references import ReferenceFinder, payer_text, text_of
 from tests.workflow_support.iso_files import DAY
@@ -53,3 +57,69 @@ def test_german_bank_tags_are_not_part_of_the_payers_text() -> None:
 def test_lines_that_were_cut_when_full_go_on_without_a_blank() -> None:
     assert text_of(["a" * 35, "b"]) == "a" * 35 + "b"
     assert text_of(["a" * 34, "b"]) == "a" * 34 + " b"
+
+
+RF = "RF18539007547034"
+
+
+@pytest.mark.parametrize(
+    ("patterns", "lines", "reference"),
+    [
+        *(
+            (["ACME-[0-9]{6}"], lines, "ACME-100001")
+            for lines in (
+                ["ACME 100001"],
+                ["acme100001"],
+                ["order Acme.100-001, thanks"],
+                ["ACME \u2013 100001 22.12.2026"],
+                ["for ACME 100", "001thanks"],
+                ["x" * 35, "ACME 100001"],
+                ["x" * 23 + " ACME 100001", "22.12.2026"],
+                ["acme 100001 " + "and a long story " * 10],
+            )
+        ),
+        (["ACME-[0-9]{3,4}"], ["ACME 1001"], "ACME-1001"),
+        ([r"(ACME|SHOP)-[0-9]{4}\.[0-9]{2}"], ["shop 2026 17"], "SHOP-2026.17"),
+        ([], ["Invoice rf18-5390-0754-7034, thanks"], RF),
+        ([], ["RF 18 5390.0754", "7034 of 22.12.2026"], RF),
+        (["ACME-[0-9]{6}"], [f"paid {RF}"], RF),
+        (["ACME-[0-9]{6}"], [f"{RF} for ACME-100001"], "ACME-100001"),
+        (["ACME-[0-9]{6}"], ["for RF61 ACME 1000 01"], "RF61ACME100001"),
+        (["ACME[0-9]{6}"], ["for RF61ACME100001"], "RF61ACME100001"),
+    ],
+)
+def test_a_retyped_reference_is_found(patterns, lines, reference):
+    assert ReferenceFinder(patterns).find(ENTRY, Detail(text=tuple(lines))) == reference
+
+
+@pytest.mark.parametrize(
+    ("pattern", "lines"),
+    [
+        ("ACME-[0-9]{3}", ["ACME 1001"]),
+        ("ACME-[0-9]{3}", ["x" * 26 + " ACME 100", "1"]),
+        ("ACME-[0-9]+", ["ACME 100 1"]),
+        ("ACME-[0-9]+-[0-9]+", ["ACME 123"]),
+        ("ACME-[0-9-]+", ["ACME 12-3"]),
+        ("ACME-[0-9]{6}", ["ACME 22.12.26"]),
+        ("ACME-[0-9]{6}", ["NOTACME 100001"]),
+        ("ACME-[0-9]{6}", ["ACME 100001 and ACME 100002"]),
+        ("ACME-[0-9]{6}", [f"ACME 100001 and {RF}"]),
+        ("ACME-[0-9]{6}", ["RF00 ACME 1000 01"]),
+        ("ACME-[0-9]{6}", ["for RF19539007547034"]),
+        ("ACME-[0-9]{6}", ["RF18 5390 0754 7034 12"]),
+    ],
+)
+def test_a_doubtful_text_is_published_as_it_is(pattern, lines):
+    assert ReferenceFinder([pattern]).find(ENTRY, Detail(text=tuple(lines))) == text_of(lines)
+
+
+def test_another_field_does_not_override_a_reference_of_an_unknown_form():
+    finder = ReferenceFinder([])
+    assert finder.find(ENTRY, Detail(structured=("B-7",), text=(RF,))) == "B-7"
+    assert finder.find(ENTRY, Detail(text=("B-7",), end_to_end_id=RF)) == "B-7"
+
+
+def test_a_repeated_entry_is_recognised_although_its_reference_was_respelled():
+    entry = replace(ENTRY, details=(Detail(text=("acme 100.001",)),))
+    booked = SimpleNamespace(bank_reference="ACME-100001", text="acme 100.001")
+    assert _reads_alike(entry, booked)

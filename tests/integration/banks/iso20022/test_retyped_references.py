@@ -1,0 +1,29 @@
+"""Reading references better changes no entry that is already booked."""
+
+from banks.iso20022 import statements
+from banks.iso20022.references import ReferenceFinder
+from tests.workflow_support.statement_files import mt940
+
+CREDIT = ":61:2612181218C25,00NTRFNONREF"
+FILE = mt940("0", "50", CREDIT, ":86:ACME 100001", CREDIT, ":86:166?20SVWZ+ACME-100002?2122.12.2026")
+
+
+def test_files_of_release_0_4_book_nothing_again_and_give_the_same_lines_after_a_restore(bank, monkeypatch):
+    with monkeypatch.context() as released:
+        released.setattr(
+            statements, "ReferenceFinder", lambda given, **_: ReferenceFinder(given, is_exact=True)
+        )
+        bank.configure('book_by = "mt940"')
+        bank.send(FILE)
+    before = bank.emitted()
+    assert bank.booked() == [(2500, "ACME 100001"), (2500, "ACME-10000222.12.2026")]
+    (bank.profile.folders.kept / ".read-by-0.4.json").unlink()
+    bank.configure('book_by = "mt940"')
+
+    assert bank.send(FILE + b"\n").startswith("0 lines booked")
+    bank.forget_everything()
+    bank.reader.start()
+    assert bank.emitted() == before
+
+    bank.send(mt940("50", "75", CREDIT, ":86:ACME 100003", number="8"))
+    assert bank.booked()[2:] == [(2500, "ACME-100003")]
