@@ -280,6 +280,11 @@ def copy_arrived(connection: Connection, since: Since) -> None:
         connection, since, "disputes", "dispute_key",
         "SELECT * FROM public.disputes WHERE greatest(opened_at, resolved_at) >= :moment + interval '1 hour'",
     )  # fmt: skip
+    _copy(
+        connection, since, "losses", "",
+        """SELECT * FROM public.losses
+           WHERE greatest(assigned_at, withdrawn_at) >= :moment + interval '1 hour'""",
+    )  # fmt: skip
     for name, arrived_at in (
         *(("payments", "received_at"), ("bank_credits", "received_at"), ("bank_debits", "received_at")),
         *(("refunds", "requested_at"), ("withdrawals", "requested_at")),

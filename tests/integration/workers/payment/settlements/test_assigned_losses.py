@@ -3,11 +3,15 @@
 import itertools
 import random
 from collections import Counter
+from datetime import timedelta
 
 import pytest
 from sqlalchemy import text
 
 from accounting.actions.errors import CommandFailed
+from accounting.audit.run import run_audit
+from tests.integration.accounting.retention_support import catch_up
+from tests.integration.cli.marks_of_audits import mark_of_now
 from tests.integration.cli.test_every_table_is_audited import violations
 from tests.integration.workers.payment.settlements.test_card_payments import emitted, new_shop, payable
 from tests.integration.workers.payment.settlements.test_card_refunds import of, paid, refunds, request, send
@@ -318,3 +322,12 @@ def test_the_audit_finds_a_loss_that_is_changed_or_not_borne_as_assigned(shop):
             assert violations(connection, check) == []
             connection.execute(text(f"{statement} WHERE shop_id = :shop"), {"shop": shop.id})
             assert violations(connection, check), statement
+
+
+def test_an_earlier_loss_does_not_make_an_incremental_audit_read_all_events(shop):
+    shop.assign(cart(shop), "dp_1", {"s-1": 3_000})
+    catch_up(shop.harness)
+    with shop.harness.engine.connect() as connection:
+        mark = mark_of_now(connection, reads_again=timedelta())
+        found = {one.check.name: one for one in run_audit(connection, mark=mark)}["effects_come_from_events"]
+    assert (found.ok, found.of_new) == (True, True)
