@@ -30,23 +30,44 @@ class AwaitingFee(NamedTuple):
 _IS_UNFUNDED_CARD: Final = (
     "p.provider IS NOT NULL AND p.state = 'received' AND p.funded_at IS NULL AND p.charged_back_at IS NULL"
 )
-# The due holds `h` of the payments `p`. The commission is rounded up: the release decides exactly.
-_AWAITING_FEE: Final = f"""
-    CROSS JOIN LATERAL (
-        SELECT sum(l.fee_minor) AS fee_minor, max(greatest(s.counted_at, l.changed_at)) AS paid_at
-        FROM settlement_lines AS l JOIN settlements AS s USING (settlement_key)
-        WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
-          AND {filter_sql("l.state = 'waiting' AND l.gross_minor > 0 AND l.is_fee_open")}
-          AND {filter_sql("NOT l.is_for_shop AND s.counted_at IS NOT NULL")}
-    ) AS paid
-    CROSS JOIN LATERAL (
-        SELECT *, sum(ceil(CAST(amount_minor - refunded_minor AS numeric) * coalesce(split_fee_minor, fee_bps)
-                           / CASE WHEN split_fee_minor IS NULL THEN {BASIS_POINTS} ELSE amount_minor END))
-                      OVER () AS commission_minor
-        FROM holds WHERE payment_id = p.payment_id AND {filter_sql("state = 'held' AND release_at <= :now")}
-    ) AS h
-    WHERE paid.fee_minor BETWEEN 1 AND h.commission_minor AND NOT {awaits_debit_sql("p")}
-"""
+
+
+def _awaiting_fee_sql(now: str) -> str:
+    """The due holds `h` of the payments `p`. The commission is rounded up: the release decides exactly."""
+    is_due = filter_sql(f"state = 'held' AND release_at <= {now}")
+    return f"""
+        CROSS JOIN LATERAL (
+            SELECT sum(l.fee_minor) AS fee_minor, max(greatest(s.counted_at, l.changed_at)) AS paid_at
+            FROM settlement_lines AS l JOIN settlements AS s USING (settlement_key)
+            WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
+              AND {filter_sql("l.state = 'waiting' AND l.gross_minor > 0 AND l.is_fee_open")}
+              AND {filter_sql("NOT l.is_for_shop AND s.counted_at IS NOT NULL")}
+        ) AS paid
+        CROSS JOIN LATERAL (
+            SELECT *, sum(ceil(
+                CAST(amount_minor - refunded_minor AS numeric) * coalesce(split_fee_minor, fee_bps)
+                / CASE WHEN split_fee_minor IS NULL THEN {BASIS_POINTS} ELSE amount_minor END
+            )) OVER () AS commission_minor
+            FROM holds WHERE payment_id = p.payment_id AND {is_due}
+        ) AS h
+        WHERE paid.fee_minor BETWEEN 1 AND h.commission_minor AND NOT {awaits_debit_sql("p")}
+    """
+
+
+def may_pay_own_fee_sql(hold: str, payment: str) -> str:
+    """
+    SQL for whether a request may fund and release the hold, which is not delayed.
+
+    A request ends that either way: it marks the hold as blocked if the provider's money is not all there.
+    """
+    return f"""EXISTS (
+        SELECT FROM (
+            SELECT {hold}.hold_id AS asked_id, {payment}.*
+            WHERE {payment}.funded_at IS NULL AND {hold}.was_blocked IS NOT TRUE
+              AND {due_at_sql(hold)} <= statement_timestamp() OFFSET 0
+        ) AS p
+        {_awaiting_fee_sql("statement_timestamp()")}
+          AND h.hold_id = p.asked_id AND {_IS_UNFUNDED_CARD})"""
 
 
 def find_awaiting_fee(
@@ -64,7 +85,7 @@ def find_awaiting_fee(
                 SELECT * FROM payments AS p
                 WHERE p.payment_id = named.payment_id AND {filter_sql(_IS_UNFUNDED_CARD)} OFFSET 0
             ) AS p
-            {_AWAITING_FEE}
+            {_awaiting_fee_sql(":now")}
         """),
         {"ids": uuid_array(hold_ids), "now": now},
     )
@@ -86,7 +107,7 @@ def find_to_retry(connection: Connection, *, now: datetime, tried_before: dateti
                     WHERE (p.provider, p.provider_reference) = (named.provider, named.order_reference)
                       AND {_IS_UNFUNDED_CARD} OFFSET 0
                 ) AS p
-                {_AWAITING_FEE}
+                {_awaiting_fee_sql(":now")}
                   -- An interruption or a replay sets timers of its own.
                   AND {due_at_sql("h")} <= least(:now, CAST(:reached AS timestamptz))
                   AND (h.rearmed_at IS NULL OR h.rearmed_at <= :tried_before

@@ -11,6 +11,7 @@ from sqlalchemy import Connection, Row, text
 
 from accounting.journal.postings import SellerCurrency
 from ledger.states import ReplayState
+from workers.escrow.holds.provider_fee_store import may_pay_own_fee_sql
 from workers.escrow.holds.release_conditions_store import is_releasable_sql
 from workers.escrow.interruptions.store import due_at_sql
 from workers.ordering.replay_store import QUEUES_BEFORE_RELEASES, waits_for_replay
@@ -295,7 +296,7 @@ def _replay(row: Row[tuple[object, ...]]) -> Replay:
 _RELEASABLE = f"""
     JOIN payments AS p ON p.payment_id = h.payment_id
     JOIN shops AS s ON s.shop_id = h.shop_id
-    WHERE {is_releasable_sql("h", "p", "s")}
+    WHERE h.state = 'held' AND ({is_releasable_sql("h", "p", "s")} OR {may_pay_own_fee_sql("h", "p")})
 """
 
 _GIVEN = """

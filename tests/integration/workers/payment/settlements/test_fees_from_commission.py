@@ -17,6 +17,7 @@ from tests.workflow_support.races import while_paused
 from workers.escrow.interruptions.commands import PauseReleases
 from workers.messages import ApplySettlements
 from workers.payment.settlements.handlers import apply_settlements
+from workers.recovery.replay.store import find_due_holds
 from workers.relay.reconciler import sweep
 
 # Safeguarding is by currency, so each shop has its own.
@@ -127,6 +128,26 @@ def test_a_frozen_hold_stays_while_the_other_pays_the_fee(shop):
     shop.settle(line("payment", order, fee=600))
     shop.release(order)
     assert shop.balances() == {"bank_cash": -9_400, "available": 5_400, "held": 4_000}
+
+
+@pytest.mark.parametrize(("kept", "seller_gets"), [([], 4_500), ([-3_000], None)], ids=["paid", "short"])
+def test_a_replay_awaits_the_release_until_it_is_made_or_blocked(shop, kept, seller_gets):
+    harness, order = shop.harness, shop.order(5_000)
+    shop.settle(line("payment", order, fee=100), *(line("other", gross=gross) for gross in kept))
+    holds = due_holds(shop, order)
+
+    def awaited():
+        with harness.engine.connect() as connection:
+            return find_due_holds(connection, sellers=[(shop.id, "s-1")])
+
+    harness.execute("INSERT INTO replays (since, reached_at, asked_by, why) VALUES (now(), now(), 'a', 'x')")
+    try:
+        assert awaited() == holds
+        harness.release(*holds)
+        assert (awaited(), shop.balances().get("available")) == ([], seller_gets)
+    finally:
+        harness.execute("DELETE FROM replays")
+    harness.run()
 
 
 def test_paused_releases_fund_nothing(shop):
