@@ -162,6 +162,7 @@ def clear_the_rest(team):
     team.open("Replay or discard messages").get_by_role("link", name="Bad signature").click()
     team.do(ada, "Discard")
     team.do(team.open("Resume paused payouts"), "Resume")
+    team.do(team.open("Resume paused releases"), "Resume")
 
 
 def clear_the_difference(team):
@@ -191,6 +192,7 @@ def test_two_operators_clear_every_kind_of_to_do_and_export_the_journal(office, 
     shop = add_chores(office)
     a_credit(harness, "L-930", 312, text="Interest")
     harness.execute("INSERT INTO payout_pauses VALUES ('lantern', now(), 'sam', 'A buyer reported fraud')")
+    harness.execute("INSERT INTO release_pauses VALUES ('lantern', now(), 'sam', 'Its site is down')")
     with ExitStack() as running:
         # The harness does the workers' work in this process, so these stand in for their connections.
         for name in PROCESSES:

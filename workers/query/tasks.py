@@ -33,6 +33,7 @@ class TaskKind(StrEnum):
     STOPPED_PROCESSES = "stopped_processes"
     UNRECONCILED = "unreconciled"
     PAUSED = "paused"
+    PAUSED_RELEASES = "paused_releases"
     UNPROCESSED = "unprocessed"
     PROPOSALS = "proposals"
     UNKNOWN_TRANSFERS = "unknown_transfers"
@@ -155,6 +156,7 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         "record_id",
     ),
     TaskKind.PAUSED: _cases("payout_pauses", "paused_at", "shop_id"),
+    TaskKind.PAUSED_RELEASES: _cases("release_pauses WHERE resumed_at IS NULL", "paused_at", "shop_id"),
     TaskKind.UNPROCESSED: _cases(
         f"""proposals WHERE state IN ('given', 'approved') AND {_IS_LIVE}
             AND coalesce(decided_at, proposed_at) < statement_timestamp() - interval '30 seconds'""",

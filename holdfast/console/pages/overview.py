@@ -50,6 +50,12 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     TaskKind.PAUSED: _Wording(
         "Resume paused payouts", "Nothing is sent to the bank meanwhile.", "/bank", is_urgent=True
     ),
+    TaskKind.PAUSED_RELEASES: _Wording(
+        "Resume paused releases",
+        "Sellers' money stays held. Resume once the shop can send disputes again.",
+        "/shops",
+        is_urgent=True,
+    ),
     TaskKind.UNPROCESSED: _Wording(
         "Check the approvals process", "Operators' requests are not being executed.", is_urgent=True
     ),

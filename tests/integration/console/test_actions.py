@@ -173,6 +173,15 @@ def test_support_pauses_payouts_and_finance_resumes_them(ada, sam):
     assert "Not paused" in text_of(ada.run("/actions/resume", why="over"))
 
 
+def test_a_pause_of_releases_is_on_the_to_do_list_until_it_is_resumed(ada, sam):
+    paused = sam.run("/actions/releases-pause", shop="lantern", why="its site is down")
+    assert "lantern Paused by sam: its site is down" in text_of(paused)
+    assert 'href="/actions/releases-resume?shop=lantern"' in paused.text
+    assert "Resume paused releases" in ada.read("/")
+    ada.run("/actions/releases-resume?shop=lantern", shop="lantern", why="it is back")
+    assert "Resume paused releases" not in ada.read("/")
+
+
 def test_a_quarantined_message_is_discarded(office, sam):
     record = a_message(office.harness, body=b"to discard")
     assert "Message discarded sam spam" in text_of(sam.run(f"/actions/discard?id={record}", why="spam"))
