@@ -1618,23 +1618,27 @@ CREATE TABLE public.release_pauses (
 );
 
 CREATE VIEW public.interruptions AS
- SELECT outages.shop_id,
+ SELECT o.shop_id,
     'outage'::text AS cause,
-    outages.started_at,
-    outages.ended_at,
-    outages.started_at AS due_from,
-    outages.waits_until
-   FROM public.outages
+    o.started_at,
+    o.ended_at,
+    COALESCE(( SELECT '-infinity'::timestamp with time zone AS timestamptz
+           FROM public.release_pauses p
+          WHERE ((p.shop_id = o.shop_id) AND (p.paused_at = o.started_at))), o.started_at) AS due_from,
+    o.waits_until
+   FROM public.outages o
 UNION ALL
- SELECT release_pauses.shop_id,
+ SELECT p.shop_id,
     'pause'::text AS cause,
-    release_pauses.paused_at AS started_at,
-    release_pauses.resumed_at AS ended_at,
-    ( SELECT COALESCE(max(forgotten.forgotten_until), '-infinity'::timestamp with time zone) AS "coalesce"
+    p.paused_at AS started_at,
+    p.resumed_at AS ended_at,
+    LEAST(p.waits_until, ( SELECT COALESCE(max(forgotten.forgotten_until), '-infinity'::timestamp with time zone) AS "coalesce"
            FROM public.forgotten
-          WHERE ((forgotten.state <> 'ended'::text) AND (forgotten.forgotten_until <= release_pauses.paused_at))) AS due_from,
-    COALESCE(release_pauses.waits_until, 'infinity'::timestamp with time zone) AS waits_until
-   FROM public.release_pauses;
+          WHERE ((forgotten.state <> 'ended'::text) AND ((forgotten.forgotten_until <= p.paused_at) OR (EXISTS ( SELECT
+                   FROM public.outages o
+                  WHERE ((o.shop_id = p.shop_id) AND (o.started_at = p.paused_at)))))))) AS due_from,
+    COALESCE(p.waits_until, 'infinity'::timestamp with time zone) AS waits_until
+   FROM public.release_pauses p;
 
 CREATE TABLE public.losses (
     shop_id text NOT NULL,

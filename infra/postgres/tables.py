@@ -2207,7 +2207,7 @@ forgotten = Table(
 )
 
 # Periods in which shops could not object, as a relay noticed them. Holds that come due from `started_at` on
-# are not released before `waits_until`. `shop_id` is '*', except for a shop's pause that a restore lost.
+# are not released before `waits_until`. `shop_id` is '*', except for a pause that a restore changed.
 outages = Table(
     "outages",
     metadata,

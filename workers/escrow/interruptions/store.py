@@ -89,16 +89,17 @@ def restore_lost(connection: Connection, known: Iterable[Interruption], *, now: 
     Record again, as outages, those interruptions that a restored database lacks; later versions come last.
 
     The replay then finds the holds held that were held the first time. A pause that was still open ends
-    `now`, and operators repeat it during its wait.
+    `now`, and operators repeat it during its wait. One whose resumption was lost stays open, because only
+    operators may end it, but it no longer stops the holds that were released in the lost period.
     """
-    paused = {
-        (row.shop_id, row.started_at)
+    is_open = {
+        (row.shop_id, row.started_at): row.ended_at is None
         for row in connection.execute(
-            text("SELECT shop_id, started_at FROM interruptions WHERE cause = 'pause'")
+            text("SELECT shop_id, started_at, ended_at FROM interruptions WHERE cause = 'pause'")
         )
     }
     for key, one in {(one.shop_id, one.started_at): one for one in known}.items():
-        if key not in paused:
+        if key not in is_open or (is_open[key] and one.ended_at is not None):
             ended_at = max(one.started_at, one.ended_at or now)
             record_outage(connection, one.started_at, ended_at, shop_id=one.shop_id)
 

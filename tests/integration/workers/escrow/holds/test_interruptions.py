@@ -16,7 +16,7 @@ from tests.workflow_support.harness import DAY_SECONDS, database_engine
 from tests.workflow_support.stepped_clock import stepped_clock
 from workers.escrow.holds.exposure_store import find_fitting_again
 from workers.escrow.interruptions.commands import PauseReleases, ResumeReleases
-from workers.escrow.interruptions.store import record_outage
+from workers.escrow.interruptions.store import find_in_force, record_outage, restore_lost
 from workers.query.gauges import read_gauges
 from workers.query.orders import list_orders
 from workers.query.status import Delay, find_order_statuses
@@ -218,3 +218,32 @@ def test_a_pause_after_a_restore_spares_the_holds_that_may_have_been_paid_out(da
     day.go_to(12)
     execute(harness, PauseReleases(shop=day.shop, why="the api is stopped"))
     assert [day.state_at(day.at(12), one) for one in (paid_out, order)] == ["released", "held"]
+
+
+def test_holds_that_a_lost_resumption_released_are_released_again_and_later_ones_wait(day, harness):
+    overdue, paid_out, later = day.order_due(7), day.order_due(9), day.order_due(15)
+    day.go_to(8)
+    execute(harness, PauseReleases(shop=day.shop, why="the shop is down"))
+    day.go_to(10)
+    execute(harness, ResumeReleases(shop=day.shop, why="the shop is back"))
+    with harness.engine.begin() as connection:
+        checkpoint = find_in_force(connection, limit=10)
+    harness.execute(
+        "UPDATE release_pauses SET resumed_at = NULL, waits_until = NULL WHERE shop_id = :shop", shop=day.shop
+    )
+    harness.execute("DELETE FROM forgotten")
+    harness.execute(
+        "INSERT INTO forgotten (forgotten_id, forgotten_until, server) VALUES (gen_random_uuid(), :at, '{}')",
+        at=day.at(14),
+    )
+    day.go_to(16)
+    with harness.engine.begin() as connection:
+        restore_lost(connection, checkpoint, now=day.at(16))
+
+    # As the first time, so that disputes from before 12:00 are replayed first.
+    assert day.state_at(day.at(11), overdue) == "held"
+    assert day.is_released_at(12, paid_out)
+    assert state_of(harness, overdue) == "released"
+    assert day.state_at(day.at(16), later) == "held"
+    execute(harness, ResumeReleases(shop=day.shop, why="repeated after the restore"))
+    assert day.is_released_at(24, later)
