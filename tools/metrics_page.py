@@ -45,6 +45,7 @@ _SET_BY = {
         metrics.BANK_FILES_STOPPED,
         metrics.BANK_PAYMENTS_HELD,
         metrics.BANK_PGP_KEY_REMAINING_SECONDS,
+        metrics.PROVIDER_FETCH_AGE_SECONDS,
         metrics.BANK_REJECTIONS_UNMATCHED,
         metrics.BANK_ROUND_FAILS,
         metrics.BANK_STATEMENT_BREAKS,

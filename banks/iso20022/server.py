@@ -33,7 +33,7 @@ from banks.iso20022.pgp import Keyring
 from banks.iso20022.profile import BadProfile, Profile, read_profile
 from banks.iso20022.reading import FileReader
 from banks.iso20022.retention import RetentionPass
-from banks.iso20022.watch import report_key_expiry, report_problems
+from banks.iso20022.watch import report_fetches, report_key_expiry, report_problems
 from banks.iso20022.writing import PaymentWriter
 from banks.keys import read_signing_key
 from banks.publishing import EventPublisher
@@ -320,6 +320,7 @@ def _watch(
 ) -> None:
     if keyring is not None:
         report_key_expiry(keyring.expires_at, datetime.now(UTC))
+    report_fetches(profile.folders.incoming, datetime.now(UTC))
     connector_lock.reacquire()
     with engine.begin() as connection:
         statuses.refresh_held_files(connection)

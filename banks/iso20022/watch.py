@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from itertools import groupby
+from pathlib import Path
 from typing import Any
 
 import structlog
@@ -13,6 +14,7 @@ from banks.iso20022.continuity import Break, Problem, ReadStatement, find_proble
 from banks.iso20022.gate_store import is_stopped_sql
 from banks.iso20022.profile import Profile
 from banks.iso20022.upload_store import is_unknown_sql
+from banks.settlements.fetching import find_last_successes
 from infra.observability.metrics import (
     BANK_FILES_REFUSED,
     BANK_FILES_STOPPED,
@@ -22,6 +24,7 @@ from infra.observability.metrics import (
     BANK_PGP_KEY_REMAINING_SECONDS,
     BANK_REJECTIONS_UNMATCHED,
     BANK_STATEMENT_BREAKS,
+    PROVIDER_FETCH_AGE_SECONDS,
 )
 
 log = structlog.get_logger(__name__)
@@ -74,6 +77,14 @@ def report_key_expiry(expires_at: Mapping[str, float], now: datetime) -> None:
         if remaining_seconds < _KEY_WARNING.total_seconds():
             at = datetime.fromtimestamp(expiry, UTC).isoformat()
             log.warning("pgp_key_expires", fingerprint=fingerprint, expires_at=at)
+
+
+def report_fetches(incoming: Path, now: datetime) -> None:
+    """Report how long ago each provider's reports were fetched, which also reveals a stopped timer."""
+    successes = find_last_successes(incoming)
+    PROVIDER_FETCH_AGE_SECONDS.clear()
+    for provider, at in successes.items():
+        PROVIDER_FETCH_AGE_SECONDS.labels(provider=provider).set(now.timestamp() - at)
 
 
 def statement_problems(rows: Sequence[Mapping[str, Any]], profile: Profile, now: datetime) -> list[Problem]:

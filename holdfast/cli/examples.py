@@ -51,6 +51,7 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "shop destination add": f"acme main --file account.json {_WHY}",
     "shop deposit": f"mybank 2026-11-23/7 --shop acme {_WHY}",
     "provider add": "acme-stripe --shop acme --format stripe --payer-account DE02120300000000202051",
+    "provider fetch": "acme-stripe --format stripe --since 2026-11-01 --into in --key-file stripe.key",
     "provider match": f"acme-stripe po_1 2026-11-24/2 {_WHY}",
     "provider resolve": f"acme-stripe po_1 txn_7 --order o-1 {_WHY}",
     "provider settlements": "--shop acme",

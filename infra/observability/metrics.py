@@ -267,6 +267,11 @@ BANK_PGP_KEY_REMAINING_SECONDS = Gauge(
     "Time until a PGP key of the bank profile expires; +Inf if it never does. Normal: more than 30 days.",
     ["fingerprint"],
 )
+PROVIDER_FETCH_AGE_SECONDS = Gauge(
+    "holdfast_provider_fetch_age_seconds",
+    "Time since `provider fetch` last got all of a provider's reports. Normal: below the timer's interval.",
+    ["provider"],
+)
 BANK_REJECTIONS_UNMATCHED = Gauge(
     "holdfast_bank_rejections_unmatched",
     "Status reports of the last day that reject a file but name none that the connector wrote. Normal: 0.",

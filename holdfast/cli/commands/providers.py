@@ -6,6 +6,7 @@ import typer
 
 from accounting.actions.policy import Resource
 from accounting.amounts import money
+from holdfast.cli.commands.provider_fetch import fetch_reports
 from holdfast.cli.options import GivenShop, JsonOption, LimitOption, owner_id
 from holdfast.cli.output import print_json, print_table
 from holdfast.cli.running import add_command
@@ -22,6 +23,7 @@ add_command(app, "add", AddProvider)
 add_command(app, "match", MatchSettlement)
 add_command(app, "resolve", ResolveLine)
 add_command(app, "correct", CorrectCardOrder)
+app.command("fetch")(fetch_reports)
 
 
 @app.command("list")

@@ -37,6 +37,14 @@ groups:
           summary: 'The bank has sent no status for {{ $value | humanize }} payment files for a day'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-bank-does-not-answer-a-payment-file'
 
+      - alert: HoldfastProviderFetchFailing
+        expr: max by (provider) (holdfast_provider_fetch_age_seconds) > 6 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The reports of {{ $labels.provider }} have not been fetched in full for six hours'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#reports-are-not-fetched'
+
       - alert: HoldfastBankFileOutcomeUnknown
         expr: max(holdfast_bank_files_unknown) > 0
         for: 5m

@@ -112,6 +112,32 @@ tests:
         alertname: HoldfastBankFilesUnanswered
         exp_alerts: []
 
+  - name: HoldfastProviderFetchFailing fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_provider_fetch_age_seconds{provider="acme-stripe"}'
+        values: '21600+60x40'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: HoldfastProviderFetchFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, provider: acme-stripe}
+            exp_annotations:
+              summary: 'The reports of acme-stripe have not been fetched in full for six hours'
+              runbook_url: 'https://docs.example.com/runbook.html#reports-are-not-fetched'
+
+  - name: HoldfastProviderFetchFailing stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_provider_fetch_age_seconds{provider="acme-stripe"}'
+        values: '7200+60x40'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: HoldfastProviderFetchFailing
+        exp_alerts: []
+
   - name: HoldfastBankFileOutcomeUnknown fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}

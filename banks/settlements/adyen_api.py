@@ -1,0 +1,61 @@
+"""Downloads Adyen's settlement details reports, by rising batch number."""
+
+from functools import partial
+from http import HTTPStatus
+from typing import Final
+from urllib.parse import quote
+
+import httpx
+
+from banks.settlements.fetching import TIMEOUT_SECONDS, Fetch, FetchFailed, ProviderBusy, with_retries
+from banks.settlements.reports import MAX_REPORT_BYTES
+
+# So many numbers after the highest report are tried, so that a missing one does not hide the later ones.
+_LOOK_AHEAD: Final = 5
+
+
+def fetch_batches(fetch: Fetch, *, key: str, url: str, merchant_account: str, first_batch: int) -> None:
+    """Deliver the report of each batch from `first_batch` that has none yet."""
+    folder = f"{url}/reports/download/MerchantAccount/{quote(merchant_account, safe='')}"
+    delivered = {int(one) for one in fetch.record.delivered if one.isdecimal()}
+    number, highest = first_batch, max([first_batch - 1, *delivered])
+    missing: list[int] = []
+    with httpx.Client(headers={"X-API-Key": key}, timeout=TIMEOUT_SECONDS) as client:
+        while number <= highest + _LOOK_AHEAD:
+            if number not in delivered:
+                address = f"{folder}/settlement_detail_report_batch_{number}.csv"
+                content = with_retries(partial(_download, client, address))
+                if content is None:
+                    missing.append(number)
+                else:
+                    fetch.deliver(str(number), content)
+                    highest = max(highest, number)
+            number += 1
+    if highest < first_batch and not delivered:
+        raise FetchFailed(f"Adyen has no report of batch {first_batch}: check it and the merchant account")
+    fetch.problems += [
+        f"Adyen has later reports, but none of batch {one}: generate it, or raise --first-batch"
+        for one in missing
+        if one < highest
+    ]
+
+
+def _download(client: httpx.Client, address: str) -> bytes | None:
+    """Return a whole report, or None if it does not exist."""
+    try:
+        with client.stream("GET", address) as response:
+            status = response.status_code
+            if status == HTTPStatus.NOT_FOUND:
+                return None
+            if status == HTTPStatus.TOO_MANY_REQUESTS or response.is_server_error:
+                raise ProviderBusy(f"Adyen answers with status {status}")
+            if status != HTTPStatus.OK:
+                raise FetchFailed(f"Adyen answers with status {status}: check the key and its role")
+            content = bytearray()
+            for chunk in response.iter_bytes():
+                content += chunk
+                if len(content) > MAX_REPORT_BYTES:
+                    raise FetchFailed(f"a report is larger than {MAX_REPORT_BYTES >> 20} MiB")
+            return bytes(content)
+    except httpx.HTTPError as error:
+        raise ProviderBusy(f"the download from Adyen failed ({type(error).__name__})") from None
