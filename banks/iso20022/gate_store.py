@@ -22,11 +22,10 @@ def is_stopped_sql(file: str) -> str:
 
 def block_stops(connection: Connection) -> None:
     """Wait for stops that are being made, and block others until the transaction ends; read afterwards."""
-    for function, lock in (
-        ("pg_advisory_xact_lock_shared", AdvisoryLock.PAYOUT_PAUSES),
-        ("pg_advisory_xact_lock", AdvisoryLock.FILE_UPLOAD),
-    ):
-        connection.execute(text(f"SELECT {function}(:key)"), {"key": lock_key(connection, lock)})
+    pauses = lock_key(connection, AdvisoryLock.PAYOUT_PAUSES)
+    upload = lock_key(connection, AdvisoryLock.FILE_UPLOAD)
+    connection.execute(text("SELECT pg_advisory_xact_lock_shared(:key)"), {"key": pauses})
+    connection.execute(text("SELECT pg_advisory_xact_lock(:key)"), {"key": upload})
 
 
 def is_stopped(connection: Connection, message_id: str) -> bool:

@@ -49,7 +49,7 @@ _SECTIONS: Final = {
         "balances": ("balances", "show_balances"),
         "statement": ("statement", "show_statement"),
         "report": ("reports", "app"),
-        "order": ("orders", "app"),
+        "order": ("order_group", "app"),
         "trace": ("trace", "trace"),
         "reconcile": ("reconcile", "reconcile"),
         "safeguarding": ("safeguarding", "safeguarding"),
@@ -87,6 +87,8 @@ _SECTIONS: Final = {
     },
 }
 _SECTION_OF: Final = {word: section for section, commands in _SECTIONS.items() for word in commands}
+# Commands that start from a smaller module than their whole group's.
+_LIGHT: Final = {"order find": ("orders", "app"), "order list": ("orders", "app")}
 
 
 def _show_version(wanted: bool) -> None:  # noqa: FBT001 - as typer calls it
@@ -131,9 +133,10 @@ def build_app(*words: str) -> typer.Typer:
     return app
 
 
-def _add(app: typer.Typer, word: str) -> None:
+def _add(app: typer.Typer, command: str) -> None:
+    word = command.partition(" ")[0]
     section = _SECTION_OF[word]
-    module, name = _SECTIONS[section][word]
+    module, name = _LIGHT.get(command) or _SECTIONS[section][word]
     found = getattr(import_module(f"holdfast.cli.commands.{module}"), name)
     if isinstance(found, typer.Typer):
         app.add_typer(found, name=word, rich_help_panel=section)
@@ -202,6 +205,8 @@ def run_command(arguments: list[str] | None) -> CommandExit:
 
 def _app_for(arguments: Sequence[str] | None) -> typer.Typer:
     words = tuple(sys.argv[1:] if arguments is None else arguments)
+    if (command := " ".join(words[:2])) in _LIGHT:
+        return build_app(command)
     first = current_name(words[0]) if words else ""
     return build_app(first) if first in {*_SECTION_OF, _VERSION} else build_app()
 

@@ -1,4 +1,4 @@
-"""`holdfast order`: list, find and cancel orders."""
+"""`holdfast order`: list and find orders."""
 
 from dataclasses import asdict
 from datetime import datetime
@@ -22,17 +22,12 @@ from holdfast.cli.options import (
     parse_instant,
 )
 from holdfast.cli.output import print_json, print_line, print_table
-from holdfast.cli.running import add_command
 from holdfast.environment import Environment
 from infra.postgres.engine import lift_time_outs
 from ledger.waiting import OrderState, Why
-from workers.escrow.disputes.commands import CancelOrder
 from workers.query import orders
 
-app = typer.Typer(
-    help="List and find orders, see what they wait for, and cancel unpaid ones.", no_args_is_help=True
-)
-add_command(app, "cancel", CancelOrder)
+app = typer.Typer(help="List and find orders, with their state and what they wait for.", no_args_is_help=True)
 
 
 @app.command("find")

@@ -90,7 +90,7 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     TaskKind.WON_DISPUTES: _Wording(
         "Cancel refunds of won disputes",
         "The provider has reversed the chargeback. Unless the buyer is still owed the money, return it to the"
-        " sellers with `holdfast refund cancel --dispute`.",
+        " sellers with `holdfast refund cancel` and its option `--dispute`.",
         forms={None: {"refund-cancel": "Cancel"}},
     ),
     TaskKind.DEPOSITS: _Wording(

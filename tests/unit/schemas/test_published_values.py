@@ -1,5 +1,7 @@
 """A published schema lists every value that the code can send; otherwise the event cannot be built."""
 
+from typing import get_args
+
 import pytest
 
 from ledger.movements import MovementKind
@@ -7,6 +9,7 @@ from ledger.states import HoldState, TransferState, Verification, WithdrawalStat
 from ledger.waiting import OrderState, Why, WithdrawalFacts, judge_withdrawal
 from schemas.outgoing import OUTGOING, FreezeReason
 from workers.escrow.clawbacks.booking import _REPORTED_CAUSES
+from workers.escrow.interruptions.decisions import Cause
 
 _WITHDRAWAL_STATES = {
     judge_withdrawal(WithdrawalFacts(state, None, transfer, is_stopped=False))
@@ -19,6 +22,7 @@ SOURCES = {
     ("order.status_reported", "why"): Why,
     ("order.status_reported", "holds.state"): HoldState,
     ("order.status_reported", "holds.why"): Why,
+    ("order.status_reported", "holds.delayed_by"): get_args(Cause),
     ("withdrawal.status_reported", "state"): _WITHDRAWAL_STATES,
     ("statement.reported", "movements.kind"): MovementKind,
     ("balance.reported", "balances.verification"): Verification,

@@ -301,5 +301,5 @@ class WithdrawLoss(_LossCommand):
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
         if self.loss not in store.find_losses(context.work.connection, self.shop, self.order):
-            raise CommandFailed(f"order {self.order} has no loss {self.loss}: see `holdfast trace order`")
+            raise CommandFailed(f"order {self.order} has no loss {self.loss}: see `holdfast trace`")
         return self._book(context, LossWithdrawn(loss_id=self.loss, order_id=self.order), "withdrawn", {})
