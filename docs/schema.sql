@@ -1764,8 +1764,11 @@ CREATE TABLE public.password_attempts (
     decided_at timestamp with time zone,
     is_replayed boolean DEFAULT false NOT NULL,
     signed_on date,
+    sealed_id uuid,
+    fingerprint text,
+    mismatches smallint DEFAULT 0 NOT NULL,
     CONSTRAINT password_attempts_payout_check CHECK (((purpose = 'withdrawal'::text) = (payout_id IS NOT NULL))),
-    CONSTRAINT password_attempts_purpose_check CHECK ((purpose = ANY (ARRAY['enrolment'::text, 'password_change'::text, 'withdrawal'::text, 'destination_removal'::text, 'schedule'::text]))),
+    CONSTRAINT password_attempts_purpose_check CHECK ((purpose = ANY (ARRAY['enrolment'::text, 'password_change'::text, 'withdrawal'::text, 'destination_removal'::text, 'schedule'::text, 'repeat'::text]))),
     CONSTRAINT password_attempts_sealed_check CHECK (((state = ANY (ARRAY['waiting'::text, 'counted'::text])) = (sealed IS NOT NULL))),
     CONSTRAINT password_attempts_state_check CHECK ((state = ANY (ARRAY['waiting'::text, 'counted'::text, 'accepted'::text, 'refused'::text])))
 );
@@ -2807,7 +2810,8 @@ CREATE TABLE public.webhook_deliveries (
 CREATE TABLE public.webhook_endpoints (
     shop_id text NOT NULL,
     url text,
-    types text[] NOT NULL
+    types text[] NOT NULL,
+    facts_only boolean DEFAULT false NOT NULL
 );
 
 CREATE TABLE public.webhook_processes (

@@ -138,6 +138,8 @@ class Purpose(StrEnum):
     WITHDRAWAL = "withdrawal"
     DESTINATION_REMOVAL = "destination_removal"
     SCHEDULE = "schedule"
+    # An enrolment or password change under a known event id; it is only compared with the first.
+    REPEAT = "repeat"
 
 
 class ScheduleEnd(StrEnum):

@@ -198,6 +198,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "owed": 0,
         "currency": "EUR",
         "order_id": "o-1",
+        "debt_paid": 275,
     },
     "seller.debt_incurred": {"seller_id": "s-1", "amount": 300, "owed": 300, "currency": "EUR"},
     "seller.credited": {"seller_id": "s-1", "amount": 250, "currency": "EUR", "withdrawal_id": "w-1"},
@@ -208,7 +209,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "currency": "EUR",
         "order_id": "o-7",
     },
-    "loss.accepted": {"loss_id": "dp_1", "order_id": "o-1", "event_id": "e-12"},
+    "loss.accepted": {"loss_id": "dp_1", "order_id": "o-1", "event_id": "e-12", "change": "assigned"},
     "loss.rejected": {
         "loss_id": "dp_1",
         "order_id": "o-1",
@@ -223,7 +224,11 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "reason": "unknown_order",
         "detail": "order_id: no such order",
     },
-    "order.closed": {"order_id": "o-1", "event_id": "e-11"},
+    "order.closed": {
+        "order_id": "o-1",
+        "event_id": "e-11",
+        "holds": [{"hold_id": _HOLD_ID, "seller_id": "s-1", "amount": 1000, "currency": "EUR"}],
+    },
     "cancellation.rejected": {
         "order_id": "o-1",
         "event_id": "e-11",
@@ -235,7 +240,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     "hold.refunded": {**_OF_HOLD, "amount": 400, "currency": "EUR", "dispute_id": "x-1"},
     "hold.reduced": {**_OF_HOLD, "amount": 250, "currency": "EUR"},
     "hold.restored": {**_OF_HOLD, "amount": 250, "currency": "EUR"},
-    "dispute.accepted": {"dispute_id": "x-1", "order_id": "o-1", "event_id": "e-2"},
+    "dispute.accepted": {"dispute_id": "x-1", "order_id": "o-1", "event_id": "e-2", "change": "opened"},
     "dispute.rejected": {
         "dispute_id": "x-2",
         "order_id": "o-9",
@@ -266,7 +271,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "reason": "over_limit",
         "detail": "amount: it exceeds what is left of the daily credit limit",
     },
-    "seller.accepted": {"seller_id": "s-1", "event_id": "e-6"},
+    "seller.accepted": {"seller_id": "s-1", "event_id": "e-6", "change": "enrolled", "destination_id": "d-1"},
     "seller.link_created": {
         "link_id": _LINK_ID,
         "seller_id": "s-1",

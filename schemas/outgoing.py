@@ -1,4 +1,8 @@
-"""The events that Holdfast publishes, one model a type. Readers ignore fields that they do not know."""
+"""
+The events that Holdfast publishes, one model a type. Readers ignore fields that they do not know.
+
+`reply_only` marks an event that answers a request but reports no change. The unit of work sets `sequence`.
+"""
 
 from collections.abc import Sequence
 from datetime import datetime
@@ -39,6 +43,7 @@ class OrderHeld(OutgoingData):
     funded: bool
     holds: tuple[HeldPart, ...]
     asked_again_by: str | None = None
+    reply_only: bool | None = None
 
 
 class OrderFunded(OutgoingData):
@@ -54,6 +59,7 @@ class OrderFunded(OutgoingData):
     credited: int | None = None
     currency: str
     booked_at: Moment
+    sequence: int | None = None
 
 
 class OrderUnfunded(OutgoingData):
@@ -70,6 +76,7 @@ class OrderUnfunded(OutgoingData):
     currency: str
     booked_at: Moment
     reason: str
+    sequence: int | None = None
 
 
 class OrderPaymentDiffers(OutgoingData):
@@ -92,6 +99,7 @@ class OrderRejected(OutgoingData):
     reason: str
     detail: str
     asked_again_by: str | None = None
+    reply_only: bool | None = None
 
 
 class HoldReleased(OutgoingData):
@@ -119,11 +127,32 @@ class _Answer(OutgoingData):
     reason: str | None = None
     detail: str | None = None
     asked_again_by: str | None = None
+    reply_only: bool | None = None
+    sequence: int | None = None
+
+
+SellerChange = Literal[
+    "enrolled",
+    "destination_added",
+    "destination_removed",
+    "password_changed",
+    "schedule_set",
+    "schedule_cancelled",
+    "verification_changed",
+]
 
 
 class SellerAccepted(_Answer):
+    """`change` is what took effect, with the `destination_id` or `schedule_id` that it concerns.
+
+    `enrolled` sets the password, for the first time or after a reset, and adds the destination.
+    """
+
     TYPE: ClassVar[str] = "seller.accepted"
     seller_id: str
+    change: SellerChange | None = None
+    destination_id: str | None = None
+    schedule_id: str | None = None
 
 
 class SellerDebited(OutgoingData):
@@ -144,7 +173,7 @@ class SellerDebited(OutgoingData):
 
 
 class SellerDebitReversed(OutgoingData):
-    """A debit was reversed. It reduces the seller's debt first; the remainder becomes withdrawable."""
+    """A debit was reversed. `debt_paid` (if any) reduced the seller's debt; the rest became withdrawable."""
 
     TYPE: ClassVar[str] = "seller.debit_reversed"
     seller_id: str
@@ -152,22 +181,30 @@ class SellerDebitReversed(OutgoingData):
     owed: int
     currency: str
     order_id: str | None = None
+    debt_paid: int | None = None
 
 
-class SellerDebtPaid(SellerDebitReversed):
+class SellerDebtPaid(OutgoingData):
     """Incoming money repaid `amount` of the seller's debt.
 
     `order_id` is present if it came from a release, and absent for a returned payout, repayment or credit.
+    With `by_transfer`, the seller paid from a bank account, and the withdrawable balance is unchanged.
     """
 
     TYPE: ClassVar[str] = "seller.debt_paid"
+    seller_id: str
+    amount: int
+    owed: int
+    currency: str
+    order_id: str | None = None
+    by_transfer: bool | None = None
 
 
 class SellerDebtIncurred(OutgoingData):
     """A payout exceeded what was withdrawable by `amount`, or the bank reversed a repayment of `amount`.
 
     Such a payout was imported after a restore, or paid after being declared failed; its own events report its
-    full amount. `owed` is the seller's total debt from now on.
+    full amount. A reversed repayment has `by_transfer`. `owed` is the seller's total debt from now on.
     """
 
     TYPE: ClassVar[str] = "seller.debt_incurred"
@@ -175,6 +212,7 @@ class SellerDebtIncurred(OutgoingData):
     amount: int
     owed: int
     currency: str
+    by_transfer: bool | None = None
 
 
 class SellerCredited(OutgoingData):
@@ -191,8 +229,9 @@ class SellerCredited(OutgoingData):
     withdrawal_id: str
 
 
-class SellerRejected(SellerAccepted):
+class SellerRejected(_Answer):
     TYPE: ClassVar[str] = "seller.rejected"
+    seller_id: str
 
 
 class SellerLinkCreated(OutgoingData):
@@ -219,6 +258,7 @@ class SellerFrozen(OutgoingData):
     TYPE: ClassVar[str] = "seller.frozen"
     seller_id: str
     reason: FreezeReason
+    sequence: int | None = None
 
 
 class SellerUnfrozen(SellerFrozen):
@@ -230,6 +270,7 @@ class SellerErased(OutgoingData):
 
     TYPE: ClassVar[str] = "seller.erased"
     seller_id: str
+    sequence: int | None = None
 
 
 class SellerPayoutProposed(OutgoingData):
@@ -270,6 +311,7 @@ class ShopDepositNeeded(OutgoingData):
     shop_id: str
     amount: int
     currency: str
+    sequence: int | None = None
 
 
 class WithdrawalAccepted(_Answer):
@@ -302,6 +344,7 @@ class PayoutSubmitted(OutgoingData):
     currency: str
     end_to_end_id: str
     reason: str | None = None
+    sequence: int | None = None
 
 
 class PayoutSettled(PayoutSubmitted):
@@ -345,9 +388,13 @@ class HoldUnfrozen(HoldFrozen):
 
 
 class HoldRefunded(HoldFrozen):
-    """`amount` was deducted for the buyer, because of `dispute_id` or `refund_id`."""
+    """`amount` was deducted for the buyer, because of `dispute_id` or `refund_id`.
+
+    With `after_release`, nothing was held any more, and `seller.debited` reports the seller's part.
+    """
 
     TYPE: ClassVar[str] = "hold.refunded"
+    after_release: bool | None = None
 
 
 class HoldReduced(OutgoingData):
@@ -371,13 +418,18 @@ class HoldRestored(HoldReduced):
 
 
 class DisputeAccepted(_Answer):
+    """`change` is what happened to the dispute."""
+
     TYPE: ClassVar[str] = "dispute.accepted"
     dispute_id: str
     order_id: str | None = None
+    change: Literal["opened", "resolved"] | None = None
 
 
-class DisputeRejected(DisputeAccepted):
+class DisputeRejected(_Answer):
     TYPE: ClassVar[str] = "dispute.rejected"
+    dispute_id: str
+    order_id: str | None = None
 
 
 class RefundAccepted(_Answer):
@@ -414,12 +466,15 @@ class LossAccepted(_Answer):
     TYPE: ClassVar[str] = "loss.accepted"
     loss_id: str
     order_id: str | None = None
+    change: Literal["assigned", "withdrawn"] | None = None
 
 
-class LossRejected(LossAccepted):
+class LossRejected(_Answer):
     """Nothing is recorded, and the `loss_id` can be used again."""
 
     TYPE: ClassVar[str] = "loss.rejected"
+    loss_id: str
+    order_id: str | None = None
 
 
 class CreditAccepted(OutgoingData):
@@ -436,6 +491,7 @@ class CreditAccepted(OutgoingData):
     currency: str
     event_id: str
     asked_again_by: str | None = None
+    reply_only: bool | None = None
 
 
 class CreditRejected(OutgoingData):
@@ -446,6 +502,7 @@ class CreditRejected(OutgoingData):
     event_id: str
     reason: str
     detail: str
+    reply_only: bool | None = None
 
 
 class HoldScheduled(OutgoingData):
@@ -462,6 +519,7 @@ class HoldScheduled(OutgoingData):
     release_at: Moment
     event_id: str
     asked_again_by: str | None = None
+    reply_only: bool | None = None
 
 
 class DeliveryRejected(OrderRejected):
@@ -469,12 +527,17 @@ class DeliveryRejected(OrderRejected):
 
 
 class OrderClosed(OutgoingData):
-    """The order is cancelled, with its holds, open disputes and waiting refunds."""
+    """The order is cancelled, with its holds, open disputes and waiting refunds.
+
+    `holds` are the cancelled holds, each with the amount that it still held.
+    """
 
     TYPE: ClassVar[str] = "order.closed"
     order_id: str
     event_id: str
+    holds: tuple[HeldPart, ...] | None = None
     asked_again_by: str | None = None
+    reply_only: bool | None = None
 
 
 class CancellationRejected(OrderRejected):

@@ -30,7 +30,8 @@ _BALANCES: Final = """
     coalesce(sum(net_minor) FILTER (WHERE account = 'in_payout'), 0) AS in_payout,
     -coalesce(sum(net_minor) FILTER (WHERE account = 'receivable'), 0) AS owed,
     coalesce(sum(net_minor) FILTER (
-        WHERE account = 'bank_cash' AND kind IN ('payout_settled', 'payout_returned', 'difference_returned')
+        WHERE account = 'bank_cash'
+          AND kind IN ('payout_settled', 'payout_paid_late', 'payout_returned', 'difference_returned')
     ), 0) AS paid_out
 """
 

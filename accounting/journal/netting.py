@@ -66,7 +66,13 @@ def repay_from_payouts(work: UnitOfWork, back: Sequence[tuple[UUID, SellerCurren
 
 
 def emit_debt_paid(
-    work: UnitOfWork, cause_id: UUID, key: SellerCurrency, paid: DebtPaid, *, order_id: OrderId | None = None
+    work: UnitOfWork,
+    cause_id: UUID,
+    key: SellerCurrency,
+    paid: DebtPaid,
+    *,
+    order_id: OrderId | None = None,
+    by_transfer: bool = False,
 ) -> None:
     """Notify the shop that money paid a debt; `cause_id` is the hold, payout or entry behind it."""
     work.emit(
@@ -78,6 +84,7 @@ def emit_debt_paid(
             owed=paid.owed_minor,
             currency=key.currency,
             order_id=order_id,
+            by_transfer=by_transfer or None,
         ),
     )
 
@@ -88,7 +95,7 @@ def book_repayment(
     """Book a seller's transfer against a locked debt of at least that amount; return the remaining debt."""
     [paid] = pay_debts(work, [(key, amount_minor)])
     work.post([_posting(PostingKind.REPAYMENT_RECEIVED, cause_id, key, amount_minor, account)])
-    emit_debt_paid(work, cause_id, key, paid)
+    emit_debt_paid(work, cause_id, key, paid, by_transfer=True)
     return paid.owed_minor
 
 
@@ -154,6 +161,7 @@ def _incur_debt(work: UnitOfWork, posting: Posting, owed_minor: int) -> None:
             amount=posting.amount_minor,
             owed=owed_minor,
             currency=posting.currency,
+            by_transfer=posting.kind is PostingKind.REPAYMENT_REVERSED or None,
         ),
     )
 

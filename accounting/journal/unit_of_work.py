@@ -13,6 +13,7 @@ from time import monotonic
 from typing import TypeVar
 from uuid import UUID
 
+from msgspec.structs import replace
 from psycopg.errors import UniqueViolation
 from sqlalchemy import Connection, Engine, text
 from sqlalchemy.exc import IntegrityError
@@ -45,6 +46,7 @@ _PESSIMISTIC_SECONDS = 1.0
 # Handlers find rows by key. A prepared statement keeps its plan until the next ANALYZE, so a sequential scan
 # that was right for a small table would be repeated for every key of a burst.
 _BEGIN = text("SELECT clock_timestamp(), set_config('enable_seqscan', 'off', true)")
+_READ_SEQUENCE = text("SELECT CAST(extract(epoch FROM clock_timestamp()) * 1000000 AS bigint)")
 
 
 def milliseconds_until(moment: datetime, now: datetime) -> int:
@@ -77,6 +79,7 @@ class UnitOfWork:
         self.confirmed_until = confirmed_until
         self.optimistic = optimistic
         self._events: list[StoredEvent] = []
+        self._unnumbered: list[int] = []
         self._again: list[UUID] = []
         self._repeated: list[StoredEvent] = []
         self._asked_again: list[tuple[ShopId, str, tuple[UUID, ...]]] = []
@@ -103,6 +106,8 @@ class UnitOfWork:
 
     def emit(self, event_id: UUID, shop_id: ShopId, data: OutgoingData) -> None:
         """Emit an event to the shop; an event whose id is already stored is re-published unchanged."""
+        if "sequence" in type(data).model_fields:
+            self._unnumbered.append(len(self._events))
         self.emit_text(event_id, shop_id, data.TYPE, data.model_dump_json(exclude_none=True))
 
     def emit_text(self, event_id: UUID, shop_id: ShopId, type_: str, data: str) -> None:
@@ -150,6 +155,7 @@ class UnitOfWork:
     def finish(self, *, grace_seconds: float) -> list[OutboxRow]:
         """Write the collected postings, events and outbox rows; call once, just before the commit."""
         self.book_postings()
+        self._number_events()
         new = list({event.event_id.int: event for event in self._events}.values())
         known = write_events(self.connection, new, optimistic=self.optimistic)
         # Publish the stored event, not this transaction's version: the content under an id never changes.
@@ -168,6 +174,21 @@ class UnitOfWork:
             *group_events([*new, *again]),
         ]
         return write_outbox(self.connection, rows, now=self.now, grace_seconds=grace_seconds)
+
+    def _number_events(self) -> None:
+        """
+        Add `sequence`: the database's clock in microseconds, plus the event's position.
+
+        It is read under all the transaction's locks, so it rises with each change of one object. `now` does
+        not, being read before them, and a database sequence would go back in a restore.
+        """
+        if not self._unnumbered:
+            return
+        first: int = self.connection.execute(_READ_SEQUENCE).scalar_one()
+        for sequence, position in enumerate(self._unnumbered, first):
+            event = self._events[position]
+            self._events[position] = replace(event, data=f'{event.data[:-1]},"sequence":{sequence}}}')
+        self._unnumbered = []
 
 
 def _type_of(event: StoredEvent) -> str:

@@ -12,6 +12,8 @@ from dataclasses import dataclass, field
 from typing import Final
 from uuid import UUID
 
+from msgspec import Struct
+from msgspec.json import Decoder
 from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import SQLAlchemyError
 
@@ -21,10 +23,13 @@ from infra.messaging.inbox import Seen, find_arrived
 from infra.messaging.ingress import InboundEvent
 from infra.messaging.outbox import StoredEvent, find_events
 from ledger.ids import ShopId, hold_scheduled_id
+from ledger.states import AttemptState
 from schemas.order_updates import OrderDelivered
 from schemas.outgoing import HoldScheduled
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.escrow.disputes.store import find_hold_ids
+from workers.payout.passwords import repeats
+from workers.payout.passwords.store import find_sealed
 from workers.payout.withdrawals.ids import other_event_ids
 from workers.runtime.intake import conflict_id
 
@@ -46,12 +51,19 @@ class Sent:
     content_hash: bytes
     conflict_id: UUID
     delivery: OrderDelivered | None
+    sealed_id: UUID | None
 
 
 def sent_of(event: InboundEvent) -> Sent:
     delivery = event.data if isinstance(event.data, OrderDelivered) else None
     return Sent(
-        event.shop_id, event.key, event.envelope.type, event.content_hash, conflict_id(event), delivery
+        event.shop_id,
+        event.key,
+        event.envelope.type,
+        event.content_hash,
+        conflict_id(event),
+        delivery,
+        repeats.sealed_id(event),
     )
 
 
@@ -61,18 +73,28 @@ class Progress:
     How far an event has come.
 
     `is_received` means that a worker has recorded the event with this content, so that publishing it again
-    would add nothing. `answers` has one event, or one for each hold of an accepted delivery.
+    would add nothing. `answers` has one event, or one for each hold of an accepted delivery. `is_repeat`
+    means that they were made for an earlier request.
     """
 
     is_received: bool = False
     answers: Sequence[StoredEvent] = ()
+    is_repeat: bool = False
+
+
+class _Answered(Struct):
+    event_id: str | None = None
+
+
+_ANSWERED: Final = Decoder(_Answered)
 
 
 def find_progress(connection: Connection, sent: Sequence[Sent]) -> list[Progress]:
     """Return each event's progress. A withdrawal with several answers always gets its first."""
     plan_by_index(connection)
     seen = find_arrived(connection, {one.key: one.type for one in sent})
-    candidates = [_possible_answers(one, seen.get(one.key)) for one in sent]
+    resealed = _find_resealed(connection, sent, seen)
+    candidates = [_possible_answers(one, seen.get(one.key), resealed) for one in sent]
     stored = _by_id(find_events(connection, {id_ for ids in candidates for id_ in ids}))
     found = []
     for one, ids in zip(sent, candidates, strict=True):
@@ -84,8 +106,36 @@ def find_progress(connection: Connection, sent: Sequence[Sent]) -> list[Progress
             answers = find_events(connection, map(hold_scheduled_id, holds))
         # Whatever the inbox says, a shop gets only its own events.
         answers = [answer for answer in answers if answer.shop_id == one.shop_id]
-        found.append(Progress(bool(answers) or _is_same(one, seen.get(one.key)), answers))
+        if one.sealed_id is not None and one.sealed_id in resealed:
+            state = resealed[one.sealed_id]
+            found.append(Progress(state is not None, answers, state is AttemptState.ACCEPTED))
+        else:
+            is_repeat = bool(answers) and all(
+                _ANSWERED.decode(a.data).event_id != one.key[1] for a in answers
+            )
+            found.append(Progress(bool(answers) or _is_same(one, seen.get(one.key)), answers, is_repeat))
     return found
+
+
+def _find_resealed(
+    connection: Connection, sent: Sequence[Sent], seen: Mapping[tuple[str, str], Seen]
+) -> dict[UUID, AttemptState | None]:
+    """
+    Return the known events that have a new ciphertext, by `sealed_id`; only the payout worker can compare it.
+
+    Each has the state of its comparison, or None if that worker has not received it.
+    """
+    first_ids = {
+        one.sealed_id: repeats.first_attempt_id(known.answer_id)
+        for one in sent
+        if one.sealed_id and (known := seen.get(one.key)) and known.answer_id and _is_same(one, known)
+    }
+    stored = find_sealed(connection, [*first_ids, *first_ids.values()]) if first_ids else {}
+    return {
+        sealed_id: stored[sealed_id].state if sealed_id in stored else None
+        for sealed_id, first_id in first_ids.items()
+        if repeats.is_resealed(stored.get(first_id), sealed_id)
+    }
 
 
 def _by_id(events: Sequence[StoredEvent]) -> Mapping[UUID, StoredEvent]:
@@ -96,13 +146,17 @@ def _is_same(sent: Sent, seen: Seen | None) -> bool:
     return seen is not None and (seen.type, seen.content_hash) == (sent.type, sent.content_hash)
 
 
-def _possible_answers(sent: Sent, seen: Seen | None) -> list[UUID]:
+def _possible_answers(
+    sent: Sent, seen: Seen | None, resealed: Mapping[UUID, AttemptState | None]
+) -> list[UUID]:
     if seen is None:
         return []
     if not _is_same(sent, seen):
         return [sent.conflict_id]
     if seen.answer_id is None:
         return []
+    if sent.sealed_id and resealed.get(sent.sealed_id, AttemptState.ACCEPTED) is not AttemptState.ACCEPTED:
+        return [repeats.rejection_id(sent.sealed_id)]
     earlier = other_event_ids(seen.answer_id) if sent.type == WithdrawalRequested.TYPE else []
     return [*earlier, seen.answer_id]
 

@@ -118,7 +118,9 @@ class Gateway:
                 raise unavailable("an operator has to set HOLDFAST_SELLERS_URL for the `api` process")
             sent, known = await self._sender.submit(submission)
             progress = await self._sender.wait(sent, known)
-            return links.respond_with_link(sent, progress, page_url=self._page_url, token=token, now=now)
+            return links.respond_with_link(
+                sent, known, progress, page_url=self._page_url, token=token, now=now
+            )
 
     async def post_signed(self, request: Request) -> Response:
         """Pass on a message that the shop has signed itself, and return its answers."""
@@ -191,7 +193,7 @@ class Gateway:
     ) -> Response:
         progress = await self._sender.wait(sent, known)
         failpoint("api: before response")
-        return respond(sent, progress, is_batch=is_batch)
+        return respond(sent, known, progress, is_batch=is_batch)
 
     async def _admit_reader(self, request: Request, scope: str) -> ShopId:
         bearer = read_bearer_key(request.headers.getlist("authorization"))

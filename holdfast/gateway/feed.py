@@ -21,7 +21,7 @@ from accounting.retention.horizon_store import Kind, find_archived_before
 from holdfast.gateway import store
 from holdfast.gateway.problems import invalid
 from holdfast.gateway.store import START, Place
-from infra.messaging.outbox import StoredEvent
+from infra.messaging.outbox import REPLY_ONLY_KEY, StoredEvent
 from ledger.ids import ShopId
 from schemas.questions import MAX_CURSOR_LENGTH
 from workers.query.decisions import read_cursor, write_cursor
@@ -50,6 +50,7 @@ class FeedQuery(BaseModel):
         ),
     ] = ""
     limit: Annotated[int, Field(ge=1, le=MAX_EVENTS, description="The most events in the page.")] = 100
+    facts_only: Annotated[bool, Field(description="Leave out the events that are `reply_only`.")] = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +83,8 @@ def read_page(connection: Connection, shop_id: ShopId, query: FeedQuery) -> Page
         events.append(event)
         last, size = place, size + len(event.data)
     cursor = write_cursor(last.occurred_at, (shop_id, str(last.xact), last.event_id.hex))
-    return Page(events, cursor, len(found) > len(events), find_archived_before(connection, Kind.EVENTS))
+    wanted = [event for event in events if not (query.facts_only and REPLY_ONLY_KEY in event.data)]
+    return Page(wanted, cursor, len(found) > len(events), find_archived_before(connection, Kind.EVENTS))
 
 
 def _read_place(text: str, shop_id: ShopId) -> Place:

@@ -17,7 +17,7 @@ from starlette.responses import Response
 
 from holdfast.gateway.answers import Progress, Sent
 from holdfast.gateway.problems import Problem, invalid
-from holdfast.gateway.responses import json_response, respond
+from holdfast.gateway.responses import json_response, replay_headers, respond
 from holdfast.gateway.routes import IDEMPOTENCY_HEADER
 from infra.crypto.bearer_keys import BearerKey
 from infra.crypto.own_keys import encode_base64url
@@ -47,12 +47,18 @@ def add_link_id(body: bytes, token: str) -> bytes:
 
 
 def respond_with_link(
-    sent: Sequence[Sent], progress: Sequence[Progress], *, page_url: HttpUrl, token: str, now: datetime
+    sent: Sequence[Sent],
+    known: Sequence[Progress],
+    progress: Sequence[Progress],
+    *,
+    page_url: HttpUrl,
+    token: str,
+    now: datetime,
 ) -> Response:
     """Respond with the link once it exists; otherwise as for any other event."""
     answers = progress[0].answers
     if not answers or answers[0].type != SellerLinkCreated.TYPE:
-        return respond(sent, progress, is_batch=False)
+        return respond(sent, known, progress, is_batch=False)
     expires_at = json.loads(answers[0].data)["expires_at"]
     if parse_rfc3339(expires_at) <= now:
         raise Problem(
@@ -60,4 +66,5 @@ def respond_with_link(
             f"the link of this {IDEMPOTENCY_HEADER} expired at {expires_at}; ask again with a new one",
             reason=Reason.CONFLICTING_DUPLICATE,
         )
-    return json_response({"url": f"{str(page_url).rstrip('/')}/#{token}", "expires_at": expires_at})
+    link = {"url": f"{str(page_url).rstrip('/')}/#{token}", "expires_at": expires_at}
+    return json_response(link, replay_headers(known, progress))

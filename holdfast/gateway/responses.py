@@ -1,7 +1,7 @@
 """Answers and rejections as HTTP responses."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from http import HTTPStatus
 from typing import Final
 
@@ -11,7 +11,7 @@ from starlette.responses import Response
 
 from holdfast.gateway.answers import Progress, Sent
 from holdfast.gateway.problems import NO_STORE, Problem
-from holdfast.gateway.routes import JSON_TYPE
+from holdfast.gateway.routes import JSON_TYPE, REPLAYED_HEADER
 from infra.messaging.outbox import StoredEvent
 from schemas.answers import KEPT_DAYS
 from schemas.envelope import OwnEvent
@@ -22,8 +22,8 @@ from schemas.reasons import Reason
 _NOT_ANSWERED: Final = {"detail": "accepted but not answered yet; send the same request again for the answer"}
 
 
-def json_response(document: object) -> Response:
-    return Response(encode(document), headers=NO_STORE, media_type=JSON_TYPE)
+def json_response(document: object, headers: Mapping[str, str] | None = None) -> Response:
+    return Response(encode(document), headers={**NO_STORE, **(headers or {})}, media_type=JSON_TYPE)
 
 
 def cloud_event(event: StoredEvent) -> OwnEvent:
@@ -31,11 +31,13 @@ def cloud_event(event: StoredEvent) -> OwnEvent:
     return OwnEvent(id=event.event_id, type=event.type, time=event.occurred_at, data=Raw(event.data.encode()))
 
 
-def rejection(event: StoredEvent) -> Problem:
+def rejection(event: StoredEvent, headers: Mapping[str, str] | None = None) -> Problem:
     data = json.loads(event.data)
     reason = data.get("reason")
     detail = data.get("detail") or f"{event.type}: {reason}"
-    return Problem(HTTPStatus.UNPROCESSABLE_ENTITY, detail, reason=reason, event=cloud_event(event))
+    return Problem(
+        HTTPStatus.UNPROCESSABLE_ENTITY, detail, reason=reason, event=cloud_event(event), headers=headers
+    )
 
 
 def refuse_expired(sent: Sequence[Sent], progress: Sequence[Progress]) -> None:
@@ -46,14 +48,24 @@ def refuse_expired(sent: Sequence[Sent], progress: Sequence[Progress]) -> None:
             raise Problem(HTTPStatus.UNPROCESSABLE_ENTITY, detail, reason=Reason.CONFLICTING_DUPLICATE)
 
 
-def respond(sent: Sequence[Sent], progress: Sequence[Progress], *, is_batch: bool) -> Response:
+def replay_headers(known: Sequence[Progress], progress: Sequence[Progress]) -> dict[str, str]:
+    """Mark answers that were all made for earlier requests; `known` is the progress before this one."""
+    pairs = zip(known, progress, strict=True)
+    is_replayed = all(before.is_received or after.is_repeat for before, after in pairs)
+    return {REPLAYED_HEADER: "true"} if is_replayed else {}
+
+
+def respond(
+    sent: Sequence[Sent], known: Sequence[Progress], progress: Sequence[Progress], *, is_batch: bool
+) -> Response:
     """Respond with the events' answers. In a batch, rejections are listed with the other answers."""
     if not all(one.answers for one in progress):
         return Response(
             encode(_NOT_ANSWERED), HTTPStatus.ACCEPTED, NO_STORE | {"Retry-After": "1"}, JSON_TYPE
         )
     answers = [answer for one in progress for answer in one.answers]
+    headers = replay_headers(known, progress)
     if not is_batch and answers[0].type == INBOUND[sent[0].type].REJECTED:
-        raise rejection(answers[0])
+        raise rejection(answers[0], headers)
     events = [cloud_event(answer) for answer in answers]
-    return json_response(events if is_batch or sent[0].delivery is not None else events[0])
+    return json_response(events if is_batch or sent[0].delivery is not None else events[0], headers)

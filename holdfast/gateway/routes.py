@@ -18,6 +18,7 @@ KEYS_PATH: Final = "/v1/keys"
 LINKS_PATH: Final = "/v1/seller-links"
 OPENAPI_PATH: Final = "/v1/openapi.json"
 IDEMPOTENCY_HEADER: Final = "Idempotency-Key"
+REPLAYED_HEADER: Final = "Idempotent-Replayed"
 JSON_TYPE: Final = "application/json"
 
 # Every event that a shop may send.

@@ -1,9 +1,9 @@
 """
 Answers to duplicate requests: events that repeat an earlier event's request.
 
-The original answer is re-published unchanged, plus a copy with its own id and `asked_again_by`, so a client
-that waits for the duplicate's answer finds it. If the answer does not exist yet, the request is recorded and
-the relay sends the copy later.
+The original answer is re-published unchanged, plus a `reply_only` copy with its own id and `asked_again_by`,
+so a client that waits for the duplicate's answer finds it. If the answer does not exist yet, the request is
+recorded and the relay sends the copy later.
 """
 
 import json
@@ -37,7 +37,7 @@ def copy_answers(
     for shop_id, event_id, answer_ids in asked:
         emitted = [known[answer_id] for answer_id in answer_ids if answer_id in known]
         for answer in emitted:
-            data = json.loads(answer.data) | {"asked_again_by": event_id}
+            data = json.loads(answer.data) | {"asked_again_by": event_id, "reply_only": True}
             id_ = copy_id(answer.event_id, event_id)
             copies[id_] = StoredEvent(id_, answer.shop_id, answer.type, now, json.dumps(data))
         if not emitted:

@@ -27,6 +27,8 @@ MAX_EVENTS_PER_MESSAGE = 256
 MAX_DATA_BYTES_PER_MESSAGE = 512 * 1024
 _ENVELOPE_BYTES = 300
 MAX_BACK_OFF_SECONDS = 60
+# Found in the JSON text of exactly the events that are `reply_only`: a string's own quotes are escaped.
+REPLY_ONLY_KEY = '"reply_only":'
 
 
 class StoredEvent(Struct, frozen=True, gc=False):

@@ -79,6 +79,7 @@ _LINE_STATE: Final = (
 )
 _SETTLEMENT_MATCH: Final = ("counted_at", "entry_id", "booked_at")
 
+_ATTEMPT_FACTS: Final = _all_but("password_attempts", "sealed", "fingerprint")
 _MESSAGE_STATE: Final = ("due_at", "attempt", "is_replayed")
 
 _OF_WORKERS: Final[Mapping[str, Mapping[str, Columns]]] = {
@@ -92,7 +93,7 @@ _OF_WORKERS: Final[Mapping[str, Mapping[str, Columns]]] = {
 # Operators cannot decrypt sellers' encrypted payloads.
 _FOR_OPERATORS: Final[Mapping[str, Mapping[str, Columns]]] = {
     "sealing_keys": {"r": ("kid", "encrypted_under")},
-    "password_attempts": {"r": _all_but("password_attempts", "sealed")},
+    "password_attempts": {"r": _ATTEMPT_FACTS, "u": ("fingerprint",)},
     "pending_messages": {"r": _all_but("pending_messages", "body")},
 }
 
@@ -151,7 +152,9 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         },
         "destinations": {"u": ("removed_at", "refused_payout_id", "closed_at")},
         "payout_schedules": {"u": ("next_due", "last_payout_id", *_SCHEDULE_END)},
-        "password_attempts": {"u": ("state", "counted_at", "decided_at", "sealed")},
+        "password_attempts": {
+            "u": ("state", "counted_at", "decided_at", "sealed", "fingerprint", "mismatches")
+        },
         "sellers": {"u": _all_but("sellers", "shop_id", "seller_id", "enrolled_at")},
         "transfers": {"u": _all_but("transfers", "payout_id", "end_to_end_id", "created_at")},
         "ended_instructions": {"u": ("asked_at",)},
@@ -175,7 +178,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "signed_messages": {"u": ("messages", "proven_at")},
         "seller_links": {"u": ("drained_at",)},
         "outages": {"u": ("ended_at", "waits_until")},
-        "password_attempts": {"r": _all_but("password_attempts", "sealed")},
+        "password_attempts": {"r": _ATTEMPT_FACTS},
     },
     "query": {"holdfast_keys": {"r": _PUBLIC_KEYS}, "events": {"i": _EVENT_COLUMNS}},
     "approvals": {

@@ -110,6 +110,7 @@ _WRITTEN_FOR_OPERATORS: Final = {
     "holdfast_keys": "riu",
     "sellers": "riu",
     "password_resets": "riu",
+    "password_attempts": "ru",
     "seller_links": "ru",
     "destinations": "riu",
     "shop_payouts": "riu",
@@ -425,11 +426,13 @@ _PUBLIC_HALVES: Final = {
         *("not_before", "not_after", "revoked_at", "created_at", "is_bearer"),
     ),
 }
+# Enough to see whether a repeated enrolment or password change had the first one's content.
+_REPEATS: Final = {"password_attempts": ("attempt_id", "state", "sealed_id")}
 # Readable columns of otherwise closed tables: enough to count waiting messages, without their content.
 COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "escrow": {"sellers": ("shop_id", "seller_id", "erased_at")},
     "query": {"sellers": ("shop_id", "seller_id")},
-    "api": {"sellers": ("shop_id", "seller_id"), **_PUBLIC_HALVES},
+    "api": {"sellers": ("shop_id", "seller_id"), **_REPEATS, **_PUBLIC_HALVES},
     "sellers": {
         "sellers": (
             *("shop_id", "seller_id", "enrolled_at", "password_changed_at", "password_reset_until"),
@@ -439,6 +442,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
             *("shop_id", "seller_id", "destination_id", "masked", "added_at", "removed_at", "closed_at"),
             "is_by_operators",
         ),
+        **_REPEATS,
         **_PUBLIC_HALVES,
     },
     "bank": {"providers": ("payer_account",)},

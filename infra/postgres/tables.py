@@ -589,6 +589,8 @@ webhook_endpoints = Table(
     Column("url", Text, nullable=True),
     # Empty for all types.
     Column("types", ARRAY(Text), nullable=False),
+    # Leaves out the events that are `reply_only`.
+    Column("facts_only", Boolean, nullable=False, server_default=text("false")),
 )
 
 webhook_secrets = Table(
@@ -1640,8 +1642,14 @@ password_attempts = Table(
     Column("is_replayed", Boolean, nullable=False, server_default=text("false")),
     # For a schedule: the UTC day of the request's signature, from which the schedule is due.
     Column("signed_on", Date, nullable=True),
+    # For an enrolment or password change: a hash of its ciphertext. Once it is accepted, an argon2id hash of
+    # its content, and the number of repeats that differed from it.
+    Column("sealed_id", Uuid, nullable=True),
+    Column("fingerprint", Text, nullable=True),
+    Column("mismatches", SmallInteger, nullable=False, server_default="0"),
     CheckConstraint(
-        "purpose IN ('enrolment', 'password_change', 'withdrawal', 'destination_removal', 'schedule')",
+        "purpose IN ('enrolment', 'password_change', 'withdrawal', 'destination_removal', 'schedule',"
+        " 'repeat')",
         name="purpose",
     ),
     CheckConstraint("(purpose = 'withdrawal') = (payout_id IS NOT NULL)", name="payout"),

@@ -151,6 +151,17 @@ def test_a_repeat_gets_the_first_answer_and_causes_no_event(system, shop, signer
     assert sql(system, rows, first.json()["id"]) == before
 
 
+def test_only_a_stored_answer_is_marked_as_replayed(shop):
+    order, key = shop.order(), fresh("e")
+    other = order | {"buyer_id": "b-2"}
+    requests = [(order, key), (order, key), (order, fresh("e")), (other, key), (other, key)]
+    responses = [shop.post("order.paid", *request) for request in requests]
+    assert [(one.status_code, one.headers.get("idempotent-replayed")) for one in responses] == [
+        *((200, None), (200, "true"), (200, "true")),
+        *((422, None), (422, "true")),
+    ]
+
+
 def test_repeats_that_are_all_published_with_other_times_and_keys_are_duplicates(
     system, shop, signer, tmp_path
 ):

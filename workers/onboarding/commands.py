@@ -78,6 +78,7 @@ class OnboardShop(AddShop):
         _HttpUrl | None,
         Option(metavar="URL", help="The shop's endpoint for events. Operators can read it."),
     ] = None
+    facts_only: Annotated[bool, Option(help="Send no webhooks for events that are `reply_only`.")] = False
     webhook_secret_file: Annotated[
         fields.File | None,
         Option(
@@ -107,7 +108,14 @@ class OnboardShop(AddShop):
         if self.webhook_url is None:
             # Nobody else would empty the queue of a shop that only polls.
             return [SetWebhook(shop=self.shop, discard=True)]
-        return [SetWebhook(shop=self.shop, url=self.webhook_url, secret_file=self.webhook_secret_file)]
+        return [
+            SetWebhook(
+                shop=self.shop,
+                url=self.webhook_url,
+                facts_only=self.facts_only,
+                secret_file=self.webhook_secret_file,
+            )
+        ]
 
     def check(self) -> None:
         super().check()
@@ -117,6 +125,8 @@ class OnboardShop(AddShop):
             )
         if self.webhook_secret_file is not None and self.webhook_url is None:
             raise BadUsage("--webhook-secret-file needs --webhook-url")
+        if self.facts_only and self.webhook_url is None:
+            raise BadUsage("--facts-only needs --webhook-url")
         if self.webhook_secret_file is not None:
             read_secret(self.webhook_secret_file, option="--webhook-secret-file")
         # Building them checks their options.

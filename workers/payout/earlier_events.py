@@ -21,7 +21,7 @@ from workers.payout import earlier_events_store as store
 _BEFORE_WITHDRAWALS: Final = queues_that_reduce(Asset.BALANCE, Asset.CREDENTIALS)
 _BEFORE_CHANGES: Final = queues_that_reduce(Asset.CREDENTIALS)
 _BEFORE_REFUNDS: Final = queues_that_reduce(Asset.REFUND)
-_CHANGES: Final = frozenset(Purpose) - {Purpose.WITHDRAWAL, Purpose.ENROLMENT}
+_CHANGES: Final = frozenset(Purpose) - {Purpose.WITHDRAWAL, Purpose.ENROLMENT, Purpose.REPEAT}
 _LOOK_AGAIN_MS: Final = 1000
 # A transfer is submitted only if what reached the broker this long ago, and could stop it, is processed.
 _VERDICT_LAG: Final = timedelta(seconds=60)
@@ -72,7 +72,9 @@ def defer_new_attempts(
     }
     unhindered = enrolments.keys() - store.find_open_attempts(work.connection, enrolments, _CHANGES)
     changes = [
-        one for one in attempts if one.purpose != Purpose.WITHDRAWAL and one.attempt_id not in unhindered
+        one
+        for one in attempts
+        if one.purpose not in {Purpose.WITHDRAWAL, Purpose.REPEAT} and one.attempt_id not in unhindered
     ]
     payouts = {
         one.attempt_id: _Payout(

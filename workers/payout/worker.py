@@ -13,6 +13,7 @@ from ledger.states import Purpose
 from workers.payout.bank import HttpBank
 from workers.payout.passwords.checked import Requests
 from workers.payout.passwords.handlers import PasswordTools, check_passwords
+from workers.payout.passwords.repeats import Repeats
 from workers.payout.refunds.credit_returns import check_credit_returns, send_credits_back
 from workers.payout.refunds.handlers import check_refunds, submit_refunds
 from workers.payout.schedules.handlers import decide_runs
@@ -97,6 +98,7 @@ def requests_by_purpose(vault: Vault, *, cooling_off_seconds: int) -> dict[Purpo
         Purpose.PASSWORD_CHANGE: of_sellers,
         Purpose.DESTINATION_REMOVAL: of_sellers,
         Purpose.SCHEDULE: of_sellers,
+        Purpose.REPEAT: Repeats(),
     }
 
 

@@ -44,7 +44,9 @@ class Section:
 SECTIONS: Final[Mapping[str, Section]] = {
     "enrolment": Section("sellers", "enrolled_at", secret=("password_hash", "password_witness")),
     "destinations": Section("destinations", "added_at, destination_id", internal=("refused_payout_id",)),
-    "password_attempts": Section("password_attempts", "requested_at, attempt_id", secret=("sealed",)),
+    "password_attempts": Section(
+        "password_attempts", "requested_at, attempt_id", secret=("sealed", "sealed_id", "fingerprint")
+    ),
     "password_resets": Section("password_resets", "proposed_at", internal=_OPERATORS),
     "freezes": Section("seller_freezes", "frozen_at", internal=("is_silent",), disclosed="NOT is_silent"),
     "limits": Section("withdrawal_limits", "currency"),

@@ -14,9 +14,9 @@ def find_webhook(connection: Connection, shop_id: ShopId) -> dict[str, Any] | No
     """Return a shop's endpoint with its backlog and the oldest failed events; None if it has none."""
     found = connection.execute(
         text("""
-            SELECT e.shop_id AS shop, url, types, url IS NULL AS discard, probe_at IS NOT NULL AS is_down,
-                   probe_at AS next_probe_at, last_status, last_attempt_at, last_delivered_at,
-                   undelivered, oldest_queued_at,
+            SELECT e.shop_id AS shop, url, types, facts_only, url IS NULL AS discard,
+                   probe_at IS NOT NULL AS is_down, probe_at AS next_probe_at,
+                   last_status, last_attempt_at, last_delivered_at, undelivered, oldest_queued_at,
                    (SELECT max(not_after) FROM webhook_secrets AS k
                     WHERE k.shop_id = e.shop_id AND not_after > statement_timestamp()) AS old_secret_until
             FROM webhook_endpoints AS e JOIN webhook_states USING (shop_id) CROSS JOIN LATERAL (

@@ -17,6 +17,7 @@ from schemas.disputes import DisputeOpened
 from schemas.inbound import INBOUND, InvalidData
 from schemas.reasons import Reason
 from schemas.told import OutgoingData
+from workers.refusals import Refused
 
 # Builds the reply that refuses an event; None where the sender gets no reply (banks).
 Rejection = Callable[[InboundEvent, Reason, str], OutgoingData | None]
@@ -51,6 +52,7 @@ def take_in(
     preceding_events: Callable[[UUID], Iterable[UUID]] = lambda _answer_id: (),
     duplicates: list[InboundEvent] | None = None,
     find_known: FindKnown = nothing_known,
+    answers_later: Callable[[InboundEvent], bool] = lambda _duplicate: False,
 ) -> list[InboundEvent]:
     """
     Record events in the inbox and return those that are new and valid; answer the others.
@@ -59,8 +61,8 @@ def take_in(
 
     A duplicate gets the original answer again under the original id, with the events that preceded that
     answer (`preceding_events`, by answer id). A known id with different content is refused, as
-    is data that violates the schema. Valid duplicates are appended to `duplicates`. Each `(source, id)` may
-    occur only once per call.
+    is data that violates the schema. Valid duplicates are appended to `duplicates`, unless `answers_later`
+    takes them over. Each `(source, id)` may occur only once per call.
     """
     valid = [event for event in events if not isinstance(event.data, InvalidData)]
     arrivals = _arrivals(valid, answer_ids(valid))
@@ -82,7 +84,7 @@ def take_in(
         elif (seen.type, seen.content_hash) != (event.envelope.type, event.content_hash):
             detail = f"id {event.envelope.id} {describe_conflict(_name_field(work, event, seen, find_known))}"
             refuse(work, event, conflict_id(event), Reason.CONFLICTING_DUPLICATE, detail, rejection=rejection)
-        else:
+        elif not answers_later(event):
             if seen.answer_id is not None:
                 answers = [*preceding_events(seen.answer_id), seen.answer_id]
                 # This event may itself have repeated another event's request, so re-publish its copies too.
@@ -116,12 +118,27 @@ def refuse(
     *,
     rejection: Rejection,
 ) -> None:
-    """Send the sender a rejection; if the sender gets no replies, record the event for the operator."""
+    """
+    Send a rejection that changes nothing, and is therefore `reply_only`.
+
+    If the sender gets no replies, record the event for the operator.
+    """
     answer = rejection(event, reason, detail)
     if answer is None:
         record_refused_event(work.connection, event.envelope, reason=reason, detail=detail, now=work.now)
+    elif "reply_only" in type(answer).model_fields:
+        work.emit(event_id, event.shop_id, answer.model_copy(update={"reply_only": True}))
     else:
         work.emit(event_id, event.shop_id, answer)
+
+
+def refuse_keeping_key(
+    work: UnitOfWork, refusals: Sequence[tuple[InboundEvent, Refused]], rejection: Rejection
+) -> None:
+    """Refuse new events without using up their business keys; only a repeat of the same event is refused."""
+    for event, refused in refusals:
+        refuse(work, event, invalid_id(event), refused.reason, refused.detail, rejection=rejection)
+    change_answers(work.connection, {event.key: invalid_id(event) for event, _ in refusals})
 
 
 def refuse_conflicts(

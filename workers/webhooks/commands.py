@@ -58,7 +58,12 @@ def _retry_now(context: Context, shop: ShopId) -> None:
 
 
 def _reported(endpoint: Endpoint) -> dict[str, object]:
-    return {"url": endpoint.url, "types": list(endpoint.types), "discard": endpoint.url is None}
+    return {
+        "url": endpoint.url,
+        "types": list(endpoint.types),
+        "facts_only": endpoint.facts_only,
+        "discard": endpoint.url is None,
+    }
 
 
 def read_secret(file: fields.InputFile, *, option: str) -> bytes:
@@ -93,6 +98,7 @@ class SetWebhook(Command):
         tuple[Annotated[str, AfterValidator(_check_type)], ...],
         Option("--type", metavar="TYPE", help="Send only this type of event, instead of all; repeatable."),
     ] = ()
+    facts_only: Annotated[bool, Option(help="Leave out the events that are `reply_only`.")] = False
     secret_file: Annotated[
         fields.File | None,
         Option(metavar="FILE", help="A file with the signing secret (whsec_...), or - for stdin."),
@@ -104,9 +110,9 @@ class SetWebhook(Command):
 
     def check(self) -> None:
         changes_secret = self.secret_file is not None or self.rotate_secret
-        if self.discard and (self.url or self.types or changes_secret):
+        if self.discard and (self.url or self.types or self.facts_only or changes_secret):
             raise BadUsage("--discard takes no URL, type or secret")
-        if not (self.discard or self.url) and (self.types or not changes_secret):
+        if not (self.discard or self.url) and (self.types or self.facts_only or not changes_secret):
             raise BadUsage("give --url or --discard")
         if self.secret_file is not None and self.rotate_secret:
             raise BadUsage("give --secret-file or --rotate-secret, not both")
@@ -162,6 +168,7 @@ class SetWebhook(Command):
             }
             context.record("shop_webhook_set", self.shop, details)
         wanted = ", ".join(after.types) or "all events"
+        wanted += ", except those that are reply_only," if after.facts_only else ""
         return Result(
             {"shop": self.shop, **_reported(after)},
             f"shop {self.shop} gets {wanted} at {after.url}"
@@ -184,7 +191,7 @@ class SetWebhook(Command):
         is_production = context.settings.environment is Environment.PRODUCTION or context.is_production
         if is_production and parts.scheme != "https" and not is_loopback(parts.hostname or ""):
             raise BadUsage("--url must be https:// in production, unless it is a loopback address")
-        return Endpoint(self.url, tuple(sorted(set(self.types))))
+        return Endpoint(self.url, tuple(sorted(set(self.types))), self.facts_only)
 
     def _write_secret(self, context: Context) -> bool:
         """Store the given secret unless it is the current one; return whether it was stored."""

@@ -13,7 +13,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from infra.messaging.outbox import StoredEvent
+from infra.messaging.outbox import REPLY_ONLY_KEY, StoredEvent
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from ledger.ids import ShopId
 from workers.webhooks.decisions import TEST_EVENT
@@ -25,7 +25,8 @@ _EVENT: Final = "event_id, shop_id, type, occurred_at, CAST(data AS text) AS dat
 _INSERT: Final = """
     INSERT INTO webhook_deliveries AS old (shop_id, event_id, type, occurred_at, data, next_attempt_at)
 """
-_IS_WANTED: Final = "(cardinality(CAST(:types AS text[])) = 0 OR type = ANY(CAST(:types AS text[])))"
+_IS_WANTED: Final = f"""(cardinality(CAST(:types AS text[])) = 0 OR type = ANY(CAST(:types AS text[])))
+    AND NOT (CAST(:facts_only AS boolean) AND strpos(CAST(data AS text), '{REPLY_ONLY_KEY}') > 0)"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +47,12 @@ class Outcome:
 
 
 def _of_shop(state: State) -> dict[str, object]:
-    return {"shop": state.shop_id, "types": text_array(list(state.endpoint.types))}
+    endpoint = state.endpoint
+    return {
+        "shop": state.shop_id,
+        "types": text_array(list(endpoint.types)),
+        "facts_only": endpoint.facts_only,
+    }
 
 
 def insert_deliveries(connection: Connection, state: State, event_ids: Collection[UUID]) -> int:

@@ -28,6 +28,7 @@ class Endpoint:
 
     url: str | None
     types: tuple[str, ...] = ()
+    facts_only: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,18 +52,23 @@ def lock_shop(connection: Connection, shop_id: ShopId) -> State | None:
         return None
     row = connection.execute(
         text("""
-            SELECT url, types, sender_id, failure_score, probe_at, checked_until, clock_timestamp()
+            SELECT url, types, facts_only, sender_id, failure_score, probe_at, checked_until,
+                   clock_timestamp()
             FROM webhook_endpoints JOIN webhook_states USING (shop_id) WHERE shop_id = :shop
         """),
         values,
     ).first()
-    return None if row is None else State(shop_id, Endpoint(row.url, tuple(row.types)), *row[2:])
+    return (
+        None if row is None else State(shop_id, Endpoint(row.url, tuple(row.types), row.facts_only), *row[3:])
+    )
 
 
 def find_endpoints(connection: Connection) -> dict[ShopId, Endpoint]:
     """Return the endpoints of all shops whose queues the `webhooks` process consumes."""
-    rows = connection.execute(text("SELECT shop_id, url, types FROM webhook_endpoints ORDER BY shop_id"))
-    return {row.shop_id: Endpoint(row.url, tuple(row.types)) for row in rows}
+    rows = connection.execute(
+        text("SELECT shop_id, url, types, facts_only FROM webhook_endpoints ORDER BY shop_id")
+    )
+    return {row.shop_id: Endpoint(row.url, tuple(row.types), row.facts_only) for row in rows}
 
 
 def write_endpoint(connection: Connection, shop_id: ShopId, endpoint: Endpoint) -> None:
@@ -70,10 +76,12 @@ def write_endpoint(connection: Connection, shop_id: ShopId, endpoint: Endpoint) 
     values = {"shop": shop_id, "url": endpoint.url, "types": text_array(list(endpoint.types))}
     connection.execute(
         text("""
-            INSERT INTO webhook_endpoints (shop_id, url, types) VALUES (:shop, :url, CAST(:types AS text[]))
-            ON CONFLICT (shop_id) DO UPDATE SET url = excluded.url, types = excluded.types
+            INSERT INTO webhook_endpoints (shop_id, url, types, facts_only)
+            VALUES (:shop, :url, CAST(:types AS text[]), :facts_only)
+            ON CONFLICT (shop_id) DO UPDATE
+            SET url = excluded.url, types = excluded.types, facts_only = excluded.facts_only
         """),
-        values,
+        values | {"facts_only": endpoint.facts_only},
     )
 
 

@@ -134,6 +134,7 @@ def show_webhook(shop: ShopArgument, *, json: JsonOption = False) -> None:
     facts = {
         "url": found["url"],
         "types": ", ".join(found["types"]) or "all",
+        "facts only": "yes" if found["facts_only"] else None,
         "undelivered": found["undelivered"],
         "oldest since": moment(found["oldest_queued_at"]),
         "last status": found["last_status"],

@@ -112,7 +112,7 @@ def _recourse(harness: Harness, shop: str) -> None:
     harness.send_buyer_requests(dispute_opened(shop, resolved, dispute_id="d-resolved"))
     harness.send_buyer_requests(dispute_resolved(shop, "d-resolved", {"s-1": 100}))
     harness.send_buyer_requests(dispute_opened(shop, open_, dispute_id="d-open"))
-    harness.send_buyer_requests(dispute_opened(shop, {"order_id": "o-none"}, dispute_id="d-refused"))
+    harness.send_buyer_requests(dispute_opened(shop, open_, dispute_id="d-refused", seller_ids=["s-9"]))
     harness.send_buyer_requests(refund_requested(shop, refunded, {"s-2": 700}))
     harness.send_buyer_requests(refund_requested(shop, refunded, {"s-2": 1}))
     harness.send_bank_events(bank_debited(debit_data(harness.released_order(shop, splits={"s-3": 2_000}))))

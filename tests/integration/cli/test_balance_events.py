@@ -10,6 +10,7 @@ from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import UnitOfWork
 from ledger.ids import new_id
 from tests.integration.cli.rich_history import history
+from tests.workflow_support.shop_books import assert_books_agree
 
 __all__ = ["history"]
 
@@ -30,6 +31,10 @@ def test_every_transaction_that_moves_a_sellers_balance_emits_an_event_about_the
         ).all()
     assert len(kinds) > 5
     assert [kind for kind, has_event in kinds if not has_event] == []
+
+
+def test_the_guides_books_follow_everything_that_the_audit_judges(history):
+    assert_books_agree(history)
 
 
 def test_a_payout_beyond_the_balance_reports_the_new_debt(harness):

@@ -27,6 +27,7 @@ from tests.workflow_support.events import (
     statement_closed,
     statement_data,
 )
+from tests.workflow_support.shop_books import assert_books_agree
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.payment.statement_entries.commands import RepayDebt, ResolveDebit, SplitCredit, UndoMatch
 from workers.payment.statement_entries.handlers import receive_bank_events
@@ -268,6 +269,7 @@ def test_a_reversed_repayment_is_owed_again(books, amount):
     books.run(ResolveDebit, books.debit(credit), takes_back=credit["statement_line"])
     assert (books.balance("receivable"), books.balance("available")) == (-3_000, 0)
     assert books.events("seller.debt_incurred", "amount", "owed") == [(4_000, 4_000)]
+    assert_books_agree(books.harness.engine, books.shop)
 
 
 def crash(books, folder, place, *words):

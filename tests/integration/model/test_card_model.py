@@ -16,6 +16,7 @@ from tests.workflow_support.cached_plans import run_audit_with_cached_plans
 from tests.workflow_support.cards import CardShop, audit_findings, line, parts_of, provider_settled
 from tests.workflow_support.events import fresh, order_paid, refund_requested
 from tests.workflow_support.harness import Harness, database_engine
+from tests.workflow_support.shop_books import assert_books_agree
 from workers.payout.refunds.commands import SettleRefund
 
 FEES = st.integers(0, 20)
@@ -202,6 +203,7 @@ class Cards(RuleBasedStateMachine):
             0,
         ]
         assert (self.shop.surplus(), self._findings(), find_violations(self.engine)) == (0, {}, {})
+        assert_books_agree(self.engine)
         self.harness.close()
 
     def _findings(self):

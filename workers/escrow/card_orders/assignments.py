@@ -115,7 +115,12 @@ def _record(work: UnitOfWork, order: Order, data: LossEvent, event_id: str | Non
     store.write_loss(work.connection, order.shop_id, order.order_id, data.loss_id, **values)
     store.mark_waiting(work.connection, order.shop_id, order.order_id, now=work.now)
     answer_id = _accepted_id(order.shop_id, data)
-    accepted = LossAccepted(loss_id=data.loss_id, order_id=order.order_id, event_id=event_id or answer_id.hex)
+    accepted = LossAccepted(
+        loss_id=data.loss_id,
+        order_id=order.order_id,
+        event_id=event_id or answer_id.hex,
+        change="assigned" if isinstance(data, LossAssigned) else "withdrawn",
+    )
     work.emit(answer_id, order.shop_id, accepted)
     return Recorded.NEW
 

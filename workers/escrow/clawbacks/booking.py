@@ -9,7 +9,7 @@ from typing import Final, Literal
 from uuid import UUID
 
 from accounting.journal.debts import lock_debts, write_debts
-from accounting.journal.netting import pay_debts
+from accounting.journal.netting import DebtPaid, pay_debts
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.bulk import insert_rows
@@ -72,7 +72,7 @@ def return_clawbacks(work: UnitOfWork, clawbacks: Sequence[ActiveClawback]) -> N
         # A fee-only clawback produces no event for the seller.
         owed[clawback.claim_id] = paid.owed_minor if clawback.amount_minor else None
         if clawback.amount_minor:
-            _emit_reversed(work, clawback, owed=paid.owed_minor)
+            _emit_reversed(work, clawback, paid)
     mark_returned(work.connection, owed, now=work.now)
 
 
@@ -118,15 +118,16 @@ def _emit_debited(work: UnitOfWork, clawback: Clawback, *, taken: int, owed: int
     )
 
 
-def _emit_reversed(work: UnitOfWork, clawback: ActiveClawback, *, owed: int) -> None:
+def _emit_reversed(work: UnitOfWork, clawback: ActiveClawback, paid: DebtPaid) -> None:
     work.emit(
         derive_id("seller_debit_reversed", clawback.claim_id),
         clawback.key.shop_id,
         SellerDebitReversed(
             seller_id=clawback.key.seller_id,
             amount=clawback.amount_minor,
-            owed=owed,
+            owed=paid.owed_minor,
             currency=clawback.key.currency,
             order_id=clawback.order_id,
+            debt_paid=paid.amount_minor or None,
         ),
     )

@@ -302,6 +302,7 @@ def _release_late(allocation: Allocation, parts: Sequence[TakenPart]) -> dict[UU
                     owed=debt.owed_minor,
                     currency=key.currency,
                     order_id=allocation.holds[part.hold_id].order_id,
+                    debt_paid=debt.amount_minor or None,
                 ),
             )
     return returned

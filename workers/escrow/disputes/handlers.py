@@ -33,7 +33,6 @@ from workers.escrow.card_orders.takeover import holds_to_refund
 from workers.escrow.credits.handlers import receive_credits
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import (
-    Freeze,
     ProtectedHold,
     decide_dispute,
     decide_refund,
@@ -61,12 +60,13 @@ from workers.ordering.store import find_charged_back_sellers
 from workers.refusals import Refused
 from workers.runtime.actors import batch_actor
 from workers.runtime.errors import LostRace
-from workers.runtime.intake import refuse_conflicts, take_in
+from workers.runtime.intake import refuse, refuse_conflicts, refuse_keeping_key, take_in
 from workers.runtime.rounds import in_rounds
 
 log = structlog.get_logger(__name__)
 
 _LOSS_TYPES = frozenset({LossAssigned.TYPE, LossWithdrawn.TYPE})
+_UNKNOWN_ORDER = Refused(Reason.UNKNOWN_ORDER, "order_id: no such order")
 # Refunds do not wait for each other.
 _BEFORE_LATE_REFUNDS = [queue for queue in queues_that_reduce(Asset.BALANCE) if queue != ESCROW_DISPUTE]
 
@@ -295,9 +295,14 @@ def _open_dispute(
         answer_again(work, event)
         return True
     order = working_set.order(event.shop_id, OrderId(data.order_id))
-    decision = _evaluate_dispute(working_set, order, data)
+    if order is None:
+        refuse_keeping_key(work, [(event, _UNKNOWN_ORDER)], rejection_of)
+        return True
+    # A suspended shop may open a dispute too: it moves no money, and the holds' periods keep running.
+    seller_ids = None if data.seller_ids is None else [SellerId(one) for one in data.seller_ids]
+    decision = decide_dispute(working_set.holds_of(order), seller_ids, is_card=order.is_reduced_card)
     dispute_key = key_id("dispute", event.sender_id, data.dispute_id)
-    frozen = decision.holds if isinstance(decision, Freeze) else ()
+    frozen = () if isinstance(decision, Refused) else decision.holds
     row = store.NewDispute(
         dispute_key=dispute_key,
         shop_id=event.shop_id,
@@ -312,7 +317,7 @@ def _open_dispute(
     )
     if not store.insert_dispute(work.connection, row, [hold.hold_id for hold in frozen]):
         raise LostRace("the dispute was booked concurrently by another worker")
-    if isinstance(decision, Refused) or order is None:
+    if isinstance(decision, Refused):
         reject(work, event, decision)
         return True
     for hold in frozen:
@@ -332,19 +337,11 @@ def _open_dispute(
     work.emit(
         answer_id(event),
         event.shop_id,
-        DisputeAccepted(dispute_id=data.dispute_id, order_id=order.order_id, event_id=event.envelope.id),
+        DisputeAccepted(
+            dispute_id=data.dispute_id, order_id=order.order_id, event_id=event.envelope.id, change="opened"
+        ),
     )
     return True
-
-
-def _evaluate_dispute(
-    working_set: WorkingSet, order: store.Order | None, data: DisputeOpened
-) -> Freeze | Refused:
-    """A suspended shop may open a dispute too: it moves no money, and the holds' periods keep running."""
-    if order is None:
-        return Refused(Reason.UNKNOWN_ORDER, "order_id: no such order")
-    seller_ids = None if data.seller_ids is None else [SellerId(one) for one in data.seller_ids]
-    return decide_dispute(working_set.holds_of(order), seller_ids, is_card=order.is_reduced_card)
 
 
 def _resolve_dispute(
@@ -391,7 +388,9 @@ def _resolve_dispute(
     work.emit(
         answer_id(event),
         event.shop_id,
-        DisputeAccepted(dispute_id=data.dispute_id, order_id=order.order_id, event_id=event.envelope.id),
+        DisputeAccepted(
+            dispute_id=data.dispute_id, order_id=order.order_id, event_id=event.envelope.id, change="resolved"
+        ),
     )
     return True
 
@@ -435,4 +434,4 @@ def _reject_resolution(work: UnitOfWork, event: InboundEvent, refused: Refused) 
     """
     answer_id = key_id("answer:dispute.resolved", event.envelope.source, event.envelope.id)
     change_answers(work.connection, {event.key: answer_id})
-    work.emit(answer_id, event.shop_id, rejection_of(event, refused.reason, refused.detail))
+    refuse(work, event, answer_id, refused.reason, refused.detail, rejection=rejection_of)

@@ -13,7 +13,7 @@ from ledger.ids import OrderId, hold_scheduled_id, order_closed_id, refund_part_
 from ledger.postings import Posting, PostingKind
 from ledger.states import HoldState
 from schemas.order_updates import OrderCancelled, OrderDelivered
-from schemas.outgoing import HoldScheduled, OrderClosed
+from schemas.outgoing import HeldPart, HoldScheduled, OrderClosed
 from schemas.reasons import Reason
 from workers.escrow.clawbacks.sharing import deduct_from_refunds
 from workers.escrow.disputes import store
@@ -88,8 +88,9 @@ def cancel(
         if refused is not None:
             reject(work, event, refused)
             return
-        _close(work, working_set, order)
-        work.emit(closed_id, order.shop_id, OrderClosed(order_id=order.order_id, event_id=event.envelope.id))
+        holds = _close(work, working_set, order)
+        closed = OrderClosed(order_id=order.order_id, event_id=event.envelope.id, holds=holds)
+        work.emit(closed_id, order.shop_id, closed)
     # Also for a repeated cancellation: a refund that was paid may have come back since the first.
     if money.lost_credit and money.has_unpaid_refund:
         deduct_from_refunds(work, order.payment_id)
@@ -114,8 +115,8 @@ def _refuse_cancellation(
     return refused
 
 
-def _close(work: UnitOfWork, working_set: WorkingSet, order: store.Order) -> None:
-    """Cancel an order with its disputes, unreleased holds and unsent refunds, which reduces `incoming`."""
+def _close(work: UnitOfWork, working_set: WorkingSet, order: store.Order) -> tuple[HeldPart, ...]:
+    """Cancel an order with its disputes, unsent refunds and unreleased holds; return those holds."""
     mark_cancelled(work.connection, order.payment_id, now=work.now)
     store.cancel_disputes(work.connection, order)
     working_set.orders[order.shop_id, order.order_id] = replace(order, cancelled=True)
@@ -128,15 +129,23 @@ def _close(work: UnitOfWork, working_set: WorkingSet, order: store.Order) -> Non
         )
         for part in cancel_refunds(work.connection, order.payment_id, now=work.now)
     ]
-    for hold in working_set.holds_of(order):
-        if hold.state is HoldState.RELEASED:
-            continue
+    holds = [hold for hold in working_set.holds_of(order) if hold.state is not HoldState.RELEASED]
+    for hold in holds:
         working_set.change(order, replace(hold, state=HoldState.CANCELLED, disputes=frozenset()))
         ended.append((PostingKind.HOLD_CANCELLED, hold.hold_id, hold.seller_id, hold.remaining_minor))
     work.post(
         Posting(kind, cause_id, order.shop_id, seller_id, order.currency, amount_minor)
         for kind, cause_id, seller_id, amount_minor in ended
         if amount_minor
+    )
+    return tuple(
+        HeldPart(
+            hold_id=str(hold.hold_id),
+            seller_id=hold.seller_id,
+            amount=hold.remaining_minor,
+            currency=hold.currency,
+        )
+        for hold in holds
     )
 
 

@@ -13,7 +13,7 @@ from schemas.reasons import Reason
 from workers.escrow.card_orders.rebooking import request_rebooking
 from workers.escrow.card_orders.takeover import find_takeover
 from workers.escrow.disputes import store
-from workers.escrow.disputes.decisions import GiveBack, give_back
+from workers.escrow.disputes.decisions import GiveBack, RefundOf, give_back
 from workers.escrow.disputes.late_refunds import claw_back, evaluate_refund, record_advances
 from workers.escrow.disputes.working_set import WorkingSet, answer_again, answer_id, reject
 from workers.messages import SubmitRefund
@@ -105,25 +105,31 @@ def give_back_parts(
                 )
             ]
         )
-        work.emit(
-            derive_id(f"hold_refunded:{hold.hold_id}", row.refund_key),
-            order.shop_id,
-            HoldRefunded(
-                hold_id=str(hold.hold_id),
-                order_id=order.order_id,
-                seller_id=hold.seller_id,
-                amount=part.amount_minor,
-                currency=hold.currency,
-                dispute_id=refund_id if origin == "dispute" else None,
-                refund_id=refund_id if origin == "refund" else None,
-            ),
-        )
+        _emit_refunded(work, row, part)
     if takeover:
         takeover.finish(row.refund_key, decision.parts)
     elif row.state == "ready":
         work.command(PAYOUT_BANK, SubmitRefund(refund_keys=(row.refund_key,)))
     record_advances(work, order, decision.parts)
     request_rebooking(work, order)
+
+
+def _emit_refunded(work: UnitOfWork, refund: NewRefund, part: RefundOf) -> None:
+    hold = part.hold
+    work.emit(
+        derive_id(f"hold_refunded:{hold.hold_id}", refund.refund_key),
+        refund.shop_id,
+        HoldRefunded(
+            hold_id=str(hold.hold_id),
+            order_id=refund.order_id,
+            seller_id=hold.seller_id,
+            amount=part.amount_minor,
+            currency=hold.currency,
+            dispute_id=refund.refund_id if refund.origin == "dispute" else None,
+            refund_id=refund.refund_id if refund.origin == "refund" else None,
+            after_release=part.is_late or None,
+        ),
+    )
 
 
 def _refund_row(

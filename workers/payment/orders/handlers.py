@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from sqlalchemy import Connection
 
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
-from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import ORDER_LIFECYCLE, is_contracted
 from infra.rabbitmq.topology import ESCROW_HOLD, PAYMENT_INTAKE
@@ -35,12 +34,14 @@ from workers.payment.statement_entries.matching import match_references
 from workers.refusals import Refused
 from workers.runtime.actors import batch_actor
 from workers.runtime.errors import LostRace
-from workers.runtime.intake import Known, first_difference, invalid_id, refuse, refuse_conflicts, take_in
+from workers.runtime.intake import Known, first_difference, refuse_conflicts, refuse_keeping_key, take_in
 from workers.runtime.rounds import in_rounds
 
 _RECEIVED = PostingKind.PAYMENT_RECEIVED
 # The two types that a parsed order can have.
 _ORDERS = (FastOrder, OrderPaid)
+_SUSPENDED = Refused(Reason.SHOP_SUSPENDED, "the shop is suspended, or closing")
+_CANCELLED = Refused(Reason.ALREADY_RESOLVED, "order_id: the order was cancelled; use a new id and reference")
 
 
 @batch_actor(queue=PAYMENT_INTAKE, message=InboundEvent, name="order_paid")
@@ -105,19 +106,18 @@ def _receive_round(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
     booked = _build_payments(fresh, shops, work.now)
     faults = _find_faults(work, booked, shops)
     if faults:
-        _refuse_references(work, [(fresh[position], fault) for position, fault in faults.items()])
+        refuse_keeping_key(
+            work, [(fresh[position], fault) for position, fault in faults.items()], _order_rejection
+        )
         fresh = [event for position, event in enumerate(fresh) if position not in faults]
         booked = [row for position, row in enumerate(booked) if position not in faults]
-    refused_rows: list[store.NewPayment] = []
     known = _insert(work, booked, shops)
     if known:
         left_out = [(event, row) for event, row in zip(fresh, booked, strict=True) if row.payment_id in known]
         booked = [row for row in booked if row.payment_id not in known]
-        refused_rows = _settle_left_out(work, left_out)
-    for row in [*booked, *refused_rows]:
-        if row.reason is not None:
-            _reject_order(work, row)
-    _follow_up(work, [row for row in booked if row.reason is None])
+        for row in _settle_left_out(work, left_out):
+            _reject_reference(work, row)
+    _follow_up(work, booked)
 
 
 def _insert(
@@ -134,9 +134,11 @@ def _insert(
 
 def _find_faults(
     work: UnitOfWork, orders: Sequence[store.NewPayment], shops: Mapping[str, store.ShopTerms]
-) -> dict[int, str]:
+) -> dict[int, Refused]:
     """
-    Return the errors in the orders' references, currencies and fees, keyed by position.
+    Return the refusals that leave an order's id free, keyed by position.
+
+    They are for a suspended shop, and for errors in references, currencies and fees.
 
     Other shops' prefixes are queried only for references without a prefix of their own shop. Known orders are
     skipped: they were validated on arrival.
@@ -166,13 +168,15 @@ def _find_faults(
             is_anothers=owners.get(order.reference_key, shop.shop_id) != shop.shop_id,
             in_grace=shop.grace_until is not None and work.now < shop.grace_until,
         )
-        if fault is not None and shop.active:
+        if fault is not None:
             faults[position] = fault
-    if not faults:
-        return faults
-    keys = {position: (orders[position].shop_id, orders[position].order_id) for position in faults}
+    refusals = {position: Refused(Reason.INVALID_DATA, fault) for position, fault in faults.items()}
+    refusals |= {position: _SUSPENDED for position, order in enumerate(orders) if order.reason is not None}
+    if not refusals:
+        return refusals
+    keys = {position: (orders[position].shop_id, orders[position].order_id) for position in refusals}
     known = store.find_contents(work.connection, keys.values())
-    return {position: fault for position, fault in faults.items() if keys[position] not in known}
+    return {position: refused for position, refused in refusals.items() if keys[position] not in known}
 
 
 def _find_unsupported_fees(work: UnitOfWork, orders: Sequence[store.NewPayment]) -> dict[int, str]:
@@ -195,13 +199,6 @@ def _find_unknown_providers(work: UnitOfWork, orders: Sequence[store.NewPayment]
         for position, order in enumerate(orders)
         if order.provider is not None and (order.shop_id, order.provider) not in known
     }
-
-
-def _refuse_references(work: UnitOfWork, faults: Sequence[tuple[InboundEvent, str]]) -> None:
-    """Refuse orders as invalid data, so that the order id stays free for a corrected event."""
-    for event, fault in faults:
-        refuse(work, event, invalid_id(event), Reason.INVALID_DATA, fault, rejection=_order_rejection)
-    change_answers(work.connection, {event.key: invalid_id(event) for event, _ in faults})
 
 
 def _build_payments(
@@ -267,11 +264,15 @@ def _settle_left_out(
     """
     Handle orders whose insert hit a unique key: answer duplicates again, and reject conflicts.
 
+    A cancelled order is refused: after `order.held`, its buyer would pay for nothing.
+
     Orders that reuse another order's bank reference are stored as rejected, and returned.
     """
     known = store.find_contents(work.connection, ((row.shop_id, row.order_id) for _, row in left_out))
     booked_by = store.find_event_ids(work.connection, (row.payment_id for _, row in left_out))
+    cancelled = store.find_cancelled(work.connection, booked_by)
     conflicts: list[InboundEvent] = []
+    too_late: list[tuple[InboundEvent, Refused]] = []
     reference_taken: list[store.NewPayment] = []
     for event, row in left_out:
         content = known.get((row.shop_id, row.order_id))
@@ -282,11 +283,14 @@ def _settle_left_out(
             if booked_by.get(row.payment_id) == row.event_id:
                 # The original event, after retention has deleted its inbox row.
                 work.emit_again([answer_id])
+            elif row.payment_id in cancelled:
+                too_late.append((event, _CANCELLED))
             else:
                 work.answer_again([answer_id], shop_id=row.shop_id, event_id=row.event_id)
         else:
             conflicts.append(event)
     refuse_conflicts(work, conflicts, _order_rejection, _find_known)
+    refuse_keeping_key(work, too_late, _order_rejection)
     if store.insert_payments(work.connection, reference_taken):
         raise LostRace("an order was booked concurrently by another worker")
     return reference_taken
@@ -296,17 +300,15 @@ def _rejected(row: store.NewPayment, reason: Reason) -> store.NewPayment:
     return replace(row, state=PaymentState.REJECTED.value, reason=reason)
 
 
-def _reject_order(work: UnitOfWork, row: store.NewPayment) -> None:
+def _reject_reference(work: UnitOfWork, row: store.NewPayment) -> None:
     unique = "bank_reference" if row.provider is None else "bank_reference or provider_reference"
-    details = {
-        Reason.SHOP_SUSPENDED: "the shop is suspended, or closing",
-        Reason.INVALID_DATA: f"{unique}: already used by another order of the shop",
-    }
-    reason = Reason(row.reason or "")
+    detail = f"{unique}: already used by another order of the shop"
     work.emit(
         order_answer_id(row.shop_id, row.order_id),
         row.shop_id,
-        OrderRejected(order_id=row.order_id, event_id=row.event_id, reason=reason, detail=details[reason]),
+        OrderRejected(
+            order_id=row.order_id, event_id=row.event_id, reason=Reason.INVALID_DATA, detail=detail
+        ),
     )
 
 

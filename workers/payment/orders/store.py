@@ -205,6 +205,15 @@ def find_event_ids(connection: Connection, payment_ids: Iterable[UUID]) -> dict[
     return {row.payment_id: row.event_id for row in rows}
 
 
+def find_cancelled(connection: Connection, payment_ids: Iterable[UUID]) -> set[UUID]:
+    """Return those of the payments that are cancelled."""
+    statement = text("""
+        SELECT payment_id FROM payments
+        WHERE payment_id = ANY(CAST(:ids AS uuid[])) AND cancelled_at IS NOT NULL
+    """)
+    return set(connection.scalars(statement, {"ids": uuid_array(payment_ids)}))
+
+
 def mark_funded(connection: Connection, shortages: Sequence[tuple[UUID, int]], *, now: datetime) -> None:
     """
     Mark locked payments as funded.

@@ -43,6 +43,8 @@ class Checked:
     content: SealedContent | None
     new_hash: str | None = None
     problem: str = ""
+    # A slow hash of the whole content, with which repeats of the request are compared.
+    fingerprint: str | None = None
 
 
 class Requests(Protocol):

@@ -30,7 +30,7 @@ from schemas.seller_schedules import SealedSchedule
 from schemas.withdrawal_requested import SealedWithdrawal
 from workers.messages import CheckPassword
 from workers.payout.earlier_events import defer_attempts
-from workers.payout.passwords import store
+from workers.payout.passwords import repeats, store
 from workers.payout.passwords.checked import Checked, Requests, Turn, take_turn
 from workers.payout.passwords.decisions import LOCK_NAMES, Count, decide_count, name_lock
 from workers.payout.passwords.sealed_requests import SealedContent, SealedProblem, open_sealed
@@ -129,30 +129,16 @@ def _count(
         for attempt in sorted(attempts, key=lambda attempt: not attempt.counted):
             if attempt.seller_key in taken:
                 continue
-            seller = sellers.get(attempt.seller_key)
-            if attempt.seller_key in busy and not attempt.counted:
+            if (attempt.seller_key in busy and not attempt.counted) or repeats.awaits_first(work, attempt):
                 later.append(attempt.attempt_id)
                 continue
             taken.add(attempt.seller_key)
-            if seller is not None and seller.is_barred(attempt.purpose, work.now):
-                tools.requests[attempt.purpose].refuse(work, attempt, SELLER_ERASED)
-                done.add(attempt.attempt_id)
-                continue
-            if seller is None or attempt.counted:
-                turns.append(take_turn(attempt, seller, now=work.now))
-                continue
-            decision = decide_count(
-                failed_attempts=seller.failed_attempts,
-                locked_until=seller.locked_until,
-                locked_by_failures=seller.locked_by_failures,
-                now=work.now,
-            )
-            if isinstance(decision, Refused):
-                tools.requests[attempt.purpose].refuse(work, attempt, decision)
+            turn = _begin_turn(work, attempt, sellers.get(attempt.seller_key), counts)
+            if isinstance(turn, Refused):
+                tools.requests[attempt.purpose].refuse(work, attempt, turn)
                 done.add(attempt.attempt_id)
             else:
-                counts.append((attempt, decision))
-                turns.append(take_turn(attempt, seller, now=work.now))
+                turns.append(turn)
         if counts:
             store.mark_counted(work.connection, counts, now=work.now)
         _requeue(work, later, attempt_ids, delay_ms=_NEXT_TURN_MS)
@@ -160,6 +146,30 @@ def _count(
             _requeue(work, others, attempt_ids)
             done.update(others)
     return turns, done.union(later)
+
+
+def _begin_turn(
+    work: UnitOfWork,
+    attempt: store.Attempt,
+    seller: store.Seller | None,
+    counts: list[tuple[store.Attempt, Count]],
+) -> Turn | Refused:
+    """Return an attempt's turn, or why it is refused unchecked; append its count if it is a new guess."""
+    if attempt.purpose is Purpose.REPEAT:
+        return repeats.take_turn(work, attempt)
+    if seller is not None and seller.is_barred(attempt.purpose, work.now):
+        return SELLER_ERASED
+    if seller is not None and not attempt.counted:
+        decision = decide_count(
+            failed_attempts=seller.failed_attempts,
+            locked_until=seller.locked_until,
+            locked_by_failures=seller.locked_by_failures,
+            now=work.now,
+        )
+        if isinstance(decision, Refused):
+            return decision
+        counts.append((attempt, decision))
+    return take_turn(attempt, seller, now=work.now)
 
 
 def _requeue(work: UnitOfWork, ids: Sequence[UUID], received: Sequence[UUID], *, delay_ms: int = 0) -> None:
@@ -181,10 +191,22 @@ def _check(turn: Turn, tools: PasswordTools) -> Checked | None:
     pepper.
     """
     attempt = turn.attempt
+    is_repeat = attempt.purpose is Purpose.REPEAT
+    kind = _CONTENT[repeats.first_purpose(attempt) if is_repeat else attempt.purpose]
     try:
-        content = open_sealed(tools.opener(), attempt.sealed, _CONTENT[attempt.purpose])
+        content = open_sealed(tools.opener(), attempt.sealed, kind)
     except SealedProblem as problem:
         return Checked(turn, ok=False, content=None, problem=str(problem))
+    if is_repeat:
+        return repeats.compare(turn, content, tools.passwords)
+    checked = _verify(turn, content, tools)
+    if checked is not None and checked.ok and attempt.has_compared_repeats:
+        return replace(checked, fingerprint=repeats.fingerprint(content, tools.passwords))
+    return checked
+
+
+def _verify(turn: Turn, content: SealedContent, tools: PasswordTools) -> Checked | None:
+    attempt = turn.attempt
     match content:
         case SealedEnrolment() | SealedWithdrawal() | SealedDestinationRemoval() | SealedSchedule():
             password = content.password.get_secret_value()
@@ -234,6 +256,7 @@ def _decide(transactions: Transactions, checked: Sequence[Checked], tools: Passw
             decided |= requests.decide(
                 work, [r for r in results if tools.requests[r.turn.attempt.purpose] is requests], sellers
             )
+    results = [result for result in results if result.turn.attempt.purpose is not Purpose.REPEAT]
     for result in results:
         PASSWORD_CHECKS.labels(result="right" if result.ok else "wrong").inc()
         _report_lock(result, sellers.get(result.turn.attempt.seller_key))

@@ -3,9 +3,10 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime
+from typing import NamedTuple
 from uuid import UUID
 
-from sqlalchemy import Connection, text
+from sqlalchemy import Connection, select, text, update
 
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import password_attempts, sellers
@@ -86,6 +87,7 @@ class NewAttempt:
     requested_at: datetime
     is_replayed: bool
     signed_on: date | None = None
+    sealed_id: UUID | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,17 +104,21 @@ class Attempt:
     destination_id: str | None
     sealed: str
     counted: bool
+    has_compared_repeats: bool = False
 
     @property
     def seller_key(self) -> SellerKey:
         return self.shop_id, self.seller_id
 
 
-def insert_attempts(connection: Connection, rows: Sequence[NewAttempt]) -> None:
+def insert_attempts(
+    connection: Connection, rows: Sequence[NewAttempt], *, skip_existing: bool = False
+) -> None:
     insert_rows(
         connection,
         password_attempts,
         [{name: getattr(row, name) for name in row.__slots__} for row in rows],
+        skip_existing=skip_existing,
     )
 
 
@@ -175,11 +181,12 @@ def lock_open_attempts(connection: Connection, attempt_ids: Iterable[UUID]) -> l
             row.destination_id,
             row.sealed,
             row.state == AttemptState.COUNTED,
+            row.sealed_id is not None,
         )
         for row in connection.execute(
             text("""
                 SELECT attempt_id, shop_id, seller_id, purpose, event_id, answer_id, payout_id,
-                       destination_id, sealed, state
+                       destination_id, sealed, state, sealed_id
                 FROM password_attempts
                 WHERE attempt_id = ANY(CAST(:ids AS uuid[])) AND state IN ('waiting', 'counted')
                 ORDER BY requested_at, attempt_id FOR UPDATE
@@ -273,6 +280,51 @@ def mark_decided(
             "state": (AttemptState.ACCEPTED if accepted else AttemptState.REFUSED).value,
             "now": now,
         },
+    )
+
+
+class Sealed(NamedTuple):
+    """An attempt's state, and the id of its ciphertext if its repeats are compared."""
+
+    state: AttemptState
+    sealed_id: UUID | None
+
+    @property
+    def is_open(self) -> bool:
+        return self.state in {AttemptState.WAITING, AttemptState.COUNTED}
+
+
+def find_sealed(connection: Connection, attempt_ids: Iterable[UUID]) -> dict[UUID, Sealed]:
+    """Return those of the attempts that exist. This reads only columns that the HTTP processes may read."""
+    rows = connection.execute(
+        text("""
+            SELECT attempt_id, state, sealed_id FROM password_attempts
+            WHERE attempt_id = ANY(CAST(:ids AS uuid[]))
+        """),
+        {"ids": list(attempt_ids)},
+    )
+    return {row.attempt_id: Sealed(AttemptState(row.state), row.sealed_id) for row in rows}
+
+
+def find_fingerprint(connection: Connection, attempt_id: UUID) -> str | None:
+    return connection.scalar(select(password_attempts.c.fingerprint).filter_by(attempt_id=attempt_id))
+
+
+def write_fingerprint(connection: Connection, attempt_id: UUID, fingerprint: str) -> None:
+    connection.execute(
+        update(password_attempts).filter_by(attempt_id=attempt_id).values(fingerprint=fingerprint)
+    )
+
+
+def count_mismatch(connection: Connection, attempt_id: UUID, *, limit: int) -> None:
+    """Count a repeat with other content, and delete the fingerprint at the limit. Lock the seller first."""
+    connection.execute(
+        text("""
+            UPDATE password_attempts SET mismatches = mismatches + 1,
+                                         fingerprint = CASE WHEN mismatches + 1 < :limit THEN fingerprint END
+            WHERE attempt_id = :id
+        """),
+        {"id": attempt_id, "limit": limit},
     )
 
 
@@ -392,7 +444,7 @@ def insert_seller(
 
 
 def erase_password(connection: Connection, shop_id: ShopId, seller_id: SellerId, *, now: datetime) -> None:
-    """Mark a seller as erased and remove the password; one who never enrolled gets a row too."""
+    """Mark a seller as erased and remove all hashes of passwords; one who never enrolled gets a row too."""
     connection.execute(
         text("""
             INSERT INTO sellers
@@ -403,4 +455,11 @@ def erase_password(connection: Connection, shop_id: ShopId, seller_id: SellerId,
                 failed_attempts = 0, locked_until = NULL, locked_by_failures = false
         """),
         {"shop": shop_id, "seller": seller_id, "now": now},
+    )
+    connection.execute(
+        text("""
+            UPDATE password_attempts SET fingerprint = NULL
+            WHERE (shop_id, seller_id) = (:shop, :seller) AND sealed_id IS NOT NULL
+        """),
+        {"shop": shop_id, "seller": seller_id},
     )

@@ -41,7 +41,7 @@ from workers.payout.withdrawals.ids import other_event_ids, withdrawal_answer_id
 from workers.payout.withdrawals.processing import WithdrawalRequests, new_withdrawal, reject
 from workers.refusals import Refused
 from workers.runtime.actors import batch_actor
-from workers.runtime.intake import invalid_id, take_in
+from workers.runtime.intake import invalid_id, refuse, take_in
 from workers.runtime.rounds import in_rounds
 
 _SUSPENDED: Final = Refused(Reason.SHOP_SUSPENDED, "the shop is suspended")
@@ -121,7 +121,7 @@ def _book(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
         if isinstance(due, Refused):
             if not is_booked:
                 refusals[event.key] = invalid_id(event)
-                work.emit(invalid_id(event), event.shop_id, _rejection(event, due.reason, due.detail))
+                refuse(work, event, invalid_id(event), due.reason, due.detail, rejection=_rejection)
             continue
         recurrence = schedules[_key(event)].recurrence
         advanced[_key(event)] = (row.payout_id, recurrence.first_from(due + timedelta(days=1)))

@@ -8,8 +8,9 @@ from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.crypto.encryption import Vault
 from infra.crypto.sealed import Opener
 from infra.messaging.ingress import InboundEvent
+from infra.postgres.deployment import PROMISES, is_contracted
 from infra.rabbitmq.topology import PAYOUT_SELLER
-from ledger.ids import SellerId, derive_id, key_id
+from ledger.ids import SellerId, key_id
 from ledger.states import AttemptState, Purpose
 from schemas.outgoing import SellerAccepted, SellerRejected
 from schemas.reasons import Reason
@@ -22,6 +23,7 @@ from schemas.seller_verification_changed import SellerVerificationChanged
 from schemas.told import OutgoingData
 from workers.ordering.handlers import Deferral
 from workers.payout.links.handlers import create_links, require_links
+from workers.payout.passwords import repeats
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.decisions import decide_request
 from workers.payout.passwords.requests import await_password, find_locked
@@ -59,7 +61,11 @@ def receive_seller_events(
         for round_ in in_rounds(events, lambda event: (event.key,)):
             admitted, deferred = require_links(work, round_, rejection=_seller_rejection)
             fresh = take_in(
-                work, admitted, answer_ids=partial(map, _seller_answer), rejection=_seller_rejection
+                work,
+                admitted,
+                answer_ids=partial(map, _seller_answer),
+                rejection=_seller_rejection,
+                answers_later=lambda duplicate: repeats.receive(work, duplicate, _seller_answer(duplicate)),
             )
             create_links(work, fresh, answer_id=_seller_answer, rejection=_seller_rejection)
             _book_cancellations(work, fresh)
@@ -85,7 +91,12 @@ def _book_cancellations(work: UnitOfWork, events: Sequence[InboundEvent]) -> Non
         work.emit(
             _seller_answer(event),
             event.shop_id,
-            SellerAccepted(seller_id=key.seller_id, event_id=event.envelope.id)
+            SellerAccepted(
+                seller_id=key.seller_id,
+                event_id=event.envelope.id,
+                change="schedule_cancelled",
+                schedule_id=key.schedule_id,
+            )
             if key in known
             else _seller_rejection(event, unknown.reason, unknown.detail),
         )
@@ -117,6 +128,8 @@ def _book_seller_requests(
         work.connection, ((event.shop_id, SellerId(_seller_request(event).seller_id)) for event in events)
     )
     locked = find_locked(work, sellers)
+    # An older worker would answer a repeat without the comparison that its sender waits for.
+    compares_repeats = is_contracted(work.connection, PROMISES)
     attempts: list[password_store.NewAttempt] = []
     for event in events:
         request = _seller_request(event)
@@ -142,7 +155,7 @@ def _book_seller_requests(
             continue
         attempts.append(
             password_store.NewAttempt(
-                attempt_id=derive_id("password_attempt", _seller_answer(event)),
+                attempt_id=repeats.first_attempt_id(_seller_answer(event)),
                 shop_id=event.shop_id,
                 seller_id=SellerId(request.seller_id),
                 purpose=_PURPOSES[request.TYPE],
@@ -155,6 +168,7 @@ def _book_seller_requests(
                 requested_at=work.now,
                 is_replayed=event.is_replayed,
                 signed_on=schedules.signing_day(work, event) if is_schedule else None,
+                sealed_id=repeats.sealed_id(event) if compares_repeats else None,
             )
         )
     await_password(work, attempts)

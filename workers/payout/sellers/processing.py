@@ -14,7 +14,7 @@ from infra.crypto.witnesses import witness_password
 from infra.postgres.deployment import is_contracted
 from ledger.ids import SellerId, ShopId
 from ledger.states import Purpose, ScheduleEnd
-from schemas.outgoing import SellerAccepted, SellerRejected
+from schemas.outgoing import SellerAccepted, SellerChange, SellerRejected
 from schemas.reasons import Reason
 from schemas.seller_destination_removed import SealedDestinationRemoval
 from schemas.seller_enrolled import SealedEnrolment
@@ -76,7 +76,7 @@ class SellerRequests:
             return True
         if isinstance(result.content, SealedSchedule):
             if (refused := set_schedule(work, attempt, result.content)) is None:
-                _accept(work, attempt)
+                _accept(work, attempt, "schedule_set", schedule_id=result.content.schedule_id)
             else:
                 _refuse(work, attempt, refused)
             return True
@@ -116,7 +116,12 @@ class SellerRequests:
             )
             self._on_password_change(work, attempt.seller_key)
             end_schedules(work, attempt.seller_key, ScheduleEnd.PASSWORD_CHANGED)
-        _accept(work, attempt)
+        if result.fingerprint is not None:
+            password_store.write_fingerprint(work.connection, attempt.attempt_id, result.fingerprint)
+        if attempt.purpose is Purpose.PASSWORD_CHANGE:
+            _accept(work, attempt, "password_changed")
+        else:
+            _accept(work, attempt, "enrolled" if result.turn.sets_password else "destination_added")
         return True
 
     def _decide_removal(self, work: UnitOfWork, attempt: password_store.Attempt, destination_id: str) -> None:
@@ -127,15 +132,23 @@ class SellerRequests:
             return
         if not known.is_removed:
             self._remove_destination(work, key)
-        _accept(work, attempt)
+        _accept(work, attempt, "destination_removed")
 
 
-def _accept(work: UnitOfWork, attempt: password_store.Attempt) -> None:
+def _accept(
+    work: UnitOfWork, attempt: password_store.Attempt, change: SellerChange, *, schedule_id: str | None = None
+) -> None:
     password_store.mark_decided(work.connection, [attempt.attempt_id], accepted=True, now=work.now)
     work.emit(
         attempt.answer_id,
         attempt.shop_id,
-        SellerAccepted(seller_id=attempt.seller_id, event_id=attempt.event_id),
+        SellerAccepted(
+            seller_id=attempt.seller_id,
+            event_id=attempt.event_id,
+            change=change,
+            destination_id=attempt.destination_id,
+            schedule_id=schedule_id,
+        ),
     )
 
 

@@ -49,7 +49,9 @@ def book_verdicts(
             *(data.valid_until, data.reference, event.envelope.id),
         )
         accepted.append((verdict, name))
-        answer = SellerAccepted(seller_id=data.seller_id, event_id=event.envelope.id)
+        answer = SellerAccepted(
+            seller_id=data.seller_id, event_id=event.envelope.id, change="verification_changed"
+        )
         work.emit(_answer_id(event), event.shop_id, answer)
     if accepted:
         record_verdicts(work, vault, accepted, now=lock_verdicts(work))

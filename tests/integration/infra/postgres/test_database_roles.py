@@ -153,6 +153,7 @@ _READERS_OF_SECRETS = {
     ("holdfast_keys", "private_encrypted"): set(),
     ("sealing_keys", "private_encrypted"): {"payout"},
     ("password_attempts", "sealed"): {"payout"},
+    ("password_attempts", "fingerprint"): {"payout"},
     # Every worker signs its events and verifies HMAC signatures; the audit and re-encryption read the rest.
     ("signing_keys", "private_encrypted"): _WORKERS | _STAFF,
     ("sender_keys", "secret_encrypted"): _WORKERS | _STAFF,
@@ -171,7 +172,8 @@ def test_each_secret_column_is_readable_by_exactly_these_roles(granted_url):
         secret_columns = connection.execute("""
             SELECT table_name, column_name FROM information_schema.columns
             WHERE table_schema = current_schema()
-              AND column_name ~ '_encrypted$|^sealed$|secret|private|password_hash'
+              AND (column_name ~ '_encrypted$|^sealed$|secret|private|password_hash'
+                   OR (table_name, column_name) = ('password_attempts', 'fingerprint'))
         """).fetchall()
         may_read = "SELECT has_column_privilege(%s, %s, %s, 'SELECT')"
         readers = {

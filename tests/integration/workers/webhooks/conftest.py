@@ -95,10 +95,12 @@ class HookedShop:
         )
         return self
 
-    def store(self, count=1, *, type_="order.rejected", age=timedelta(0)):
+    def store(self, count=1, *, type_="order.rejected", age=timedelta(0), **data):
         """Store events without publishing them; return their ids."""
         at = self.harness.value("SELECT clock_timestamp()") - age
-        events = [StoredEvent(uuid4(), self.id, type_, at, json.dumps({"n": n})) for n in range(count)]
+        events = [
+            StoredEvent(uuid4(), self.id, type_, at, json.dumps({"n": n, **data})) for n in range(count)
+        ]
         with self.harness.engine.begin() as connection:
             write_events(connection, events)
         return [str(event.event_id) for event in events]

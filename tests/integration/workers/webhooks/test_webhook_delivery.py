@@ -50,6 +50,15 @@ def test_only_the_chosen_types_are_sent(a_shop):
     assert shop.receiver.accepted_ids == set(wanted)
 
 
+def test_replies_are_left_out_only_for_a_shop_that_chooses_so(a_shop):
+    choosy, other = a_shop().connect("--facts-only"), a_shop().connect()
+    assert [shop.must("show")["facts_only"] for shop in (choosy, other)] == [True, False]
+    choosy.emit(reply_only=True)
+    choosy.wait_for(wanted := choosy.emit(detail='"reply_only": is only text here'))
+    assert choosy.receiver.accepted_ids == set(wanted)
+    other.wait_for(other.emit(reply_only=True))
+
+
 def test_an_event_that_is_refused_for_ever_blocks_no_other_and_is_never_dropped(a_shop, staff):
     shop = a_shop().connect()
     [refused] = shop.store()

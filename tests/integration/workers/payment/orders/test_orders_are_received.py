@@ -57,7 +57,7 @@ def test_the_same_order_in_another_event_gets_the_first_answer_and_one_of_its_ow
     another = order_paid(shop, order)
     emitted = harness.send_orders(another)
     assert emitted[0] == first
-    assert emitted[1].data == first.data | {"asked_again_by": another.envelope.id}
+    assert emitted[1].data == first.data | {"asked_again_by": another.envelope.id, "reply_only": True}
     assert emitted[1].event_id != first.event_id
     assert sorted(harness.send_orders(another), key=str) == sorted(emitted, key=str)
     assert payments_of(harness, shop) == 1
@@ -71,7 +71,7 @@ def test_duplicate_sent_before_the_answer_exists_is_answered_too(harness: Harnes
     harness.emitted.clear()
     sweep(harness.transactions, grace_seconds=15, queue_depth=lambda _queue: 0)
     copies = [emitted.data for emitted in harness.emitted if "asked_again_by" in emitted.data]
-    assert copies == [held.data | {"asked_again_by": another.envelope.id}]
+    assert copies == [held.data | {"asked_again_by": another.envelope.id, "reply_only": True}]
 
 
 def test_a_repeat_before_the_answer_exists_makes_no_second_one(harness: Harness) -> None:
@@ -169,13 +169,18 @@ def test_a_suspended_shop_gets_its_orders_back(harness: Harness) -> None:
     assert balance(harness.engine, shop) == {}
 
 
-def test_a_refusal_is_final_for_its_order_even_when_it_would_succeed_by_now(harness: Harness) -> None:
+def test_an_order_refused_during_a_suspension_is_held_when_a_new_event_sends_it(harness: Harness) -> None:
     shop = harness.a_shop(state="suspended")
     order = order_data()
-    refused = harness.send_orders(order_paid(shop, order))
+    refused = harness.send_orders(event := order_paid(shop, order))
+    assert refused[0].data["reply_only"]
     harness.execute("UPDATE shops SET state = 'active' WHERE shop_id = :shop", shop=shop)
-    assert harness.send_orders(order_paid(shop, order))[:1] == refused
+    assert harness.send_orders(event) == refused
     assert balance(harness.engine, shop) == {}
+    [held] = harness.send_orders(again := order_paid(shop, order))
+    assert (held.type, held.data["event_id"]) == ("order.held", again.envelope.id)
+    harness.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :shop", shop=shop)
+    assert [one.type for one in harness.send_orders(order_paid(shop, order))] == ["order.held"] * 2
 
 
 def test_a_bank_reference_that_another_order_has_is_refused(harness: Harness) -> None:

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from unittest.mock import ANY
 
 import pytest
 from sqlalchemy import text
@@ -81,7 +82,9 @@ def test_unpaid_accounts_go_at_once_and_paid_ones_after_their_retention(harness,
     erased = erase(harness, platform, seller)
     assert (erased["overwritten"], erased["retained"]) == (["d-2"], ["d-1"])
     assert not erase(harness, platform, seller)["changed"]
-    assert [(one.type, one.data) for one in harness.emitted] == [("seller.erased", {"seller_id": seller})]
+    assert [(one.type, one.data) for one in harness.emitted] == [
+        ("seller.erased", {"seller_id": seller, "sequence": ANY})
+    ]
     retain(harness, days_later=29)
     assert stored_accounts(harness, seller) == ["d-1"]
     retain(harness, days_later=31)

@@ -1,6 +1,7 @@
 """A frozen seller gets no payouts; everything else continues."""
 
 from typing import Any
+from unittest.mock import ANY
 
 from schemas.outgoing import FreezeReason
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
@@ -56,7 +57,10 @@ def test_to_a_frozen_seller_money_comes_and_none_leaves(harness: Harness, platfo
     harness.handle(check)
     on_its_way, harness.commands = harness.commands, []
     [emitted] = freeze(harness, platform, seller)
-    assert (emitted.type, emitted.data) == ("seller.frozen", {"seller_id": seller, "reason": "legal"})
+    assert (emitted.type, emitted.data) == (
+        "seller.frozen",
+        {"seller_id": seller, "reason": "legal", "sequence": ANY},
+    )
     assert freeze(harness, platform, seller) == [], "frozen once"
     harness.handle(*on_its_way)
     [pending] = harness.seller_withdraws(platform.withdraws(seller, 2_000))

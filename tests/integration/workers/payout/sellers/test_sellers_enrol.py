@@ -1,6 +1,7 @@
 """Enrolment and password change: only the holder of the password may make changes."""
 
 import json
+from unittest.mock import ANY
 
 import pytest
 
@@ -46,7 +47,8 @@ def test_a_new_seller_is_accepted_and_can_withdraw(harness: Harness) -> None:
     [emitted] = harness.send_seller_requests(event)
     assert (emitted.type, emitted.data) == (
         "seller.accepted",
-        {"seller_id": "s-1", "event_id": event.envelope.id},
+        {"seller_id": "s-1", "event_id": event.envelope.id, "sequence": ANY}
+        | {"change": "enrolled", "destination_id": "d-1"},
     )
     assert may_withdraw(harness, shop, "s-1", PASSWORD)
 

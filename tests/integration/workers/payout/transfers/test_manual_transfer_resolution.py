@@ -27,6 +27,7 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from tests.workflow_support.harness import Harness, ask_about_ended
+from tests.workflow_support.shop_books import assert_books_agree
 from workers.payment.statement_entries.suspense import combine_credits
 from workers.payout.refunds.commands import (
     ResolveCreditReturn,
@@ -118,6 +119,7 @@ def test_ended_as_made_it_is_paid_out(an_unknown_payout: Unknown) -> None:
     assert (payout.state, payout.money) == ("settled", {"available": 6_000, "bank_cash": 4_000})
     assert payout.emitted[-2:] == ["payout.submitted", "payout.settled"]
     assert_books_hold(payout.harness)
+    assert_books_agree(payout.harness.engine, payout.platform.shop)
 
 
 def test_ended_as_not_made_its_money_is_withdrawable_again(an_unknown_payout: Unknown) -> None:
@@ -125,6 +127,7 @@ def test_ended_as_not_made_its_money_is_withdrawable_again(an_unknown_payout: Un
     payout.end(NOT_MADE)
     assert (payout.state, payout.money) == ("failed", {"available": 10_000})
     assert_books_hold(payout.harness)
+    assert_books_agree(payout.harness.engine, payout.platform.shop)
 
 
 def test_briefly_unknown_transfer_cannot_be_resolved(an_unknown_payout: Unknown) -> None:
@@ -173,6 +176,7 @@ def test_settled_after_not_made_is_taken_from_what_is_withdrawable(an_unknown_pa
     assert late_words() == before + 1
     assert payout.emitted.count("payout.settled") == 1
     assert_books_hold(payout.harness)
+    assert_books_agree(payout.harness.engine, payout.platform.shop)
 
 
 def test_money_withdrawn_meanwhile_is_owed(an_unknown_payout: Unknown) -> None:
@@ -186,6 +190,7 @@ def test_money_withdrawn_meanwhile_is_owed(an_unknown_payout: Unknown) -> None:
     owed = payout.harness.value("SELECT owed_minor FROM receivables WHERE seller_id = :s", s=payout.seller)
     assert owed == 3_000
     assert_books_hold(payout.harness)
+    assert_books_agree(payout.harness.engine, payout.platform.shop)
 
 
 @pytest.mark.parametrize("words", [[SETTLED], []], ids=["told before", "told at once"])
@@ -205,6 +210,7 @@ def test_debt_from_a_late_settlement_is_repaid_when_the_transfer_is_returned(
     payout.harness.collect_returns()
     assert payout.money == {"available": 1_000, "bank_cash": 9_000}
     assert_books_hold(payout.harness)
+    assert_books_agree(payout.harness.engine, payout.platform.shop)
 
 
 @pytest.mark.parametrize("word", [REJECTED, "returned"])
@@ -222,6 +228,7 @@ def test_transfer_wrongly_resolved_as_made_restores_the_money(an_unknown_payout:
     assert late_words() == before + 1
     assert payout.emitted[-1] == "payout.returned"
     assert_books_hold(payout.harness)
+    assert_books_agree(payout.harness.engine, payout.platform.shop)
 
 
 def a_refund(harness: Harness) -> tuple[str, str]:
