@@ -37,6 +37,7 @@ class Receiver:
     def __init__(self, secret=None, *, tls=None):
         self.secret = secret or a_secret()
         self.answer = lambda _event: 204
+        self.retry_after = ""
         self.requests = []
         self.released = threading.Event()
         receiver = self
@@ -56,6 +57,7 @@ class Receiver:
                 headers = {name.lower(): value for name, value in self.headers.items()}
                 self.send_response(receiver._take(Request(self.path, headers, body)))
                 self.send_header("location", "/elsewhere")
+                self.send_header("retry-after", receiver.retry_after)
                 self.send_header("content-length", "0")
                 self.end_headers()
 

@@ -6,7 +6,7 @@ import ssl
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Final
 
 import httpx
@@ -15,7 +15,7 @@ from msgspec import Raw
 from infra.crypto.signatures import sign_v1
 from infra.messaging.outbox import StoredEvent
 from schemas.envelope import SIGNATURE_HEADER, OwnEvent, encode_event
-from workers.webhooks.decisions import REQUEST_SECONDS, Attempt, address_problem
+from workers.webhooks.decisions import REQUEST_SECONDS, Attempt, address_problem, read_retry_after
 
 Resolver = Callable[[str], Awaitable[Sequence[str]]]
 
@@ -51,6 +51,9 @@ class EndpointClient:
 
     It connects to the addresses that it has checked, never to the name, which could resolve differently a
     second time. The bare transport follows no redirect, keeps no cookie and uses no proxy.
+
+    `last_addresses` has each host's address to try first. Share it between clients, so that an address that
+    does not answer delays only one request.
     """
 
     def __init__(
@@ -61,6 +64,7 @@ class EndpointClient:
         is_production: bool,
         resolve: Resolver = resolve_host,
         timeout_seconds: float = REQUEST_SECONDS,
+        last_addresses: dict[str, str] | None = None,
     ) -> None:
         self.url = url
         self._is_production = is_production
@@ -69,6 +73,7 @@ class EndpointClient:
         self._transport = httpx.AsyncHTTPTransport(verify=tls)
         self._addresses: Sequence[str] = ()
         self._resolved_at = 0.0
+        self._last_addresses = {} if last_addresses is None else last_addresses
 
     async def post(self, headers: Mapping[str, str], body: bytes) -> Attempt:
         """Send one request. The status never contains text from the endpoint."""
@@ -84,7 +89,8 @@ class EndpointClient:
         except (httpx.TransportError, OSError) as error:
             return Attempt(_describe(error))
         await _discard(response)
-        return Attempt.answered(response.status_code)
+        wait_seconds = read_retry_after(response.headers.get("retry-after", ""), datetime.now(UTC))
+        return Attempt.answered(response.status_code, wait_seconds)
 
     async def close(self) -> None:
         await self._transport.aclose()
@@ -92,8 +98,15 @@ class EndpointClient:
     async def _send(self, headers: Mapping[str, str], body: bytes) -> httpx.Response:
         url = httpx.URL(self.url)
         host = url.raw_host.decode()
-        *others, last = [
-            httpx.Request(
+        allowed = await self._allowed_addresses(host, is_plain=url.scheme != "https")
+        known = self._last_addresses.get(host)
+        first = allowed.index(known) if known in allowed else 0
+        *others, last = [*allowed[first:], *allowed[:first]]
+
+        async def send_to(address: str) -> httpx.Response:
+            # Noted beforehand, so that the next request continues here if this one runs out of time.
+            self._last_addresses[host] = address
+            request = httpx.Request(
                 "POST",
                 url.copy_with(host=address),
                 headers={
@@ -105,12 +118,12 @@ class EndpointClient:
                 content=body,
                 extensions={"sni_hostname": host, "timeout": {"connect": _CONNECT_SECONDS}},
             )
-            for address in await self._allowed_addresses(host, is_plain=url.scheme != "https")
-        ]
-        for request in others:
+            return await self._transport.handle_async_request(request)
+
+        for address in others:
             with suppress(httpx.ConnectError, httpx.ConnectTimeout):
-                return await self._transport.handle_async_request(request)
-        return await self._transport.handle_async_request(last)
+                return await send_to(address)
+        return await send_to(last)
 
     async def _allowed_addresses(self, host: str, *, is_plain: bool) -> Sequence[str]:
         if not self._addresses or time.monotonic() - self._resolved_at > _ADDRESS_CACHE_SECONDS:

@@ -1,8 +1,10 @@
 """The rules of webhook delivery: which targets are allowed, when to retry, and when an endpoint is down."""
 
+import math
 import re
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
+from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from typing import Final, Self
@@ -10,6 +12,9 @@ from urllib.parse import urlsplit
 
 TEST_EVENT: Final = "webhook.test"
 REQUEST_SECONDS: Final = 15.0
+REQUESTS_PER_SHOP: Final = 8
+# Two, so that one request that hangs blocks no other.
+FIRST_REQUESTS: Final = 2
 SECRET_OVERLAP: Final = timedelta(hours=24)
 
 _MAX_URL_CHARACTERS: Final = 2_000
@@ -23,6 +28,10 @@ _METADATA: Final = frozenset(
 
 # The schedule of the Standard Webhooks specification; its last delay repeats.
 _RETRY_SECONDS: Final = (5, 300, 1_800, 7_200, 18_000, 36_000, 50_400, 72_000, 86_400)
+_JITTER: Final = 0.2
+_MAX_RETRY_AFTER_SECONDS: Final = 3_600
+# The longest response time that more requests at once may lead to; it leaves a margin to the time-out.
+_TARGET_SECONDS: Final = REQUEST_SECONDS * 2 / 3
 _MAX_PROBE_SECONDS: Final = 60
 # An endpoint is down after 5 new events in a row that find it unavailable, or 50 that it refuses.
 _DOWN_SCORE: Final = 50
@@ -92,14 +101,19 @@ def _unwrap(address: IPv4Address | IPv6Address) -> IPv4Address | IPv6Address:
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """The result of one request. `status` is `HTTP 503`, or a fixed text such as `timeout`."""
+    """
+    The result of one request. `status` is `HTTP 503`, or a fixed text such as `timeout`.
+
+    `wait_seconds` is how long an unavailable endpoint has asked to be left alone.
+    """
 
     status: str
     code: int | None = None
+    wait_seconds: int = 0
 
     @classmethod
-    def answered(cls, code: int) -> Self:
-        return cls(f"HTTP {code}", code)
+    def answered(cls, code: int, wait_seconds: int = 0) -> Self:
+        return cls(f"HTTP {code}", code, wait_seconds if code in _UNAVAILABLE else 0)
 
     @property
     def is_delivered(self) -> bool:
@@ -111,9 +125,40 @@ class Attempt:
         return self.code is None or self.code in _UNAVAILABLE
 
 
-def retry_seconds(attempts: int) -> int:
-    """Return the delay after an event's failed attempts, counted from 1."""
-    return _RETRY_SECONDS[min(attempts, len(_RETRY_SECONDS)) - 1]
+def read_retry_after(header: str, now: datetime) -> int:
+    """Return the seconds that a `Retry-After` header asks for, an hour at most; 0 if it is invalid."""
+    try:
+        if header.isascii() and header.isdigit():
+            seconds = int(header)
+        else:
+            at = parsedate_to_datetime(header)
+            seconds = math.ceil((at.replace(tzinfo=at.tzinfo or UTC) - now).total_seconds())
+    except (ValueError, OverflowError):
+        return 0
+    return max(0, min(seconds, _MAX_RETRY_AFTER_SECONDS))
+
+
+def retry_seconds(attempts: int, chance: float = 0.0) -> int:
+    """
+    Return the delay after an event's failed attempts, counted from 1.
+
+    `chance`, from 0 to 1, adds up to a fifth, so that events that failed together are not retried together.
+    """
+    return round(_RETRY_SECONDS[min(attempts, len(_RETRY_SECONDS)) - 1] * (1 + _JITTER * chance))
+
+
+def adapt_concurrency(limit: int, attempt: Attempt, *, position: int, seconds: float) -> int:
+    """
+    Return how many requests an endpoint may get at once, after a request that took `seconds`.
+
+    `position` counts that request and those in flight when it started. The endpoint may have handled them one
+    by one: if the third took 7.5 seconds, four fit into the target of 10. An endpoint that handles them in
+    parallel is no slower with more, so its limit keeps growing.
+    """
+    if attempt.is_unavailable:
+        return max(1, limit // 2)
+    fitting = int(_TARGET_SECONDS * position / seconds) if seconds > 0 else REQUESTS_PER_SHOP
+    return max(1, min(limit + 1, fitting, REQUESTS_PER_SHOP))
 
 
 @dataclass(frozen=True, slots=True)

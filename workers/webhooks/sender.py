@@ -7,6 +7,7 @@ repeated.
 """
 
 import asyncio
+import random
 import ssl
 import threading
 import time
@@ -32,12 +33,18 @@ from ledger.ids import ShopId
 from workers.runtime.failures import describe_failure
 from workers.webhooks import delivery_store, store
 from workers.webhooks.client import EndpointClient, compose
-from workers.webhooks.decisions import TEST_EVENT, Attempt, Breaker, retry_seconds
+from workers.webhooks.decisions import (
+    FIRST_REQUESTS,
+    TEST_EVENT,
+    Attempt,
+    Breaker,
+    adapt_concurrency,
+    retry_seconds,
+)
 from workers.webhooks.delivery_store import Delivery, Outcome
 
 log = structlog.get_logger(__name__)
 
-REQUESTS_PER_SHOP: Final = 8
 _POLL_SECONDS: Final = 0.5
 _HEARTBEAT_SECONDS: Final = 2.0
 _DATABASE_THREADS: Final = 3
@@ -76,6 +83,9 @@ class Sender:
         self._database = ThreadPoolExecutor(_DATABASE_THREADS, "database")
         self._woken = asyncio.Event()
         self._heartbeat_at = 0.0
+        # What this process has learnt about endpoints; it outlasts their idle periods.
+        self._concurrency: dict[ShopId, int] = {}
+        self._last_addresses: dict[ShopId, dict[str, str]] = {}
         self.problem: str | None = "not connected to the database yet"
 
     def wake(self) -> None:
@@ -154,16 +164,24 @@ class Sender:
                 await asyncio.sleep(_HEARTBEAT_SECONDS)
             if round_ is not None:
                 if client is None or client.url != round_.url:
-                    client = EndpointClient(round_.url, self._tls, is_production=self._is_production)
+                    client = EndpointClient(
+                        round_.url,
+                        self._tls,
+                        is_production=self._is_production,
+                        last_addresses=self._last_addresses.setdefault(shop_id, {}),
+                    )
                     clients.push_async_callback(client.close)
-                flying |= {asyncio.create_task(self._send(client, round_, one)): one for one in round_.due}
+                for one in round_.due:
+                    flying[asyncio.create_task(self._send(client, round_, one, len(flying) + 1))] = one
             if flying:
                 done, _ = await asyncio.wait(flying, timeout=_POLL_SECONDS, return_when="FIRST_COMPLETED")
                 finished += [(flying.pop(task), task.result()) for task in done]
             elif not finished:
                 return
 
-    async def _send(self, client: EndpointClient, round_: _Round, delivery: Delivery) -> Attempt:
+    async def _send(
+        self, client: EndpointClient, round_: _Round, delivery: Delivery, position: int
+    ) -> Attempt:
         try:
             secrets = [round_.secrets[0].decrypt(self._vault)]
         except (DecryptionFailed, IndexError):
@@ -172,13 +190,16 @@ class Sender:
             with suppress(DecryptionFailed):
                 secrets.append(earlier.decrypt(self._vault))
         failpoint("webhook: before request")
+        shop_id, began = delivery.event.shop_id, time.monotonic()
         try:
             attempt = await client.post(*compose(delivery.event, secrets, round_.now))
         except Exception as error:  # noqa: BLE001 - one event must not block the others
             # No traceback: the error's text may quote the response.
-            log.error("webhook_request_broke", shop=delivery.event.shop_id, error=type(error).__name__)  # noqa: TRY400
+            log.error("webhook_request_broke", shop=shop_id, error=type(error).__name__)  # noqa: TRY400
             return Attempt("internal error")
         failpoint("webhook: answered")
+        limit, seconds = self._concurrency.get(shop_id, FIRST_REQUESTS), time.monotonic() - began
+        self._concurrency[shop_id] = adapt_concurrency(limit, attempt, position=position, seconds=seconds)
         return attempt
 
     def _advance(
@@ -196,7 +217,7 @@ class Sender:
                 if self._stopping.is_set():
                     pass
                 elif probe_at is None:
-                    free = REQUESTS_PER_SHOP - len(in_flight)
+                    free = max(0, self._concurrency.get(shop_id, FIRST_REQUESTS) - len(in_flight))
                     due = delivery_store.find_due(connection, shop_id, besides=in_flight, limit=free)
                 elif probe_at <= state.now and not in_flight:
                     due = delivery_store.find_probe(connection, shop_id)
@@ -218,18 +239,27 @@ def _record(connection: Connection, state: store.State, finished: Sequence[Finis
     """Store attempts and their effect on the endpoint; return the time of its next probe if it is down."""
     shop_id = state.shop_id
     before = breaker = Breaker(state.failure_score)
-    outcomes = []
+    outcomes, waits = [], []
     for delivery, attempt in finished:
         is_test = delivery.event.type == TEST_EVENT
-        retry = None if attempt.is_delivered or is_test else retry_seconds(delivery.attempts + 1)
+        retry = None
+        if not (attempt.is_delivered or is_test):
+            chance = random.random()  # noqa: S311 - jitter
+            retry = max(retry_seconds(delivery.attempts + 1, chance), attempt.wait_seconds)
+            waits.append(attempt.wait_seconds)
         outcomes.append(Outcome(delivery.event.event_id, attempt.status, retry))
         breaker = breaker.after(attempt, is_first=not (delivery.attempts or is_test))
     delivery_store.write_outcomes(connection, shop_id, outcomes)
     has_delivered = any(attempt.is_delivered for _, attempt in finished)
     store.write_last_status(connection, shop_id, outcomes[-1].status, has_delivered=has_delivered)
-    probe_at = state.now + timedelta(seconds=breaker.probe_seconds) if breaker.is_down else None
-    if breaker != before or breaker.is_down:
-        store.write_breaker(connection, shop_id, breaker.score, probe_at)
-    if before.is_down and not breaker.is_down:
+    has_recovered = before.is_down and not breaker.is_down
+    probe_at = state.now + timedelta(seconds=max([*waits, breaker.probe_seconds if breaker.is_down else 0]))
+    if state.probe_at is not None and not has_recovered:
+        # A request that was already in flight does not shorten a wait that the endpoint has asked for.
+        probe_at = max(probe_at, state.probe_at)
+    waits_until = probe_at if probe_at > state.now else None
+    if breaker != before or waits_until != state.probe_at:
+        store.write_breaker(connection, shop_id, breaker.score, waits_until)
+    if has_recovered:
         delivery_store.make_due(connection, shop_id)
-    return probe_at
+    return waits_until

@@ -12,8 +12,8 @@ from infra.messaging.outbox import delete_old_answers
 from infra.rabbitmq import declaring
 from tests.workflow_support.child_processes import wait_until
 from workers.query.gauges import read_gauges
+from workers.webhooks.decisions import FIRST_REQUESTS, REQUESTS_PER_SHOP
 from workers.webhooks.intake import check_for_missed
-from workers.webhooks.sender import REQUESTS_PER_SHOP
 
 pytestmark = pytest.mark.usefixtures("process")
 
@@ -73,7 +73,7 @@ def test_an_event_that_is_refused_for_ever_blocks_no_other_and_is_never_dropped(
         shop=shop.id,
     )
     wait_until(
-        lambda: shop.count("attempts = 501 AND next_attempt_at - now() BETWEEN '23 hours' AND '24 hours'"),
+        lambda: shop.count("attempts = 501 AND next_attempt_at - now() BETWEEN '23 hours' AND '29 hours'"),
         what="it is retried daily",
     )
     shop.wait_for(shop.emit(20), left=1)
@@ -123,6 +123,24 @@ def test_a_probe_finds_by_itself_that_the_endpoint_is_back(a_shop):
     shop.wait_for(first + shop.emit(10))
 
 
+def test_an_endpoint_that_asks_for_time_gets_no_event_until_then(a_shop):
+    shop = a_shop().connect()
+    shop.receiver.answer, shop.receiver.retry_after = lambda _event: 429, "1800"
+    ids = shop.emit()
+    wait_until(
+        lambda: shop.count("next_attempt_at > now() + interval '29 minutes'"), what="its retry is late"
+    )
+    ids += shop.emit(3)
+    wait_until(lambda: shop.count() == 4, what="the others are queued")
+    # The sender has had its turn once it has served a shop whose event came later.
+    other = a_shop().connect()
+    other.wait_for(other.emit())
+    assert len(shop.receiver.requests) == 1
+    shop.receiver.answer = lambda _event: 204
+    shop.must("retry")
+    shop.wait_for(ids)
+
+
 def test_endpoints_that_hang_delay_no_other_shop(a_shop):
     *slow, quick = (a_shop().connect() for _ in range(4))
     waiting = {}
@@ -130,7 +148,7 @@ def test_endpoints_that_hang_delay_no_other_shop(a_shop):
         shop.receiver.answer = shop.receiver.hang
         waiting[shop] = shop.emit(30)
     wait_until(
-        lambda: all(len(shop.receiver.requests) == REQUESTS_PER_SHOP for shop in slow), what="they all hang"
+        lambda: all(len(shop.receiver.requests) == FIRST_REQUESTS for shop in slow), what="they all hang"
     )
     quick.wait_for(quick.emit(30))
     assert [shop.count("attempts > 0") for shop in slow] == [0, 0, 0], "no request had to time out first"

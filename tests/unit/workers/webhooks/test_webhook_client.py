@@ -105,6 +105,23 @@ def test_each_address_is_tried_in_turn(asked):
     assert (post("https://shop.invalid/", addresses=addresses), asked) == ("connection failed", addresses)
 
 
+def test_the_address_that_answered_is_tried_first_by_later_clients(monkeypatch):
+    hosts, known = [], {}
+
+    async def answer_on_one(_transport, request):
+        hosts.append(request.url.host)
+        if request.url.host != "127.0.0.1":
+            raise httpx.ConnectTimeout("silent")
+        return httpx.Response(204, stream=httpx.ByteStream(b""))
+
+    monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", answer_on_one)
+    for _ in range(2):
+        assert (
+            post("https://shop.invalid/", addresses=["::1", "127.0.0.1"], last_addresses=known) == "HTTP 204"
+        )
+    assert hosts == ["::1", "127.0.0.1", "127.0.0.1"]
+
+
 @pytest.mark.parametrize(
     ("beginning", "status"),
     [

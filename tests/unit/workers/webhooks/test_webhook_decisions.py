@@ -1,10 +1,22 @@
 """Which targets are allowed, the retry schedule, and when an endpoint counts as down."""
 
+import heapq
+from datetime import UTC, datetime
 from itertools import accumulate
 
 import pytest
 
-from workers.webhooks.decisions import Attempt, Breaker, address_problem, check_url, retry_seconds
+from workers.webhooks.decisions import (
+    FIRST_REQUESTS,
+    REQUEST_SECONDS,
+    Attempt,
+    Breaker,
+    adapt_concurrency,
+    address_problem,
+    check_url,
+    read_retry_after,
+    retry_seconds,
+)
 from workers.webhooks.intake import read_event_ids
 
 
@@ -62,6 +74,47 @@ def test_retries_follow_the_specification_and_then_come_daily():
     # The specification's "time since start" of its second, fifth and last attempt.
     assert since_first[::4] == [5, 7 * 3_600 + 35 * 60 + 5, 75 * 3_600 + 35 * 60 + 5]
     assert retry_seconds(10) == retry_seconds(10_000) == 86_400
+
+
+def test_jitter_adds_up_to_a_fifth():
+    assert [retry_seconds(2, chance) for chance in (0, 0.5, 1)] == [300, 330, 360]
+
+
+@pytest.mark.parametrize(
+    ("header", "seconds"),
+    [
+        *(("120", 120), ("Mon, 23 Nov 2026 08:01:00 GMT", 60), ("Mon Nov 23 08:00:30 2026", 30)),
+        *(("86400", 3_600), ("Mon, 23 Nov 2020 08:01:00 GMT", 0), ("", 0), ("-1", 0), ("soon", 0), ("²", 0)),
+    ],
+)
+def test_retry_after_is_seconds_or_a_date(header, seconds):
+    assert read_retry_after(header, datetime(2026, 11, 23, 8, tzinfo=UTC)) == seconds
+
+
+def send_backlog(*, workers, seconds, limit=FIRST_REQUESTS):
+    """Send 100 events to a receiver that also finishes abandoned requests; return time-outs and the limit."""
+    free_at, flying, now, timeouts = [0.0] * workers, [], 0.0, 0
+    for _ in range(100):
+        while len(flying) >= limit:
+            now, took, position = heapq.heappop(flying)
+            attempt = Attempt("timeout") if took >= REQUEST_SECONDS else Attempt.answered(204)
+            timeouts += not attempt.is_delivered
+            limit = adapt_concurrency(limit, attempt, position=position, seconds=took)
+        done_at = max(now, heapq.heappop(free_at)) + seconds
+        heapq.heappush(free_at, done_at)
+        took = min(done_at - now, REQUEST_SECONDS)
+        heapq.heappush(flying, (now + took, took, len(flying) + 1))
+    return timeouts, limit
+
+
+@pytest.mark.parametrize("seconds", [0.1, 1, 2.5, 4, 7])
+def test_a_receiver_with_one_worker_never_times_out(seconds):
+    assert send_backlog(workers=1, seconds=seconds)[0] == 0
+
+
+def test_a_receiver_that_turns_slow_is_not_taken_for_down_and_a_parallel_one_gets_all_requests():
+    assert send_backlog(workers=1, seconds=2.5, limit=8)[0] < 5
+    assert send_backlog(workers=8, seconds=2.5) == (0, 8)
 
 
 def test_only_2xx_succeeds():
