@@ -7,6 +7,7 @@ batch, so forgeries under invented names cannot flood the database with queries.
 on the strength of cached keys alone.
 """
 
+import hashlib
 import hmac
 import threading
 import time
@@ -364,11 +365,12 @@ def _count_usable_keys(connection: Connection, kind: SenderKind, sender_id: str)
 
 def list_sender_keys(connection: Connection, kind: SenderKind, sender_id: str) -> list[dict[str, Any]]:
     """Return the non-secret metadata of a sender's keys."""
-    return [
-        dict(row._mapping)  # noqa: SLF001 - SQLAlchemy's documented name
+    keys = [
+        row._asdict()
         for row in connection.execute(
             text("""
                 SELECT key_id, scheme, scopes, created_at, not_before, not_after, revoked_at, is_bearer,
+                       public_key,
                        revoked_at IS NULL AND not_before <= clock_timestamp()
                            AND (not_after IS NULL OR clock_timestamp() < not_after) AS active
                 FROM sender_keys WHERE sender_kind = :kind AND sender_id = :id ORDER BY created_at
@@ -376,6 +378,15 @@ def list_sender_keys(connection: Connection, kind: SenderKind, sender_id: str) -
             {"kind": kind, "id": sender_id},
         )
     ]
+    for key in keys:
+        public = key.pop("public_key")
+        key["fingerprint"] = None if public is None else key_fingerprint(bytes(public))
+    return keys
+
+
+def key_fingerprint(public: bytes) -> str:
+    """Return the first 16 hexadecimal digits of the SHA-256 of a raw Ed25519 public key."""
+    return hashlib.sha256(public).hexdigest()[:16]
 
 
 def secret_context(key_id: UUID) -> str:

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 from sqlalchemy import Connection
 
-from accounting.actions.errors import unknown
+from accounting.actions.errors import BadUsage, unknown
 from accounting.actions.policy import Resource
 from accounting.actions.result import Result
 from accounting.amounts import money
@@ -21,10 +21,13 @@ from holdfast.cli.options import (
     JsonOption,
     LimitOption,
     ShopArgument,
+    read_text_file,
 )
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.cli.running import add_command, print_result
 from holdfast.environment import Environment
+from infra.crypto.bearer_keys import parse_bearer_key
+from infra.keys.senders import key_fingerprint
 from infra.rabbitmq.access import shop_user, user_definitions
 from infra.settings import read_schema
 from ledger.ids import ShopId
@@ -96,11 +99,31 @@ def print_broker_user(
 
 
 @key_app.command("list")
-def list_keys(shop: ShopArgument, *, json: JsonOption = False) -> None:
-    """List a shop's keys. Secrets are never shown."""
+def list_keys(
+    shop: ShopArgument,
+    *,
+    matching: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FILE", help="Show only the API key or Ed25519 private key in this file, or - for stdin."
+        ),
+    ] = None,
+    json: JsonOption = False,
+) -> None:
+    """List a shop's keys with their fingerprints. Secrets are never shown."""
+    fingerprint = None if matching is None else _read_fingerprint(shop, matching)
     with _reading(shop) as connection:
-        keys = describe_keys(connection, "shop", shop)
+        keys = describe_keys(connection, "shop", shop, fingerprint=fingerprint)
     print_result(keys, as_json=json)
+
+
+def _read_fingerprint(shop: ShopId, path: str) -> str:
+    given = read_text_file(path).strip()
+    # A key file holds the same seed as an API key, without the prefix.
+    key = parse_bearer_key(given) or parse_bearer_key(f"hf_{shop}_{given}")
+    if key is None:
+        raise BadUsage("--matching: the file holds neither an API key nor an Ed25519 private key in base64")
+    return key_fingerprint(key.public)
 
 
 @collection_app.command("list")

@@ -1,6 +1,7 @@
 """`holdfast shop api-key add`, and the client's `keygen --bearer`."""
 
 import base64
+import hashlib
 import os
 import subprocess
 import sys
@@ -41,6 +42,21 @@ def test_a_generated_key_is_printed_alone_and_only_its_public_half_is_stored(set
     assert (listed["scopes"], listed["key_id"] in ran.err) == (["orders"], True)
     assert "API key" in set_up("shop", "key", "list", shop).out
     assert "shop_api_key_added" in str(actions_on(harness, shop))
+
+
+def test_a_leaked_key_is_found_by_its_fingerprint(set_up, shop, tmp_path):
+    _, leaked = (set_up(*ADD, shop, "--scope", "orders").out for _ in range(2))
+    file, listing = tmp_path / "leaked", ("shop", "key", "list", shop)
+    file.write_text(leaked)
+    fingerprint = hashlib.sha256(parse_bearer_key(leaked.strip()).public).hexdigest()[:16]
+    assert [one["fingerprint"] for one in set_up(*listing, "--matching", str(file), "--json").json] == [
+        fingerprint
+    ]
+    assert fingerprint in set_up(*listing).out
+    for content, exit_code in (("A" * 43 + "=", 1), ("hunter2", 2)):
+        file.write_text(content)
+        ran = set_up(*listing, "--matching", str(file))
+        assert (ran.exit_code, content in ran.out + ran.err) == (exit_code, False)
 
 
 def test_no_key_is_printed_if_it_was_not_registered(set_up):

@@ -244,9 +244,15 @@ class RevokeBankKey(_RevokeKey, _OfBank):
     policy = Policy("bank key revoke", Approval.STOP)
 
 
-def describe_keys(connection: Connection, kind: SenderKind, sender_id: str) -> Result:
-    """List a sender's keys without their secrets, oldest first."""
+def describe_keys(
+    connection: Connection, kind: SenderKind, sender_id: str, *, fingerprint: str | None = None
+) -> Result:
+    """List a sender's keys without their secrets, oldest first; with `fingerprint`, only that key."""
     keys = list_sender_keys(connection, kind, sender_id)
+    if fingerprint is not None:
+        keys = [key for key in keys if key["fingerprint"] == fingerprint]
+        if not keys:
+            raise CommandFailed(f"{kind} {sender_id} has no key with the fingerprint {fingerprint}")
     rows = [
         (
             key["key_id"],
@@ -256,11 +262,12 @@ def describe_keys(connection: Connection, kind: SenderKind, sender_id: str) -> R
             key["not_before"],
             key["not_after"],
             key["revoked_at"],
+            key["fingerprint"],
             key["is_bearer"],
         )
         for key in keys
     ]
-    columns = ("key id", "scheme", "scopes", "active", "not before", "not after", "revoked")
+    columns = ("key id", "scheme", "scopes", "active", "not before", "not after", "revoked", "fingerprint")
     # Only for senders that have one, so that the table of all others keeps its columns.
     if any(key["is_bearer"] for key in keys):
         return Result(keys, Table((*columns, "API key"), rows))
