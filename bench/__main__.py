@@ -11,6 +11,7 @@ from contextlib import contextmanager
 
 import pika
 import structlog
+from api_lists import measure_lists
 from baselines import MODULES, ORM_BASELINE, running_baseline
 from console_pages import measure_pages
 from installed import KEPT_LOGS, Holdfast, running_holdfast
@@ -30,7 +31,7 @@ from infra.rabbitmq.pika_internals import server_properties
 
 _OF_ONE_INSTALLATION = ("idle", "latency", "withdrawals", "lifecycle", "http")
 _USUAL = (*_OF_ONE_INSTALLATION, "orm", "statement")
-_FULL = (*_USUAL, "suspense", "scaling", "frameworks", "console", "storage", "webhooks", "payday")
+_FULL = (*_USUAL, "suspense", "scaling", "frameworks", "console", "lists", "storage", "webhooks", "payday")
 _FEWEST_ORDERS = 1_000
 _BEGAN = time.monotonic()
 _SAVED = KEPT_LOGS / "results.md"
@@ -45,7 +46,7 @@ def _parse() -> argparse.Namespace:
     add("--seconds", type=float, default=30, help="length of a lifecycle measurement (%(default)s)")
     add("--entries", type=int, default=20_000, help="entries of the statement (%(default)s)")
     add("--large", type=int, default=100_000, help="size of scaling, suspense and webhooks (%(default)s)")
-    add("--orders", type=int, default=1_000_000, help="orders behind the console's pages (%(default)s)")
+    add("--orders", type=int, default=1_000_000, help="orders behind pages and lists (%(default)s)")
     add("--payouts", type=int, default=10_000, help="scheduled payouts on the payday (%(default)s)")
     add("--write-docs", action="store_true", help="write the results to docs/performance.md and README.md")
     options = parser.parse_args()
@@ -166,6 +167,9 @@ def _measure_others(options: argparse.Namespace, results: Results) -> None:
     if "console" in parts:
         with _part(f"the console's pages on {options.orders:,} orders", results):
             results.console_orders, results.pages = options.orders, measure_pages(orders=options.orders)
+    if "lists" in parts:
+        with _part(f"the API's lists on {options.orders:,} orders", results):
+            results.listed_orders, results.lists = options.orders, measure_lists(orders=options.orders)
 
 
 def main() -> int:

@@ -27,10 +27,11 @@ from holdfast.console.config import load_console_settings, read_exposure
 from holdfast.console.server import serving
 from holdfast.console.web import Console
 from holdfast.sandbox.operators import register_operators
-from holdfast.sandbox.services import services_in, start_services
+from holdfast.sandbox.services import Services, services_in, start_services
+from infra.settings import Settings
 from ledger.postings import ACCOUNTS_OF, PostingKind
 
-_REPEATS: Final = 9
+REPEATS: Final = 9
 _RECORD: Final = "00000000-0000-0000-0000-000000000001"
 
 # Order n of {orders} arrived evenly within 30 days and is held for five. There are 10 shops, a seller for
@@ -151,7 +152,7 @@ def measure_pages(*, orders: int) -> list[PageTime]:
 
 def _time(client: httpx.Client, page: str, path: str) -> PageTime:
     times = []
-    for _ in range(1 + _REPEATS):
+    for _ in range(1 + REPEATS):
         began = time.perf_counter()
         response = client.get(path, follow_redirects=True)
         times.append((time.perf_counter() - began) * 1_000)
@@ -164,8 +165,9 @@ def _time(client: httpx.Client, page: str, path: str) -> PageTime:
 
 
 @contextmanager
-def _seeded_console(orders: int) -> Iterator[httpx.Client]:
-    services, password = services_in(FOLDER, broker=False), secrets.token_hex()
+def seeded_database(orders: int) -> Iterator[tuple[Services, Settings]]:
+    """Start PostgreSQL, and fill it with orders; yield it with the owner's settings."""
+    services = services_in(FOLDER, broker=False)
     with ExitStack() as stack:
         stack.callback(shutil.rmtree, FOLDER, ignore_errors=True)
         stack.callback(services.discard)
@@ -180,9 +182,17 @@ def _seeded_console(orders: int) -> Iterator[httpx.Client]:
             if main(["migrate"]):
                 raise MeasurementFailed("the database could not be migrated")
             settings = load_console_settings()
+        _seed(owner_url, orders)
+        yield services, settings
+
+
+@contextmanager
+def _seeded_console(orders: int) -> Iterator[httpx.Client]:
+    with ExitStack() as stack:
+        services, settings = stack.enter_context(seeded_database(orders))
+        owner_url, password = services.postgres.url("postgres"), secrets.token_hex()
         services.postgres.ensure_login("ada", password, member_of="holdfast_operator")
         register_operators(owner_url, [("ada", services.postgres.url_of("ada", password, "postgres"))])
-        _seed(owner_url, orders)
         url, _ = stack.enter_context(serving(Console(settings, read_exposure(settings))))
         client = stack.enter_context(httpx.Client(base_url=url, trust_env=False, timeout=60))
         csrf = re.findall(r'name="csrf" value="([^"]*)"', client.get("/login").text)[0]

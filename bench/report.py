@@ -35,6 +35,8 @@ class Results:
     statements: list[Statement] = field(default_factory=list)
     console_orders: int = 0
     pages: list[PageTime] = field(default_factory=list)
+    listed_orders: int = 0
+    lists: list[PageTime] = field(default_factory=list)
     latency: Latency | None = None
     round_trips: RoundTrips | None = None
     withdrawals: Withdrawals | None = None
@@ -98,6 +100,11 @@ def render(results: Results) -> str:
             f"Console pages on {results.console_orders:,} orders",
             ("page", "first load", "median"),
             map(_page_row, results.pages),
+        ),
+        _table(
+            f"The API's lists on {results.listed_orders:,} orders, without HTTP",
+            ("page", "first load", "median"),
+            map(_page_row, results.lists),
         ),
         _storage_table(results.storage) if results.storage else "",
     ]

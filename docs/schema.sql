@@ -3379,6 +3379,8 @@ CREATE INDEX day_records_xact_idx ON public.day_records USING btree (xact);
 
 CREATE INDEX dispute_holds_hold_id_idx ON public.dispute_holds USING btree (hold_id);
 
+CREATE INDEX disputes_by_state_idx ON public.disputes USING btree (shop_id, state, opened_at, dispute_key);
+
 CREATE INDEX disputes_of_order_idx ON public.disputes USING btree (shop_id, order_id);
 
 CREATE INDEX disputes_open_idx ON public.disputes USING btree (opened_at) WHERE (state = 'open'::text);
@@ -3404,6 +3406,10 @@ CREATE INDEX forgotten_unended_idx ON public.forgotten USING btree (forgotten_un
 CREATE INDEX high_water_marks_at_idx ON public.high_water_marks USING btree (at);
 
 CREATE INDEX holds_awaiting_room_idx ON public.holds USING btree (shop_id, currency) WHERE (awaits_room AND (state = 'held'::text));
+
+CREATE INDEX holds_by_seller_idx ON public.holds USING btree (shop_id, seller_id, held_at, payment_id);
+
+CREATE INDEX holds_by_state_idx ON public.holds USING btree (shop_id, state, held_at, payment_id);
 
 CREATE INDEX holds_due_idx ON public.holds USING btree (release_at) WHERE (state = 'held'::text);
 
@@ -3449,6 +3455,8 @@ CREATE UNIQUE INDEX payments_provider_reference_key ON public.payments USING btr
 
 CREATE UNIQUE INDEX payments_reference_key ON public.payments USING btree (reference_key, shop_id) WHERE (state = 'received'::text);
 
+CREATE INDEX payments_rejected_by_time_idx ON public.payments USING btree (shop_id, received_at, payment_id) WHERE (state = 'rejected'::text);
+
 CREATE INDEX payments_rejected_idx ON public.payments USING btree (shop_id) WHERE (state = 'rejected'::text);
 
 CREATE INDEX payments_short_idx ON public.payments USING btree (shop_id) WHERE (short_minor <> 0);
@@ -3474,6 +3482,8 @@ CREATE INDEX proposals_open_idx ON public.proposals USING btree (proposal_id) WH
 CREATE INDEX recorded_messages_state_reason_idx ON public.recorded_messages USING btree (state, reason);
 
 CREATE INDEX reference_prefixes_shop_id_idx ON public.reference_prefixes USING btree (shop_id);
+
+CREATE INDEX refunds_by_state_idx ON public.refunds USING btree (shop_id, state, requested_at, refund_key);
 
 CREATE INDEX refunds_of_order_idx ON public.refunds USING btree (shop_id, order_id);
 
@@ -3536,6 +3546,10 @@ CREATE INDEX transfers_open_idx ON public.transfers USING btree (touched_at) WHE
 CREATE INDEX webhook_deliveries_due_idx ON public.webhook_deliveries USING btree (shop_id, next_attempt_at) WHERE (ended_at IS NULL);
 
 CREATE INDEX webhook_deliveries_ended_idx ON public.webhook_deliveries USING btree (shop_id, occurred_at) WHERE (ended_at IS NOT NULL);
+
+CREATE INDEX withdrawals_by_seller_idx ON public.withdrawals USING btree (shop_id, seller_id, requested_at, payout_id);
+
+CREATE INDEX withdrawals_by_state_idx ON public.withdrawals USING btree (shop_id, state, requested_at, payout_id);
 
 CREATE INDEX withdrawals_of_seller_idx ON public.withdrawals USING btree (shop_id, seller_id, reserved_at) WHERE (reserved_at IS NOT NULL);
 

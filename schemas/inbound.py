@@ -7,7 +7,7 @@ A type is declared by its model (see `schemas.handling`) and listed in `INBOUND`
 import hashlib
 import json
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from pydantic import ValidationError
@@ -87,6 +87,17 @@ INBOUND = by_type(
 
 _EXTERNAL_ID = re.compile(EXTERNAL_ID_PATTERN.removesuffix("$") + r"\Z")
 _MAX_DETAIL = 300
+_MAX_INVALID_FIELDS = 100
+# A rule between fields names them at the start of its message.
+_NAMED_FIELD = re.compile(r"([a-z_]+)(?:, [a-z_]+)*: (.*)", re.DOTALL)
+
+
+@dataclass(frozen=True, slots=True)
+class InvalidField:
+    """`field` is a path such as `splits.0.amount`, or empty for the data as a whole."""
+
+    field: str
+    detail: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,11 +105,12 @@ class InvalidData:
     """`data` that violates its type's schema.
 
     `detail` names the field and the reason and never repeats the value. `subject_id` is the id for the reply,
-    or None if it cannot be read.
+    or None if it cannot be read. `fields` lists every invalid field.
     """
 
     detail: str
     subject_id: str | None
+    fields: tuple[InvalidField, ...] = field(default=(), compare=False)
 
 
 def types_in(*queues: str) -> tuple[str, ...]:
@@ -122,14 +134,16 @@ def validate_data(type_: str, data: object) -> EventData | InvalidData:
     if isinstance(data, AmbiguousData):
         keys = tuple(sorted(data.repeated))
         subject = None if model.SUBJECT in data.repeated else _subject(model, data)
-        return InvalidData(_detail(keys[:1], "Duplicate key in an object"), subject)
+        message = "Duplicate key in an object"
+        fields = tuple(InvalidField(_path((key,)), message) for key in keys[:_MAX_INVALID_FIELDS])
+        return InvalidData(_detail(keys[:1], message), subject, fields)
     if isinstance(data, OversizedData):
         detail = f"the event has {data.event_bytes} bytes, at most {MAX_EVENT_BYTES}"
         return InvalidData(detail, _subject(model, data))
     try:
         return model.model_validate(data)
     except ValidationError as error:
-        return InvalidData(describe_invalid(error), _subject(model, data))
+        return InvalidData(describe_invalid(error), _subject(model, data), list_invalid(error))
     except RecursionError:
         return InvalidData("data: nested too deeply", _subject(model, data))
 
@@ -140,18 +154,38 @@ def describe_invalid(error: ValidationError) -> str:
     return _detail(first["loc"], first["msg"])
 
 
+def list_invalid(error: ValidationError) -> tuple[InvalidField, ...]:
+    """Name the invalid fields and the reasons, without their values."""
+    errors = error.errors(include_input=False, include_url=False, include_context=False)[:_MAX_INVALID_FIELDS]
+    parents = {one["loc"][:depth] for one in errors for depth in range(len(one["loc"]))}
+    fields = []
+    for one in errors:
+        location, message = one["loc"], one["msg"]
+        # Pydantic counts only an array's valid items.
+        if one["type"] == "too_short" and location in parents:
+            continue
+        if named := _NAMED_FIELD.fullmatch(message):
+            location, message = (*location, named[1]), named[2]
+        fields.append(InvalidField(_path(location), message[:_MAX_DETAIL]))
+    return tuple(fields)
+
+
 def hash_of_raw(type_: str, data: object) -> bytes:
     """Hash data that failed validation, so that a duplicate can be recognized."""
     canonical = json.dumps(data, sort_keys=True, separators=(",", ":"))
     return hashlib.sha256(f"raw:{type_}\n{canonical}".encode()).digest()
 
 
-def _detail(location: tuple[int | str, ...], message: str) -> str:
+def _path(location: tuple[int | str, ...]) -> str:
     # An unknown field's name is untrusted text: show it as printable ASCII only.
     path = ".".join(str(part) for part in location)
     safe = path.encode("ascii", "backslashreplace").decode()
-    safe = "".join(character if character.isprintable() else "?" for character in safe)[:128]
-    text = f"{safe}: {message}" if safe else message
+    return "".join(character if character.isprintable() else "?" for character in safe)[:128]
+
+
+def _detail(location: tuple[int | str, ...], message: str) -> str:
+    path = _path(location)
+    text = f"{path}: {message}" if path else message
     return text[:_MAX_DETAIL]
 
 

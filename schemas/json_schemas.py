@@ -173,7 +173,7 @@ def sealed_schema(type_: str, *, refer_to: str = "#/$defs/") -> JsonSchema:
     Raises:
         KeyError: the type has no sealed content.
     """
-    body, definitions = _schema_of(SEALED[type_], refuse_unknown=True, refer_to=refer_to)
+    body, definitions = schema_of(SEALED[type_], refuse_unknown=True, refer_to=refer_to)
     return {
         "$schema": DIALECT,
         "$id": f"urn:holdfast:sealed:{type_}",
@@ -187,9 +187,9 @@ def sealed_schema(type_: str, *, refer_to: str = "#/$defs/") -> JsonSchema:
 def data_schema(type_: str, *, refer_to: str = "#/$defs/") -> tuple[JsonSchema, dict[str, JsonSchema]]:
     """Return the schema of an event's `data`, and the definitions that it refers to under that prefix."""
     if type_ in INBOUND:
-        return _schema_of(INBOUND[type_], refuse_unknown=True, refer_to=refer_to)
+        return schema_of(INBOUND[type_], refuse_unknown=True, refer_to=refer_to)
     # Readers must ignore fields that they do not know, so the schema must not refuse them.
-    return _schema_of(OUTGOING[type_], refuse_unknown=False, refer_to=refer_to)
+    return schema_of(OUTGOING[type_], refuse_unknown=False, refer_to=refer_to)
 
 
 def describe_event(type_: str) -> str:
@@ -209,9 +209,10 @@ def _source(type_: str) -> JsonSchema:
     return {"type": "string", "pattern": f"^/{sender}/{owner}"}
 
 
-def _schema_of(
+def schema_of(
     model: type[BaseModel], *, refuse_unknown: bool, refer_to: str = "#/$defs/"
 ) -> tuple[JsonSchema, dict[str, JsonSchema]]:
+    """Return a model's schema, and the definitions that it refers to under that prefix."""
     made = model.model_json_schema(ref_template=refer_to + "{model}")
     definitions = {name: _plain(part, refuse_unknown) for name, part in made.pop("$defs", {}).items()}
     made.pop("description", None)

@@ -15,6 +15,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from holdfast.gateway.endpoints import Gateway
 from holdfast.gateway.openapi import openapi_document
 from holdfast.gateway.problems import Problem
+from holdfast.gateway.reads import READS
 from holdfast.gateway.routes import (
     EVENTS_PATH,
     JSON_TYPE,
@@ -29,7 +30,7 @@ from holdfast.web_server import Network, is_proxy
 from infra.observability.metrics import API_REQUEST_SECONDS, API_REQUESTS, begin_at_zero
 
 _STATUSES: Final = ("200", "202", "400", "401", "403", "413", "415", "422", "429", "500", "503")
-begin_at_zero(API_REQUESTS, [*POSTED, *QUERIED, EVENTS_PATH, KEYS_PATH, LINKS_PATH], _STATUSES)
+begin_at_zero(API_REQUESTS, [*POSTED, *QUERIED, *READS, EVENTS_PATH, KEYS_PATH, LINKS_PATH], _STATUSES)
 _route: Final = RouteFactory(
     requests=API_REQUESTS,
     seconds=API_REQUEST_SECONDS,
@@ -51,6 +52,7 @@ def create_app(gateway: Gateway, proxies: Sequence[Network]) -> ASGIApp:
     routes = [
         *(_route(path, partial(gateway.post_event, model), "POST") for path, model in POSTED.items()),
         *(_route(path, partial(gateway.get_answer, model), "GET") for path, model in QUERIED.items()),
+        *(_route(path, partial(gateway.get_resource, route), "GET") for path, route in READS.items()),
         _route(EVENTS_PATH, events, "GET", "POST"),
         _route(LINKS_PATH, gateway.post_link, "POST"),
         _route(KEYS_PATH, gateway.get_keys, "GET"),

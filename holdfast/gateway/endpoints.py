@@ -4,23 +4,26 @@ import asyncio
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from datetime import timedelta
 from functools import partial
 from typing import Final, TypeVar
 from uuid import uuid4
 
-from pydantic import ValidationError
+from msgspec.json import encode
 from sqlalchemy import Engine
 from sqlalchemy.exc import DataError
 from starlette.requests import Request
 from starlette.responses import Response
 
-from holdfast.gateway import feed, links, messages
+from holdfast.gateway import feed, links, messages, profiles
 from holdfast.gateway.access import Access, read_bearer_key
 from holdfast.gateway.answers import Progress, Sent
 from holdfast.gateway.batching import Batcher
 from holdfast.gateway.limits import InProgress, RateLimit, SignedBodies
 from holdfast.gateway.messages import Submission
 from holdfast.gateway.problems import invalid, unauthorized, unavailable
+from holdfast.gateway.reads import ReadRoute
+from holdfast.gateway.resources import Resource
 from holdfast.gateway.responses import cloud_event, json_response, rejection, respond
 from holdfast.gateway.routes import IDEMPOTENCY_HEADER, JSON_TYPE, POSTED
 from holdfast.gateway.sending import DATABASE_SECONDS, Sender
@@ -33,7 +36,7 @@ from infra.rabbitmq.messages import Outgoing
 from infra.rabbitmq.publisher import Publisher
 from infra.settings import Settings
 from ledger.ids import ShopId, new_id
-from schemas.answers import QuestionRejected
+from schemas.answers import OrderStatusReported, QuestionRejected
 from schemas.envelope import (
     BATCH_CONTENT_TYPE,
     ID_HEADER,
@@ -44,12 +47,12 @@ from schemas.envelope import (
     TIMESTAMP_HEADER,
 )
 from schemas.event_data import ANY_SCOPE, EventData
-from schemas.inbound import InvalidData, describe_invalid, validate_data
 from schemas.questions import Question
 from schemas.reasons import Reason
 from schemas.seller_link_requested import SellerLinkRequested
 from workers.query.answers import Asked, answer
 from workers.query.decisions import BAD_CURSOR
+from workers.query.paging import plan_for_pages
 from workers.query.snapshots import Snapshots
 
 _SIGNATURE_HEADERS: Final = (ID_HEADER, TIMESTAMP_HEADER, SIGNATURE_HEADER)
@@ -69,6 +72,7 @@ class Gateway:
         self._engine = engine
         self._snapshots = snapshots
         self._page_url = settings.sellers_url
+        self._cooling_off = timedelta(seconds=settings.cooling_off)
         self._access = Access(engine, settings)
         self._sender = Sender(settings, engine, publisher, _SCOPES)
         self._request_rate = RateLimit(settings.api_requests_per_minute, "requests")
@@ -143,19 +147,28 @@ class Gateway:
         shop_id = await self._admit_reader(request, model.SCOPE or "")
         self._query_rate.count(shop_id)
         event_id = str(new_id())
-        question = validate_data(model.TYPE, {"request_id": event_id} | _parameters(request))
-        if not isinstance(question, Question):
-            raise invalid(question.detail if isinstance(question, InvalidData) else model.TYPE)
+        question = messages.read_query(request, model, request_id=event_id)
         read = partial(self._answer, Asked(shop_id, event_id, question))
         return json_response(cloud_event(await self._read(shop_id, self._query_threads, read)))
+
+    async def get_resource(self, route: ReadRoute, request: Request) -> Response:
+        """Return a list or a profile from the read model."""
+        shop_id = await self._admit_reader(request, route.scope)
+        self._query_rate.count(shop_id)
+        query = messages.read_query(request, route.query)
+
+        def read() -> Resource:
+            with self._snapshots.open() as snapshot:
+                plan_for_pages(snapshot.connection)
+                return route.read(snapshot, shop_id, query, self._cooling_off)
+
+        found = await self._read(shop_id, self._query_threads, read)
+        return json_response(found.model_dump(mode="json", exclude_none=True))
 
     async def get_feed(self, request: Request) -> Response:
         """Return the shop's next events."""
         shop_id = await self._admit_reader(request, ANY_SCOPE)
-        try:
-            query = feed.FeedQuery.model_validate(_parameters(request))
-        except ValidationError as error:
-            raise invalid(describe_invalid(error)) from None
+        query = messages.read_query(request, feed.FeedQuery)
 
         def read() -> feed.Page:
             with self._engine.begin() as connection:
@@ -211,22 +224,18 @@ class Gateway:
         try:
             with self._snapshots.open() as snapshot:
                 [answered] = answer(snapshot, [asked])
+                data = answered.data
+                fields = data.model_dump(mode="json", exclude_none=True)
+                if isinstance(data, OrderStatusReported):
+                    details = profiles.read_order_details(snapshot.connection, asked.shop_id, data.order_id)
+                    fields |= details.model_dump(mode="json", exclude_none=True)
         except (DataError, UnicodeEncodeError):
             # Every other field is validated; an edited cursor can hold text that PostgreSQL refuses.
             raise invalid(BAD_CURSOR.detail) from None
-        data = answered.data
-        text = data.model_dump_json(exclude_none=True)
-        event = StoredEvent(new_id(), asked.shop_id, data.TYPE, snapshot.now, text)
+        event = StoredEvent(new_id(), asked.shop_id, data.TYPE, snapshot.now, encode(fields).decode())
         if isinstance(data, QuestionRejected):
             raise invalid(data.detail) if data.reason == Reason.INVALID_DATA else rejection(event)
         return event
 
     def _read_own_keys(self, requests: Sequence[None]) -> list[object]:
         return [poll(self._engine, find_own_public_keys)] * len(requests)
-
-
-def _parameters(request: Request) -> dict[str, str]:
-    parameters = dict(request.query_params)
-    if len(parameters) != len(request.query_params.multi_items()):
-        raise invalid("a query parameter is given twice")
-    return parameters

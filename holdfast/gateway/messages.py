@@ -1,20 +1,24 @@
 """Turns request bodies into inbound messages. They pass the workers' own parsers, so none is quarantined."""
 
 import codecs
+import hashlib
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from http import HTTPStatus
-from typing import Final
+from typing import Final, TypeVar
 
 from msgspec import DecodeError, Raw
-from msgspec.json import decode
+from msgspec.json import decode, encode
+from msgspec.structs import replace
+from pydantic import BaseModel, ValidationError
 from starlette.requests import Request
 
 from holdfast.gateway.answers import Sent, sent_of
+from holdfast.gateway.lenient import normalize
 from holdfast.gateway.problems import Problem, invalid
-from holdfast.gateway.routes import IDEMPOTENCY_HEADER
+from holdfast.gateway.routes import IDEMPOTENCY_HEADER, IDEMPOTENCY_KEY_PATTERN
 from infra.crypto.bearer_keys import BearerKey
 from infra.crypto.signatures import sign_v1a
 from infra.messaging.ingress import InboundEvent
@@ -30,13 +34,17 @@ from schemas.envelope import (
     parse_message,
 )
 from schemas.fields import EXTERNAL_ID_PATTERN, unanchored
-from schemas.inbound import InvalidData, validate_data
+from schemas.inbound import INBOUND, InvalidData, describe_invalid, list_invalid, validate_data
 from schemas.reasons import QuarantineReason
 
 _EVENT_ID: Final = re.compile(unanchored(EXTERNAL_ID_PATTERN))
+_IDEMPOTENCY_KEY: Final = re.compile(unanchored(IDEMPOTENCY_KEY_PATTERN))
 _TOO_LARGE: Final = frozenset(
     {QuarantineReason.BODY_TOO_LARGE, QuarantineReason.EVENT_TOO_LARGE, QuarantineReason.BATCH_TOO_LARGE}
 )
+
+
+Query = TypeVar("Query", bound=BaseModel)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,14 +66,31 @@ def read_media_type(request: Request, *accepted: str) -> str:
 
 
 def read_event_id(request: Request) -> str:
-    """Return the idempotency key; raises `Problem` unless there is exactly one that is a valid event id."""
+    """
+    Return the idempotency key, or its SHA-256 in hexadecimal if it is too long for an event id.
+
+    Raises:
+        Problem: there is not exactly one valid key.
+    """
     given = request.headers.getlist(IDEMPOTENCY_HEADER)
-    if len(given) != 1 or not _EVENT_ID.fullmatch(given[0]):
+    if len(given) != 1 or not _IDEMPOTENCY_KEY.fullmatch(given[0]):
         raise invalid(
-            f"{IDEMPOTENCY_HEADER}: send this header once, with 1 to 64 printable ASCII characters that are"
+            f"{IDEMPOTENCY_HEADER}: send this header once, with 1 to 255 printable ASCII characters that are"
             " unique to the request"
         )
-    return given[0]
+    [key] = given
+    return key if _EVENT_ID.fullmatch(key) else hashlib.sha256(key.encode()).hexdigest()
+
+
+def read_query(request: Request, model: type[Query], **defaults: str) -> Query:
+    """Validate the query parameters; raises `Problem`, which lists the invalid ones."""
+    parameters = dict(request.query_params)
+    if len(parameters) != len(request.query_params.multi_items()):
+        raise invalid("a query parameter is given twice")
+    try:
+        return model.model_validate(normalize(model, defaults | parameters))
+    except ValidationError as error:
+        raise invalid(describe_invalid(error), list_invalid(error)) from None
 
 
 async def read_body(request: Request, max_bytes: int, count: Callable[[int], None] = lambda _: None) -> bytes:
@@ -93,9 +118,25 @@ def sign_event(bearer: BearerKey, type_: str, event_id: str, data: bytes, now: d
         raise invalid("the body is nested too deeply") from None
     event = OwnEvent(id=event_id, source=f"/shops/{bearer.shop_id}", type=type_, time=now, data=raw)
     body = encode_event(event)
-    events = validate_events(read_envelopes(body, SINGLE_CONTENT_TYPE), SINGLE_CONTENT_TYPE)
+    envelopes = read_envelopes(body, SINGLE_CONTENT_TYPE)
+    try:
+        events = validate_events(envelopes, SINGLE_CONTENT_TYPE)
+    except Problem:
+        # The subclasses of `dict` mark data that is ambiguous or too large.
+        if type(envelopes[0].data) is not dict:
+            raise
+        body = encode_event(replace(event, data=_rewrite(type_, envelopes[0].data)))
+        events = validate_events(read_envelopes(body, SINGLE_CONTENT_TYPE), SINGLE_CONTENT_TYPE)
     headers = sign_v1a(bearer.private, event_id, int(now.timestamp()), body)
     return Submission(Outgoing(INBOUND_EXCHANGE, type_, body, SINGLE_CONTENT_TYPE, headers=headers), events)
+
+
+def _rewrite(type_: str, data: object) -> Raw:
+    """Return invalid `data` in the contract's spelling; raises `Problem` for what is invalid even so."""
+    normalized = normalize(INBOUND[type_], data)
+    if isinstance(validated := validate_data(type_, normalized), InvalidData):
+        raise invalid(validated.detail, validated.fields) from None
+    return Raw(encode(normalized))
 
 
 def read_envelopes(body: bytes, media_type: str) -> list[Envelope]:
@@ -114,8 +155,7 @@ def validate_events(envelopes: Sequence[Envelope], media_type: str) -> list[Sent
     for position, envelope in enumerate(envelopes):
         data = validate_data(envelope.type, envelope.data)
         if isinstance(data, InvalidData):
-            raise invalid(
-                f"event {position}: {data.detail}" if media_type == BATCH_CONTENT_TYPE else data.detail
-            )
+            prefix = f"event {position}: " if media_type == BATCH_CONTENT_TYPE else ""
+            raise invalid(prefix + data.detail, data.fields)
         events.append(sent_of(InboundEvent(envelope.sender[1], True, envelope, data, data.content_hash())))
     return events

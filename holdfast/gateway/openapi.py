@@ -8,17 +8,21 @@ from typing import Any, Final
 from holdfast.gateway.access import SIGNATURE_SECONDS
 from holdfast.gateway.feed import FeedQuery
 from holdfast.gateway.problems import PROBLEM_TYPE
+from holdfast.gateway.reads import READS, ReadRoute
+from holdfast.gateway.resources import OrderDetails, Resource
 from holdfast.gateway.routes import (
     EVENTS_PATH,
     IDEMPOTENCY_HEADER,
+    IDEMPOTENCY_KEY_PATTERN,
     JSON_TYPE,
     KEYS_PATH,
     LINKS_PATH,
     OPENAPI_PATH,
     POSTED,
     QUERIED,
+    REPLAYED_HEADER,
 )
-from schemas.answers import ANSWERS
+from schemas.answers import ANSWERS, OrderStatusReported
 from schemas.envelope import (
     BATCH_CONTENT_TYPE,
     ID_HEADER,
@@ -29,7 +33,7 @@ from schemas.envelope import (
 )
 from schemas.event_data import EventData
 from schemas.examples import EXAMPLES, example_event
-from schemas.fields import EXTERNAL_ID_PATTERN, INSTANT_SCHEMA
+from schemas.fields import INSTANT_SCHEMA
 from schemas.json_schemas import (
     RULES_IN_WORDS,
     SEALED,
@@ -37,20 +41,23 @@ from schemas.json_schemas import (
     data_schema,
     describe_event,
     event_schema,
+    schema_of,
     sealed_schema,
 )
 from schemas.order_updates import OrderDelivered
 from schemas.outgoing import OUTGOING
 from schemas.reasons import Reason
 from schemas.seller_link_requested import SellerLinkRequested
+from schemas.seller_verification_changed import SellerVerificationChanged
+from schemas.withdrawal_requested import WithdrawalRequested
+from workers.webhooks.decisions import TEST_EVENT
 
 _SCHEMAS: Final = "#/components/schemas/"
 _SENT: Final = [model.TYPE for model in POSTED.values()]
 _DESCRIPTION: Final = f"""\
 Holdfast holds buyers' money for a protection period and then lets sellers withdraw it.
 
-Send your API key as `Authorization: Bearer hf_<shop>_<seed>`. Amounts are integers in minor units. Omit
-optional fields instead of sending null.
+Send your API key as `Authorization: Bearer hf_<shop>_<seed>`. Amounts are integers in minor units.
 
 Give each POST its own `{IDEMPOTENCY_HEADER}`. After 202, 429, a status from 500 on or a lost connection, send
 the same request again: it takes effect once, and returns the first answer.
@@ -61,11 +68,11 @@ in no guaranteed order. Deduplicate them by `id`, and ignore unknown fields and 
 _SEALING: Final = (
     '`sealed` is a compact JWE (`ECDH-ES`, `A256GCM`, with `kid`) to the first key with `"use": "enc"` in'
     f" `GET {KEYS_PATH}`. Its plaintext has the schema `{{}}`, whose `event_id` is the"
-    f" `{IDEMPOTENCY_HEADER}`."
+    f" `{IDEMPOTENCY_HEADER}`, or its SHA-256 in hexadecimal if it has more than 64 characters."
 )
 # By status: the name of the response, and its meaning.
 _PROBLEMS: Final = {
-    "400": ("Invalid", "The request is invalid, and `detail` names the field. Nothing was published."),
+    "400": ("Invalid", "The request is invalid, and `errors` lists the fields. Nothing was published."),
     "401": ("Unauthorized", "The key or signature is missing, unknown, expired or revoked."),
     "403": ("Forbidden", "The key lacks the scope."),
     "413": ("TooLarge", "An event has more than 64 KiB, or a batch more than 1 MiB or 256 events."),
@@ -76,12 +83,20 @@ _PROBLEMS: Final = {
 }
 _OF_READS: Final = ("400", "401", "403", "429", "503")
 _RETRY_AFTER: Final = {"Retry-After": {"description": "Seconds to wait.", "schema": {"type": "integer"}}}
+_REPLAYED: Final = {
+    REPLAYED_HEADER: {
+        "description": "Present if this is the stored answer to an earlier request.",
+        "schema": {"type": "string", "enum": ["true"]},
+    }
+}
+_HEADERS_OF: Final = {"422": _REPLAYED, "429": _RETRY_AFTER, "503": _RETRY_AFTER}
 _TEXT: Final = {"type": "string"}
 
 
 def openapi_document() -> dict[str, Any]:
     paths = {path: {"post": _posted(model)} for path, model in POSTED.items()}
     paths |= {path: {"get": _queried(path, model)} for path, model in QUERIED.items()}
+    paths |= {path: {"get": _read(path, route)} for path, route in READS.items()}
     paths[EVENTS_PATH] = {"get": _feed(), "post": _signed()}
     paths[LINKS_PATH] = {"post": _link()}
     paths[KEYS_PATH] = {"get": _public("get_keys", "Holdfast's public keys, as a JWK Set", _ref("KeySet"))}
@@ -92,13 +107,14 @@ def openapi_document() -> dict[str, Any]:
         "servers": [{"url": "/"}],
         "security": [{"apiKey": []}],
         "paths": paths,
-        "webhooks": {type_: {"post": _webhook(type_)} for type_ in OUTGOING},
+        "webhooks": {type_: {"post": _event_webhook(type_)} for type_ in OUTGOING}
+        | {TEST_EVENT: {"post": _webhook(TEST_EVENT, "Sent once by `holdfast shop webhook test`.", None)}},
         "components": {
             "securitySchemes": {
                 "apiKey": {"type": "http", "scheme": "bearer", "bearerFormat": "hf_<shop>_<seed>"}
             },
             "responses": {name: _problem(status, text) for status, (name, text) in _PROBLEMS.items()},
-            "schemas": _event_schemas() | _other_schemas(),
+            "schemas": _event_schemas() | _read_schemas() | _other_schemas(),
         },
     }
 
@@ -115,6 +131,12 @@ def _ref(name: str) -> JsonSchema:
 def _one_of(types: Iterable[str]) -> JsonSchema:
     events = [_ref(f"{_name(type_)}Event") for type_ in types]
     return events[0] if len(events) == 1 else {"oneOf": events}
+
+
+def _union(types: Iterable[str]) -> JsonSchema:
+    """Return a union of events that generators can narrow by `type`."""
+    mapping = {type_: f"{_SCHEMAS}{_name(type_)}Event" for type_ in types}
+    return _one_of(mapping) | {"discriminator": {"propertyName": "type", "mapping": mapping}}
 
 
 def _content(media_type: str, schema: JsonSchema, example: object = None) -> JsonSchema:
@@ -138,13 +160,13 @@ def _problems(statuses: Iterable[str]) -> JsonSchema:
 
 
 def _problem(status: str, description: str) -> JsonSchema:
-    headers = {"headers": _RETRY_AFTER} if status in {"429", "503"} else {}
+    headers = {"headers": _HEADERS_OF[status]} if status in _HEADERS_OF else {}
     return {"description": description, **headers, **_content(PROBLEM_TYPE, _ref("Problem"))}
 
 
 def _responses_to_a_post(description: str, schema: JsonSchema, example: object) -> JsonSchema:
     return {
-        "200": {"description": description, **_content(JSON_TYPE, schema, example)},
+        "200": {"description": description, "headers": _REPLAYED, **_content(JSON_TYPE, schema, example)},
         "202": {
             "description": "The event is stored but not answered yet. Send the same request again.",
             "headers": _RETRY_AFTER,
@@ -170,7 +192,10 @@ def _posted(model: type[EventData]) -> JsonSchema:
         else _responses_to_a_post("The answer.", schema, example)
     )
     key = _header(
-        IDEMPOTENCY_HEADER, "The event's id, unique to this request.", EXTERNAL_ID_PATTERN, f"{type_}-1"
+        IDEMPOTENCY_HEADER,
+        "Unique to this request. It becomes the event's id.",
+        IDEMPOTENCY_KEY_PATTERN,
+        f"{type_}-1",
     )
     return {
         "operationId": type_.replace(".", "_"),
@@ -185,7 +210,9 @@ def _posted(model: type[EventData]) -> JsonSchema:
 def _link() -> JsonSchema:
     example = {name: value for name, value in EXAMPLES[SellerLinkRequested.TYPE].items() if name != "link_id"}
     link = {"url": "https://payouts.example.com/#TOKEN", "expires_at": "2026-11-23T08:30:00Z"}
-    key = _header(IDEMPOTENCY_HEADER, "With it, a repeat gets the same link.", EXTERNAL_ID_PATTERN, "link-1")
+    key = _header(
+        IDEMPOTENCY_HEADER, "With it, a repeat gets the same link.", IDEMPOTENCY_KEY_PATTERN, "link-1"
+    )
     return {
         "operationId": "create_seller_link",
         "tags": ["requests"],
@@ -218,12 +245,28 @@ def _query_parameters(schema: JsonSchema, examples: dict[str, Any]) -> list[Json
 
 def _queried(path: str, model: type[EventData]) -> JsonSchema:
     [answer] = model.HANDLING.answers
-    found = {"description": "The answer.", **_content(JSON_TYPE, _one_of([answer]), example_event(answer))}
+    content = _content(JSON_TYPE, _one_of([answer]), example_event(answer))
+    if answer == OrderStatusReported.TYPE:
+        content = _content(JSON_TYPE, _ref("OrderEvent"))
+    found = {"description": "The answer.", **content}
     return {
         "operationId": f"get_{path.rpartition('/')[2]}",
         "tags": ["queries"],
         **_describe(model),
         "parameters": _query_parameters(data_schema(model.TYPE)[0], EXAMPLES[model.TYPE]),
+        "responses": {"200": found, **_problems([*_OF_READS, "422"])},
+    }
+
+
+def _read(path: str, route: ReadRoute) -> JsonSchema:
+    name, meaning = path.rpartition("/")[2], " ".join((route.response.__doc__ or "").split())
+    found = {"description": "The answer.", **_content(JSON_TYPE, _ref(route.response.__name__))}
+    return {
+        "operationId": f"get_{name}",
+        "tags": ["queries"],
+        "summary": meaning.partition(".")[0],
+        "description": f"{meaning} The key needs the scope {route.scope}.",
+        "parameters": _query_parameters(schema_of(route.query, refuse_unknown=True)[0], {"seller_id": "s-1"}),
         "responses": {"200": found, **_problems([*_OF_READS, "422"])},
     }
 
@@ -290,15 +333,19 @@ def _public(operation_id: str, summary: str, schema: JsonSchema) -> JsonSchema:
     }
 
 
-def _webhook(type_: str) -> JsonSchema:
+def _event_webhook(type_: str) -> JsonSchema:
     only_if_asked = " Sent only for queries that were posted." if type_ in ANSWERS else ""
+    return _webhook(type_, (describe_event(type_) + only_if_asked).strip() or type_, example_event(type_))
+
+
+def _webhook(type_: str, description: str, example: object) -> JsonSchema:
     return {
         "operationId": f"on_{type_.replace('.', '_')}",
         "summary": type_,
-        "description": (describe_event(type_) + only_if_asked).strip() or type_,
+        "description": description,
         "security": [],
         "parameters": _signature_headers("`v1,<base64>` (HMAC-SHA256)"),
-        "requestBody": {"required": True, **_content(JSON_TYPE, _one_of([type_]), example_event(type_))},
+        "requestBody": {"required": True, **_content(JSON_TYPE, _one_of([type_]), example)},
         "responses": {"2XX": {"description": "Received. After any other result the event is sent again."}},
     }
 
@@ -315,6 +362,42 @@ def _event_schemas() -> dict[str, JsonSchema]:
     for type_ in SEALED:
         sealed = sealed_schema(type_, refer_to=_SCHEMAS)
         schemas |= {**sealed.get("$defs", {}), f"{_name(type_)}Sealed": _embeddable(sealed)}
+    _require_sealed(schemas)
+    order = schemas[f"{_name(OrderStatusReported.TYPE)}Event"]
+    test = {"type": {"const": TEST_EVENT}, "data": _ref("WebhookTest")}
+    return schemas | {
+        "OrderEvent": order | {"properties": order["properties"] | {"data": _ref("Order")}},
+        "WebhookTest": _object({"shop_id": _TEXT}),
+        "WebhookTestEvent": _object({name: order["properties"][name] for name in order["required"]} | test),
+    }
+
+
+def _require_sealed(schemas: dict[str, JsonSchema]) -> None:
+    """State in the schemas' own structure, which generators read, when a request needs `sealed`."""
+    # Only Holdfast sends the runs of a schedule, which have none.
+    withdrawal = schemas[_name(WithdrawalRequested.TYPE)]
+    del withdrawal["oneOf"], withdrawal["properties"]["schedule_id"]
+    withdrawal["required"].append("sealed")
+    verdict = schemas[_name(SellerVerificationChanged.TYPE)]
+    others = [status for status in verdict["properties"]["status"]["enum"] if status != "verified"]
+    verdict["oneOf"] = [
+        _object({"status": {"const": "verified"}, "sealed": _TEXT}),
+        _object({"status": {"type": "string", "enum": others}}),
+    ]
+
+
+def _read_schemas() -> dict[str, JsonSchema]:
+    schemas: dict[str, JsonSchema] = {}
+    models: list[type[Resource]] = [OrderDetails, *(route.response for route in READS.values())]
+    for model in models:
+        schemas[model.__name__], definitions = schema_of(model, refuse_unknown=False, refer_to=_SCHEMAS)
+        schemas |= definitions
+    status, details = data_schema(OrderStatusReported.TYPE, refer_to=_SCHEMAS)[0], schemas.pop("OrderDetails")
+    schemas["Order"] = {
+        "type": "object",
+        "properties": status["properties"] | details["properties"],
+        "required": status["required"] + details["required"],
+    }
     return schemas
 
 
@@ -333,9 +416,10 @@ def _other_schemas() -> dict[str, JsonSchema]:
     reasons = ", ".join(f"`{reason}`" for reason in Reason)
     return {
         "Event": _object({**attributes, "time": INSTANT_SCHEMA, "data": data}),
+        "WebhookEvent": _union([*OUTGOING, TEST_EVENT]),
         "EventPage": _object(
             {
-                "events": {"type": "array", "items": _ref("Event")},
+                "events": {"type": "array", "items": _union(one for one in OUTGOING if one not in ANSWERS)},
                 "next": _TEXT,
                 "has_more": {"type": "boolean", "description": "Whether to ask again at once."},
             },
@@ -346,8 +430,15 @@ def _other_schemas() -> dict[str, JsonSchema]:
         "SellerLinkRequest": _link_request(),
         "SellerLink": _object({"url": _TEXT, "expires_at": INSTANT_SCHEMA}),
         "NotAnswered": _object({"detail": _TEXT}),
+        "InvalidField": _object(
+            {"field": _TEXT | {"description": "A path, such as `splits.0.amount`."}, "detail": _TEXT}
+        ),
         "Problem": _object(
             {"type": _TEXT, "title": _TEXT, "status": {"type": "integer"}, "detail": _TEXT},
-            {"reason": {"type": "string", "description": f"One of {reasons}."}, "event": _ref("Event")},
+            {
+                "reason": {"type": "string", "description": f"One of {reasons}."},
+                "event": _ref("Event"),
+                "errors": {"type": "array", "items": _ref("InvalidField")},
+            },
         ),
     }

@@ -1,6 +1,6 @@
 """Errors as RFC 9457 problem documents."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from http import HTTPStatus
 from typing import Final
 
@@ -8,6 +8,7 @@ from msgspec.json import encode
 from starlette.responses import Response
 
 from schemas.envelope import OwnEvent
+from schemas.inbound import InvalidField
 from schemas.reasons import Reason
 
 PROBLEM_TYPE: Final = "application/problem+json"
@@ -25,10 +26,12 @@ class Problem(Exception):
         reason: str | None = None,
         event: OwnEvent | None = None,
         headers: Mapping[str, str] | None = None,
+        errors: Sequence[InvalidField] = (),
     ) -> None:
         super().__init__(detail)
         self.status, self.detail, self.reason, self.event = status, detail, reason, event
         self.headers = dict(headers or {})
+        self.errors = errors
 
     def response(self) -> Response:
         document = {
@@ -38,13 +41,14 @@ class Problem(Exception):
             "detail": self.detail,
             "reason": self.reason,
             "event": self.event,
+            "errors": self.errors or None,
         }
         body = encode({name: value for name, value in document.items() if value is not None})
         return Response(body, self.status, NO_STORE | self.headers, PROBLEM_TYPE)
 
 
-def invalid(detail: str) -> Problem:
-    return Problem(HTTPStatus.BAD_REQUEST, detail, reason=Reason.INVALID_DATA)
+def invalid(detail: str, errors: Sequence[InvalidField] = ()) -> Problem:
+    return Problem(HTTPStatus.BAD_REQUEST, detail, reason=Reason.INVALID_DATA, errors=errors)
 
 
 def unauthorized(detail: str) -> Problem:

@@ -19,6 +19,7 @@ LINKS_PATH: Final = "/v1/seller-links"
 OPENAPI_PATH: Final = "/v1/openapi.json"
 IDEMPOTENCY_HEADER: Final = "Idempotency-Key"
 REPLAYED_HEADER: Final = "Idempotent-Replayed"
+IDEMPOTENCY_KEY_PATTERN: Final = r"^[ -~]{1,255}$"
 JSON_TYPE: Final = "application/json"
 
 # Every event that a shop may send.

@@ -302,6 +302,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
     # Serves shops' HTTP requests. It writes nothing, and reads only the public halves of keys.
     "api": {
         **dict.fromkeys(("alembic_version", "deployment", "seal", "shops", "inbox", "events"), "r"),
+        **dict.fromkeys(("disputes", "dispute_holds", "payout_schedules", "needed_deposits"), "r"),
         **_BOOKS,
     },
     # Serves the seller page. Like `api`, it writes nothing.
@@ -432,7 +433,17 @@ _REPEATS: Final = {"password_attempts": ("attempt_id", "state", "sealed_id")}
 COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "escrow": {"sellers": ("shop_id", "seller_id", "erased_at")},
     "query": {"sellers": ("shop_id", "seller_id")},
-    "api": {"sellers": ("shop_id", "seller_id"), **_REPEATS, **_PUBLIC_HALVES},
+    "api": {
+        "sellers": (
+            *("shop_id", "seller_id", "enrolled_at", "password_changed_at", "password_reset_until"),
+            *("locked_until", "locked_by_failures", "money_waited", "erased_at"),
+        ),
+        "destinations": (
+            *("shop_id", "seller_id", "destination_id", "masked", "added_at", "removed_at", "closed_at"),
+        ),
+        **_REPEATS,
+        **_PUBLIC_HALVES,
+    },
     "sellers": {
         "sellers": (
             *("shop_id", "seller_id", "enrolled_at", "password_changed_at", "password_reset_until"),

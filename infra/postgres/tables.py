@@ -909,6 +909,11 @@ payments = Table(
     Index("payments_arrival_idx", "received_at"),
     Index("payments_cancelled_idx", "shop_id", postgresql_where=text("cancelled_at IS NOT NULL")),
     Index("payments_rejected_idx", "shop_id", postgresql_where=text("state = 'rejected'")),  # `order list`
+    Index(
+        "payments_rejected_by_time_idx",  # the API's lists
+        *("shop_id", "received_at", "payment_id"),
+        postgresql_where=text("state = 'rejected'"),
+    ),
 )
 
 bank_credits = Table(
@@ -1083,6 +1088,9 @@ holds = Table(
     # Frozen holds; together with the held ones, the money that is still protected.
     Index("holds_frozen_idx", "shop_id", postgresql_where=text("state = 'frozen'")),
     Index("holds_refunded_idx", "shop_id", postgresql_where=text("state = 'refunded'")),  # `order list`
+    # The API's lists.
+    Index("holds_by_state_idx", "shop_id", "state", "held_at", "payment_id"),
+    Index("holds_by_seller_idx", "shop_id", "seller_id", "held_at", "payment_id"),
 )
 
 # --- disputes, refunds and chargebacks ------------------------------------------------------------
@@ -1110,6 +1118,7 @@ disputes = Table(
     # Unresolved disputes, oldest first, for the alert.
     Index("disputes_open_idx", "opened_at", postgresql_where=text("state = 'open'")),
     Index("disputes_of_order_idx", "shop_id", "order_id"),  # `holdfast trace`
+    Index("disputes_by_state_idx", "shop_id", "state", "opened_at", "dispute_key"),  # the API's lists
 )
 
 # Which holds a dispute froze. A hold is frozen while any open dispute has it.
@@ -1174,6 +1183,7 @@ refunds = Table(
     Index("refunds_payment_idx", "payment_id", postgresql_where=text("state = 'waiting'")),
     Index("refunds_of_order_idx", "shop_id", "order_id"),  # what an order waits for
     Index("refunds_requested_at_idx", "requested_at"),  # `holdfast refund list`
+    Index("refunds_by_state_idx", "shop_id", "state", "requested_at", "refund_key"),  # the API's lists
     # Refunds that are still to be paid, and those that have failed.
     Index("refunds_unsettled_idx", "shop_id", postgresql_where=text("state NOT IN ('settled', 'rejected')")),
 )
@@ -1717,6 +1727,9 @@ withdrawals = Table(
     ),
     # Pending withdrawals: for the overdue scan and the operators' list.
     Index("withdrawals_pending_idx", "pending_until", postgresql_where=text("state = 'pending'")),
+    # The API's lists.
+    Index("withdrawals_by_state_idx", "shop_id", "state", "requested_at", "payout_id"),
+    Index("withdrawals_by_seller_idx", "shop_id", "seller_id", "requested_at", "payout_id"),
     # Runs that wait for earlier events: for the overdue scan, the scheduler and later withdrawals.
     Index(
         "withdrawals_undecided_runs_idx",

@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from holdfast.gateway.limits import MAX_REQUESTS_OF_A_SHOP
 from holdfast.gateway.process import _allow_open_files
+from holdfast.gateway.reads import READS
 from holdfast.gateway.routes import POSTED, QUERIED
 from holdfast.sandbox.ports import choose_ports
 from infra.messaging.signed_messages import unpack
@@ -100,6 +101,8 @@ def every_request(client):
         yield model.SCOPE, client.post(path.removeprefix("/v1/"), EXAMPLES[model.TYPE])
     for path, model in QUERIED.items():
         yield model.SCOPE, client.http.get(path, params=EXAMPLES[model.TYPE])
+    for path, route in READS.items():
+        yield route.scope, client.http.get(path, params={} if path == "/v1/shop" else {"seller_id": "s-1"})
     yield "orders or sellers", client.get("events")
 
 
@@ -380,7 +383,7 @@ def test_invalid_requests_are_explained_and_not_published(system, shop):
         (text + ', "source": "/shops/other"', {}, 400, "not JSON"),
         (text + ', "traceparent": "x"', {}, 400, "not JSON"),
         *((body, {}, 400, "") for body in ("", "[]", "null", "[" * 50_000, b'{"a": "\xff"}', "1" * 9_000)),
-        (text, {"Idempotency-Key": "k" * 65}, 400, "Idempotency-Key"),
+        (text, {"Idempotency-Key": "k" * 256}, 400, "Idempotency-Key"),
         (text, {"Idempotency-Key": ""}, 400, "Idempotency-Key"),
         (text, {"Content-Type": "application/x-www-form-urlencoded"}, 415, "application/json"),
         (text, {"Content-Encoding": "gzip"}, 415, "uncompressed"),

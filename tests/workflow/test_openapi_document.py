@@ -55,7 +55,8 @@ def test_it_is_valid_and_has_every_event_with_an_example(document):
     OpenAPIV31SpecValidator(document).validate()
     of_shops = {f"/v1/{type_}" for type_, model in INBOUND.items() if model.SCOPE is not None}
     assert {path for path in document["paths"] if path.removeprefix("/v1/") in INBOUND} == of_shops
-    assert document["webhooks"].keys() >= OUTGOING.keys()
+    assert document["webhooks"].keys() >= {*OUTGOING, "webhook.test"}
+    assert "sealed" in document["components"]["schemas"]["WithdrawalRequested"]["required"]
     examples = list(examples_in(document))
     assert len(examples) > len(OUTGOING) + 2 * len(of_shops)
     for schema, example in examples:
@@ -65,7 +66,8 @@ def test_it_is_valid_and_has_every_event_with_an_example(document):
 def test_generated_requests_get_documented_responses(system, api, tmp_path):
     shop, _ = an_http_shop(system, api)
     # Rules such as "the splits add up" are beyond a schema, so a request that fits it may be refused.
-    checks = ("--checks", "all", "--exclude-checks", "positive_data_acceptance")
+    # And some that do not fit are accepted, such as `null` or an integer as an id: see test_lenient_requests.
+    checks = ("--checks", "all", "--exclude-checks", "positive_data_acceptance,negative_data_rejection")
     printed = run(
         *("schemathesis", "run", f"{api.url}/v1/openapi.json", "--url", api.url, *checks),
         *(
@@ -79,7 +81,7 @@ def test_generated_requests_get_documented_responses(system, api, tmp_path):
         *("--generation-deterministic", "--suppress-health-check", "all", "--no-shrink"),
         folder=tmp_path,
     )
-    assert re.search(r"Tested: 2\d", printed), printed
+    assert re.search(r"Tested: 3\d", printed), printed
 
 
 CLIENT = """
@@ -88,8 +90,7 @@ from generated.api_config import APIConfig
 from generated.models import OrderPaid
 from generated.services import events_service, queries_service, requests_service
 
-# This generator would send null for unset fields, which the contract refuses.
-OrderPaid.dict = lambda order: order.model_dump(exclude_none=True)
+# This generator sends null for unset fields.
 config = APIConfig(base_path=os.environ["URL"], access_token=os.environ["KEY"])
 order = OrderPaid.model_validate_json(os.environ["ORDER"])
 held = requests_service.order_paid(Idempotency_Key="e-1", data=order, api_config_override=config)

@@ -149,7 +149,7 @@ def find_withdrawal_states(connection: Connection, shop_id: ShopId, ids: Collect
     return dict(connection.execute(text(query), {"shop": shop_id, "ids": [*ids]}).all())
 
 
-_REFUNDS: Final = f"""
+REFUND_COLUMNS: Final = f"""
     r.requested_at, r.shop_id AS shop, r.refund_id, r.origin, r.order_id, r.amount_minor AS amount,
     r.currency, {SHOWN_REFUND} AS state, r.reason, r.end_to_end_id, r.ended_at,
     CASE WHEN r.state IN ('settled', 'rejected', 'cancelled') THEN 0
@@ -167,7 +167,7 @@ def read_refunds(connection: Connection, only: Selection) -> Iterator[Record]:
         "state": f"{SHOWN_REFUND} = :state",
     }
     key = ("r.requested_at", "r.refund_key")
-    for batch in _read_latest(connection, _REFUNDS, only, key=key, filters=filters):
+    for batch in _read_latest(connection, REFUND_COLUMNS, only, key=key, filters=filters):
         yield from map(_as_record, batch)
 
 
@@ -180,7 +180,7 @@ def find_refund_states(connection: Connection, shop_id: ShopId, order_id: str) -
 DISPUTE_STATES: Final = (*DisputeState, "overdue")
 _IS_OVERDUE: Final = "(d.state = 'open' AND d.opened_at < now() - make_interval(secs => :overdue))"
 _DISPUTED: Final = "FROM dispute_holds JOIN holds AS h USING (hold_id) WHERE dispute_key = d.dispute_key"
-_DISPUTES: Final = f"""
+DISPUTE_COLUMNS: Final = f"""
     d.opened_at, d.shop_id AS shop, d.dispute_id, d.order_id, d.complaint, d.reason, d.resolved_at,
     CASE WHEN {_IS_OVERDUE} THEN 'overdue' ELSE d.state END AS state,
     ARRAY(SELECT h.seller_id {_DISPUTED} ORDER BY 1) AS sellers,
@@ -199,7 +199,9 @@ def read_disputes(connection: Connection, only: Selection, *, overdue_seconds: i
         "state": _IS_OVERDUE if only.state == "overdue" else "d.state = :state",
     }
     key = ("d.opened_at", "d.dispute_key")
-    for batch in _read_latest(connection, _DISPUTES, only, key=key, filters=filters, overdue=overdue_seconds):
+    for batch in _read_latest(
+        connection, DISPUTE_COLUMNS, only, key=key, filters=filters, overdue=overdue_seconds
+    ):
         yield from map(_as_record, batch)
 
 

@@ -1,0 +1,42 @@
+"""The GET routes that have no event. The server and the OpenAPI document use this table."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Final
+
+from holdfast.gateway import lists, profiles, resources
+from holdfast.gateway.resources import ListQuery, Resource
+from ledger.ids import SellerId, ShopId
+from schemas.event_data import ANY_SCOPE
+from workers.query.snapshots import Snapshot
+
+
+@dataclass(frozen=True, slots=True)
+class ReadRoute:
+    scope: str
+    query: type[Resource]
+    response: type[Resource]
+    listing: lists.Listing | None = None
+
+    def read(self, snapshot: Snapshot, shop_id: ShopId, query: Resource, cooling_off: timedelta) -> Resource:
+        """Answer valid parameters; raises `Problem` for a wrong cursor or an unknown seller."""
+        if self.listing is not None and isinstance(query, ListQuery):
+            return self.listing.read(snapshot, shop_id, query)
+        if isinstance(query, resources.SellerQuery):
+            return profiles.read_seller(snapshot, shop_id, SellerId(query.seller_id), cooling_off=cooling_off)
+        return profiles.read_shop(snapshot, shop_id)
+
+
+def _list(scope: str, query: type[ListQuery], listing: lists.Listing) -> ReadRoute:
+    return ReadRoute(scope, query, listing.page, listing)
+
+
+READS: Final[Mapping[str, ReadRoute]] = {
+    "/v1/shop": ReadRoute(ANY_SCOPE, resources.ShopQuery, resources.ShopProfile),
+    "/v1/seller": ReadRoute("sellers", resources.SellerQuery, resources.SellerProfile),
+    "/v1/orders": _list("orders", resources.OrdersQuery, lists.ORDERS),
+    "/v1/refunds": _list("orders", resources.RefundsQuery, lists.REFUNDS),
+    "/v1/disputes": _list("orders", resources.DisputesQuery, lists.DISPUTES),
+    "/v1/withdrawals": _list("sellers", resources.WithdrawalsQuery, lists.WITHDRAWALS),
+}

@@ -1,8 +1,0 @@
-"""Reserved."""
-
-revision = "0108"
-down_revision = "0107"
-
-
-def upgrade() -> None:
-    pass

@@ -1,0 +1,234 @@
+"""The lists and profiles that a shop reads, under the role of the `api` process."""
+
+import json
+from contextlib import contextmanager
+from datetime import timedelta
+from typing import get_args
+
+import pytest
+from sqlalchemy import event, text
+
+from holdfast.gateway import lists, profiles, resources
+from holdfast.gateway.problems import Problem
+from holdfast.gateway.reads import READS
+from infra.postgres.roles import grant_roles, role_name
+from ledger.states import DisputeState
+from ledger.waiting import OrderState
+from tests.workflow_support import events
+from tests.workflow_support.cards import finalize
+from tests.workflow_support.commands import execute
+from workers.payout.sellers.commands import FreezeSeller
+from workers.query.shown_states import REFUND_STATES
+from workers.query.snapshots import Snapshots
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _roles(engine):
+    with engine.begin() as connection:
+        grant_roles(connection)
+
+
+class Shop:
+    def __init__(self, harness, **terms):
+        self.harness, self.id = harness, harness.a_shop(**terms)
+        self.platform = harness.platform(self.id)
+
+    @contextmanager
+    def snapshot(self):
+        with Snapshots(self.harness.engine, self.harness.engine, max_age_seconds=30).open() as snapshot:
+            snapshot.connection.execute(text(f"SET LOCAL ROLE {role_name('api')}"))
+            yield snapshot
+
+    def get(self, name, *, cooling_off=timedelta(0), **query):
+        route = READS[f"/v1/{name}"]
+        with self.snapshot() as snapshot:
+            found = route.read(snapshot, self.id, route.query.model_validate(query), cooling_off)
+        return found.model_dump(mode="json", exclude_none=True, exclude={"as_of"})
+
+    def ids(self, name, **query):
+        """Follow a list's cursors to its end."""
+        page = self.get(name, **query)
+        found = [one[f"{name[:-1]}_id"] for one in page["items"]]
+        return found + (self.ids(name, **query | {"cursor": page["next"]}) if "next" in page else [])
+
+    def holds(self, **order):
+        data = events.order_data(**order)
+        self.harness.send_orders(events.order_paid(self.id, data))
+        return data
+
+    def disputes(self, order, dispute_id, **more):
+        self.harness.send_buyer_requests(events.dispute_opened(self.id, order, dispute_id=dispute_id, **more))
+
+    def refunds(self, order, parts, refund_id):
+        self.harness.send_buyer_requests(events.refund_requested(self.id, order, parts, refund_id=refund_id))
+
+
+@pytest.fixture
+def shop(harness):
+    finalize(harness)
+    return Shop(harness, fee_bps=100)
+
+
+def test_the_responses_know_every_state():
+    assert set(get_args(resources.OrderState)) == set(OrderState) - {OrderState.RECEIVED}
+    assert set(get_args(resources.RefundState)) == set(REFUND_STATES)
+    assert set(get_args(resources.DisputeState)) == set(DisputeState)
+
+
+@pytest.mark.parametrize("scanned", [2, 5_000])
+def test_pages_have_each_order_of_the_shop_once_latest_first(harness, shop, monkeypatch, scanned):
+    monkeypatch.setattr(lists, "MAX_SCANNED", scanned)
+    Shop(harness).holds()
+    released = harness.released_order(shop.id)["order_id"]
+    # One batch, so that they have the same time.
+    batch = [events.order_data(splits={"s-1": 100, "s-2": 100, "s-3": 100}) for _ in range(5)]
+    harness.send_orders(*(events.order_paid(shop.id, one) for one in batch))
+    shop.disputes(batch[0], "d-1", seller_ids=["s-2"])
+    last = shop.holds(splits={"s-2": 100})["order_id"]
+    listed = shop.ids("orders", limit=200)
+    assert (listed[0], sorted(listed[1:-1]), listed[-1]) == (
+        last,
+        sorted(one["order_id"] for one in batch),
+        released,
+    )
+    for limit in (1, 2, 3):
+        assert shop.ids("orders", limit=limit) == listed
+        assert shop.ids("orders", limit=limit, seller_id="s-1") == listed[1:]
+        assert shop.ids("orders", limit=limit, seller_id="s-1", state="released") == [released]
+    at = shop.get("orders")["items"][0]["created_at"]
+    assert (shop.ids("orders", **{"from": at}), shop.ids("orders", to=at)) == ([last], listed[1:])
+
+
+def test_each_order_is_listed_under_the_state_that_it_has(harness, shop):
+    states = ("held", "refunded", "cancelled")
+    orders = {state: shop.holds() for state in states} | {"released": harness.released_order(shop.id)}
+    orders["partly_released"] = partly = shop.holds(splits={"s-1": 100, "s-2": 200})
+    orders["rejected"] = shop.holds(bank_reference=partly["bank_reference"])
+    harness.send_bank_events(
+        *(events.bank_credited(events.credit_data(one)) for one in (partly, orders["refunded"]))
+    )
+    shop.refunds(orders["refunded"], {"s-1": 10_000}, "r-1")
+    harness.send_buyer_requests(events.order_cancelled(shop.id, orders["cancelled"]))
+    shop.disputes(partly, "d-1", seller_ids=["s-2"])
+    harness.pass_protection(shop.id, partly["order_id"])
+    harness.fire_timers()
+    for state in get_args(resources.OrderState):
+        assert shop.ids("orders", state=state) == [orders[state]["order_id"]], state
+        of_seller = [] if state == "rejected" else [orders[state]["order_id"]]
+        assert shop.ids("orders", state=state, seller_id="s-1") == of_seller, state
+    with shop.snapshot() as snapshot:
+        details = profiles.read_order_details(snapshot.connection, shop.id, partly["order_id"])
+    assert (details.buyer_id, details.bank_reference) == ("b-1", partly["bank_reference"])
+    assert [(fee.seller_id, fee.amount) for fee in details.fees] == [("s-1", 1), ("s-2", 2)]
+    assert [(one.dispute_id, one.state, one.frozen) for one in details.disputes] == [("d-1", "open", 200)]
+
+
+def test_withdrawals_refunds_and_disputes_are_listed_by_state_and_seller(harness, shop):
+    seller = harness.a_seller(shop.platform, available=10_000)
+    for id_, amount in (("w-1", 900), ("w-2", 99_000)):
+        harness.seller_withdraws(shop.platform.withdraws(seller, amount, withdrawal_id=id_))
+    order = shop.holds(splits={"s-1": 100, "s-2": 200})
+    shop.refunds(order, {"s-1": 10}, "r-1")
+    shop.refunds(order, {"s-2": 9_999}, "r-2")
+    shop.disputes(order, "d-1", seller_ids=["s-1"])
+    harness.send_buyer_requests(events.dispute_resolved(shop.id, "d-1"))
+    shop.disputes(order, "d-2", seller_ids=["s-2"])
+    for name, whose in (("withdrawals", None), ("refunds", "s-1"), ("disputes", "s-1")):
+        first, second = f"{name[0]}-1", f"{name[0]}-2"
+        assert shop.ids(name, limit=1) == [second, first]
+        states = [one["state"] for one in shop.get(name)["items"]]
+        assert [shop.ids(name, state=state) for state in states] == [[second], [first]]
+        assert shop.ids(name, seller_id=whose or seller) == ([first] if whose else [second, first])
+        assert shop.ids(name, seller_id="nobody") == Shop(harness).ids(name) == []
+
+
+def test_a_cursor_of_another_list_is_refused(shop):
+    shop.holds()
+    shop.holds()
+    for cursor in (shop.get("orders", limit=1)["next"], "abc"):
+        with pytest.raises(Problem, match="cursor"):
+            shop.get("refunds", cursor=cursor)
+
+
+def test_a_seller_profile_says_why_they_cannot_withdraw(harness, shop):
+    with pytest.raises(Problem, match="not enrolled"):
+        shop.get("seller", seller_id="s-1")
+    harness.released_order(shop.id)
+    assert shop.get("seller", seller_id="s-1")["blocked_by"] == ["not_enrolled"]
+    harness.send_seller_requests(shop.platform.enrols("s-1"))
+    profile = shop.get("seller", seller_id="s-1")
+    assert (profile["can_withdraw"], profile["balances"][0]["withdrawable"]) == (True, 9_900)
+    assert profile["accounts"][0]["destination_id"] == "d-1"
+    assert not any(len(value) > 12 and value in json.dumps(profile) for value in events.DESTINATION.values())
+    # The money was there before the password.
+    assert shop.get("seller", seller_id="s-1", cooling_off=timedelta(days=1))["blocked_by"] == ["cooling_off"]
+    for _ in range(5):
+        harness.seller_withdraws(shop.platform.withdraws("s-1", 1, password="guessed wrongly"))
+    execute(harness, FreezeSeller(shop=shop.id, seller="s-1", reason="legal", why="a court order"))
+    profile = shop.get("seller", seller_id="s-1")
+    assert (profile["can_withdraw"], profile["blocked_by"]) == (False, ["locked", "frozen"])
+    assert "locked_until" in profile
+
+
+def test_no_read_shows_a_silent_freeze(harness, shop):
+    seller = harness.a_seller(shop.platform, available=10_000)
+    shop.holds(splits={seller: 100})
+    harness.seller_withdraws(shop.platform.withdraws(seller, 900))
+
+    def read_all():
+        return [shop.get(path[4:], **({} if path == "/v1/shop" else {"seller_id": seller})) for path in READS]
+
+    before = read_all()
+    execute(
+        harness, FreezeSeller(shop=shop.id, seller=seller, silent=True, reason="legal", why="a court order")
+    )
+    assert read_all() == before
+
+
+def test_the_shop_reads_its_terms_and_what_it_can_be_paid(harness, shop):
+    assert shop.get("shop")["balances"] == []
+    harness.released_order(shop.id)
+    harness.execute("INSERT INTO needed_deposits VALUES (:shop, 'EUR', 450)", shop=shop.id)
+    found = shop.get("shop")
+    assert (found["state"], found["payouts_paused"], found["terms"]["fee_bps"]) == ("active", False, 100)
+    figures = [
+        (one["currency"], one["fees"], one["payable"], one["deposit_needed"]) for one in found["balances"]
+    ]
+    assert figures == [("CNY", 100, 100, 0), ("EUR", 0, 0, 450)]
+    harness.execute("DELETE FROM needed_deposits WHERE shop_id = :shop", shop=shop.id)
+
+
+def nodes_of(plan):
+    yield plan
+    for child in plan.get("Plans", ()):
+        yield from nodes_of(child)
+
+
+@pytest.mark.parametrize("name", ["orders", "withdrawals", "refunds", "disputes"])
+def test_a_page_is_read_from_indexes_in_their_order(harness, shop, name):
+    """Without a sort or a hash, the limit ends each scan; so the history's size does not matter."""
+    plans = []
+
+    def explain(_connection, cursor, statement, parameters, *_):
+        if "is_wanted" in statement:
+            plans.append(
+                cursor.execute(f"EXPLAIN (FORMAT JSON) {statement}", parameters).fetchone()[0][0]["Plan"]
+            )
+
+    event.listen(harness.engine, "before_cursor_execute", explain)
+    try:
+        for state in (
+            None,
+            *get_args(get_args(READS[f"/v1/{name}"].query.model_fields["state"].annotation)[0]),
+        ):
+            for seller in (None, "s-1"):
+                shop.get(name, state=state, seller_id=seller, to="2100-01-01T00:00:00Z")
+    finally:
+        event.remove(harness.engine, "before_cursor_execute", explain)
+    assert plans
+    for plan in plans:
+        kinds = {node["Node Type"] for node in nodes_of(plan)}
+        assert kinds.isdisjoint({"Sort", "Incremental Sort", "Seq Scan"}), plan
+        ranges = [node for node in nodes_of(plan) if node.get("Scan Direction") == "Backward"]
+        assert ranges
+        assert all("_by_" in node["Index Name"] and "Filter" not in node for node in ranges), plan
