@@ -14,7 +14,7 @@ from typing import IO, cast
 CHECKOUT = Path(__file__).parents[1]
 PAGE = CHECKOUT / "docs" / "quick-start.md"
 # What the commands leave in the checkout beside `.local/`.
-_LEFT = ("acme.key", "acme.events.jsonl", "acme.sqlite3", "holdfast-keys.json")
+_LEFT = ("holdfast-keys.json",)
 _PART = re.compile(
     r"^```console\n(?P<block>.*?)^```|<!-- (?P<seconds>\d+) s later -->", re.DOTALL | re.MULTILINE
 )
