@@ -411,15 +411,22 @@ def _object(required: dict[str, JsonSchema], optional: dict[str, JsonSchema] | N
 
 def _other_schemas() -> dict[str, JsonSchema]:
     attributes = dict.fromkeys(("specversion", "id", "source", "type", "datacontenttype"), _TEXT)
-    data = {"type": "object", "description": "Its schema is named after `type`, such as `OrderHeld`."}
+    data = {
+        "type": "object",
+        "additionalProperties": True,
+        "description": "Its schema is named after `type`, such as `OrderHeld`.",
+    }
+    event = _object({**attributes, "time": INSTANT_SCHEMA, "data": data})
     archived = "Earlier `order.funded` and `hold.released` events are archived, and may be missing."
     reasons = ", ".join(f"`{reason}`" for reason in Reason)
     return {
-        "Event": _object({**attributes, "time": INSTANT_SCHEMA, "data": data}),
-        "WebhookEvent": _union([*OUTGOING, TEST_EVENT]),
+        "Event": event,
+        # The common attributes are for generators that make no unions.
+        "FeedEvent": event | _union(one for one in OUTGOING if one not in ANSWERS),
+        "WebhookEvent": event | _union([*OUTGOING, TEST_EVENT]),
         "EventPage": _object(
             {
-                "events": {"type": "array", "items": _union(one for one in OUTGOING if one not in ANSWERS)},
+                "events": {"type": "array", "items": _ref("FeedEvent")},
                 "next": _TEXT,
                 "has_more": {"type": "boolean", "description": "Whether to ask again at once."},
             },
