@@ -130,7 +130,7 @@ async function report(order_id: string, seller_id: string) {
 // The feed has the same events as the webhooks, and `type` narrows `data`.
 async function findReleaseInFeed(order_id: string) {
   for (let cursor = ""; ; ) {
-    const page = await answerTo(() => api.GET("/v1/events", { params: { query: { cursor } } }));
+    const page = await answerTo(() => api.GET("/v1/events", { params: { query: { cursor, facts_only: true } } }));
     for (const event of page.events) {
       if (event.type === "hold.released" && event.data.order_id === order_id) return event.data.amount;
     }
