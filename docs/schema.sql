@@ -857,6 +857,10 @@ CREATE TABLE public.bank_accounts (
     pays_out boolean DEFAULT false NOT NULL,
     added_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     ended_at timestamp with time zone,
+    receives_currency text,
+    holder text,
+    bic text,
+    bank_code text,
     CONSTRAINT bank_accounts_opening_check CHECK (((opening_minor IS NULL) = (opening_day IS NULL))),
     CONSTRAINT bank_accounts_pays_out_check CHECK (((NOT pays_out) OR (ended_at IS NULL))),
     CONSTRAINT bank_accounts_purpose_check CHECK ((purpose = ANY (ARRAY['clients'::text, 'own'::text])))
@@ -1115,7 +1119,11 @@ CREATE TABLE public.collection_accounts (
     is_iban boolean NOT NULL,
     shop_id text NOT NULL,
     since timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    ended_at timestamp with time zone
+    ended_at timestamp with time zone,
+    receives_currency text,
+    holder text,
+    bic text,
+    bank_code text
 );
 
 CREATE UNLOGGED TABLE public.consumer_leases (

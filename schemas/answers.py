@@ -149,6 +149,25 @@ class HoldStatus(_Part):
     delayed_until: Moment | None = None
 
 
+class PaymentInstructions(_Part):
+    """
+    Where the buyer transfers the `amount` that is still due.
+
+    The account has an `iban`, or else an `account_number` with a `bank_code` or `bic`. `qr_text` is the
+    content of an EPC QR code, for euros to an IBAN.
+    """
+
+    holder: str
+    iban: str | None = None
+    account_number: str | None = None
+    bic: str | None = None
+    bank_code: str | None = None
+    amount: int
+    currency: str
+    reference: str
+    qr_text: str | None = None
+
+
 class OrderStatusReported(Answer):
     """An order's state. `why` names what the order is waiting for, and is absent if it is not waiting."""
 
@@ -160,6 +179,7 @@ class OrderStatusReported(Answer):
     currency: str
     holds: tuple[HoldStatus, ...]
     why: Waits | None = None
+    payment_instructions: PaymentInstructions | None = None
 
 
 class WithdrawalStatusReported(Answer):

@@ -11,6 +11,7 @@ EFFECTS: Final[Mapping[str, str]] = {
     "bank account add": "register the bank account",
     "bank account assign": "assign the cash",
     "bank account end": "end the bank account",
+    "bank account instructions": "ask buyers to pay into this account",
     "bank account payouts": "pay out from this account",
     "bank files cancel": "fail the payments",
     "bank files discard": "discard the file",

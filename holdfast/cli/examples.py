@@ -113,6 +113,7 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "bank account add": "house DE89370400440532013000 --currency EUR --purpose clients",
     "bank account list": f"--as-of {_T}",
     "bank account payouts": f"house DE89370400440532013000 {_WHY}",
+    "bank account instructions": f"house DE89370400440532013000 --currency EUR --holder 'Acme GmbH' {_WHY}",
     "bank account end": f"house DE89370400440532013000 {_WHY}",
     "bank account assign": f"house DE89370400440532013000 --amount '1250.00 EUR' --id opening {_WHY}",
     "bank profile check": "examples/banks/german.toml",

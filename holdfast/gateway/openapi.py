@@ -261,12 +261,13 @@ def _queried(path: str, model: type[EventData]) -> JsonSchema:
 def _read(path: str, route: ReadRoute) -> JsonSchema:
     name, meaning = path.rpartition("/")[2], " ".join((route.response.__doc__ or "").split())
     found = {"description": "The answer.", **_content(JSON_TYPE, _ref(route.response.__name__))}
+    examples = {"seller_id": "s-1", "order_id": "o-1"}
     return {
-        "operationId": f"get_{name}",
+        "operationId": f"get_{name.replace('-', '_')}",
         "tags": ["queries"],
         "summary": meaning.partition(".")[0],
         "description": f"{meaning} The key needs the scope {route.scope}.",
-        "parameters": _query_parameters(schema_of(route.query, refuse_unknown=True)[0], {"seller_id": "s-1"}),
+        "parameters": _query_parameters(schema_of(route.query, refuse_unknown=True)[0], examples),
         "responses": {"200": found, **_problems([*_OF_READS, "422"])},
     }
 

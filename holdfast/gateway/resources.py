@@ -9,7 +9,7 @@ from typing import Annotated, Final, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from schemas.answers import Waits
+from schemas.answers import PaymentInstructions, Waits
 from schemas.fields import ExternalId, Instant, Moment
 from schemas.questions import Cursor
 
@@ -58,6 +58,20 @@ class ShopQuery(Resource):
 
 class SellerQuery(Resource):
     seller_id: ExternalId
+
+
+class OrderQuery(Resource):
+    order_id: ExternalId
+
+
+class TransferInstructions(Resource, PaymentInstructions):
+    """
+    Where the buyer pays an order.
+
+    `amount` is what is still due. For euros to an IBAN, `qr_text` and `qr_svg` are an EPC QR code.
+    """
+
+    qr_svg: str | None = None
 
 
 class ListQuery(Resource):

@@ -91,6 +91,9 @@ _BOOKS: Final = {
     "seller_verifications": "r",
     "transfer_gate": "r",
 }
+_PAYMENT_INSTRUCTIONS: Final = dict.fromkeys(
+    ("banks", "bank_accounts", "collection_accounts", "reference_prefixes"), "r"
+)
 
 _VIEWS: Final = (
     *("entries", "balance_lines", "cash_lines", "credit_owners", "payouts", "stopped_payouts"),
@@ -298,12 +301,14 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         **_EVENTS_IN,
         "question_allowances": "riu",
         **_BOOKS,
+        **_PAYMENT_INSTRUCTIONS,
     },
     # Serves shops' HTTP requests. It writes nothing, and reads only the public halves of keys.
     "api": {
         **dict.fromkeys(("alembic_version", "deployment", "seal", "shops", "inbox", "events"), "r"),
         **dict.fromkeys(("disputes", "dispute_holds", "payout_schedules", "needed_deposits"), "r"),
         **_BOOKS,
+        **_PAYMENT_INSTRUCTIONS,
     },
     # Serves the seller page. Like `api`, it writes nothing.
     "sellers": {

@@ -73,6 +73,11 @@ class Xid8(UserDefinedType[int]):
         return "xid8"
 
 
+def _instruction_columns() -> list[Column[str]]:
+    """The currency that buyers are asked to pay into an account, and its details for them."""
+    return [Column(name, Text, nullable=True) for name in ("receives_currency", "holder", "bic", "bank_code")]
+
+
 def _moment(name: str, *, nullable: bool = False, default_now: bool = False) -> Column[object]:
     # clock_timestamp(), not now(): a row is booked when it is written, not when its transaction began.
     return Column(
@@ -273,6 +278,7 @@ bank_accounts = Table(
     Column("pays_out", Boolean, nullable=False, server_default=text("false")),
     _moment("added_at", default_now=True),
     _moment("ended_at", nullable=True),
+    *_instruction_columns(),
     CheckConstraint("purpose IN ('clients', 'own')", name="purpose"),
     CheckConstraint("(opening_minor IS NULL) = (opening_day IS NULL)", name="opening"),
     CheckConstraint("NOT pays_out OR ended_at IS NULL", name="pays_out"),
@@ -293,6 +299,7 @@ collection_accounts = Table(
     Column("shop_id", Text, nullable=False),
     _moment("since", default_now=True),
     _moment("ended_at", nullable=True),
+    *_instruction_columns(),
     Index("collection_accounts_iban_key", "account_key", unique=True, postgresql_where=text("is_iban")),
     Index(None, "shop_id"),  # a shop's accounts
 )

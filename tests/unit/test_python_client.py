@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast_client import BadKey, Client, Event, SigningKey, generate_key
+from holdfast_client import BadKey, Client, Event, SigningKey, creditor_reference, generate_key
 
 GUIDE = Path(__file__).parents[2] / "docs" / "guides" / "shops.md"
 KEY = SigningKey(base64.b64encode(bytes([7]) * 32).decode())
@@ -68,3 +68,14 @@ def test_only_direct_answers_are_linked_to_a_request():
     assert answer_to("refund.accepted", event_id="first") == "first"
     assert answer_to("refund.accepted", event_id="first", asked_again_by="retry") == "retry"
     assert answer_to("refund.settled", event_id="first") is None
+
+
+def test_a_creditor_reference_has_the_check_digits_of_iso_11649():
+    assert creditor_reference("5390", "07547034") == "RF18539007547034"
+    assert f"// {creditor_reference('acme', 100001)}\n" in GUIDE.read_text()
+
+
+@pytest.mark.parametrize("parts", [("AC-ME", 1), ("", 1), ("ACME", -1), ("ACME", True), ("ACME", 10**17)])
+def test_a_creditor_reference_takes_only_21_letters_and_digits(parts):
+    with pytest.raises(ValueError, match=r"prefix|order_number"):
+        creditor_reference(*parts)

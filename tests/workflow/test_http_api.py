@@ -102,7 +102,8 @@ def every_request(client):
     for path, model in QUERIED.items():
         yield model.SCOPE, client.http.get(path, params=EXAMPLES[model.TYPE])
     for path, route in READS.items():
-        yield route.scope, client.http.get(path, params={} if path == "/v1/shop" else {"seller_id": "s-1"})
+        ids = {name: "x-1" for name in ("seller_id", "order_id") if name in route.query.model_fields}
+        yield route.scope, client.http.get(path, params=ids)
     yield "orders or sellers", client.get("events")
 
 

@@ -21,6 +21,7 @@ from schemas.answers import (
     HoldStatus,
     Movement,
     OrderStatusReported,
+    PaymentInstructions,
     Position,
     QuestionRejected,
     ReportedBalance,
@@ -49,6 +50,7 @@ from workers.query.decisions import (
     write_cursor,
 )
 from workers.query.next_releases import NextRelease, find_next_releases
+from workers.query.payment_instructions import find_payment_instructions
 from workers.query.sellers import (
     Period,
     SellerMovement,
@@ -84,6 +86,7 @@ class _Lookups:
     """The rows found for a batch of queries, by (shop, id); `balances` are current, ordered by currency."""
 
     orders: Mapping[_Key, OrderStatus]
+    instructions: Mapping[_Key, PaymentInstructions]
     withdrawals: Mapping[_Key, WithdrawalStatus]
     balances: Mapping[_Key, Sequence[SellerBalance]]
     outlook: Mapping[SellerCurrency, _Outlook]
@@ -121,7 +124,7 @@ def reject(snapshot: Snapshot, asked: Asked, refused: Refused) -> Answered:
 
 
 def _look_up(snapshot: Snapshot, questions: Sequence[Asked]) -> _Lookups:
-    """Read the rows that the requests name: at most six queries, plus one per shop asking for balances."""
+    """Read the rows that the requests name: at most seven queries, plus one per shop asking for balances."""
     connection = snapshot.connection
     orders: list[_Key] = []
     withdrawals: list[_Key] = []
@@ -142,8 +145,11 @@ def _look_up(snapshot: Snapshot, questions: Sequence[Asked]) -> _Lookups:
         for balance in read_seller_balances(connection, shop_id, seller_ids):
             balances.setdefault((shop_id, balance.seller_id), []).append(balance)
             keys.append(SellerCurrency(shop_id, balance.seller_id, balance.currency))
+    statuses = find_order_statuses(connection, orders) if orders else {}
+    unpaid = [key for key, status in statuses.items() if status.is_payable]
     return _Lookups(
-        find_order_statuses(connection, orders) if orders else {},
+        statuses,
+        find_payment_instructions(connection, unpaid) if unpaid else {},
         find_withdrawal_statuses(connection, withdrawals) if withdrawals else {},
         balances,
         _read_outlook(snapshot, keys),
@@ -382,6 +388,7 @@ def _report_order(
                 for hold in status.holds
             ),
             why=status.why.value if status.why is not None else None,
+            payment_instructions=lookups.instructions.get((asked.shop_id, question.order_id)),
         )
     )
 

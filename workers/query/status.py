@@ -82,6 +82,11 @@ class OrderStatus:
     is_backed: bool
 
     @property
+    def is_payable(self) -> bool:
+        ended = (OrderState.REFUNDED, OrderState.REJECTED, OrderState.CANCELLED)
+        return not self.is_funded and self.state not in ended
+
+    @property
     def delay(self) -> Delay | None:
         """The delay that is all that the order waits for, if any."""
         delays = (hold.delay for hold in self.holds if hold.delay and self.why is Why.PERIOD)

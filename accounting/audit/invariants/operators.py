@@ -21,6 +21,7 @@ from accounting.journal.safeguard_log import (
 ALWAYS: Final = {
     "actions accept": ACCEPTED,
     "bank account assign": "cash_assigned",
+    "bank account instructions": "bank_account_receives",
     "bank files cancel": "bank_payments_cancelled",
     "bank files discard": "bank_file_discarded",
     "bank files lost": "bank_files_lost",

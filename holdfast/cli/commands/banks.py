@@ -26,6 +26,7 @@ from workers.shops.bank_accounts.commands import (
     AddBankAccount,
     AssignCash,
     ChoosePayoutAccount,
+    ChooseReceivingAccount,
     EndBankAccount,
 )
 from workers.shops.bank_accounts.store import find_accounts_with_cash
@@ -58,6 +59,7 @@ add_command(key_app, "revoke", RevokeBankKey)
 add_command(account_app, "add", AddBankAccount)
 add_command(account_app, "assign", AssignCash)
 add_command(account_app, "end", EndBankAccount)
+add_command(account_app, "instructions", ChooseReceivingAccount)
 add_command(account_app, "payouts", ChoosePayoutAccount)
 add_command(files_app, "retry", RetryBankFile)
 add_command(files_app, "cancel", CancelHeldPayments)

@@ -156,6 +156,11 @@ def cash_without_an_account(world):
     return "sim", world.account("SEK"), "--amount", "9.00 SEK", "--id", fresh("cash")
 
 
+@case("bank account instructions")
+def an_account_for_buyers(world):
+    return "sim", world.account(), "--currency", "NOK", "--holder", "Acme AS", "--bic", "DNBANOKK"
+
+
 @case("bank account end", "bank account payouts")
 def an_account(world):
     return "sim", world.account()

@@ -172,11 +172,15 @@ def test_a_seller_profile_says_why_they_cannot_withdraw(harness, shop):
 
 def test_no_read_shows_a_silent_freeze(harness, shop):
     seller = harness.a_seller(shop.platform, available=10_000)
+    finalize(harness)
+    harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     shop.holds(splits={seller: 100})
+    unpaid = shop.holds(splits={seller: 100}, currency="EUR")
     harness.seller_withdraws(shop.platform.withdraws(seller, 900))
+    queries = {"/v1/shop": {}, "/v1/payment-instructions": {"order_id": unpaid["order_id"]}}
 
     def read_all():
-        return [shop.get(path[4:], **({} if path == "/v1/shop" else {"seller_id": seller})) for path in READS]
+        return [shop.get(path[4:], **queries.get(path, {"seller_id": seller})) for path in READS]
 
     before = read_all()
     execute(

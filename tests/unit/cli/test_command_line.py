@@ -154,6 +154,7 @@ _TWO_NAMES = {
         f"book {what}": ("bank", "line-1")
         for what in ("charge", "interest", "difference", "write-off", "funding")
     },
+    "bank account instructions": ("bank", "account-1", "--currency=EUR", "--holder=Acme", "--bic=COBADEFF"),
     "bank account assign": ("bank", "account-1", "--amount=1", "--id=opening"),
     "suspense debit": ("bank", "line-1", "--no-reversal"),
 }

@@ -1,7 +1,8 @@
 """Operator commands for the bank accounts that Holdfast's operator holds."""
 
+import re
 from enum import StrEnum
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 from pydantic import AfterValidator
 from sqlalchemy import Connection
@@ -15,7 +16,9 @@ from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result
 from accounting.amounts import Amount, money
 from ledger.references import comparable
+from schemas.bank_numbers import STRICT_BIC
 from schemas.fields import MAX_AMOUNT_MINOR
+from schemas.unicode_text import is_nameable
 from workers.payment.statement_entries.operating_accounts import (
     assign_cash,
     count_since_opening,
@@ -24,7 +27,10 @@ from workers.payment.statement_entries.operating_accounts import (
 from workers.shops.account_numbers import check_new_account, is_registry_iban
 from workers.shops.bank_accounts import store
 from workers.shops.collection.commands import require_attribution
-from workers.shops.collection.store import lock_ownership
+from workers.shops.collection.store import find_collection_account, lock_ownership
+
+# SEPA's limit.
+_MAX_HOLDER_LENGTH: Final = 70
 
 
 class Purpose(StrEnum):
@@ -38,6 +44,24 @@ def _check_not_blank(account: str) -> str:
     if not comparable(account):
         raise ValueError("must not be blank")
     return account
+
+
+def _check_holder(holder: str) -> str:
+    if not (len(holder) <= _MAX_HOLDER_LENGTH and holder.isprintable() and is_nameable(holder)):
+        raise ValueError(f"must be a name of at most {_MAX_HOLDER_LENGTH} characters, on one line")
+    return holder
+
+
+def _read_bic(bic: str) -> str:
+    if not STRICT_BIC.fullmatch(bic):
+        raise ValueError("must be a BIC of 8 or 11 characters")
+    return bic.upper()
+
+
+def _check_bank_code(code: str) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9-]{0,34}", code):
+        raise ValueError("must be at most 35 letters, digits and hyphens")
+    return code
 
 
 class _AccountCommand(Command):
@@ -180,7 +204,7 @@ class AssignCash(_AccountCommand):
 
 
 class EndBankAccount(_AccountCommand):
-    """Stop using a bank account for payouts. Money that still arrives on it is booked as usual."""
+    """Stop using a bank account for payouts and payment instructions. What still arrives is booked."""
 
     policy = Policy("bank account end", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS)
 
@@ -189,6 +213,71 @@ class EndBankAccount(_AccountCommand):
             store.end_bank_account(context.connection, self.bank, self.key)
             context.record("bank_account_ended", self.bank, {"account": self.account})
         return self._describe(context.connection)
+
+
+class ChooseReceivingAccount(_AccountCommand):
+    """
+    Make this the account that payment instructions name to buyers. Needs two operators.
+
+    A bank account serves all shops in its currency. A shop's collection account replaces it for that shop.
+    """
+
+    policy = Policy(
+        "bank account instructions", Approval.TWO, "changing where buyers pay", area=Area.SETTINGS
+    )
+
+    holder: Annotated[
+        str,
+        AfterValidator(_check_holder),
+        Option(help="The account's holder, spelled exactly as at the bank."),
+    ]
+    currency: Annotated[fields.Currency, Option(help="The currency of the orders (ISO 4217).")]
+    why: fields.RequiredWhyOption
+    bic: Annotated[Annotated[str, AfterValidator(_read_bic)] | None, Option(help="The bank's BIC.")] = None
+    bank_code: Annotated[
+        Annotated[str, AfterValidator(_check_bank_code)] | None,
+        Option(help="The bank's national code, such as a sort code or routing number."),
+    ] = None
+
+    def check(self) -> None:
+        if not (self.bic or self.bank_code or is_registry_iban(self.key.removesuffix(f"/{self.currency}"))):
+            raise BadUsage("an account without an IBAN needs --bank-code or --bic")
+
+    def execute(self, context: Context) -> Result:
+        connection = context.connection
+        lock_ownership(connection)
+        owned = find_collection_account(connection, self.bank, self.key)
+        if owned is None or store.lock_bank_account(connection, self.bank, self.key) is not None:
+            self._check_bank_account(self._lock_registered(connection))
+        if owned is not None and owned.ended:
+            raise CommandFailed(f"account {self.account} of bank {self.bank} has ended")
+        shop = None if owned is None else owned.shop_id
+        details = {"holder": self.holder, "bic": self.bic, "bank_code": self.bank_code}
+        before = store.receive_into(
+            connection, self.bank, self.key, shop_id=shop, currency=self.currency, details=details
+        )
+        changed = {
+            "account": self.account,
+            "currency": self.currency,
+            "shop": shop,
+            "before": before,
+            **details,
+        }
+        context.record("bank_account_receives", self.bank, changed)
+        buyers = "buyers" if shop is None else f"buyers of shop {shop}"
+        return Result(
+            changed | {"bank": self.bank},
+            f"{buyers} are asked to pay {self.currency} to {self.holder}, account {self.account}",
+        )
+
+    def _check_bank_account(self, known: dict[str, Any]) -> None:
+        named = f"account {self.account} of bank {self.bank}"
+        if known["ended_at"] is not None:
+            raise CommandFailed(f"{named} has ended")
+        if known["purpose"] != Purpose.CLIENTS:
+            raise CommandFailed(f"{named} holds the company's money: buyers must pay into a clients' account")
+        if known["currency"] != self.currency:
+            raise CommandFailed(f"{named} is in {known['currency']}, not in {self.currency}")
 
 
 class ChoosePayoutAccount(_AccountCommand):

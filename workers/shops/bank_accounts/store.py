@@ -1,12 +1,13 @@
 """SQL for the bank accounts that Holdfast's operator holds. `account_key` is the normalised number."""
 
+from collections.abc import Mapping
 from datetime import date, datetime
 from typing import Any
 
-from sqlalchemy import Connection, func, insert, select, text, update
+from sqlalchemy import Connection, Table, func, insert, select, text, update
 
 from accounting.reconciliation.store import find_operating_accounts, read_balance
-from infra.postgres.tables import bank_accounts
+from infra.postgres.tables import bank_accounts, collection_accounts
 from ledger.references import comparable
 
 _ACCOUNTS = select(
@@ -101,6 +102,29 @@ def insert_bank_account(
 def end_bank_account(connection: Connection, bank_id: str, account_key: str) -> None:
     account = update(bank_accounts).filter_by(bank_id=bank_id, account_key=account_key)
     connection.execute(account.values(ended_at=func.clock_timestamp(), pays_out=False))
+
+
+def receive_into(
+    connection: Connection,
+    bank_id: str,
+    account_key: str,
+    *,
+    shop_id: str | None,
+    currency: str,
+    details: Mapping[str, str | None],
+) -> list[str]:
+    """
+    Make this the account that buyers pay a currency into; return those that were until now.
+
+    With `shop_id` it is a collection account of that shop. The caller holds `lock_ownership`.
+    """
+    table: Table = bank_accounts if shop_id is None else collection_accounts
+    accounts = update(table) if shop_id is None else update(table).filter_by(shop_id=shop_id)
+    replaced = accounts.filter_by(receives_currency=currency).values(receives_currency=None)
+    before = list(connection.scalars(replaced.returning(table.c.account)))
+    chosen = accounts.filter_by(bank_id=bank_id, account_key=account_key)
+    connection.execute(chosen.values(receives_currency=currency, **details))
+    return before
 
 
 def pay_out_from(connection: Connection, bank_id: str, account_key: str, *, currency: str) -> None:

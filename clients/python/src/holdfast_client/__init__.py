@@ -12,6 +12,7 @@ from holdfast_client.errors import (
 )
 from holdfast_client.events import Event, SellerLink
 from holdfast_client.keys import SigningKey, generate_key
+from holdfast_client.references import creditor_reference
 from holdfast_client.store import EventStore, SqliteStore
 
 __all__ = [
@@ -28,5 +29,6 @@ __all__ = [
     "SigningKey",
     "SqliteStore",
     "Unavailable",
+    "creditor_reference",
     "generate_key",
 ]

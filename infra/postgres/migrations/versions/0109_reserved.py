@@ -1,8 +1,0 @@
-"""Reserved."""
-
-revision = "0109"
-down_revision = "0108"
-
-
-def upgrade() -> None:
-    pass
