@@ -2462,6 +2462,7 @@ CREATE VIEW public.transfer_gate AS
     evaluated.amount_minor,
     evaluated.currency,
     evaluated.created_at,
+    evaluated.is_open,
     evaluated.stage,
     evaluated.in_review,
     evaluated.reason,
@@ -2480,6 +2481,7 @@ CREATE VIEW public.transfer_gate AS
             w.amount_minor,
             w.currency,
             t.created_at,
+            (t.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text])) AS is_open,
             place.stage,
             ((d.refused_payout_id IS NOT NULL) OR (EXISTS ( SELECT
                    FROM public.transfer_reviews
@@ -2492,9 +2494,7 @@ CREATE VIEW public.transfer_gate AS
                           WHERE (transfer_reviews.payout_id = t.payout_id)))))
                  OFFSET 0))) AS in_review,
                 CASE
-                    WHEN ( SELECT (( SELECT count(*) AS count
-                               FROM public.stopped_payouts) > ( SELECT count(*) AS count
-                               FROM public.payout_pauses))) THEN 'data_loss'::text
+                    WHEN place.data_loss THEN 'data_loss'::text
                     WHEN (t.cancel_reason IS NOT NULL) THEN t.cancel_reason
                     WHEN (d.removed_at IS NOT NULL) THEN 'destination_removed'::text
                     WHEN ((s.verification_since IS NOT NULL) AND (v.recorded_at IS NULL)) THEN 'not_verified'::text
@@ -2518,17 +2518,23 @@ CREATE VIEW public.transfer_gate AS
                       WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, w.shop_id])))) THEN 'paused'::text
                     WHEN ((place.stage <> 'bank'::text) AND ( SELECT (debt.owed_minor > ( SELECT COALESCE(sum(other.amount_minor), (0)::numeric) AS "coalesce"
                                FROM ((public.withdrawals other
-                                 JOIN public.transfers its ON (((its.payout_id = other.payout_id) AND (its.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text])))))
-                                 CROSS JOIN LATERAL ( SELECT COALESCE(( SELECT
+                                 JOIN LATERAL ( SELECT transfers.end_to_end_id,
+                                        transfers.payout_id,
+                                        transfers.state,
+                                        transfers.cancel_reason,
+                                        transfers.created_at
+                                       FROM public.transfers
+                                      WHERE (transfers.payout_id = other.payout_id)
+                                     LIMIT 1) its ON ((its.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]))))
+                                 CROSS JOIN LATERAL ( SELECT loss.data_loss,
+                                        COALESCE(( SELECT
    CASE
     WHEN (c.state = 'rejected'::text) THEN 'rejected'::text
     WHEN (c.state <> 'pending'::text) THEN 'bank'::text
     WHEN ( SELECT ((payment_files.stage <> 'decided'::text) AND (payment_files.upload_stage IS DISTINCT FROM 'not_started'::text))
        FROM connector.payment_files
       WHERE (payment_files.message_id = c.message_id)) THEN 'bank'::text
-    WHEN ( SELECT (( SELECT count(*) AS count
-         FROM public.stopped_payouts) > ( SELECT count(*) AS count
-         FROM public.payout_pauses))) THEN 'unknown'::text
+    WHEN loss.data_loss THEN 'unknown'::text
     WHEN (c.message_id IS NULL) THEN 'connector'::text
     ELSE 'file'::text
    END AS "case"
@@ -2536,15 +2542,16 @@ CREATE VIEW public.transfer_gate AS
    WHERE (c.end_to_end_id = its.end_to_end_id)),
  CASE
   WHEN (its.state = 'submitted'::text) THEN 'bank'::text
-  WHEN ((its.state = ANY (ARRAY['sending'::text, 'unknown'::text])) OR ( SELECT (( SELECT count(*) AS count
-       FROM public.stopped_payouts) > ( SELECT count(*) AS count
-       FROM public.payout_pauses))) OR (EXISTS ( SELECT
+  WHEN ((its.state = ANY (ARRAY['sending'::text, 'unknown'::text])) OR loss.data_loss OR (EXISTS ( SELECT
      FROM public.forgotten
     WHERE (forgotten.ended_at >= other.requested_at))) OR (EXISTS ( SELECT
      FROM public.replays
     WHERE (COALESCE(replays.finished_at, 'infinity'::timestamp with time zone) >= other.requested_at)))) THEN 'unknown'::text
   ELSE 'holdfast'::text
  END) AS stage
+                                       FROM ( SELECT (EXISTS ( SELECT
+      FROM public.open_data_losses)) AS data_loss
+  OFFSET 0) loss
                                      OFFSET 0) place_1)
                               WHERE (((other.shop_id = w.shop_id) AND (other.seller_id = w.seller_id) AND (other.currency = w.currency)) AND (other.reserved_at IS NOT NULL) AND (other.payout_id <> w.payout_id) AND ((place_1.stage = 'rejected'::text) OR ((place_1.stage = ANY (ARRAY['holdfast'::text, 'connector'::text, 'file'::text])) AND ((its.cancel_reason IS NOT NULL) OR (ROW(its.created_at, its.payout_id) > ROW(t.created_at, t.payout_id))))))))
                        FROM public.receivables debt
@@ -2563,16 +2570,15 @@ CREATE VIEW public.transfer_gate AS
                    FROM public.seller_verifications
                   WHERE (((seller_verifications.shop_id = w.shop_id) AND (seller_verifications.seller_id = w.seller_id)) AND (s.verification_since IS NOT NULL) AND (seller_verifications.status = 'verified'::text) AND COALESCE((seller_verifications.valid_until > statement_timestamp()), true))
                  LIMIT 1) v ON (true))
-             CROSS JOIN LATERAL ( SELECT COALESCE(( SELECT
+             CROSS JOIN LATERAL ( SELECT loss.data_loss,
+                    COALESCE(( SELECT
                                 CASE
                                     WHEN (c.state = 'rejected'::text) THEN 'rejected'::text
                                     WHEN (c.state <> 'pending'::text) THEN 'bank'::text
                                     WHEN ( SELECT ((payment_files.stage <> 'decided'::text) AND (payment_files.upload_stage IS DISTINCT FROM 'not_started'::text))
                                        FROM connector.payment_files
                                       WHERE (payment_files.message_id = c.message_id)) THEN 'bank'::text
-                                    WHEN ( SELECT (( SELECT count(*) AS count
-    FROM public.stopped_payouts) > ( SELECT count(*) AS count
-    FROM public.payout_pauses))) THEN 'unknown'::text
+                                    WHEN loss.data_loss THEN 'unknown'::text
                                     WHEN (c.message_id IS NULL) THEN 'connector'::text
                                     ELSE 'file'::text
                                 END AS "case"
@@ -2580,17 +2586,17 @@ CREATE VIEW public.transfer_gate AS
                           WHERE (c.end_to_end_id = t.end_to_end_id)),
                         CASE
                             WHEN (t.state = 'submitted'::text) THEN 'bank'::text
-                            WHEN ((t.state = ANY (ARRAY['sending'::text, 'unknown'::text])) OR ( SELECT (( SELECT count(*) AS count
-                                       FROM public.stopped_payouts) > ( SELECT count(*) AS count
-                                       FROM public.payout_pauses))) OR (EXISTS ( SELECT
+                            WHEN ((t.state = ANY (ARRAY['sending'::text, 'unknown'::text])) OR loss.data_loss OR (EXISTS ( SELECT
                                FROM public.forgotten
                               WHERE (forgotten.ended_at >= w.requested_at))) OR (EXISTS ( SELECT
                                FROM public.replays
                               WHERE (COALESCE(replays.finished_at, 'infinity'::timestamp with time zone) >= w.requested_at)))) THEN 'unknown'::text
                             ELSE 'holdfast'::text
                         END) AS stage
+                   FROM ( SELECT (EXISTS ( SELECT
+                                   FROM public.open_data_losses)) AS data_loss
+                         OFFSET 0) loss
                  OFFSET 0) place)
-          WHERE (t.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]))
         UNION ALL
          SELECT 'shop_payout'::text,
             t.payout_id,
@@ -2602,12 +2608,11 @@ CREATE VIEW public.transfer_gate AS
             p.amount_minor,
             p.currency,
             t.created_at,
+            (t.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text])),
             place.stage,
             false,
                 CASE
-                    WHEN ( SELECT (( SELECT count(*) AS count
-                               FROM public.stopped_payouts) > ( SELECT count(*) AS count
-                               FROM public.payout_pauses))) THEN 'data_loss'::text
+                    WHEN place.data_loss THEN 'data_loss'::text
                     WHEN (t.cancel_reason IS NOT NULL) THEN t.cancel_reason
                     WHEN (EXISTS ( SELECT
                        FROM public.payout_pauses
@@ -2616,16 +2621,15 @@ CREATE VIEW public.transfer_gate AS
                 END AS "case"
            FROM ((public.transfers t
              JOIN public.shop_payouts p ON ((p.payout_id = t.payout_id)))
-             CROSS JOIN LATERAL ( SELECT COALESCE(( SELECT
+             CROSS JOIN LATERAL ( SELECT loss.data_loss,
+                    COALESCE(( SELECT
                                 CASE
                                     WHEN (c.state = 'rejected'::text) THEN 'rejected'::text
                                     WHEN (c.state <> 'pending'::text) THEN 'bank'::text
                                     WHEN ( SELECT ((payment_files.stage <> 'decided'::text) AND (payment_files.upload_stage IS DISTINCT FROM 'not_started'::text))
                                        FROM connector.payment_files
                                       WHERE (payment_files.message_id = c.message_id)) THEN 'bank'::text
-                                    WHEN ( SELECT (( SELECT count(*) AS count
-    FROM public.stopped_payouts) > ( SELECT count(*) AS count
-    FROM public.payout_pauses))) THEN 'unknown'::text
+                                    WHEN loss.data_loss THEN 'unknown'::text
                                     WHEN (c.message_id IS NULL) THEN 'connector'::text
                                     ELSE 'file'::text
                                 END AS "case"
@@ -2633,17 +2637,17 @@ CREATE VIEW public.transfer_gate AS
                           WHERE (c.end_to_end_id = t.end_to_end_id)),
                         CASE
                             WHEN (t.state = 'submitted'::text) THEN 'bank'::text
-                            WHEN ((t.state = ANY (ARRAY['sending'::text, 'unknown'::text])) OR ( SELECT (( SELECT count(*) AS count
-                                       FROM public.stopped_payouts) > ( SELECT count(*) AS count
-                                       FROM public.payout_pauses))) OR (EXISTS ( SELECT
+                            WHEN ((t.state = ANY (ARRAY['sending'::text, 'unknown'::text])) OR loss.data_loss OR (EXISTS ( SELECT
                                FROM public.forgotten
                               WHERE (forgotten.ended_at >= p.proposed_at))) OR (EXISTS ( SELECT
                                FROM public.replays
                               WHERE (COALESCE(replays.finished_at, 'infinity'::timestamp with time zone) >= p.proposed_at)))) THEN 'unknown'::text
                             ELSE 'holdfast'::text
                         END) AS stage
+                   FROM ( SELECT (EXISTS ( SELECT
+                                   FROM public.open_data_losses)) AS data_loss
+                         OFFSET 0) loss
                  OFFSET 0) place)
-          WHERE (t.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]))
         UNION ALL
          SELECT 'refund'::text,
             r.refund_key,
@@ -2655,12 +2659,11 @@ CREATE VIEW public.transfer_gate AS
             COALESCE(r.open_minor, r.amount_minor) AS "coalesce",
             r.currency,
             r.requested_at,
+            (r.state = ANY (ARRAY['waiting'::text, 'ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text])),
             place.stage,
             false,
                 CASE
-                    WHEN ( SELECT (( SELECT count(*) AS count
-                               FROM public.stopped_payouts) > ( SELECT count(*) AS count
-                               FROM public.payout_pauses))) THEN 'data_loss'::text
+                    WHEN place.data_loss THEN 'data_loss'::text
                     WHEN (p.funded_at IS NULL) THEN 'charged_back'::text
                     WHEN (EXISTS ( SELECT
                        FROM public.payout_pauses
@@ -2673,16 +2676,15 @@ CREATE VIEW public.transfer_gate AS
                    FROM public.payments
                   WHERE (payments.payment_id = r.payment_id)
                  LIMIT 1) p)
-             CROSS JOIN LATERAL ( SELECT COALESCE(( SELECT
+             CROSS JOIN LATERAL ( SELECT loss.data_loss,
+                    COALESCE(( SELECT
                                 CASE
                                     WHEN (c.state = 'rejected'::text) THEN 'rejected'::text
                                     WHEN (c.state <> 'pending'::text) THEN 'bank'::text
                                     WHEN ( SELECT ((payment_files.stage <> 'decided'::text) AND (payment_files.upload_stage IS DISTINCT FROM 'not_started'::text))
                                        FROM connector.payment_files
                                       WHERE (payment_files.message_id = c.message_id)) THEN 'bank'::text
-                                    WHEN ( SELECT (( SELECT count(*) AS count
-    FROM public.stopped_payouts) > ( SELECT count(*) AS count
-    FROM public.payout_pauses))) THEN 'unknown'::text
+                                    WHEN loss.data_loss THEN 'unknown'::text
                                     WHEN (c.message_id IS NULL) THEN 'connector'::text
                                     ELSE 'file'::text
                                 END AS "case"
@@ -2690,17 +2692,18 @@ CREATE VIEW public.transfer_gate AS
                           WHERE (c.end_to_end_id = r.end_to_end_id)),
                         CASE
                             WHEN (r.state = 'submitted'::text) THEN 'bank'::text
-                            WHEN ((r.state = ANY (ARRAY['sending'::text, 'unknown'::text])) OR ( SELECT (( SELECT count(*) AS count
-                                       FROM public.stopped_payouts) > ( SELECT count(*) AS count
-                                       FROM public.payout_pauses))) OR (EXISTS ( SELECT
+                            WHEN ((r.state = ANY (ARRAY['sending'::text, 'unknown'::text])) OR loss.data_loss OR (EXISTS ( SELECT
                                FROM public.forgotten
                               WHERE (forgotten.ended_at >= r.requested_at))) OR (EXISTS ( SELECT
                                FROM public.replays
                               WHERE (COALESCE(replays.finished_at, 'infinity'::timestamp with time zone) >= r.requested_at)))) THEN 'unknown'::text
                             ELSE 'holdfast'::text
                         END) AS stage
+                   FROM ( SELECT (EXISTS ( SELECT
+                                   FROM public.open_data_losses)) AS data_loss
+                         OFFSET 0) loss
                  OFFSET 0) place)
-          WHERE ((r.state = ANY (ARRAY['waiting'::text, 'ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text])) AND (NOT r.by_credits) AND (p.provider IS NULL) AND ((r.state <> ALL (ARRAY['waiting'::text, 'ready'::text])) OR ((p.funded_at IS NOT NULL) AND (COALESCE(r.open_minor, (1)::bigint) > 0))))
+          WHERE ((NOT r.by_credits) AND (p.provider IS NULL) AND ((r.state <> ALL (ARRAY['waiting'::text, 'ready'::text])) OR ((p.funded_at IS NOT NULL) AND (COALESCE(r.open_minor, (1)::bigint) > 0))))
         UNION ALL
          SELECT
                 CASE
@@ -2718,15 +2721,19 @@ CREATE VIEW public.transfer_gate AS
             b.amount_minor,
             b.currency,
             b.created_at,
+            (b.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text])),
             place.stage,
             false,
                 CASE
-                    WHEN ( SELECT (( SELECT count(*) AS count
-                               FROM public.stopped_payouts) > ( SELECT count(*) AS count
-                               FROM public.payout_pauses))) THEN 'data_loss'::text
+                    WHEN place.data_loss THEN 'data_loss'::text
                     WHEN ( SELECT (payments.funded_at IS NULL)
                        FROM public.payments
                       WHERE (payments.payment_id = r.payment_id)) THEN 'charged_back'::text
+                    WHEN ((b.refund_key IS NULL) AND (EXISTS ( SELECT
+                       FROM (public.bank_credits c
+                         JOIN public.bank_debits d ON ((d.bank_id = c.bank_id)))
+                      WHERE ((c.credit_id = b.credit_id) AND (d.credit_id IS NULL) AND (d.booked_as IS NULL) AND (COALESCE(d.kind, 'reversal'::text) = 'reversal'::text) AND (NOT d.takes_nothing) AND COALESCE((translate(d.account, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text) = translate(c.account, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text)), true) AND ((d.takes_back = COALESCE(c.part_of, c.statement_line)) OR ((d.bank_reference <> ''::text) AND (translate(d.bank_reference, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text) = translate(c.bank_reference, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text)))))
+                     OFFSET 0))) THEN 'charged_back'::text
                     WHEN (EXISTS ( SELECT
                        FROM public.payout_pauses
                       WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, r.shop_id])))) THEN 'paused'::text
@@ -2734,16 +2741,15 @@ CREATE VIEW public.transfer_gate AS
                 END AS "case"
            FROM ((public.credit_returns b
              LEFT JOIN public.refunds r ON ((r.refund_key = b.refund_key)))
-             CROSS JOIN LATERAL ( SELECT COALESCE(( SELECT
+             CROSS JOIN LATERAL ( SELECT loss.data_loss,
+                    COALESCE(( SELECT
                                 CASE
                                     WHEN (c.state = 'rejected'::text) THEN 'rejected'::text
                                     WHEN (c.state <> 'pending'::text) THEN 'bank'::text
                                     WHEN ( SELECT ((payment_files.stage <> 'decided'::text) AND (payment_files.upload_stage IS DISTINCT FROM 'not_started'::text))
                                        FROM connector.payment_files
                                       WHERE (payment_files.message_id = c.message_id)) THEN 'bank'::text
-                                    WHEN ( SELECT (( SELECT count(*) AS count
-    FROM public.stopped_payouts) > ( SELECT count(*) AS count
-    FROM public.payout_pauses))) THEN 'unknown'::text
+                                    WHEN loss.data_loss THEN 'unknown'::text
                                     WHEN (c.message_id IS NULL) THEN 'connector'::text
                                     ELSE 'file'::text
                                 END AS "case"
@@ -2751,25 +2757,24 @@ CREATE VIEW public.transfer_gate AS
                           WHERE (c.end_to_end_id = b.end_to_end_id)),
                         CASE
                             WHEN (b.state = 'submitted'::text) THEN 'bank'::text
-                            WHEN ((b.state = ANY (ARRAY['sending'::text, 'unknown'::text])) OR ( SELECT (( SELECT count(*) AS count
-                                       FROM public.stopped_payouts) > ( SELECT count(*) AS count
-                                       FROM public.payout_pauses))) OR (EXISTS ( SELECT
+                            WHEN ((b.state = ANY (ARRAY['sending'::text, 'unknown'::text])) OR loss.data_loss OR (EXISTS ( SELECT
                                FROM public.forgotten
                               WHERE (forgotten.ended_at >= b.created_at))) OR (EXISTS ( SELECT
                                FROM public.replays
                               WHERE (COALESCE(replays.finished_at, 'infinity'::timestamp with time zone) >= b.created_at)))) THEN 'unknown'::text
                             ELSE 'holdfast'::text
                         END) AS stage
-                 OFFSET 0) place)
-          WHERE (b.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]))) evaluated;
+                   FROM ( SELECT (EXISTS ( SELECT
+                                   FROM public.open_data_losses)) AS data_loss
+                         OFFSET 0) loss
+                 OFFSET 0) place)) evaluated;
 
 CREATE VIEW public.transfer_verdicts AS
  SELECT c.end_to_end_id,
         CASE
             WHEN (g.verdict IS NOT NULL) THEN g.verdict
-            WHEN ( SELECT (( SELECT count(*) AS count
-                       FROM public.stopped_payouts) > ( SELECT count(*) AS count
-                       FROM public.payout_pauses))) THEN 'wait'::text
+            WHEN (EXISTS ( SELECT
+               FROM public.open_data_losses)) THEN 'wait'::text
             WHEN (e.verdict = 'not_made'::text) THEN 'cancel'::text
             WHEN (EXISTS ( SELECT
                FROM public.payout_pauses
@@ -2782,17 +2787,18 @@ CREATE VIEW public.transfer_verdicts AS
             ELSE NULL::text
         END AS reason
    FROM ((connector.transfers c
-     LEFT JOIN LATERAL ( SELECT transfer_gate.verdict,
+     LEFT JOIN LATERAL ( SELECT transfer_gate.is_open,
+            transfer_gate.verdict,
             transfer_gate.reason
            FROM public.transfer_gate
           WHERE (transfer_gate.end_to_end_id = c.end_to_end_id)
-         LIMIT 1) g ON (true))
+         LIMIT 1) g ON (g.is_open))
      LEFT JOIN public.ended_instructions e ON ((e.end_to_end_id = c.end_to_end_id)));
 
 CREATE VIEW public.unverified_transfers AS
  SELECT transfer_gate.end_to_end_id
    FROM public.transfer_gate
-  WHERE (transfer_gate.verdict <> 'send'::text);
+  WHERE (transfer_gate.is_open AND (transfer_gate.verdict <> 'send'::text));
 
 CREATE TABLE public.verified_names (
     shop_id text NOT NULL,

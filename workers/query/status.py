@@ -17,7 +17,7 @@ from accounting.reconciliation.settlement_store import AWAITS_COVER, has_line_in
 from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
 from infra.postgres.references import comparable_sql
 from ledger.ids import SellerId
-from ledger.states import HoldState, TransferState, WithdrawalState
+from ledger.states import OPEN_STATES, HoldState, TransferState, WithdrawalState
 from ledger.waiting import (
     Backing,
     HoldFacts,
@@ -34,7 +34,8 @@ from ledger.waiting import (
 from workers.escrow.holds.release_conditions_store import is_backed_sql
 from workers.escrow.interruptions.decisions import Cause
 from workers.escrow.interruptions.store import cause_sql, due_at_sql
-from workers.payout.gate.store import gate_sql
+from workers.payout.gate.decisions import GateReason, GateVerdict, Stage
+from workers.payout.gate.store import find_verdicts
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING
 from workers.payout.withdrawals.store import REPORTED_REASON
 from workers.query.settlements import find_waiting_for_deductions
@@ -267,7 +268,7 @@ def find_withdrawal_statuses(
     """
     keys = sorted(set(withdrawals))
     found: dict[tuple[str, str], WithdrawalStatus] = {}
-    for row in connection.execute(
+    rows = connection.execute(
         text(f"""
             SELECT w.shop_id, w.withdrawal_id, w.seller_id, w.amount_minor, w.currency, w.state,
                    CASE WHEN :for_operators AND {AWAITS_UNFREEZING} THEN 'under_review'
@@ -279,28 +280,30 @@ def find_withdrawal_statuses(
                         WHEN :for_operators THEN w.pending_reason ELSE {REPORTED_REASON} END AS reason,
                    CASE WHEN w.state = 'pending' AND w.pending_reason = 'cooling_off' THEN w.pending_until
                    END AS until,
-                   t.state AS transfer, t.reason AS bank_reason,
-                   coalesce(g.verdict = 'wait' AND g.reason <> 'name_check', false) AS is_stopped,
-                   coalesce(g.reason = 'not_verified', false) AS is_unverified,
-                   coalesce(:for_operators AND g.reason = 'under_review', false) AS is_in_review
+                   t.state AS transfer, t.reason AS bank_reason, t.end_to_end_id
             FROM unnest(CAST(:shops AS text[]), CAST(:ids AS text[])) AS given(shop_id, withdrawal_id)
             JOIN withdrawals AS w ON (w.shop_id, w.withdrawal_id) = (given.shop_id, given.withdrawal_id)
             LEFT JOIN transfers AS t ON t.payout_id = w.payout_id
-            LEFT JOIN LATERAL {gate_sql("t")} AS g ON t.state = 'ready' OR g.stage IN ('connector', 'file')
         """),
         {
             "shops": [shop for shop, _ in keys],
             "ids": [id_ for _, id_ in keys],
             "for_operators": for_operators,
         },
-    ):
+    ).all()
+    # A separate query, because the gate is costly to plan and most withdrawals have ended.
+    gate = find_verdicts(connection, [row.end_to_end_id for row in rows if row.transfer in OPEN_STATES])
+    for row in rows:
+        answer = gate[row.end_to_end_id]
+        is_unsent = row.transfer == TransferState.READY or answer.stage in {Stage.CONNECTOR, Stage.FILE}
+        stop = answer.reason if is_unsent and answer.verdict is GateVerdict.WAIT else None
         facts = WithdrawalFacts(
             WithdrawalState(row.state),
             row.reason,
             row.transfer and TransferState(row.transfer),
-            is_stopped=row.is_stopped,
-            is_unverified=row.is_unverified,
-            is_in_review=row.is_in_review,
+            is_stopped=stop not in {None, GateReason.NAME_CHECK},
+            is_unverified=stop is GateReason.NOT_VERIFIED,
+            is_in_review=for_operators and stop is GateReason.UNDER_REVIEW,
         )
         found[row.shop_id, row.withdrawal_id] = WithdrawalStatus(
             judge_withdrawal(facts),

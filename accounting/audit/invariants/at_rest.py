@@ -81,7 +81,8 @@ _COOLED_OFF_WITHDRAWALS_GO_ON = f"""
 # The grace period starts when payouts resume.
 _IS_STOPPED: Final = "EXISTS (SELECT FROM stopped_payouts AS p WHERE p.shop_id IN ('*', {shop}))"
 _IS_IN_REVIEW: Final = (
-    "EXISTS (SELECT FROM transfer_gate WHERE end_to_end_id = t.end_to_end_id AND in_review OFFSET 0)"
+    "EXISTS (SELECT FROM transfer_gate"
+    " WHERE end_to_end_id = t.end_to_end_id AND is_open AND in_review OFFSET 0)"
 )
 
 _TRANSFERS_ARE_ASKED_FOR = f"""

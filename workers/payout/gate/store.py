@@ -20,12 +20,17 @@ _COLUMNS: Final = """
     amount_minor AS amount, currency, created_at AS since, stage, verdict, reason, in_review
 """
 # For a row of the gate: an accepted withdrawal that waits for two operators.
-AWAITS_REVIEW: Final = "in_review AND verdict = 'wait' AND stage NOT IN ('bank', 'rejected')"
+AWAITS_REVIEW: Final = "is_open AND in_review AND verdict = 'wait' AND stage NOT IN ('bank', 'rejected')"
 
 
 def gate_sql(transfer: str) -> str:
-    """SQL for a lateral subquery with the gate's row of `transfer`, an alias with an `end_to_end_id`."""
-    return f"(SELECT * FROM transfer_gate WHERE end_to_end_id = {transfer}.end_to_end_id LIMIT 1)"
+    """
+    SQL for a lateral subquery with the gate's row of `transfer`, an alias with an `end_to_end_id`, if open.
+
+    `is_open` is tested last, so that the lookup uses the id's index and never that of all open transfers.
+    """
+    found = f"SELECT * FROM transfer_gate WHERE end_to_end_id = {transfer}.end_to_end_id LIMIT 1"
+    return f"(SELECT * FROM ({found}) AS found WHERE is_open)"
 
 
 def pass_gate(connection: Connection, end_to_end_ids: Collection[str]) -> Mapping[str, GateAnswer]:
@@ -45,10 +50,12 @@ def find_verdicts(connection: Connection, end_to_end_ids: Collection[str]) -> Ma
     verdicts = defaultdict[str, GateAnswer](lambda: GateAnswer(GateVerdict.WAIT))
     if not end_to_end_ids:
         return verdicts
+    # Planning takes ten times as long as a lookup. The subquery hides the array's length, which would make
+    # PostgreSQL plan again for each call.
     rows = connection.execute(
         text(f"""
             SELECT g.end_to_end_id, g.verdict, g.reason, g.stage
-            FROM unnest(CAST(:ids AS text[])) AS given(end_to_end_id)
+            FROM unnest((SELECT CAST(:ids AS text[]))) AS given(end_to_end_id)
             CROSS JOIN LATERAL {gate_sql("given")} AS g
         """),
         {"ids": text_array(list(end_to_end_ids))},
@@ -77,13 +84,13 @@ def find_open_transfers(
     given = {"shop_id": shop_id, "seller_id": seller_id}
     where = "".join(f" AND {column} = :{column}" for column, value in given.items() if value is not None)
     rows = connection.execute(
-        text(f"SELECT {_COLUMNS} FROM transfer_gate WHERE true{where} ORDER BY created_at, key"), given
+        text(f"SELECT {_COLUMNS} FROM transfer_gate WHERE is_open{where} ORDER BY created_at, key"), given
     )
     return [_open_transfer(row) for row in rows]
 
 
 def find_open_transfer(connection: Connection, end_to_end_id: str) -> OpenTransfer | None:
-    query = text(f"SELECT {_COLUMNS} FROM transfer_gate WHERE end_to_end_id = :id")
+    query = text(f"SELECT {_COLUMNS} FROM transfer_gate WHERE is_open AND end_to_end_id = :id")
     row = connection.execute(query, {"id": end_to_end_id}).first()
     return None if row is None else _open_transfer(row)
 

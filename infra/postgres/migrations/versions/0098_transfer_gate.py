@@ -5,29 +5,30 @@ from alembic import op
 revision = "0098"
 down_revision = "0097"
 
-# Payouts are stopped by a known or possible data loss, as opposed to a pause.
-_DATA_LOSS = "(SELECT (SELECT count(*) FROM stopped_payouts) > (SELECT count(*) FROM payout_pauses))"
+# Each use is planned separately, so the gate reads it as `place.data_loss`.
+_DATA_LOSS = "EXISTS (SELECT FROM open_data_losses)"
 _IS_OPEN = "IN ('ready', 'sending', 'unknown', 'submitted')"
 _UNSENT = "('holdfast', 'connector', 'file')"
 
 
 def _stage(transfer: str, requested_at: str) -> str:
-    """Join `place.stage`. The journal is empty unless the ISO 20022 connector shares this database."""
+    """Join `place`. The journal is empty unless the ISO 20022 connector shares this database."""
     return f"""
-        CROSS JOIN LATERAL (SELECT coalesce(
+        CROSS JOIN LATERAL (SELECT data_loss, coalesce(
             (SELECT CASE WHEN c.state = 'rejected' THEN 'rejected'
                          WHEN c.state <> 'pending' THEN 'bank'
                          WHEN (SELECT stage <> 'decided' AND upload_stage IS DISTINCT FROM 'not_started'
                                FROM connector.payment_files WHERE message_id = c.message_id) THEN 'bank'
-                         WHEN {_DATA_LOSS} THEN 'unknown'
+                         WHEN data_loss THEN 'unknown'
                          WHEN c.message_id IS NULL THEN 'connector' ELSE 'file' END
              FROM connector.transfers AS c WHERE c.end_to_end_id = {transfer}.end_to_end_id),
             CASE WHEN {transfer}.state = 'submitted' THEN 'bank'
-                 WHEN {transfer}.state IN ('sending', 'unknown') OR {_DATA_LOSS}
+                 WHEN {transfer}.state IN ('sending', 'unknown') OR data_loss
                       OR EXISTS (SELECT FROM forgotten WHERE ended_at >= {requested_at})
                       OR EXISTS (SELECT FROM replays
                                  WHERE coalesce(finished_at, 'infinity') >= {requested_at}) THEN 'unknown'
-                 ELSE 'holdfast' END) AS stage OFFSET 0) AS place"""
+                 ELSE 'holdfast' END) AS stage
+            FROM (SELECT {_DATA_LOSS} AS data_loss OFFSET 0) AS loss OFFSET 0) AS place"""
 
 
 def _is_paused(shop: str) -> str:
@@ -50,7 +51,8 @@ _IN_REVIEW = """(
 _IS_NEEDED_FOR_DEBT = f"""(
     SELECT debt.owed_minor > (
         SELECT coalesce(sum(other.amount_minor), 0) FROM withdrawals AS other
-        JOIN transfers AS its ON its.payout_id = other.payout_id AND its.state {_IS_OPEN}
+        JOIN LATERAL (SELECT end_to_end_id, payout_id, state, cancel_reason, created_at FROM transfers
+                      WHERE payout_id = other.payout_id LIMIT 1) AS its ON its.state {_IS_OPEN}
         {_stage("its", "other.requested_at")}
         WHERE (other.shop_id, other.seller_id, other.currency) = (w.shop_id, w.seller_id, w.currency)
           AND other.reserved_at IS NOT NULL AND other.payout_id <> w.payout_id
@@ -64,8 +66,8 @@ _IS_NEEDED_FOR_DEBT = f"""(
 _WITHDRAWALS = f"""
     SELECT 'withdrawal' AS kind, t.payout_id AS key, t.end_to_end_id, w.shop_id, w.seller_id,
            w.withdrawal_id AS reference, w.destination_id, w.amount_minor, w.currency, t.created_at,
-           place.stage, {_IN_REVIEW} AS in_review,
-           CASE WHEN {_DATA_LOSS} THEN 'data_loss'
+           t.state {_IS_OPEN} AS is_open, place.stage, {_IN_REVIEW} AS in_review,
+           CASE WHEN place.data_loss THEN 'data_loss'
                 WHEN t.cancel_reason IS NOT NULL THEN t.cancel_reason
                 WHEN d.removed_at IS NOT NULL THEN 'destination_removed'
                 WHEN s.verification_since IS NOT NULL AND v.recorded_at IS NULL THEN 'not_verified'
@@ -90,50 +92,65 @@ _WITHDRAWALS = f"""
         WHERE (shop_id, seller_id) = (w.shop_id, w.seller_id) AND s.verification_since IS NOT NULL
           AND status = 'verified' AND coalesce(valid_until > statement_timestamp(), true) LIMIT 1
     ) AS v ON true
-    {_stage("t", "w.requested_at")}
-    WHERE t.state {_IS_OPEN}"""
+    {_stage("t", "w.requested_at")}"""
 
 _SHOP_PAYOUTS = f"""
     SELECT 'shop_payout', t.payout_id, t.end_to_end_id, p.shop_id, '', p.reference, p.destination_id,
-           p.amount_minor, p.currency, t.created_at, place.stage, false,
-           CASE WHEN {_DATA_LOSS} THEN 'data_loss'
+           p.amount_minor, p.currency, t.created_at, t.state {_IS_OPEN}, place.stage, false,
+           CASE WHEN place.data_loss THEN 'data_loss'
                 WHEN t.cancel_reason IS NOT NULL THEN t.cancel_reason
                 WHEN {_is_paused("p.shop_id")} THEN 'paused' END
     FROM transfers AS t JOIN shop_payouts AS p ON p.payout_id = t.payout_id
-    {_stage("t", "p.proposed_at")}
-    WHERE t.state {_IS_OPEN}"""
+    {_stage("t", "p.proposed_at")}"""
 
 # No stop or debt of a seller holds a refund. A chargeback has repaid the buyer already.
 _REFUNDS = f"""
     SELECT 'refund', r.refund_key, r.end_to_end_id, r.shop_id, '', r.refund_id, NULL,
-           coalesce(r.open_minor, r.amount_minor), r.currency, r.requested_at, place.stage, false,
-           CASE WHEN {_DATA_LOSS} THEN 'data_loss'
+           coalesce(r.open_minor, r.amount_minor), r.currency, r.requested_at,
+           r.state IN ('waiting', 'ready', 'sending', 'unknown', 'submitted'), place.stage, false,
+           CASE WHEN place.data_loss THEN 'data_loss'
                 WHEN p.funded_at IS NULL THEN 'charged_back'
                 WHEN {_is_paused("r.shop_id")} THEN 'paused' END
     FROM refunds AS r
     CROSS JOIN LATERAL (SELECT funded_at, provider FROM payments WHERE payment_id = r.payment_id LIMIT 1) AS p
     {_stage("r", "r.requested_at")}
-    WHERE r.state IN ('waiting', 'ready', 'sending', 'unknown', 'submitted')
-      AND NOT r.by_credits AND p.provider IS NULL
+    WHERE NOT r.by_credits AND p.provider IS NULL
       AND (r.state NOT IN ('waiting', 'ready')
            OR p.funded_at IS NOT NULL AND coalesce(r.open_minor, 1) > 0)"""
+
+
+def _comparable(column: str) -> str:
+    return f"translate({column}, 'abcdefghijklmnopqrstuvwxyz ', 'ABCDEFGHIJKLMNOPQRSTUVWXYZ')"
+
+
+# An unmatched reversal by the bank could apply to the credit. It is matched once the return has failed.
+_IS_REVERSED = f"""EXISTS (
+    SELECT FROM bank_credits AS c JOIN bank_debits AS d ON d.bank_id = c.bank_id
+    WHERE c.credit_id = b.credit_id AND d.credit_id IS NULL AND d.booked_as IS NULL
+      AND coalesce(d.kind, 'reversal') = 'reversal' AND NOT d.takes_nothing
+      AND coalesce({_comparable("d.account")} = {_comparable("c.account")}, true)
+      AND (d.takes_back = coalesce(c.part_of, c.statement_line) OR d.bank_reference <> ''
+           AND {_comparable("d.bank_reference")} = {_comparable("c.bank_reference")})
+    OFFSET 0)"""
 
 # The parts of a refund of an order with several credits, and credits sent back from suspense.
 _CREDIT_RETURNS = f"""
     SELECT CASE WHEN b.refund_key IS NULL THEN 'credit_return' ELSE 'refund' END, b.return_id,
            b.end_to_end_id, coalesce(r.shop_id, '_house'), '',
            coalesce(r.refund_id, (SELECT statement_line FROM bank_credits WHERE credit_id = b.credit_id)),
-           NULL, b.amount_minor, b.currency, b.created_at, place.stage, false,
-           CASE WHEN {_DATA_LOSS} THEN 'data_loss'
+           NULL, b.amount_minor, b.currency, b.created_at, b.state {_IS_OPEN}, place.stage, false,
+           CASE WHEN place.data_loss THEN 'data_loss'
                 WHEN (SELECT funded_at IS NULL FROM payments WHERE payment_id = r.payment_id)
                 THEN 'charged_back'
+                WHEN b.refund_key IS NULL AND {_IS_REVERSED} THEN 'charged_back'
                 WHEN {_is_paused("r.shop_id")} THEN 'paused' END
     FROM credit_returns AS b LEFT JOIN refunds AS r ON r.refund_key = b.refund_key
-    {_stage("b", "b.created_at")}
-    WHERE b.state {_IS_OPEN}"""
+    {_stage("b", "b.created_at")}"""
 
 _STATEMENTS = (
-    # One row for each outgoing transfer without a final status. The first reason that applies counts.
+    # One row for each outgoing transfer; only those with `is_open` count. The first reason that applies wins.
+    # A lookup by id tests `is_open` after its LIMIT. Otherwise statistics from a quiet hour would make each
+    # lookup scan the index of all open transfers.
     f"""
     CREATE VIEW transfer_gate AS
     SELECT evaluated.*,
@@ -157,13 +174,14 @@ _STATEMENTS = (
                 WHEN e.verdict = 'not_made' THEN e.verdict END AS reason
     FROM connector.transfers AS c
     LEFT JOIN LATERAL (
-        SELECT verdict, reason FROM transfer_gate WHERE end_to_end_id = c.end_to_end_id LIMIT 1) AS g ON true
+        SELECT is_open, verdict, reason FROM transfer_gate WHERE end_to_end_id = c.end_to_end_id LIMIT 1
+    ) AS g ON g.is_open
     LEFT JOIN ended_instructions AS e ON e.end_to_end_id = c.end_to_end_id
     """,
     # A connector of the previous release puts these into no file.
     """
     CREATE OR REPLACE VIEW unverified_transfers AS
-    SELECT end_to_end_id FROM transfer_gate WHERE verdict <> 'send'
+    SELECT end_to_end_id FROM transfer_gate WHERE is_open AND verdict <> 'send'
     """,
 )
 

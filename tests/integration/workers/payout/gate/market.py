@@ -102,11 +102,11 @@ class Market:
         self.refunded, in_parts = (
             order_data(splits={self.seller: one}, currency="EUR") for one in (REFUND, SPLIT_REFUND)
         )
-        stray = order_data(splits={self.seller: CREDIT_RETURN}, currency="EUR")
+        self.stray = order_data(splits={self.seller: CREDIT_RETURN}, currency="EUR")
         paid_in = [
             (self.refunded, REFUND),
             *((in_parts, one) for one in REFUND_PARTS),
-            (stray, CREDIT_RETURN),
+            (self.stray, CREDIT_RETURN),
         ]
         entries = [iso.Entry(f"{minor / 100:.2f}", servicer_reference=fresh("r")) for _, minor in paid_in]
         self.connector.receive("day.xml", iso.statement(entries, closing="42.00"))

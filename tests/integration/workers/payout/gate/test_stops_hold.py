@@ -10,6 +10,7 @@ from accounting.actions.errors import CommandFailed
 from banks.iso20022.folders import NothingSent
 from infra.rabbitmq.topology import PAYOUT_BANK
 from tests.integration.workers.payout.gate.market import (
+    CREDIT_RETURN,
     EVERYTHING,
     OF_SHOP,
     REFUND,
@@ -160,6 +161,15 @@ def test_a_stop_before_the_upload_wins(market, name, stage):
         assert market.go_on() == EVERYTHING
     else:
         assert market.open_transfers().keys() == OF_SHOP - stop.caught
+    assert market.violations() == []
+
+
+def test_a_credit_that_the_bank_has_reversed_is_not_also_returned_by_the_connector(market):
+    market.with_every_kind().submit()
+    market.charge_back(market.stray, "haus")
+    assert market.go_on() == EVERYTHING - {CREDIT_RETURN}
+    unmatched = "SELECT count(*) FROM bank_debits WHERE credit_id IS NULL AND bank_reference = :reference"
+    assert market.harness.value(unmatched, reference=market.stray["bank_reference"]) == 0
     assert market.violations() == []
 
 
