@@ -270,13 +270,13 @@ def block_referenced_orders(connection: Connection) -> None:
 # The orders with a negative line that can be booked now: its report has a bank entry of its amount, booked or
 # pending, or was matched a moment ago. A line that then stays open waits for something else, maybe for weeks.
 _ABOUT_TO_BE_REVERSED: Final = f"""
-    SELECT p.payment_id FROM settlements AS s
+    SELECT p.* FROM settlements AS s
     CROSS JOIN LATERAL (
         SELECT provider, order_reference FROM settlement_lines
         WHERE settlement_key = s.settlement_key AND {IS_OPEN_LINE} AND state = 'waiting' AND gross_minor < 0
         OFFSET 0) AS l
     CROSS JOIN LATERAL (
-        SELECT payment_id FROM payments
+        SELECT payment_id, shop_id, order_id, provider, provider_reference FROM payments
         WHERE (provider, provider_reference) = (l.provider, l.order_reference) AND state = 'received'
         LIMIT 1) AS p
     WHERE CASE WHEN s.counted_at IS NOT NULL THEN s.counted_at > :now - interval '1 minute'
@@ -294,8 +294,25 @@ _ABOUT_TO_BE_REVERSED: Final = f"""
 """
 
 
-def find_charged_back_sellers(connection: Connection, *, now: datetime) -> set[tuple[str, str]]:
-    """Return the (shop, seller) keys with a recent chargeback that is not clawed back yet."""
+# A refund line of the order `p` waits for a pending `refund.requested`, and the order's other lines with it.
+_AWAITS_REFUND_REQUEST: Final = f"""
+    EXISTS (SELECT FROM pending_events
+            WHERE subjects @> ARRAY[concat_ws('/', 'order', p.shop_id, p.order_id)]
+              AND type = 'refund.requested' AND NOT has_failed)
+    AND EXISTS (SELECT FROM settlement_lines
+                WHERE (provider, order_reference) = (p.provider, p.provider_reference)
+                  AND {IS_OPEN_LINE} AND state = 'waiting' AND kind = 'refund')
+"""
+
+
+def find_charged_back_sellers(
+    connection: Connection, *, now: datetime, for_refunds: bool = False
+) -> set[tuple[str, str]]:
+    """
+    Return the (shop, seller) keys with a recent chargeback that is not clawed back yet.
+
+    `for_refunds` leaves out the provider's lines that wait for a refund request: both would wait.
+    """
     rows = connection.execute(
         text(f"""
             SELECT h.shop_id, h.seller_id FROM {CHARGEBACKS} AS d
@@ -308,7 +325,7 @@ def find_charged_back_sellers(connection: Connection, *, now: datetime) -> set[t
             UNION ALL
             SELECT h.shop_id, h.seller_id FROM ({_ABOUT_TO_BE_REVERSED}) AS p
             CROSS JOIN LATERAL (SELECT * FROM holds WHERE payment_id = p.payment_id OFFSET 0) AS h
-            WHERE h.state = 'released'
+            WHERE h.state = 'released' {f"AND NOT ({_AWAITS_REFUND_REQUEST})" if for_refunds else ""}
         """),
         {"now": now, "days": _CLAWBACK_DAYS},
     )

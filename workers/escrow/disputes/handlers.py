@@ -193,7 +193,7 @@ def _await_chargebacks(work: UnitOfWork, events: Sequence[InboundEvent], queue: 
         return []
     subjects = {event.key: payment_subject(event.sender_id, order_id) for event, order_id, _ in late}
     deferrer = EventDeferrer(work, subjects, awaits=queue, awaits_replay=False)
-    charged_back = find_charged_back_sellers(work.connection, now=work.now)
+    charged_back = find_charged_back_sellers(work.connection, now=work.now, for_refunds=True)
     unfinished = {
         event.key: event
         for event, _, sellers in late

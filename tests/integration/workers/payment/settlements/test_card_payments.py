@@ -350,6 +350,22 @@ def test_a_refund_line_does_not_overtake_the_shops_earlier_request(shop):
     assert shop.balances() == {"bank_cash": -8_000, "held": 7_000, "fees": 1_000}
 
 
+@pytest.mark.parametrize("count", [1, 2])
+def test_late_refunds_and_their_lines_do_not_wait_for_each_other(shop, count):
+    harness = shop.harness
+    harness.execute("UPDATE shops SET refund_days = 14 WHERE shop_id = :id", id=shop.id)
+    orders = [shop.order() for _ in range(count)]
+    shop.settle(*(line("payment", order) for order in orders))
+    shop.release(*orders)
+    requests = [refund_requested(shop.id, order, {"s-1": 3_000}) for order in orders]
+    with harness.backlog(ESCROW_DISPUTE):
+        shop.settle(*(line("refund", order, -3_000) for order in orders))
+        assert harness.send_buyer_requests(*requests) == [], "each is deferred, and so holds back its line"
+        harness.send_buyer_requests(*requests)
+    assert (len(emitted(shop, "refund.settled")), emitted(shop, "order.unfunded")) == (count, [])
+    assert shop.balances()["available"] == 7_000 * count
+
+
 def test_a_chargeback_in_the_same_report_prevents_the_release_of_a_due_order(shop):
     order, other = shop.order(), shop.order()
     shop.release(order)
