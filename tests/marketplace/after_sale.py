@@ -1,5 +1,7 @@
 """What buyers do after paying, and what the guides tell their shop to send."""
 
+import asyncio
+
 from tests.marketplace import paying
 from tests.marketplace.behaviours import Behaviours
 from tests.marketplace.clock import days, until
@@ -104,6 +106,20 @@ async def charges_back_and_loses_on_appeal(order):
 
 
 @AFTER_SALE.add(0.5, method="card")
+async def returns_one_item_and_charges_back_another(order):
+    async def returns(item, amount):
+        await days(order.rng.uniform(0, 2 * order.protection_days))
+        await take_back(order, item, amount)
+
+    async def disputes(item, amount):
+        await days(order.rng.uniform(0, 2 * order.protection_days))
+        await charge_back(order, item, amount, is_upheld=order.rng.random() < 0.7)
+
+    items = [item for item in order.items if item.kept]
+    await asyncio.gather(returns(items[0], items[0].kept // 3), disputes(items[-1], items[-1].kept // 2))
+
+
+@AFTER_SALE.add(0.5, method="card")
 async def is_refunded_and_charges_back_too(order):
     item, _ = _complaint(order)
     amount = item.kept
@@ -119,11 +135,20 @@ async def recalls_the_transfer(order):
     await order.funded()
     await days(order.rng.choice((0, 2 * order.protection_days * order.rng.random())))
     await recall(order)
-    for item in order.items:
-        item.kept = 0
-    answer = await order.send("order.cancelled", may=["already_resolved"])
-    if answer.rejection:
-        await until(lambda: order.events("hold.released"), f"the release that would explain `{answer}`")
+    await paying.give_up(order)
+
+
+@AFTER_SALE.add(0.2, method="transfer", after=_ONE_CREDIT)
+async def is_refunded_and_recalls_too(order):
+    await order.funded()
+    await _within_the_period(order)
+    item, amount = _complaint(order)
+    if await take_back(order, item, amount):
+        # The recall stops the refund, unless the bank has it already.
+        order.possible_gain = amount
+    await days(order.rng.uniform(0, 2))
+    await recall(order)
+    await paying.give_up(order)
 
 
 @AFTER_SALE.add(0.5, method="transfer", after=_ONE_CREDIT)

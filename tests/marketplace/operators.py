@@ -3,7 +3,7 @@
 import math
 import time
 from collections import Counter
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 
 from tests.marketplace.clock import DAY_SECONDS, until
@@ -45,6 +45,7 @@ class Operators:
         self._world, self._run = world, world.holdfast.run
         self.decisions = Counter()
         self.stops = []
+        self.repaid_from_suspense = set()
         # What the shops would answer if operators asked them, by shop and dispute.
         self.abandoned_disputes = set()
         self.won_disputes = set()
@@ -122,8 +123,12 @@ class Operators:
         return self._stopping("failed verification", seller, lambda to: to.owner is seller, *commands)
 
     def pausing_payouts(self, shop):
+        def covers(account):
+            # A credit in suspense belongs to no shop, so its return continues.
+            return account.shop is shop and account not in self.repaid_from_suspense
+
         commands = [("payouts", verb, f"--shop={shop.id}") for verb in ("pause", "resume")]
-        return self._stopping("pause of payouts", shop, lambda account: account.shop is shop, *commands)
+        return self._stopping("pause of payouts", shop, covers, *commands)
 
     @asynccontextmanager
     async def suspending(self, shop):
@@ -158,6 +163,19 @@ class Operators:
     async def reset_password(self, seller, event_id):
         command = ("seller", "reset-password", seller.shop.id, seller.id, f"--event={event_id}")
         await self.decide(seller, "forgotten or stolen password", *command, run=self.each)
+
+    async def cancel_the_rest(self, order):
+        """End the holds of an order without a credit that its shop cannot cancel."""
+
+        async def has_ended():
+            status = await order.shop.ask("order.status_requested", order_id=order.id)
+            if "why" in status.data:
+                # It is refused while a refund is at the bank.
+                with suppress(Refused):
+                    await self.decide(order, "unpaid order", "order", "cancel", order.shop.id, order.id)
+            return "why" not in status.data
+
+        await until(has_ended, f"the cancellation of {order.id}")
 
     async def reject_unsent_payouts(self, seller):
         """Reject all that a frozen seller has asked for, and that the bank cannot have yet."""

@@ -47,6 +47,8 @@ class Order(Subject):
         """The one bank entry that pays the order, if a single one does."""
         self.discount = 0
         """What the buyer gained at the shop's cost."""
+        self.possible_gain = 0
+        """What else they gained at its cost, if they won a race."""
         self.changes = 0
         """How often money moved; each time can round the commission."""
         self.fundings = []
@@ -168,7 +170,7 @@ class Order(Subject):
 
     def buyers_error(self):
         paid, kept = -self.buyer.received, sum(item.kept for item in self.items)
-        if paid == kept - self.discount:
+        if kept - self.discount - paid in {0, self.possible_gain}:
             return ""
         return f"the buyer has paid {money(paid)}, and should have paid {money(kept - self.discount)}"
 

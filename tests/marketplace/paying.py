@@ -3,6 +3,7 @@
 from tests.marketplace.behaviours import Behaviours
 from tests.marketplace.clock import days, until
 from tests.marketplace.order import Item, Order
+from tests.marketplace.terms import euros
 
 PAYMENTS = Behaviours()
 
@@ -99,6 +100,20 @@ async def never_pays(order):
         item.kept = 0
 
 
+@PAYMENTS.add(5, method="transfer", needs=lambda terms: not is_confirmed(terms), is_final=True)
+async def never_pays_a_trusting_shop(order):
+    await order.report()
+    await days(order.rng.uniform(0, 2 * order.protection_days))
+    await give_up(order)
+    for item in order.items:
+        hold = {"order_id": order.id, "seller_id": item.seller.id}
+        await until(lambda hold=hold: not order.shop.books.held(**hold), f"the end of {order.id}")
+        if earned := order.shop.books.earned(**hold):
+            claim = (f"--seller={item.seller.id}", f"--order={order.id}", f"--amount={euros(earned)}")
+            command = ("clawback", "add", f"--shop={order.shop.id}", *claim)
+            await order.shop.world.operators.decide(order, "clawback", *command)
+
+
 @PAYMENTS.add(3, method="transfer", needs=is_confirmed, is_final=True)
 async def pays_after_the_cancellation(order):
     await never_pays(order)
@@ -135,6 +150,20 @@ async def is_charged_only_for_what_is_in_stock(order):
     await order.send("refund.requested", refund_id=order.shop.new_id("r"), refunds=item.part(missing))
     item.kept -= missing
     order.shop.provider.charge(order, order.amount - missing)
+
+
+async def give_up(order):
+    """Cancel an order whose buyer has not paid, or has recalled the payment. A release comes first."""
+    for item in order.items:
+        item.kept = 0
+    answer = await order.send("order.cancelled", may=["already_resolved"])
+    if answer.rejection:
+        await until(lambda: _is_past_cancelling(order), f"a release or refund that would explain `{answer}`")
+        await order.shop.world.operators.cancel_the_rest(order)
+
+
+def _is_past_cancelling(order):
+    return order.events("hold.released") or order.possible_gain
 
 
 async def _funded_by(order, credit):

@@ -120,6 +120,8 @@ class Runbook:
             return
         command, arguments = step[0].split(), step[1:]
         bank = self._world.holdfast.bank_id
+        if step[0] == "suspense return":
+            self._operators.repaid_from_suspense.add(entry.account)
         try:
             await self._operators.decide(owner, entry.purpose, *command, bank, entry.line, *arguments)
         except Refused:

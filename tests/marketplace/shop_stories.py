@@ -164,19 +164,6 @@ async def is_paid_after_the_weekend(shop):
     await _dispute_and_refund(order)
 
 
-@in_own_shop(funding="announced", exposure=500_00)
-async def trusts_a_buyer_who_never_pays(shop):
-    seller = await _new_seller(shop)
-    order = seller.new_order(100_00)
-    await order.report()
-    await order.released()
-    await seller.outcome(await seller.withdraw())
-    claim = (f"--shop={shop.id}", f"--seller={seller.id}", f"--order={order.id}", "--amount=90.00 EUR")
-    await shop.world.operators.decide(order, "clawback", "clawback", "add", *claim)
-    order.items[0].kept = 0
-    await order.ends()
-
-
 @in_own_shop(period_starts="funding")
 async def has_a_credit_assigned_to_the_wrong_order(shop):
     operators, seller = shop.world.operators, await _new_seller(shop)
