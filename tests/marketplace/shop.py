@@ -30,6 +30,8 @@ class Shop(Subject):
         self.release_pauses = []
         """The intervals in which the shop could not object, each with the day that its retries may take."""
         self._numbers = itertools.count(1)
+        # The more often a shop is asked for a deposit, the more it adds.
+        self._margins = itertools.chain((10_00, 50_00), itertools.repeat(250_00))
         self._is_suspended = False
         self._in_flight = 0
 
@@ -80,8 +82,7 @@ class Shop(Subject):
     async def top_up(self, amount, purpose="deposit"):
         """Pay in a deposit unless one is on its way, and wait until operators have booked it."""
         if not self.world.operators.open_entries(self):
-            # A shop rounds up, so that it is not asked again at once.
-            self.world.bank.credit(self.account, amount + 20_00, "Deposit", purpose)
+            self.world.bank.credit(self.account, amount + next(self._margins), "Deposit", purpose)
         await until(lambda: not self.world.operators.open_entries(self), "the deposit to be booked")
 
     def _receive(self, event):
