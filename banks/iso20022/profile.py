@@ -244,6 +244,8 @@ class Statements(_Part):
     every_business_day: bool = True
     # Patterns of the operator's payment references, such as "ACME-[0-9]{6}".
     references: Annotated[tuple[Annotated[str, AfterValidator(_expression)], ...], Len(0, 32)] = ()
+    # Read `ACME 100001` as `ACME-100001`. Off by default, because an order may be registered with the space.
+    ignore_separators: bool = False
     # The bank's proprietary codes for charges and interest.
     charge_codes: tuple[str, ...] = ()
     interest_codes: tuple[str, ...] = ()

@@ -76,10 +76,12 @@ class ReferenceFinder:
         patterns: regular expressions for the operator's references, in capital letters and digits without
             spaces. With none, the content of the reference fields is used as it is.
         is_exact: recognise no retyped reference, as release 0.4.0 did not.
+        respells: also find a pattern's reference with other separators, and return it in the pattern's form.
     """
 
-    def __init__(self, patterns: Sequence[str], *, is_exact: bool = False) -> None:
+    def __init__(self, patterns: Sequence[str], *, is_exact: bool = False, respells: bool = True) -> None:
         self._is_exact = is_exact
+        self._respells = respells
         self._loose = [*filter(None, map(loosen, patterns))]
         joined = "|".join(f"(?:{pattern})" for pattern in patterns)
         self._whole = re.compile(rf"(?<![A-Z0-9])(?:{joined})(?![A-Z0-9])") if patterns else None
@@ -129,7 +131,8 @@ class ReferenceFinder:
             one
             for pattern in self._loose
             for one in pattern.find(text)
-            if not any(without_separators(one) in whole for whole in creditors)
+            if (self._respells or one in text.upper())
+            and not any(without_separators(one) in whole for whole in creditors)
         }
 
     def _matches(self, sources: Sequence[str]) -> set[str]:

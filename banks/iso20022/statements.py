@@ -73,7 +73,7 @@ class StatementBook:
         self._profile = profile
         self._vault = vault
         self._rules = Rules(
-            references=ReferenceFinder(terms.references),
+            references=ReferenceFinder(terms.references, respells=terms.ignore_separators),
             accounts=frozenset(comparable(account.id) for account in profile.accounts),
             charge_codes=frozenset(terms.charge_codes),
             interest_codes=frozenset(terms.interest_codes),

@@ -18,7 +18,7 @@ def test_files_of_release_0_4_book_nothing_again_and_give_the_same_lines_after_a
     before = bank.emitted()
     assert bank.booked() == [(2500, "ACME 100001"), (2500, "ACME-10000222.12.2026")]
     (bank.profile.folders.kept / ".read-by-0.4.json").unlink()
-    bank.configure('book_by = "mt940"')
+    bank.configure('book_by = "mt940"\nignore_separators = true')
 
     assert bank.send(FILE + b"\n").startswith("0 lines booked")
     bank.forget_everything()
@@ -27,3 +27,9 @@ def test_files_of_release_0_4_book_nothing_again_and_give_the_same_lines_after_a
 
     bank.send(mt940("50", "75", CREDIT, ":86:ACME 100003", number="8"))
     assert bank.booked()[2:] == [(2500, "ACME-100003")]
+
+
+def test_an_existing_profile_keeps_the_spelling_that_an_order_may_be_registered_with(bank):
+    bank.configure('book_by = "mt940"')
+    bank.send(FILE)
+    assert bank.booked() == [(2500, "ACME 100001"), (2500, "ACME-100002")]
