@@ -3,6 +3,8 @@
 from collections import defaultdict
 from dataclasses import dataclass
 
+from tests.workflow_support import shop_books
+
 _KEYS = ("order_id", "seller_id", "withdrawal_id", "event_id")
 _ANSWERS_TO_QUERIES = (".reported", "_reported", "events.repeated", "question.rejected")
 
@@ -38,12 +40,14 @@ class Event:
 class Books:
     def __init__(self, events=()):
         self.events = {}
+        self.by_the_guide = shop_books.Books()
         self._by_key = defaultdict(list)
         for event in events:
             self.add(event)
 
     def add(self, event):
         """Store an event, and return whether it is new."""
+        self.by_the_guide.add(vars(event))
         if event.id in self.events or "asked_again_by" in event.data:
             return False
         self.events[event.id] = event
@@ -89,29 +93,10 @@ class Books:
             + self._sum("seller.debit_reversed", **fields)
         )
 
-    def balance(self, seller_id, *, repaid):
-        """
-        Return a seller's balances; `net` is what is available less what they owe.
-
-        `repaid` is what they have paid towards a debt. Events do not tell that from a returned payout.
-        """
-        reserved = {
-            event["withdrawal_id"]: event["amount"]
-            for event in self.find(
-                "withdrawal.accepted", "withdrawal.pending", "payout.settled", seller_id=seller_id
-            )
-        }
-        in_payout = sum(amount for id_, amount in reserved.items() if not self.outcome(id_))
-        paid_out = self._sum("payout.settled", seller_id=seller_id)
-        paid_out -= self._sum("payout.returned", seller_id=seller_id)
-        credited = self._sum("credit.accepted", seller_id=seller_id)
-        orders = [event["order_id"] for event in self.find("order.held")]
-        return {
-            "held": sum(self.held(order_id, seller_id) for order_id in orders),
-            "net": self.earned(seller_id=seller_id) + credited + repaid - in_payout - paid_out,
-            "in_payout": in_payout,
-            "paid_out": paid_out,
-        }
+    def balance(self, seller_id):
+        """Return a seller's balances by the shop guide's table."""
+        amounts = self.by_the_guide.balances()[seller_id, "EUR"]
+        return {account: amounts[account] for account in shop_books.ACCOUNTS}
 
     def outcome(self, withdrawal_id):
         """Return the type of the event that ended a withdrawal, if one has."""

@@ -34,11 +34,12 @@ class Http:
         require(response.is_success, Promise.SHOP, f"{type_} got {response.status_code}: {response.text}")
         return Event.read(answer[0] if isinstance(answer, list) else answer)
 
-    async def read_feed(self, cursor=""):
+    async def read_feed(self, cursor="", **options):
         """Return the events after a cursor, and the next cursor."""
         events = []
         while True:
-            response = await self._call("GET", "events", {}, params={"cursor": cursor, "limit": 1000})
+            query = {"cursor": cursor, "limit": 1000, **options}
+            response = await self._call("GET", "events", {}, params=query)
             page = response.raise_for_status().json()
             events, cursor = events + [Event.read(one) for one in page["events"]], page["next"]
             if not page["has_more"]:

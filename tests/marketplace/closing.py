@@ -51,14 +51,18 @@ async def _compare_books(shop):
     differences = []
 
     async def agree():
-        differences.clear()
+        facts, _ = await shop.http.read_feed(facts_only=True)
+        from_feed = Books(reversed(facts))
+        differences[:] = [f"the feed of facts has `{one}`" for one in facts if "reply_only" in one.data]
         for row in (await shop.ask("balance.requested"))["balances"]:
             seller = shop.sellers[row["seller_id"]]
-            own = shop.books.balance(seller.id, repaid=seller.repaid)
-            theirs = {name: row.get(name) for name in own} | {"net": row["available"] - row["owed"]}
+            own, fed = shop.books.balance(seller.id), from_feed.balance(seller.id)
+            theirs = {name: row[name] for name in own}
             at_bank = sum(account.received for account in seller.accounts) + seller.repaid
-            if own != theirs or own["paid_out"] != at_bank or own["in_payout"]:
-                differences.append(f"{seller.id}: events give {own}, Holdfast {theirs}, the bank {at_bank}")
+            if not own == fed == theirs or own["paid_out"] != at_bank or own["in_payout"]:
+                differences.append(
+                    f"{seller.id}: events give {own}, the feed {fed}, Holdfast {theirs}, the bank {at_bank}"
+                )
         return not differences
 
     await until(agree, lambda: f"the books to agree; {'; '.join(differences)}", Promise.SHOP)
