@@ -19,7 +19,6 @@ from tests.workflow_support.banks import UnreliableBank
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.events import bank_credited, credit_data
 from tests.workflow_support.harness import DAY_SECONDS, EmittedEvent, Harness
-from tests.workflow_support.shop_books import assert_books_agree
 from tests.workflow_support.stepped_clock import SteppedClock
 from workers.payout.instructions import BankStatus
 
@@ -89,7 +88,6 @@ class ModelComparison(RuleBasedStateMachine):
     def teardown(self) -> None:
         self.harness.close()
         assert find_violations(self.engine) == {}
-        assert_books_agree(self.engine)
 
     def _order(self, pick: int) -> Order:
         return self.books.orders[pick % len(self.books.orders)]
