@@ -2468,7 +2468,7 @@ CREATE VIEW public.transfer_gate AS
     evaluated.reason,
         CASE
             WHEN (evaluated.reason IS NULL) THEN 'send'::text
-            WHEN (evaluated.reason = ANY (ARRAY['data_loss'::text, 'not_verified'::text, 'name_check'::text, 'under_review'::text, 'frozen'::text, 'paused'::text])) THEN 'wait'::text
+            WHEN (evaluated.reason = ANY (ARRAY['data_loss'::text, 'not_verified'::text, 'name_check'::text, 'under_review'::text, 'frozen'::text, 'paused'::text, 'chargeback_check'::text])) THEN 'wait'::text
             ELSE 'cancel'::text
         END AS verdict
    FROM ( SELECT 'withdrawal'::text AS kind,
@@ -2664,15 +2664,32 @@ CREATE VIEW public.transfer_gate AS
             false,
                 CASE
                     WHEN place.data_loss THEN 'data_loss'::text
-                    WHEN (p.funded_at IS NULL) THEN 'charged_back'::text
-                    WHEN (EXISTS ( SELECT
-                       FROM public.payout_pauses
-                      WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, r.shop_id])))) THEN 'paused'::text
-                    ELSE NULL::text
-                END AS "case"
+                    ELSE COALESCE(
+                    CASE
+                        WHEN (p.funded_at IS NULL) THEN 'charged_back'::text
+                        WHEN ((p.missing_minor = 0) OR (place.stage <> ALL (ARRAY['connector'::text, 'file'::text]))) THEN NULL::text
+                        WHEN (p.missing_minor > p.shared_minor) THEN 'chargeback_check'::text
+                        WHEN ((p.missing_minor)::numeric > (( SELECT COALESCE(sum(taken_parts.amount_minor), (0)::numeric) AS "coalesce"
+                           FROM public.taken_parts
+                          WHERE ((taken_parts.payment_id = r.payment_id) AND (taken_parts.returned_at IS NULL))) + ( SELECT COALESCE(sum((claims.amount_minor + claims.fee_minor)), (0)::numeric) AS "coalesce"
+                           FROM public.claims
+                          WHERE ((claims.hold_id = ANY (ARRAY( SELECT holds.hold_id
+                                   FROM public.holds
+                                  WHERE (holds.payment_id = r.payment_id)))) AND (claims.cause = 'chargeback'::text) AND (claims.returned_at IS NULL) AND (claims.made_at < r.requested_at))))) THEN 'charged_back'::text
+                        ELSE NULL::text
+                    END,
+                    CASE
+                        WHEN (EXISTS ( SELECT
+                           FROM public.payout_pauses
+                          WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, r.shop_id])))) THEN 'paused'::text
+                        ELSE NULL::text
+                    END)
+                END AS "coalesce"
            FROM ((public.refunds r
              CROSS JOIN LATERAL ( SELECT payments.funded_at,
-                    payments.provider
+                    payments.provider,
+                    payments.missing_minor,
+                    payments.shared_minor
                    FROM public.payments
                   WHERE (payments.payment_id = r.payment_id)
                  LIMIT 1) p)
@@ -2726,19 +2743,39 @@ CREATE VIEW public.transfer_gate AS
             false,
                 CASE
                     WHEN place.data_loss THEN 'data_loss'::text
-                    WHEN ( SELECT (payments.funded_at IS NULL)
-                       FROM public.payments
-                      WHERE (payments.payment_id = r.payment_id)) THEN 'charged_back'::text
                     WHEN ((b.refund_key IS NULL) AND (EXISTS ( SELECT
                        FROM (public.bank_credits c
                          JOIN public.bank_debits d ON ((d.bank_id = c.bank_id)))
                       WHERE ((c.credit_id = b.credit_id) AND (d.credit_id IS NULL) AND (d.booked_as IS NULL) AND (COALESCE(d.kind, 'reversal'::text) = 'reversal'::text) AND (NOT d.takes_nothing) AND COALESCE((translate(d.account, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text) = translate(c.account, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text)), true) AND ((d.takes_back = COALESCE(c.part_of, c.statement_line)) OR ((d.bank_reference <> ''::text) AND (translate(d.bank_reference, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text) = translate(c.bank_reference, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text)))))
                      OFFSET 0))) THEN 'charged_back'::text
-                    WHEN (EXISTS ( SELECT
-                       FROM public.payout_pauses
-                      WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, r.shop_id])))) THEN 'paused'::text
-                    ELSE NULL::text
-                END AS "case"
+                    ELSE COALESCE(( SELECT
+                            CASE
+                                WHEN (p.funded_at IS NULL) THEN 'charged_back'::text
+                                WHEN ((p.missing_minor = 0) OR (place.stage <> ALL (ARRAY['connector'::text, 'file'::text]))) THEN NULL::text
+                                WHEN (p.missing_minor > p.shared_minor) THEN 'chargeback_check'::text
+                                WHEN ((p.missing_minor)::numeric > (( SELECT COALESCE(sum(taken_parts.amount_minor), (0)::numeric) AS "coalesce"
+                                   FROM public.taken_parts
+                                  WHERE ((taken_parts.payment_id = r.payment_id) AND (taken_parts.returned_at IS NULL))) + ( SELECT COALESCE(sum((claims.amount_minor + claims.fee_minor)), (0)::numeric) AS "coalesce"
+                                   FROM public.claims
+                                  WHERE ((claims.hold_id = ANY (ARRAY( SELECT holds.hold_id
+   FROM public.holds
+  WHERE (holds.payment_id = r.payment_id)))) AND (claims.cause = 'chargeback'::text) AND (claims.returned_at IS NULL) AND (claims.made_at < r.requested_at))))) THEN 'charged_back'::text
+                                ELSE NULL::text
+                            END AS "case"
+                       FROM ( SELECT payments.funded_at,
+                                payments.provider,
+                                payments.missing_minor,
+                                payments.shared_minor
+                               FROM public.payments
+                              WHERE (payments.payment_id = r.payment_id)
+                             LIMIT 1) p),
+                    CASE
+                        WHEN (EXISTS ( SELECT
+                           FROM public.payout_pauses
+                          WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, r.shop_id])))) THEN 'paused'::text
+                        ELSE NULL::text
+                    END)
+                END AS "coalesce"
            FROM ((public.credit_returns b
              LEFT JOIN public.refunds r ON ((r.refund_key = b.refund_key)))
              CROSS JOIN LATERAL ( SELECT loss.data_loss,

@@ -451,7 +451,7 @@ class RefundSettled(RefundAccepted):
 class RefundFailed(RefundAccepted):
     """The bank rejected or returned the refund with `reason`. `refund_id` is as in `refund.settled`.
 
-    With `charged_back`, it was not sent because a chargeback had repaid the buyer.
+    With `charged_back`, it was not sent because a chargeback had repaid the buyer; operators send any rest.
     With `order_paid_again`, the refund had been netted against an underpayment that the buyer has now paid.
     A card refund fails with `reversed_by_provider` if its provider returned the money, which is reserved
     again, and with `cancelled` if operators returned its open amount to the sellers.

@@ -285,6 +285,8 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "bank_debits": "ru",
         "bank_accounts": "r",
         "bank_cursors": "riu",
+        # To compute whether a shop's platform balance still covers its payout.
+        "providers": "r",
         "settlements": "r",
         "settlement_lines": "r",
         "card_movements": "r",

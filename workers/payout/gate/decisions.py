@@ -21,6 +21,7 @@ class GateReason(StrEnum):
     DATA_LOSS = "data_loss"
     NOT_VERIFIED = "not_verified"
     NAME_CHECK = "name_check"  # a newer verdict's name is not compared with the account's yet
+    CHARGEBACK_CHECK = "chargeback_check"  # a partial chargeback of a refund's order is not allocated yet
     UNDER_REVIEW = "under_review"
     FROZEN = "frozen"
     PAUSED = "paused"

@@ -29,6 +29,7 @@ from workers.payout.sellers.accounts import close_accounts
 from workers.payout.transfers import life_cycle, store
 from workers.payout.transfers.decisions import Source, own_kind
 from workers.payout.transfers.life_cycle import RESULTS, Booked, LifeCycle, TransferTools, book_answers
+from workers.payout.transfers.platform_cover import cancel_uncovered
 from workers.payout.verification.names import find_mismatches
 from workers.payout.withdrawals.ids import end_to_end_id_of
 from workers.runtime.actors import batch_actor
@@ -48,6 +49,7 @@ def submit_transfers(
         deferred = defer_delayed_transfers(work, payout_ids)
         deferred |= defer_for_verdicts(work, payout_ids - deferred)
         to_ask = _compare_names(work, life_cycle.begin_sending(work, PAYOUT, payout_ids - deferred), tools)
+        to_ask = cancel_uncovered(work, to_ask)
     _ask_and_book(transactions, to_ask, tools, tries=0)
 
 
@@ -60,6 +62,7 @@ def check_transfers(
         payout_ids = {id_ for command in commands if command.tries == tries for id_ in command.payout_ids}
         with transactions.begin("ask_transfer") as work:
             to_ask = _compare_names(work, life_cycle.begin_asking(work, PAYOUT, payout_ids), tools)
+            to_ask = cancel_uncovered(work, to_ask)
         _ask_and_book(transactions, to_ask, tools, tries=tries + 1)
 
 

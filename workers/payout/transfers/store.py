@@ -11,7 +11,7 @@ from sqlalchemy import Connection, insert, select, text, update
 from accounting.actions.store import is_agreed_sql
 from accounting.journal.postings import SellerCurrency
 from infra.postgres.bulk import insert_rows
-from infra.postgres.tables import shop_payouts, transfers
+from infra.postgres.tables import receivables, shop_payouts, transfers
 from ledger.accounts import NO_SELLER
 from ledger.ids import SellerId, ShopId, key_id
 from ledger.states import ShopPayoutState, TransferState
@@ -253,6 +253,13 @@ def find_platform_currencies(connection: Connection, shop_id: ShopId) -> list[st
             {"shop": shop_id},
         ).scalars()
     )
+
+
+def find_debts(connection: Connection, shop_id: ShopId, currency: str) -> dict[SellerId, int]:
+    """Return the debts of a shop's sellers, in minor units, without a lock."""
+    query = select(*receivables.c["seller_id", "owed_minor"]).where(receivables.c.owed_minor > 0)
+    rows = connection.execute(query.filter_by(shop_id=shop_id, currency=currency))
+    return {seller_id: int(minor) for seller_id, minor in rows}
 
 
 _SHORTFALL: Final = """

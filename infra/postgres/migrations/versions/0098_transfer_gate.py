@@ -103,16 +103,34 @@ _SHOP_PAYOUTS = f"""
     FROM transfers AS t JOIN shop_payouts AS p ON p.payout_id = t.payout_id
     {_stage("t", "p.proposed_at")}"""
 
+# The reason that a chargeback of the payment `p` gives its refund `r`, if any. A part is deducted from open
+# holds, and from refunds that are not submitted. What remains is deducted when the cancelled refund is
+# retried. A clawback from before the request does not count: the refund was accepted in spite of it.
+_CHARGEBACK = """CASE
+    WHEN p.funded_at IS NULL THEN 'charged_back'
+    WHEN p.missing_minor = 0 OR place.stage NOT IN ('connector', 'file') THEN NULL
+    WHEN p.missing_minor > p.shared_minor THEN 'chargeback_check'
+    WHEN p.missing_minor > (
+        SELECT coalesce(sum(amount_minor), 0) FROM taken_parts
+        WHERE payment_id = r.payment_id AND returned_at IS NULL
+    ) + (
+        SELECT coalesce(sum(amount_minor + fee_minor), 0) FROM claims
+        WHERE hold_id = ANY(ARRAY(SELECT hold_id FROM holds WHERE payment_id = r.payment_id))
+          AND cause = 'chargeback' AND returned_at IS NULL AND made_at < r.requested_at
+    ) THEN 'charged_back' END"""
+_PAYMENT_OF_REFUND = """(
+    SELECT funded_at, provider, missing_minor, shared_minor FROM payments
+    WHERE payment_id = r.payment_id LIMIT 1) AS p"""
+
 # No stop or debt of a seller holds a refund. A chargeback has repaid the buyer already.
 _REFUNDS = f"""
     SELECT 'refund', r.refund_key, r.end_to_end_id, r.shop_id, '', r.refund_id, NULL,
            coalesce(r.open_minor, r.amount_minor), r.currency, r.requested_at,
            r.state IN ('waiting', 'ready', 'sending', 'unknown', 'submitted'), place.stage, false,
            CASE WHEN place.data_loss THEN 'data_loss'
-                WHEN p.funded_at IS NULL THEN 'charged_back'
-                WHEN {_is_paused("r.shop_id")} THEN 'paused' END
+                ELSE coalesce({_CHARGEBACK}, CASE WHEN {_is_paused("r.shop_id")} THEN 'paused' END) END
     FROM refunds AS r
-    CROSS JOIN LATERAL (SELECT funded_at, provider FROM payments WHERE payment_id = r.payment_id LIMIT 1) AS p
+    CROSS JOIN LATERAL {_PAYMENT_OF_REFUND}
     {_stage("r", "r.requested_at")}
     WHERE NOT r.by_credits AND p.provider IS NULL
       AND (r.state NOT IN ('waiting', 'ready')
@@ -140,10 +158,9 @@ _CREDIT_RETURNS = f"""
            coalesce(r.refund_id, (SELECT statement_line FROM bank_credits WHERE credit_id = b.credit_id)),
            NULL, b.amount_minor, b.currency, b.created_at, b.state {_IS_OPEN}, place.stage, false,
            CASE WHEN place.data_loss THEN 'data_loss'
-                WHEN (SELECT funded_at IS NULL FROM payments WHERE payment_id = r.payment_id)
-                THEN 'charged_back'
                 WHEN b.refund_key IS NULL AND {_IS_REVERSED} THEN 'charged_back'
-                WHEN {_is_paused("r.shop_id")} THEN 'paused' END
+                ELSE coalesce((SELECT {_CHARGEBACK} FROM {_PAYMENT_OF_REFUND}),
+                              CASE WHEN {_is_paused("r.shop_id")} THEN 'paused' END) END
     FROM credit_returns AS b LEFT JOIN refunds AS r ON r.refund_key = b.refund_key
     {_stage("b", "b.created_at")}"""
 
@@ -155,7 +172,8 @@ _STATEMENTS = (
     CREATE VIEW transfer_gate AS
     SELECT evaluated.*,
            CASE WHEN reason IS NULL THEN 'send'
-                WHEN reason IN ('data_loss', 'not_verified', 'name_check', 'under_review', 'frozen', 'paused')
+                WHEN reason IN ('data_loss', 'not_verified', 'name_check', 'under_review', 'frozen', 'paused',
+                                'chargeback_check')
                 THEN 'wait' ELSE 'cancel' END AS verdict
     FROM ({_WITHDRAWALS} UNION ALL {_SHOP_PAYOUTS}
           UNION ALL {_REFUNDS} UNION ALL {_CREDIT_RETURNS}) AS evaluated

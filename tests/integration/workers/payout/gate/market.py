@@ -125,11 +125,11 @@ class Market:
             harness.receive_recourse(refund_requested(self.shop, order, {self.seller: order["amount"]}))
         self.withdraw()
         self.withdraw(OTHER_WITHDRAWAL, other)
-        self._pay_shop()
+        self.pay_shop()
         self.settle()
         return self
 
-    def _pay_shop(self):
+    def pay_shop(self):
         account = json.dumps({"type": "iban", "iban": iso.BUYERS, "holder_name": "The Shop"})
         about = {"shop": self.shop, "why": "x"}
         self.run(AddShopDestination(**about, destination="own", file=InputFile("own.json", account)))

@@ -1,0 +1,65 @@
+"""
+Cancel an unsent payout of a shop's platform balance once a loss has made that balance negative.
+
+The gate cannot compute the balance, so the payout's submission and each status check do.
+"""
+
+from collections import Counter
+from dataclasses import replace
+
+from sqlalchemy import Connection
+
+from accounting.journal.platform_balance import find_platform_balance
+from accounting.journal.unit_of_work import UnitOfWork
+from ledger.ids import ShopId
+from ledger.states import TransferState
+from workers.payout.gate.decisions import UNSENT, GateAnswer, GateReason, GateVerdict, Stage
+from workers.payout.gate.store import find_open_transfers
+from workers.payout.transfers import store
+from workers.payout.transfers.decisions import Source
+from workers.payout.transfers.life_cycle import ToAsk
+
+
+def cancel_uncovered(work: UnitOfWork, to_ask: ToAsk[store.Transfer]) -> ToAsk[store.Transfer]:
+    """Cancel the shop payouts among these locked transfers, smallest first, until the balance is covered."""
+    stoppable = [
+        one
+        for one in to_ask.rows
+        if one.source is not Source.SELLER and _can_be_cancelled(one, to_ask.gate[one.end_to_end_id])
+    ]
+    if not stoppable:
+        return to_ask
+    # This transaction may have cancelled withdrawals, whose money has paid debts.
+    work.book_postings()
+    gate = dict(to_ask.gate)
+    for one in sorted(stoppable, key=lambda one: one.amount_minor):
+        if _is_overdrawn(work.connection, one.shop_id, one.currency):
+            store.mark_cancelled(work.connection, [one.key], GateReason.DEBT)
+            gate[one.end_to_end_id] = GateAnswer(GateVerdict.CANCEL, GateReason.DEBT)
+    return replace(to_ask, gate=gate)
+
+
+def _can_be_cancelled(transfer: store.Transfer, answer: GateAnswer) -> bool:
+    if answer.stage in UNSENT:
+        return answer.verdict is not GateVerdict.CANCEL
+    may_be_resubmitted = transfer.state is not TransferState.SUBMITTED and answer.verdict is GateVerdict.SEND
+    return answer.stage is Stage.UNKNOWN and may_be_resubmitted
+
+
+def _is_overdrawn(connection: Connection, shop_id: ShopId, currency: str) -> bool:
+    """Return whether the balance stays negative after the cancellations that are already due."""
+    # Read first, so that a cancellation that is booked meanwhile does not count twice.
+    left_minor = find_platform_balance(connection, shop_id, currency).left_minor
+    if left_minor >= 0:
+        return False
+    unsent = Counter[str]()
+    for one in find_open_transfers(connection, shop_id):
+        if one.currency != currency or one.stage is Stage.BANK:
+            continue
+        if one.kind == "shop_payout" and (one.verdict is GateVerdict.CANCEL or one.stage is Stage.REJECTED):
+            left_minor += one.amount
+        elif one.kind == "withdrawal" and one.stage is not Stage.UNKNOWN:
+            unsent[one.seller] += one.amount
+    # The gate cancels a debtor's unsent withdrawals, which then pay the debt.
+    debts = store.find_debts(connection, shop_id, currency)
+    return left_minor + sum(min(minor, unsent[seller_id]) for seller_id, minor in debts.items()) < 0
