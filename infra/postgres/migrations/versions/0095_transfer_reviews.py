@@ -3,7 +3,7 @@
 from alembic import op
 
 revision = "0095"
-down_revision = "0094"
+down_revision = "0093"
 
 _STATEMENTS = (
     "ALTER TABLE transfers ADD COLUMN cancel_reason text, ADD COLUMN names_compared_at timestamptz",

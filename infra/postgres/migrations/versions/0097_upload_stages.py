@@ -3,7 +3,7 @@
 from alembic import op
 
 revision = "0097"
-down_revision = "0096"
+down_revision = "0095"
 
 _STATEMENTS = (
     # A copy of the record in the folder `kept`, for operators and to exclude a second connector.

@@ -1,8 +1,0 @@
-"""Reserved."""
-
-revision = "0094"
-down_revision = "0093"
-
-
-def upgrade() -> None:
-    pass

@@ -1,8 +1,0 @@
-"""Reserved."""
-
-revision = "0100"
-down_revision = "0099"
-
-
-def upgrade() -> None:
-    pass

@@ -1,8 +1,0 @@
-"""Reserved."""
-
-revision = "0106"
-down_revision = "0105"
-
-
-def upgrade() -> None:
-    pass
