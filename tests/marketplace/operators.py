@@ -1,5 +1,6 @@
 """Two operators with their own logins: their commands, and the stops that they rely on."""
 
+import asyncio
 import math
 import time
 from collections import Counter
@@ -100,7 +101,7 @@ class Operators:
 
     async def _stop(self, name, subject, covers, *arguments, run=None):
         output = await self.decide(subject, name, *arguments, run=run)
-        self.stops.append(Stop(name, subject, covers, time.time(), output.get("may_be_at_bank", [])))
+        self.stops.append(Stop(name, subject, covers, time.time(), output["may_be_at_bank"]))
         return self.stops[-1]
 
     @asynccontextmanager
@@ -137,6 +138,8 @@ class Operators:
             yield
         finally:
             await self.decide(shop, "suspension", "shop", "resume", shop.id)
+            # Workers cache a shop's state with its keys, for a second at most.
+            await asyncio.sleep(1)
 
     @asynccontextmanager
     async def pausing_releases(self, shop):

@@ -2,6 +2,7 @@
 
 import hashlib
 import itertools
+import math
 import secrets
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -126,10 +127,10 @@ class Seller(Subject):
         empty = dict.fromkeys(("held", "available", "in_payout", "paid_out", "owed", "held_back"), 0)
         return empty | next(iter(answer.data.get("balances", ())), {})
 
-    async def withdraw(self, destination=None, *, minimum=None, may=()):
+    async def withdraw(self, destination=None, *, minimum=None, at_most=math.inf, may=()):
         """Withdraw all that can be withdrawn; return the answer, or None if there is too little."""
         balance = await self.balance()
-        amount = balance["available"] - balance["held_back"]
+        amount = min(at_most, balance["available"] - balance["held_back"])
         if amount < (minimum or self.shop.terms.minimum or 1):
             return None
         fields = {"amount": amount, "currency": "EUR", "destination_id": (destination or self.destination).id}
@@ -155,9 +156,9 @@ class Seller(Subject):
         await order.sell()
         return order
 
-    async def sell_and_withdraw(self, destination=None, *, may=()):
+    async def sell_and_withdraw(self, destination=None, **options):
         """Sell until a withdrawal has money; other buyers' chargebacks may take it first."""
-        while not (answer := await self.withdraw(destination, may=may)):
+        while not (answer := await self.withdraw(destination, **options)):
             await self.sell()
         return answer
 

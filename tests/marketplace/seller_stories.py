@@ -103,6 +103,12 @@ async def is_frozen_after_withdrawing(seller):
 
 
 @SELLER_STORIES.add(1)
+async def is_frozen_before_the_payment_file(seller):
+    await seller.join()
+    await race_the_payment_file(seller, lambda: seller.shop.world.operators.freezing(seller))
+
+
+@SELLER_STORIES.add(1)
 async def has_an_unsent_payout_rejected(seller):
     await seller.join()
     operators = seller.shop.world.operators
@@ -220,6 +226,31 @@ async def leaves(seller):
 async def leaves_without_an_account(seller):
     await seller.sell()
     seller.has_left = True
+
+
+async def race_the_payment_file(seller, stopping):
+    """Stop a payout that the connector already has. The file may win, so try a few times."""
+    bank = seller.shop.world.bank
+    for _ in range(6):
+        withdrawal = await seller.sell_and_withdraw(at_most=15_00)
+        submitted = await _submitted(seller, withdrawal["withdrawal_id"])
+        async with stopping() as stop:
+            is_caught = bool(submitted - {*bank.payments, *stop.may_be_at_bank})
+            await days(2 if is_caught else 0)
+        if is_caught:
+            break
+    await seller.outcome(withdrawal)
+
+
+async def _submitted(seller, withdrawal_id):
+    """Wait until the connector has a payout; return its end-to-end ids, which are none if it failed."""
+    books = seller.shop.books
+
+    def submitted():
+        return {one["end_to_end_id"] for one in books.find("payout.submitted", withdrawal_id=withdrawal_id)}
+
+    await until(lambda: submitted() or books.outcome(withdrawal_id), f"the submission of {withdrawal_id}")
+    return submitted()
 
 
 async def credit(seller, amount):

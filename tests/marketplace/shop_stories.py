@@ -10,7 +10,7 @@ from tests.marketplace.clock import DAY_SECONDS, days, until
 from tests.marketplace.order import Item, Order
 from tests.marketplace.promises import Promise, require
 from tests.marketplace.seller import Seller
-from tests.marketplace.seller_stories import credit
+from tests.marketplace.seller_stories import credit, race_the_payment_file
 from tests.marketplace.terms import Terms
 
 INCIDENTS = Behaviours()
@@ -48,11 +48,7 @@ async def _dispute_and_refund(order):
 
 @INCIDENTS.add(50)
 async def has_its_payouts_paused(shop):
-    seller = await _new_seller(shop)
-    withdrawal = await seller.sell_and_withdraw()
-    async with shop.world.operators.pausing_payouts(shop):
-        await days(3)
-    await seller.outcome(withdrawal)
+    await race_the_payment_file(await _new_seller(shop), lambda: shop.world.operators.pausing_payouts(shop))
 
 
 @INCIDENTS.add(20)
