@@ -1,4 +1,4 @@
-"""`credit.requested`: a shop gives some of its own money to a seller."""
+"""`credit.requested`: a shop pays a seller from its platform balance."""
 
 from typing import Annotated, ClassVar
 
