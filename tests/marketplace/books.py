@@ -1,10 +1,13 @@
 """A shop's own books, kept from Holdfast's events alone. No sum depends on the order of their arrival."""
 
+import runpy
 from collections import defaultdict
 from dataclasses import dataclass
+from pathlib import Path
 
-from tests.workflow_support import shop_books
-
+# The books that the shop guide gives shops to copy.
+_EXAMPLE = runpy.run_path(str(Path(__file__).parents[2] / "examples" / "books.py"))
+_ACCOUNTS = ("held", "available", "in_payout", "paid_out", "owed")
 _KEYS = ("order_id", "seller_id", "withdrawal_id", "event_id")
 _ANSWERS_TO_QUERIES = (".reported", "_reported", "events.repeated", "question.rejected")
 
@@ -40,7 +43,7 @@ class Event:
 class Books:
     def __init__(self, events=()):
         self.events = {}
-        self.by_the_guide = shop_books.Books()
+        self.by_the_guide = _EXAMPLE["Books"]()
         self._by_key = defaultdict(list)
         for event in events:
             self.add(event)
@@ -96,7 +99,7 @@ class Books:
     def balance(self, seller_id):
         """Return a seller's balances by the shop guide's table."""
         amounts = self.by_the_guide.balances()[seller_id, "EUR"]
-        return {account: amounts[account] for account in shop_books.ACCOUNTS}
+        return {account: amounts[account] for account in _ACCOUNTS}
 
     def outcome(self, withdrawal_id):
         """Return the type of the event that ended a withdrawal, if one has."""
