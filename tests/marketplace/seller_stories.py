@@ -61,8 +61,9 @@ async def forgets_the_password(seller):
 async def is_paid_on_a_schedule(seller):
     await seller.join()
     schedule = await seller.set_schedule(seller.destination)
-    await seller.outcome(await _first_run(seller, schedule))
-    await seller.request("seller.schedule_cancelled", {"schedule_id": schedule})
+    run = await _first_run(seller, schedule)
+    await seller.outcome(run)
+    await seller.request("seller.schedule_cancelled", {"schedule_id": run["schedule_id"]})
 
 
 @SELLER_STORIES.add(2, needs=has_schedules)
@@ -71,8 +72,11 @@ async def closes_the_account_of_a_schedule(seller):
     closed = seller.destination.account
     closed.is_closed = True
     schedule = await seller.set_schedule(seller.destination)
-    await _first_run(seller, schedule)
-    await seller.shop.event("seller.schedule_ended", seller_id=seller.id, schedule_id=schedule)
+    await seller.outcome(await _first_run(seller, schedule))
+    # A debt may have cancelled the run before the bank saw it.
+    while not seller.shop.books.find("payout.failed", seller_id=seller.id, reason="AC04"):
+        await seller.outcome(await seller.sell_and_withdraw())
+    await seller.shop.event("seller.schedule_ended", seller_id=seller.id)
     await seller.enrol()
 
 
@@ -179,7 +183,7 @@ async def has_a_thief_set_a_schedule(seller):
         run = await _first_run(seller, schedule)
         await operators.reject_unsent_payouts(seller)
     if await seller.outcome(run) != "payout.settled":
-        ended = {"seller_id": seller.id, "schedule_id": schedule}
+        ended = {"seller_id": seller.id, "schedule_id": run["schedule_id"]}
         await seller.shop.event("seller.schedule_ended", Promise.OPERATOR, **ended)
     await seller.remove_account(thief)
 
@@ -281,10 +285,10 @@ async def _limit_withdrawals(seller):
 
 
 async def _first_run(seller, schedule):
-    """Sell until the schedule has money to pay."""
+    """Sell until the schedule has money to pay. If a chargeback takes that first, set the schedule again."""
 
     def runs():
-        types = ("withdrawal.accepted", "withdrawal.pending")
+        types = ("withdrawal.accepted", "withdrawal.pending", "withdrawal.rejected")
         return seller.shop.books.find(*types, seller_id=seller.id, schedule_id=schedule)
 
     async def has_run():
@@ -293,4 +297,7 @@ async def _first_run(seller, schedule):
             await seller.sell()
         return runs()
 
-    return (await until(has_run, f"a run of schedule {schedule}"))[0]
+    run = (await until(has_run, f"a run of schedule {schedule}"))[0]
+    if run.rejection == "insufficient_funds":
+        return await _first_run(seller, await seller.set_schedule(seller.destinations[schedule]))
+    return seller.shop.expect(seller, run, may=())
