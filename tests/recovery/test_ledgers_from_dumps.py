@@ -37,7 +37,7 @@ AGE = 20_000
 
 
 def load_dump(server: PrivatePostgres, source_url: str, target_url: str) -> None:
-    dump = server.run_program("pg_dump", "--no-owner", source_url)
+    dump = server.run_program("pg_dump", "--no-owner", "--no-privileges", source_url)
     server.run_program("psql", "--quiet", "--set=ON_ERROR_STOP=1", target_url, given=dump)
 
 

@@ -9,6 +9,7 @@ from uuid import UUID
 from sqlalchemy import Connection, Row, select, text
 
 from accounting.journal.debts import FEE_TO_RETURN, LEFT_TO_CLAW_BACK
+from accounting.reconciliation.open_transfers import is_sent_transfer_sql
 from accounting.reconciliation.settlement_store import AWAITS_COVER
 from accounting.reconciliation.suspense import is_unmatched_credit_sql
 from infra.postgres.bulk import insert_rows
@@ -261,7 +262,7 @@ def find_order_money(connection: Connection, payment_id: UUID) -> OrderMoney:
                 SELECT FROM bank_credits WHERE freed_from <> '{{}}' AND freed_from && ARRAY[p.payment_id]
             ), coalesce(r.is_at_bank, false), coalesce(r.is_unpaid, false)
             FROM payments AS p CROSS JOIN LATERAL (
-                SELECT bool_or(state IN ('sending', 'unknown', 'submitted')) AS is_at_bank,
+                SELECT bool_or({is_sent_transfer_sql("refunds")}) AS is_at_bank,
                        bool_or(state IN ('waiting', 'failed') AND coalesce(open_minor, 1) > 0) AS is_unpaid
                 FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id)
             ) AS r
