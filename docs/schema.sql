@@ -193,7 +193,8 @@ CREATE FUNCTION public.freeze_seller(of_shop text, of_seller text, new_id uuid, 
         IF NOT silent THEN
             INSERT INTO events (event_id, shop_id, type, occurred_at, data)
             SELECT event, of_shop, 'seller.frozen', moment, row_to_json(data)
-            FROM (SELECT of_seller AS seller_id, for_reason AS reason) AS data;
+            FROM (SELECT of_seller AS seller_id, for_reason AS reason,
+                         CAST(extract(epoch FROM clock_timestamp()) * 1000000 AS bigint) AS sequence) AS data;
             INSERT INTO outbox (shop_id, type, event_ids, created_at, next_attempt_at)
             VALUES (of_shop, 'seller.frozen', ARRAY[event], moment, moment);
         END IF;

@@ -1,6 +1,7 @@
 """One operator may always restrict; discarding a bank's message needs two."""
 
 import json
+import re
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
@@ -121,10 +122,11 @@ def freezes_of(harness, shop):
     found = []
     for row in harness.execute("SELECT * FROM seller_freezes WHERE shop_id = :s ORDER BY frozen_at", s=shop):
         event = derive_id("seller_frozen", row.freeze_id)
+        data = harness.value("SELECT min(CAST(data AS text)) FROM events WHERE event_id = :id", id=event)
         found.append(
             (
                 *(row.reason, row.is_silent, row.ended_at is None),
-                harness.value("SELECT min(CAST(data AS text)) FROM events WHERE event_id = :id", id=event),
+                data and re.sub(r'"sequence":\d{16}', '"sequence":1', data),
                 harness.value("SELECT count(*) FROM outbox WHERE :id = ANY(event_ids)", id=event),
                 *harness.execute(
                     "SELECT operator, reason, details - 'freeze_id' FROM operator_actions"
@@ -137,7 +139,7 @@ def freezes_of(harness, shop):
 
 
 SELLER = 's "1"'
-FROZEN = SellerFrozen(seller_id=SELLER, reason=FreezeReason.REVIEW).model_dump_json()
+FROZEN = SellerFrozen(seller_id=SELLER, reason=FreezeReason.REVIEW, sequence=1).model_dump_json()
 FREEZES = [
     ("review", False, False, FROZEN, 1, ("ada", "ticket 1", {"reason": "review", "silent": False})),
     ("legal", True, True, None, 0, ("ada", "ticket 1", {"reason": "legal", "silent": True})),
