@@ -56,8 +56,8 @@ def may_copy(connection: Connection) -> bool:
     )
 
 
-# Operators may not read sellers' encrypted payloads, and no check needs them.
-_SEALED: Final = "sealed"
+# Operators may not read sellers' encrypted payloads or their hashes, and no check needs them.
+_SECRET_COLUMNS: Final = ("sealed", "fingerprint")
 _XACT: Final = "CAST(CAST(:{bound} AS text) AS xid8)"
 _NEW_POSTING: Final = f"(xact >= {_XACT.format(bound='postings_below')} OR booked_at >= :moment)"
 _NEW_RECORD: Final = f"xact >= {_XACT.format(bound='records_below')}"
@@ -343,7 +343,7 @@ def copy_chain(connection: Connection, since: Since) -> int:
 
 
 def _columns_of(table: str) -> str:
-    return ", ".join(one.name for one in metadata.tables[table].columns if one.name != _SEALED)
+    return ", ".join(one.name for one in metadata.tables[table].columns if one.name not in _SECRET_COLUMNS)
 
 
 def _copy(connection: Connection, since: Since, name: str, keys: str, rows: str) -> None:

@@ -228,6 +228,7 @@ def unused_log(set_up: Holdfast, monkeypatch: pytest.MonkeyPatch) -> None:
     ],
     ids=["database", "only the workers fit", "role"],
 )
+@pytest.mark.typed_names
 def test_too_few_sessions_for_the_pools_are_reported(
     set_up: Holdfast, database_url: str, unused_log: None, *, limit: str, back: str, said: str, is_ok: bool
 ) -> None:
