@@ -8,6 +8,10 @@ process that is going to die; what a scenario does before that is the past that 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 
+from tests.crash.card_scenarios import (
+    a_cart_pays_its_fee_and_one_seller_bears_a_loss,
+    a_refund_completes_a_short_capture,
+)
 from tests.crash.crash_sites import DAY_SECONDS, LONG_DAY_SECONDS, Begin, Site
 from tests.crash.credit_scenarios import (
     a_credit_of_nobody_goes_back,
@@ -117,6 +121,11 @@ SCENARIOS = (
     # A shop bears what its fees can cover, and has some where money was released.
     Scenario(a_small_shortage_is_the_shops, ("accept_shortages",)),
     Scenario(a_providers_settlement_funds_an_order, ("apply_settlements",)),
+    Scenario(
+        a_cart_pays_its_fee_and_one_seller_bears_a_loss,
+        ("release_with_fee", "receive_credits", "receive_losses"),
+    ),
+    Scenario(a_refund_completes_a_short_capture, ("rebook_orders",)),
     Scenario(the_bank_takes_a_credit_back, ("settle_claims",)),
     Scenario(a_platform_sends_queries, ("answer_questions",)),
     Scenario(

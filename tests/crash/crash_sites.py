@@ -30,6 +30,7 @@ from tests.workflow_support.harness import ENCRYPTION_KEY, database_engine
 from tests.workflow_support.outsider import Amqp, Ed25519Key, Message, Shop, fresh, now, order_data, signed
 from tests.workflow_support.schemas import schema_variable
 from tests.workflow_support.stepped_clock import SteppedClock, stepped_clock
+from tests.workflow_support.system import Terminal
 from workers.shops.store import ensure_bank
 from workers.shops.terms.store import Terms, insert_shop
 
@@ -208,6 +209,15 @@ class Site:
         """Let the outside connect to a broker that was away."""
         self.shop.reconnect()
         self._bank_line = Amqp(self.broker_url)
+
+    def run(self, *words: str) -> None:
+        """Run an operator's command, which must succeed."""
+        terminal = Terminal(self.environment | {"USER": "ada"})
+        try:
+            exit_code, said = terminal.run(words)
+        finally:
+            terminal.close()
+        assert exit_code == 0, said
 
     def a_rich_seller(self) -> str:
         """Return a seller to whom `RICHES` was released, and who has not enrolled yet."""

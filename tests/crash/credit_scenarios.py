@@ -7,7 +7,6 @@ from tests.workflow_support.cards import line as report_line
 from tests.workflow_support.cards import parts_of
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import fresh, order_data
-from tests.workflow_support.system import Terminal
 
 _TWO = ("--why", "the payer wrote", "--operator", "ada", "--second-operator", "grace")
 
@@ -56,7 +55,7 @@ def a_small_shortage_is_the_shops(site: Site, begin: Begin) -> None:
     """Accepted by itself within the shop's tolerance, and borne once."""
     shop, seller = site.shop, fresh("s")
     order = order_data(splits={seller: 10_000})
-    _run(site, "shop", "add", shop.id, "--tolerance", "5", "--currency", "CNY", "--operator", "ada")
+    site.run("shop", "add", shop.id, "--tolerance", "5", "--currency", "CNY", "--operator", "ada")
     begin()
     shop.send_event("order.paid", order)
     shop.wait_for_event("order.held", order_id=order["order_id"])
@@ -85,7 +84,7 @@ def a_providers_settlement_funds_an_order(site: Site, begin: Begin) -> None:
             name=provider,
         )
 
-    _run(site, "provider", "add", provider, "--shop", shop.id, "--format", "generic", "--operator", "ada")
+    site.run("provider", "add", provider, "--shop", shop.id, "--format", "generic", "--operator", "ada")
     begin()
     shop.send_event("order.paid", early)
     shop.wait_for_event("order.held", order_id=early["order_id"])
@@ -123,16 +122,7 @@ def _credited(site: Site, order: dict[str, Any], *amounts: int) -> list[str]:
 
 
 def _decide(site: Site, *words: str) -> None:
-    _run(site, "suspense", *words, *_TWO)
-
-
-def _run(site: Site, *words: str) -> None:
-    terminal = Terminal(site.environment)
-    try:
-        exit_code, said = terminal.run(words)
-    finally:
-        terminal.close()
-    assert exit_code == 0, said
+    site.run("suspense", *words, *_TWO)
 
 
 def _returns(site: Site, lines: list[str]) -> list[Any]:

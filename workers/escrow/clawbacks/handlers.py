@@ -73,7 +73,7 @@ def settle_clawbacks(transactions: Transactions, commands: Sequence[SettleClawba
             made += losses.clawbacks_made
     # It locks platform balances, which come before debts, so it needs a transaction of its own.
     if to_rebook:
-        with transactions.begin("settle_claims") as work:
+        with transactions.begin("rebook_orders") as work:
             rebook_orders(work, lock_orders(work.connection, to_rebook, exclusive=True).values())
     if made:
         log.warning("charged_back_money_claimed", claims=made)

@@ -82,12 +82,12 @@ def receive_recourse(transactions: Transactions, events: Sequence[InboundEvent])
     deferrals: list[Deferral] = []
     for mixed in in_rounds(events, _keys):
         if losses := [event for event in mixed if event.envelope.type in _LOSS_TYPES]:
-            with transactions.begin("receive_recourse") as work:
+            with transactions.begin("receive_losses") as work:
                 deferred = _await_orders(work, losses)
                 receive_losses(work, leave_out(losses, deferred))
                 deferrals += deferred
         if credits_ := [event for event in mixed if event.envelope.type == CreditRequested.TYPE]:
-            with transactions.begin("receive_recourse") as work:
+            with transactions.begin("receive_credits") as work:
                 deferrals += receive_credits(work, credits_)
         round_ = [event for event in mixed if event.envelope.type not in {*_LOSS_TYPES, CreditRequested.TYPE}]
         if not round_:

@@ -91,7 +91,7 @@ def release_hold(transactions: Transactions, commands: Sequence[ReleaseHold]) ->
     done = transactions.run("release_hold", lambda work: _release_due(work, hold_ids))
     _report(done)
     for holds in group_by_balance(done.awaiting_fee):
-        with transactions.begin("release_hold") as work:
+        with transactions.begin("release_with_fee") as work:
             paid = _release_due(work, [hold.hold_id for hold in holds], FeesFromCommission(work, holds))
         _report(paid)
 

@@ -1,0 +1,84 @@
+"""Crash scenarios for card orders whose fee, loss or shortage someone must bear."""
+
+from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
+from tests.crash.crash_sites import Begin, Site
+from tests.workflow_support.books import balance
+from tests.workflow_support.cards import line, parts_of
+from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.outsider import fresh, order_data
+
+# The platform balance is by currency, so each cart starts with an empty one.
+_CURRENCIES = iter(
+    sorted({code for code, digits in CURRENCY_DIGITS.items() if digits == 2} - WITHDRAWN_CURRENCIES - {"CNY"})
+)
+
+
+class Cart:
+    """A card order of 60.00 from seller A and 40.00 from seller B, at a commission of 2.5 %."""
+
+    def __init__(self, site: Site) -> None:
+        self.site, self.a, self.b = site, fresh("a"), fresh("b")
+        self.provider, self.currency = fresh("psp"), next(_CURRENCIES)
+        card = {"provider": self.provider, "provider_reference": fresh("pi"), "currency": self.currency}
+        self.order = order_data(splits={self.a: 6_000, self.b: 4_000}) | card
+        self.id = self.order["order_id"]
+        site.run("provider", "add", self.provider, "--shop", site.shop.id, "--format", "generic")
+
+    def place(self) -> None:
+        self.site.shop.send_event("order.paid", self.order)
+        self.site.shop.wait_for_event("order.held", order_id=self.id)
+
+    def settle(self, kind: str, gross: int, *, fee: int = 0) -> None:
+        """Report one line, pay it at the bank, and wait until it is booked."""
+        site, settlement_id = self.site, fresh("po")
+        reported = line(kind, self.order, gross, fee)
+        [part] = parts_of(self.provider, settlement_id, [reported], currency=self.currency)
+        site.send_bank_event("provider.settled", part)
+        entry = self.order | {"amount": abs(reported["net"]), "bank_reference": settlement_id}
+        if gross > 0:
+            site.credits(entry)
+        else:
+            site.send_bank_events("bank.debited", entry, reason="recalled")
+        booked = "SELECT count(*) FROM settlement_lines WHERE line_id = :id AND bookings > 0"
+        wait_until(lambda: site.value(booked, id=reported["line_id"]), what="it is booked", log=site.read_log)
+
+    def wait_for_available(self, a: int, b: int) -> None:
+        def available() -> list[int]:
+            of = (self.site.engine, self.site.shop.id)
+            return [balance(*of, one, currency=self.currency).get("available", 0) for one in (self.a, self.b)]
+
+        wait_until(
+            lambda: available() == [a, b], what=f"the sellers have {a} and {b}", log=self.site.read_log
+        )
+        self.site.wait_until_idle()
+        assert available() == [a, b]
+
+
+def a_cart_pays_its_fee_and_one_seller_bears_a_loss(site: Site, begin: Begin) -> None:
+    """Commission pays the provider's 1.00 and a credit of 0.50 for B; A alone bears the chargeback."""
+    shop, cart = site.shop, Cart(site)
+    site.run("shop", "add", shop.id, "--credit-limit", f"10.00 {cart.currency}")
+    begin()
+    cart.place()
+    cart.settle("payment", 10_000, fee=100)
+    for seller in (cart.a, cart.b):
+        shop.wait_for_event("hold.released", order_id=cart.id, seller_id=seller)
+    credit = {"credit_id": fresh("c"), "seller_id": cart.b, "amount": 50, "currency": cart.currency}
+    shop.send_event("credit.requested", credit | {"reason": "goodwill"})
+    shop.wait_for_event("credit.accepted", credit_id=credit["credit_id"])
+    shares = [{"seller_id": cart.a, "amount": 6_000}]
+    shop.send_event("loss.assigned", {"loss_id": "dp-1", "order_id": cart.id, "shares": shares})
+    shop.wait_for_event("loss.accepted", order_id=cart.id)
+    cart.settle("chargeback", -6_000)
+    cart.wait_for_available(0, 3_950)
+
+
+def a_refund_completes_a_short_capture(site: Site, begin: Begin) -> None:
+    """B is out of stock: the shop captures 60.00, and then declares B's 40.00."""
+    shop, cart = site.shop, Cart(site)
+    begin()
+    cart.place()
+    cart.settle("payment", 6_000)
+    refunds = [{"seller_id": cart.b, "amount": 4_000}]
+    shop.send_event("refund.requested", {"refund_id": fresh("r"), "order_id": cart.id, "refunds": refunds})
+    cart.wait_for_available(5_850, 0)
