@@ -42,16 +42,17 @@ class Cart:
         booked = "SELECT count(*) FROM settlement_lines WHERE line_id = :id AND bookings > 0"
         wait_until(lambda: site.value(booked, id=reported["line_id"]), what="it is booked", log=site.read_log)
 
-    def wait_for_available(self, a: int, b: int) -> None:
-        def available() -> list[int]:
-            of = (self.site.engine, self.site.shop.id)
-            return [balance(*of, one, currency=self.currency).get("available", 0) for one in (self.a, self.b)]
+    def wait_for_balances(self, account: str, expected: list[int]) -> None:
+        """Wait until A and B have these amounts on an account, and still have them when all is done."""
 
-        wait_until(
-            lambda: available() == [a, b], what=f"the sellers have {a} and {b}", log=self.site.read_log
-        )
+        def is_reached() -> bool:
+            of = (self.site.engine, self.site.shop.id)
+            balances = [balance(*of, seller, currency=self.currency) for seller in (self.a, self.b)]
+            return [accounts.get(account, 0) for accounts in balances] == expected
+
+        wait_until(is_reached, what=f"{account} is {expected}", log=self.site.read_log)
         self.site.wait_until_idle()
-        assert available() == [a, b]
+        assert is_reached()
 
 
 def a_cart_pays_its_fee_and_one_seller_bears_a_loss(site: Site, begin: Begin) -> None:
@@ -70,15 +71,18 @@ def a_cart_pays_its_fee_and_one_seller_bears_a_loss(site: Site, begin: Begin) ->
     shop.send_event("loss.assigned", {"loss_id": "dp-1", "order_id": cart.id, "shares": shares})
     shop.wait_for_event("loss.accepted", order_id=cart.id)
     cart.settle("chargeback", -6_000)
-    cart.wait_for_available(0, 3_950)
+    cart.wait_for_balances("available", [0, 3_950])
 
 
 def a_refund_completes_a_short_capture(site: Site, begin: Begin) -> None:
-    """B is out of stock: the shop captures 60.00, and then declares B's 40.00."""
+    """B is out of stock: 40.00 of the capture is reversed, and the shop then declares it for B."""
     shop, cart = site.shop, Cart(site)
     begin()
     cart.place()
-    cart.settle("payment", 6_000)
+    cart.settle("payment", 10_000)
+    cart.settle("capture_reversal", -4_000)
     refunds = [{"seller_id": cart.b, "amount": 4_000}]
     shop.send_event("refund.requested", {"refund_id": fresh("r"), "order_id": cart.id, "refunds": refunds})
-    cart.wait_for_available(5_850, 0)
+    funded = "SELECT funded_at FROM payments WHERE order_id = :id"
+    wait_until(lambda: site.value(funded, id=cart.id), what="the order is funded", log=site.read_log)
+    cart.wait_for_balances("held", [6_000, 0])

@@ -125,7 +125,7 @@ SCENARIOS = (
         a_cart_pays_its_fee_and_one_seller_bears_a_loss,
         ("release_with_fee", "receive_credits", "receive_losses"),
     ),
-    Scenario(a_refund_completes_a_short_capture, ("rebook_orders",)),
+    Scenario(a_refund_completes_a_short_capture, ("rebook_orders",), day_seconds=LONG_DAY_SECONDS),
     Scenario(the_bank_takes_a_credit_back, ("settle_claims",)),
     Scenario(a_platform_sends_queries, ("answer_questions",)),
     Scenario(

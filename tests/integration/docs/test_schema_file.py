@@ -2,10 +2,11 @@
 
 import psycopg
 
+from infra.postgres.migrate import migrate
 from tools.schema_file import FILE, HEADER, dump
 
 
-def test_schema_file_is_up_to_date(databases, database_url):
+def test_schema_file_is_up_to_date(databases, blank_database_url):
     """Both sides are loaded and dumped by this server, since versions print the same view differently."""
 
     def as_this_server_prints(statements):
@@ -17,6 +18,7 @@ def test_schema_file_is_up_to_date(databases, database_url):
         finally:
             databases.drop(name)
 
-    migrated = as_this_server_prints(HEADER + dump(database_url))
+    migrate(blank_database_url)
+    migrated = as_this_server_prints(HEADER + dump(blank_database_url))
     assert "CREATE TABLE public.postings (" in migrated
     assert as_this_server_prints(FILE.read_text(encoding="utf-8")) == migrated, "run `make schema`"
