@@ -49,7 +49,7 @@ test-system: test-servers test-crashes ## run all other tests, which are the nex
 
 test-servers: ## test commands, the broker, the database, bank files and whole installations
 	@$(set_up) dev
-	$(bin)/pytest --suite system $(call in_parallel,3)
+	$(bin)/pytest --suite system $(call in_parallel,4)
 
 test-crashes: ## kill workers at every crash point, stop servers, restore backups, and check that nothing is lost
 	@$(set_up) dev

@@ -35,6 +35,7 @@ def test_the_suites_divide_all_test_files():
 
 def test_the_suite_that_checks_for_unaudited_commands_has_the_tests_of_commands():
     files = [*TESTS.glob("integration/cli/test_*.py"), *TESTS.glob("integration/approvals/test_*.py")]
+    files += [file for file in TESTS.glob("integration/**/test_*.py") if "cli.main(" in file.read_text()]
     assert {suite_of(file) for file in files} == {audited_commands.SUITE}
 
 

@@ -17,6 +17,9 @@ _SUITE_OF = {
     "integration/workers/escrow": "core",
     "integration/workers/payment": "core",
     "integration/workers/payout": "core",
+    # These run commands, so they count when `system` checks that every command is audited.
+    "integration/workers/payout/withdrawals/test_behind_a_backlog.py": "system",
+    "integration/workers/payout/withdrawals/test_stolen_password.py": "system",
     "workflow/test_from_http_to_payout.py": "core",
     # These repeatedly kill workers and servers, and wait for recovery.
     "crash": "crashes",

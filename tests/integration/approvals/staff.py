@@ -9,6 +9,7 @@ import pytest
 
 from accounting.audit.invariants.operators import CHECKS
 from holdfast.approvals.api import Operator
+from holdfast.cli import app as cli
 from holdfast.cli.app import main
 from infra.settings import load_settings
 from tests.integration.cli.command_runs import Ran
@@ -34,7 +35,8 @@ class Staff:
         self._spare = office.a_login("eve")
         self._browsers, self._engines = {}, {}
 
-    def run(self, who, *arguments, stdin="", stream=StringIO):
+    def run(self, who, *arguments, stdin="", stream=StringIO, audited=False):
+        """Run a command; with `audited`, the audit follows it (workflow_support/audited_commands.py)."""
         with (
             pytest.MonkeyPatch.context() as patch,
             redirect_stdout(stream()) as out,
@@ -42,13 +44,13 @@ class Staff:
         ):
             patch.setenv("HOLDFAST_DATABASE_URL", who.url)
             patch.setattr("sys.stdin", stream(stdin))
-            exit_code = main([str(one) for one in arguments])
+            exit_code = (cli.main if audited else main)([str(one) for one in arguments])
         return Ran(exit_code, out.getvalue(), err.getvalue())
 
-    def run_printed(self, who, line):
+    def run_printed(self, who, line, **options):
         program, *arguments = shlex.split(line)
         assert program == "holdfast"
-        return self.run(who, *arguments)
+        return self.run(who, *arguments, **options)
 
     def propose(self, who, *arguments, stdin=""):
         """Run a command that must become a proposal; return its number and the line that approves it."""

@@ -27,8 +27,11 @@ def environment(environment, broker_url):
     return environment | {"HOLDFAST_BROKER_URL": broker_url}
 
 
-def approves_in_a_shell(staff, who, case, printed):
-    ran = staff.run(who, *case.checker, *WHY) if case.checker else staff.run_printed(who, printed)
+def approves_in_a_shell(staff, who, case, printed, **options):
+    if case.checker:
+        ran = staff.run(who, *case.checker, *WHY, **options)
+    else:
+        ran = staff.run_printed(who, printed, **options)
     assert ran.exit_code in {0, 1}, ran.err
     assert "unexpected" not in ran.err
     return ran.exit_code == 0
@@ -96,7 +99,9 @@ def test_only_a_standing_proposal_and_a_second_operator_execute_it(staff, name, 
     assert_lapsed(void)
 
     in_a_shell = propose_again(ada)
-    assert approves_in_a_shell(staff, ben, case, printed.replace(str(rejected), str(in_a_shell)))
+    assert approves_in_a_shell(
+        staff, ben, case, printed.replace(str(rejected), str(in_a_shell)), audited=True
+    )
 
     case = a_case()
     in_the_console, _ = staff.propose(ada, *case.maker, *WHY, stdin=case.stdin)
