@@ -41,7 +41,7 @@ test: ## set up, then run the static checks, the unit tests and the money rules 
 	$(bin)/pytest --suite core $(call in_parallel,3)
 
 # The last suites use about one core each, so two run at a time.
-test-system: test-servers test-crashes ## run all other tests, which are the next five (< 40 minutes)
+test-system: test-servers test-crashes ## run all other tests, which are the next five (about 45 minutes)
 	@log=$$(mktemp); trap 'rm -f "$$log"' EXIT; status=0; \
 	$(MAKE) --no-print-directory test-install interpreters test-guides >"$$log" 2>&1 & \
 	$(MAKE) --no-print-directory test-console || status=$$?; \

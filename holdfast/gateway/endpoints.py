@@ -15,7 +15,7 @@ from sqlalchemy.exc import DataError
 from starlette.requests import Request
 from starlette.responses import Response
 
-from holdfast.gateway import feed, links, messages, profiles
+from holdfast.gateway import feed, links, messages, profile_store
 from holdfast.gateway.access import Access, read_bearer_key
 from holdfast.gateway.answers import Progress, Sent
 from holdfast.gateway.batching import Batcher
@@ -227,7 +227,9 @@ class Gateway:
                 data = answered.data
                 fields = data.model_dump(mode="json", exclude_none=True)
                 if isinstance(data, OrderStatusReported):
-                    details = profiles.read_order_details(snapshot.connection, asked.shop_id, data.order_id)
+                    details = profile_store.read_order_details(
+                        snapshot.connection, asked.shop_id, data.order_id
+                    )
                     fields |= details.model_dump(mode="json", exclude_none=True)
         except (DataError, UnicodeEncodeError):
             # Every other field is validated; an edited cursor can hold text that PostgreSQL refuses.

@@ -8,7 +8,7 @@ from typing import get_args
 import pytest
 from sqlalchemy import event, text
 
-from holdfast.gateway import lists, profiles, resources
+from holdfast.gateway import list_store, profile_store, resources
 from holdfast.gateway.problems import Problem
 from holdfast.gateway.reads import READS
 from infra.postgres.roles import grant_roles, role_name
@@ -77,7 +77,7 @@ def test_the_responses_know_every_state():
 
 @pytest.mark.parametrize("scanned", [2, 5_000])
 def test_pages_have_each_order_of_the_shop_once_latest_first(harness, shop, monkeypatch, scanned):
-    monkeypatch.setattr(lists, "MAX_SCANNED", scanned)
+    monkeypatch.setattr(list_store, "MAX_SCANNED", scanned)
     Shop(harness).holds()
     released = harness.released_order(shop.id)["order_id"]
     # One batch, so that they have the same time.
@@ -117,7 +117,7 @@ def test_each_order_is_listed_under_the_state_that_it_has(harness, shop):
         of_seller = [] if state == "rejected" else [orders[state]["order_id"]]
         assert shop.ids("orders", state=state, seller_id="s-1") == of_seller, state
     with shop.snapshot() as snapshot:
-        details = profiles.read_order_details(snapshot.connection, shop.id, partly["order_id"])
+        details = profile_store.read_order_details(snapshot.connection, shop.id, partly["order_id"])
     assert (details.buyer_id, details.bank_reference) == ("b-1", partly["bank_reference"])
     assert [(fee.seller_id, fee.amount) for fee in details.fees] == [("s-1", 1), ("s-2", 2)]
     assert [(one.dispute_id, one.state, one.frozen) for one in details.disputes] == [("d-1", "open", 200)]

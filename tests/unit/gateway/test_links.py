@@ -20,7 +20,8 @@ def respond(now):
         new_id(), "acme", "seller.link_created", now, '{"expires_at": "2026-11-23T08:30:00Z"}'
     )
     page_url = HttpUrl("https://payouts.example.com")
-    return respond_with_link([], [Progress(True, [answer])], page_url=page_url, token="T", now=now)
+    progress = [Progress(True, [answer])]
+    return respond_with_link([], progress, progress, page_url=page_url, token="T", now=now)
 
 
 def test_a_link_is_not_handed_out_again_once_it_has_expired():

@@ -7,7 +7,7 @@ import pytest
 from ledger.movements import MovementKind
 from ledger.states import HoldState, TransferState, Verification, WithdrawalState
 from ledger.waiting import OrderState, Why, WithdrawalFacts, judge_withdrawal
-from schemas.outgoing import OUTGOING, FreezeReason
+from schemas.outgoing import OUTGOING, FreezeReason, SellerChange
 from workers.escrow.clawbacks.booking import _REPORTED_CAUSES
 from workers.escrow.interruptions.decisions import Cause
 
@@ -26,6 +26,9 @@ SOURCES = {
     ("withdrawal.status_reported", "state"): _WITHDRAWAL_STATES,
     ("statement.reported", "movements.kind"): MovementKind,
     ("balance.reported", "balances.verification"): Verification,
+    ("seller.accepted", "change"): get_args(SellerChange),
+    ("dispute.accepted", "change"): ("opened", "resolved"),
+    ("loss.accepted", "change"): ("assigned", "withdrawn"),
     ("seller.debited", "cause"): _REPORTED_CAUSES.values(),
     ("seller.frozen", "reason"): FreezeReason,
     ("seller.unfrozen", "reason"): FreezeReason,

@@ -117,14 +117,14 @@ def test_a_repeated_dispute_gets_its_first_answer_under_its_first_id(harness: Ha
 
 
 def test_a_refused_dispute_stays_refused(harness: Harness) -> None:
-    """A refusal on business grounds is final for its key, also when it would succeed by now."""
+    """A refusal is final for its key, unless the order was unknown (test_books_from_events.py)."""
     shop = harness.a_shop()
-    order = order_data()
+    order = harness.released_order(shop)
     dispute_id = fresh("d")
     first = harness.send_buyer_requests(dispute_opened(shop, order, dispute_id=dispute_id))
-    harness.send_orders(order_paid(shop, order))
+    assert [event.type for event in first] == ["dispute.rejected"]
     assert harness.send_buyer_requests(dispute_opened(shop, order, dispute_id=dispute_id))[:1] == first
-    assert state_of(harness, order) == "held"
+    assert state_of(harness, order) == "released"
 
 
 def test_a_known_dispute_id_with_other_content_is_a_conflict(harness: Harness) -> None:

@@ -11,7 +11,7 @@ from accounting.journal.balances import read_seller_balances
 from accounting.journal.platform_balance import find_platform_balance
 from accounting.journal.postings import SellerCurrency
 from holdfast.gateway import resources
-from holdfast.gateway.lists import find_disputes
+from holdfast.gateway.list_store import find_disputes
 from holdfast.gateway.problems import Problem
 from ledger.accounts import AccountKind
 from ledger.ids import SellerId, ShopId
