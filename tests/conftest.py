@@ -30,7 +30,9 @@ from tests.workflow_support import canaries, given_servers, kept_postgres, schem
 from tests.workflow_support.memory_folders import link_into_memory
 from tests.workflow_support.scheduling import FilesLongestFirst, longest_first
 
-pytest_plugins = [f"tests.workflow_support.{name}" for name in ("audited_commands", "durations", "suites")]
+pytest_plugins = [
+    f"tests.workflow_support.{name}" for name in ("audited_commands", "durations", "suites", "worker_roles")
+]
 
 shortcuts.cache_setup_work()
 schemas.give_private_servers_the_search_path()

@@ -1,11 +1,19 @@
-"""Run the handlers that a test calls under their worker's database role, so that a missing grant fails."""
+"""
+Run the handlers that a test calls under their worker's database role, so that a missing grant fails.
+
+A pytest plugin. It applies to the suite `core`, which tests the handlers. Others use the harness to
+prepare data.
+"""
 
 import inspect
 from contextlib import contextmanager
 
+import pytest
 from psycopg import sql
 
+from accounting.actions.policy import Approval
 from infra.postgres.roles import role_name
+from tests.workflow_support.suites import suite_of
 
 # The first prefix that matches a module decides.
 _PROCESS_OF = {
@@ -17,6 +25,14 @@ _PROCESS_OF = {
     "workers.relay.": "relay",
     "tests.workflow_support.commands": "approvals",
 }
+_applies = False
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    """Switch the roles on or off for the tests of a file."""
+    global _applies  # noqa: PLW0603 - handlers also run in threads, which have no fixtures
+    _applies = suite_of(item.path) == "core"
 
 
 @contextmanager
@@ -27,7 +43,7 @@ def begin_as_worker(engine):
     A transaction that the test opens itself stays the owner's.
     """
     with engine.begin() as connection:
-        if process := _calling_process():
+        if _applies and (process := _calling_process()):
             # Past SQLAlchemy, so that tests which count or record a handler's statements do not see it.
             connection.connection.driver_connection.execute(
                 sql.SQL("SET LOCAL ROLE {}").format(sql.Identifier(role_name(process)))
@@ -41,6 +57,9 @@ def _calling_process():
     while frame := frame.f_back:
         module = frame.f_globals["__name__"]
         process = next((name for prefix, name in _PROCESS_OF.items() if module.startswith(prefix)), process)
-        if module.startswith("tests."):
+        if module.startswith("tests.") and module != __name__:
             break
+    # A stop is executed by the operator's own login, so that it works while `approvals` is down.
+    if process == "approvals" and frame.f_locals["command"].policy.approval is Approval.STOP:
+        return "operator"
     return process
