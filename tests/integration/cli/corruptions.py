@@ -174,9 +174,11 @@ OF_THE_BOOKS: tuple[Corruption, ...] = (
     ),
     Corruption(
         "a subtotal changed",
-        "UPDATE subtotals SET total_minor = total_minor + 1 WHERE kind = 'fee_taken'",
+        # One shop only: a finding names at most five examples.
+        "UPDATE subtotals SET total_minor = total_minor + 1 WHERE kind = 'fee_taken'"
+        " AND shop_id = (SELECT min(shop_id) FROM subtotals WHERE kind = 'fee_taken')",
         ("sealed_subtotals_equal_postings",),
-        "SELECT shop_id || '/' FROM subtotals WHERE kind = 'fee_taken' LIMIT 1",
+        "SELECT min(shop_id) || '/' FROM subtotals WHERE kind = 'fee_taken'",
     ),
     Corruption(
         "cash said to lie on an account of nobody's",
