@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 _CHECKOUT: Final = Path(__file__).parents[1]
-_LOCKS: Final = (_CHECKOUT / "requirements.lock", _CHECKOUT / "requirements-production.lock")
+_LOCKS: Final = (_CHECKOUT / "requirements/runtime.lock", _CHECKOUT / "requirements/production.lock")
 _BILL: Final = _CHECKOUT / ".local" / "sbom.json"
 _REQUIRED: Final = "HOLDFAST_REQUIRE_DEPENDENCY_AUDIT"
 _TIMEOUT_SECONDS: Final = 120

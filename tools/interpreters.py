@@ -14,7 +14,7 @@ from typing import Final
 
 _CHECKOUT: Final = Path(__file__).parents[1]
 _ENVIRONMENTS: Final = _CHECKOUT / ".local" / "interpreters"
-_LOCK: Final = _CHECKOUT / "requirements-dev.lock"
+_LOCK: Final = _CHECKOUT / "requirements/dev.lock"
 _TEST: Final = "tests/unit/schemas/test_verdicts_on_every_interpreter.py"
 _OLDEST_MINOR: Final = 11
 # What `schemas/` imports, and pytest; with what these need.

@@ -14,8 +14,8 @@ pin() {
     printf 'hatchling\n' | "$tools/bin/uv" pip compile --quiet "${options[@]}" --generate-hashes \
         --python-version 3.11 --no-header --no-annotate "$@" pyproject.toml -
 }
-pin --extra bench --output-file requirements-bench.lock
+pin --extra bench --output-file requirements/bench.lock
 # The locks are installed on top of each other, so all use the versions of the largest.
-pin --constraints requirements-bench.lock --extra dev --output-file requirements-dev.lock
-pin --constraints requirements-bench.lock --output-file requirements.lock
-pin --constraints requirements-bench.lock --extra stripe --extra tracing --output-file requirements-production.lock
+pin --constraints requirements/bench.lock --extra dev --output-file requirements/dev.lock
+pin --constraints requirements/bench.lock --output-file requirements/runtime.lock
+pin --constraints requirements/bench.lock --extra stripe --extra tracing --output-file requirements/production.lock

@@ -181,7 +181,7 @@ install_python_packages() {
     { printf 'folder %s\n' "$checkout"; printf '%s %s\n' "$lock" "$(fingerprint "$lock")"; } >"$stamp"
     # Each lock holds all of those before it.
     local smaller
-    for smaller in requirements.lock requirements-dev.lock; do
+    for smaller in requirements/runtime.lock requirements/dev.lock; do
         if [ "$lock" = "$smaller" ]; then break; fi
         printf '%s %s\n' "$smaller" "$(fingerprint "$smaller")" >>"$stamp"
     done
@@ -195,7 +195,7 @@ unpack_wheel() { # NAME FOLDER ADVICE
     mkdir -p "$local_folder/log" "$(dirname "$2")"
     rm -rf "$2.new"
     if ! "$venv/bin/python" -m pip install --require-hashes --no-deps --no-compile --target "$2.new" \
-        -r "$checkout/requirements-$1.lock" >"$log" 2>&1; then
+        -r "$checkout/requirements/$1.lock" >"$log" 2>&1; then
         tail -n 5 "$log" >&2
         fail "$1 is missing and could not be downloaded: $3"
     fi
@@ -229,9 +229,9 @@ install_axe() {
 # ---------------------------------------------------------------------------- main
 
 case $purpose in
-    runtime) lock=requirements.lock ;;
-    dev | guides | console | cluster | checks | pages) lock=requirements-dev.lock ;;
-    bench) lock=requirements-bench.lock ;;
+    runtime) lock=requirements/runtime.lock ;;
+    dev | guides | console | cluster | checks | pages) lock=requirements/dev.lock ;;
+    bench) lock=requirements/bench.lock ;;
     *) fail "usage: setup.sh runtime|dev|guides|console|cluster|bench|checks|pages" ;;
 esac
 

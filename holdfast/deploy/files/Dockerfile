@@ -8,8 +8,8 @@ ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1
 RUN python -m venv /opt/holdfast/venv
 WORKDIR /opt/holdfast/src
 # First the packages, pinned by hash: this layer stays as long as the lock does.
-COPY requirements-production.lock ./
-RUN /opt/holdfast/venv/bin/pip install --require-hashes --no-deps -r requirements-production.lock
+COPY requirements/production.lock requirements/
+RUN /opt/holdfast/venv/bin/pip install --require-hashes --no-deps -r requirements/production.lock
 COPY pyproject.toml README.md LICENSE ./
 COPY schemas schemas
 COPY ledger ledger

@@ -15,7 +15,7 @@ def test_image_is_pinned_unprivileged_and_made_of_what_is_there() -> None:
     assert re.fullmatch(r"python:3\.\d+(\.\d+)?-slim-\w+(@sha256:[0-9a-f]{64})?", base[1])
     assert re.findall(r"^FROM (\S+)", text, re.MULTILINE) == ["${BASE}", "${BASE}"]
     assert re.search(r"^USER 10001:10001$", text, re.MULTILINE)
-    assert "--require-hashes --no-deps -r requirements-production.lock" in text
+    assert "--require-hashes --no-deps -r requirements/production.lock" in text
     allowed = {
         line.removeprefix("!")
         for line in (FILES / "Dockerfile.dockerignore").read_text().splitlines()
@@ -38,7 +38,7 @@ def test_the_images_lock_pins_what_everybody_else_tests_with() -> None:
         text = (CHECKOUT / name).read_text()
         return dict(re.findall(r"^([a-z0-9_.-]+)(?:\[[a-z,]+\])?==(\S+)", text, re.MULTILINE))
 
-    image, tested = pins("requirements-production.lock"), pins("requirements-dev.lock")
+    image, tested = pins("requirements/production.lock"), pins("requirements/dev.lock")
     assert image.keys() >= {"dramatiq", "pika", "psycopg", "sqlalchemy", "opentelemetry-sdk"}
     assert not image.keys() & {"pytest", "sepaxml", "ruff"}
     assert {name: pin for name, pin in image.items() if tested.get(name) != pin} == {}

@@ -8,7 +8,7 @@ import pytest
 from tools import dependencies
 from tools.dependencies import Verdict, format_verdict, parse_report, worst
 
-LOCK = "requirements.lock"
+LOCK = "runtime.lock"
 
 CLEAN = {"name": "pika", "version": "1.3.2", "vulns": []}
 WEAK = CLEAN | {"name": "weak", "vulns": [{"id": "CVE-1", "fix_versions": ["2.0"]}]}
@@ -50,12 +50,12 @@ def test_what_the_image_installs_is_audited_as_well(monkeypatch: pytest.MonkeyPa
 
     def answer(lock: Path) -> str:
         asked.append(lock.name)
-        return report(WEAK if lock.name == "requirements-production.lock" else CLEAN)
+        return report(WEAK if lock.name == "production.lock" else CLEAN)
 
     monkeypatch.setattr(dependencies, "_ask_the_index", answer)
     monkeypatch.setattr(dependencies, "_write_bill", lambda: None)
     assert dependencies.main() == 1
-    assert asked == ["requirements.lock", "requirements-production.lock"]
+    assert asked == ["runtime.lock", "production.lock"]
 
 
 @pytest.mark.parametrize(
@@ -67,7 +67,7 @@ def test_the_worst_verdict_counts(codes: list[int], exit_code: int) -> None:
 
 def test_all_locks_agree_on_each_version() -> None:
     """They share one environment: `make test` could not follow `make bench` else."""
-    locks = "".join(lock.read_text() for lock in Path(__file__).parents[3].glob("requirements*.lock"))
+    locks = "".join(lock.read_text() for lock in Path(__file__).parents[3].glob("requirements/*.lock"))
     pins = {line.split()[0] for line in locks.splitlines() if "==" in line}
     names = [pin.partition("==")[0] for pin in pins]
     assert names
