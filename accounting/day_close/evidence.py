@@ -11,20 +11,24 @@ import hashlib
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import date
 from pathlib import Path
 from typing import Any, Final
 
 from sqlalchemy import Connection
 
+from accounting.actions.errors import CommandFailed
 from accounting.day_close.checks import Verdict
 from accounting.day_close.store import DayRecord, Kind, find_day_records, find_recorded_days
 from accounting.journal.chain import find_newest_signed_head
 from accounting.safeguarding.store import find_operator_funds_booked
 from infra.crypto.chain_heads import sign, verifies, write_line
-from infra.crypto.own_keys import OwnKey
+from infra.crypto.encryption import Vault
+from infra.crypto.own_keys import KeyUse
 from infra.documents import as_csv_text, as_json_text
 from infra.files import read_text, write_whole
+from infra.keys.own import find_own_keys
 from infra.postgres.engine import read_now
 
 _BEGINS: Final = "holdfast-evidence-1"
@@ -32,18 +36,35 @@ _FILE: Final = re.compile(r"([0-9a-f]{64})  ([\w.-]+)")
 EVIDENCE_COLUMNS: Final = ("day", "kind", "bank", "account", "currency", "what", "amount", "id", "since")
 
 
-class NoEvidence(Exception):
+class NoEvidence(CommandFailed):
     """There is nothing to sign, or a file is not an evidence manifest; the message says which."""
 
 
-def write_evidence(connection: Connection, key: OwnKey, day: date | None, folder: Path) -> Path:
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """A day's signed evidence; `files` has the text of each file by its extension."""
+
+    name: str
+    kid: str
+    files: Mapping[str, str]
+
+    def write(self, folder: Path) -> Path:
+        """Write the files, the manifest last, and return the manifest's path."""
+        for extension in ("json", "csv", "txt"):
+            write_whole(folder / f"{self.name}.{extension}", self.files[extension])
+        return folder / f"{self.name}.txt"
+
+
+def sign_evidence(connection: Connection, vault: Vault, day: date | None) -> Evidence:
     """
-    Write a day's evidence (default: the last recorded day) to a folder; return the manifest.
+    Compile and sign a day's evidence; the default is the last recorded day.
 
     Raises:
-        NoEvidence: the day has no records.
-        OSError: the folder cannot be written.
+        NoEvidence: the day has no records, or there is no signing key.
     """
+    key = next(iter(find_own_keys(connection, vault, KeyUse.SIGN)), None)
+    if key is None:
+        raise NoEvidence("there is no signing key: run `holdfast keys rotate`")
     if day is None:
         day = max((one.day for one in find_day_records(connection, Kind.SAFEGUARDING)), default=None)
     clients = find_day_records(connection, Kind.SAFEGUARDING, day, day) if day else []
@@ -63,16 +84,12 @@ def write_evidence(connection: Connection, key: OwnKey, day: date | None, folder
     }
     rows = [*_rows(_newest(clients)), *_rows(_newest(accounts)), *_rows_of_month(day, month)]
     name = f"evidence-{day}"
-    files = {f"{name}.json": as_json_text(pack), f"{name}.csv": as_csv_text(EVIDENCE_COLUMNS, rows)}
+    files = {"json": as_json_text(pack), "csv": as_csv_text(EVIDENCE_COLUMNS, rows)}
     lines = [_BEGINS, f"day {day}", f"key {key.kid}"]
-    lines += [f"{hashlib.sha256(content.encode()).hexdigest()}  {file}" for file, content in files.items()]
+    lines += [f"{hashlib.sha256(text.encode()).hexdigest()}  {name}.{end}" for end, text in files.items()]
     signed = "".join(f"{line}\n" for line in lines)
-    for file, content in files.items():
-        write_whole(folder / file, content)
     signature = base64.b64encode(sign(key, signed.encode())).decode("ascii")
-    path = folder / f"{name}.txt"
-    write_whole(path, f"{signed}signature {signature}\n")
-    return path
+    return Evidence(name, key.kid, files | {"txt": f"{signed}signature {signature}\n"})
 
 
 def read_evidence_rows(

@@ -19,7 +19,8 @@ from sqlalchemy import Connection, Engine
 
 from accounting.actions.command import BaseCommand, Facts, Rule
 from accounting.actions.context import Session
-from accounting.actions.errors import BadUsage, CommandFailed
+from accounting.actions.disclosure import Disclosure, ReplyKey
+from accounting.actions.errors import FAILED, BadUsage, CommandFailed
 from accounting.actions.fields import Source
 from accounting.actions.policy import Approval, Resource
 from accounting.actions.result import Result
@@ -29,6 +30,7 @@ from holdfast.approvals.describe import describe_effect, describe_request
 from holdfast.approvals.request_files import encrypt_files
 from holdfast.approvals.store import Login, Proposal
 from holdfast.failures import command_failures, database_failures
+from infra.documents import as_json_text
 from infra.keys.vault import open_vault
 from infra.postgres.deployment import is_production
 from infra.postgres.states import ProposalState
@@ -133,6 +135,18 @@ class Operator:
                 return self._queue(command, as_json=as_json)
             command.prepare(session)
             return command.run(session, rule=Rule.AS_REQUIRED if policy.what else None)
+
+    def disclose(self, command: Disclosure) -> dict[str, Any]:
+        """Run a disclosure and return its answer, which only this call can decrypt."""
+        key = ReplyKey()
+        outcome = self.submit(command.model_copy(update={"reply_key": key.public}), as_json=True)
+        if isinstance(outcome, Result):
+            return key.open(as_json_text(outcome.data))
+        found = self.wait(outcome)
+        if found.state != ProposalState.DONE or found.printed is None:
+            message = found.complained or f"request {outcome} is {found.state}"
+            raise CommandFailed(message, exit_code=found.exit_code or FAILED)
+        return key.open(found.printed)
 
     def own_name(self, given: str | None) -> str:
         """Return the name of the login's operator; refuse a `given` name that is somebody else's."""

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from accounting.actions.command import BaseCommand
+from accounting.actions.disclosure import Disclosure
 from accounting.actions.policy import Approval, Policy
 
 # Other commands that change state: set-up by the servers' administrators, and decisions on proposals.
@@ -24,7 +25,7 @@ _OTHER_POLICIES: Final = (
 def all_commands() -> Mapping[str, type[BaseCommand]]:
     """Import each subject's `commands.py` and `*_commands.py`, and return the commands that they define."""
     root = Path(__file__).parents[2]
-    for package in ("accounting", "workers"):
+    for package in ("accounting", "workers", "holdfast/approvals"):
         for path in sorted((root / package).rglob("*commands.py")):
             import_module(".".join(path.relative_to(root).with_suffix("").parts))
     return BaseCommand.defined
@@ -32,6 +33,5 @@ def all_commands() -> Mapping[str, type[BaseCommand]]:
 
 def all_policies() -> Mapping[str, Policy]:
     """Return the approval policy of every command that changes state, by the command's original name."""
-    return {
-        policy.name: policy for policy in (*_OTHER_POLICIES, *(one.policy for one in all_commands().values()))
-    }
+    changing = (one.policy for one in all_commands().values() if not issubclass(one, Disclosure))
+    return {policy.name: policy for policy in (*_OTHER_POLICIES, *changing)}

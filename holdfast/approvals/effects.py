@@ -54,6 +54,7 @@ EFFECTS: Final[Mapping[str, str]] = {
     "seller payout approve": "pay the seller",
     "seller payout propose": "pay the seller",
     "seller payout reject": "reject the seller's payout",
+    "seller request-export": "let the requester export the seller",
     "seller reset-password": "reset the password",
     "seller unfreeze": "unfreeze the seller",
     "seller unlock": "unlock the seller",

@@ -79,6 +79,7 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "seller frozen": "--shop acme",
     "seller erase": f"acme s-1 {_WHY}",
     "seller export": "acme s-1",
+    "seller request-export": f"acme s-1 {_WHY}",
     "seller unfreeze": f"acme s-1 {_WHY}",
     "seller verify": f"acme s-1 --reference case-4711 {_WHY}",
     "seller unverify": f"acme s-1 {_WHY}",

@@ -7,11 +7,13 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, text
 
-from accounting.actions.errors import CommandFailed
+from accounting.actions.errors import CommandFailed, unknown
 from infra.crypto.destinations import destination_context, verified_name_context
 from infra.crypto.encryption import DecryptionFailed, Vault
 from infra.postgres.tables import metadata
 from ledger.ids import SellerId, ShopId
+from workers.payout.sellers.store import find_seller
+from workers.shops.store import is_shop
 
 Record = dict[str, Any]
 
@@ -80,15 +82,35 @@ SECTIONS: Final[Mapping[str, Section]] = {
         disclosed="false",
     ),
 }
+# The sections that need the encryption key.
+ENCRYPTED_SECTIONS: Final = tuple(
+    name
+    for name, section in SECTIONS.items()
+    if any(column.name.endswith("_encrypted") for column in metadata.tables[section.table].columns)
+)
 # Tables with a seller's id that only sum up other rows.
 DERIVED: Final = frozenset({"available_balances", "receivables", "subtotals", "bound_uses"})
 
 
+def require_seller(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> None:
+    """Raise `CommandFailed` unless the shop has this seller."""
+    if not is_shop(connection, shop_id):
+        raise unknown("shop", shop_id)
+    if find_seller(connection, shop_id, seller_id) is None:
+        raise CommandFailed(f"shop {shop_id} has no seller {seller_id}")
+
+
 def read_section(
-    connection: Connection, vault: Vault, shop_id: ShopId, seller_id: SellerId, name: str, *, internal: bool
+    connection: Connection,
+    vault: Vault | None,
+    shop_id: ShopId,
+    seller_id: SellerId,
+    name: str,
+    *,
+    internal: bool,
 ) -> Iterator[Record]:
     """
-    Stream one of `SECTIONS`, with accounts and names decrypted.
+    Stream one of `SECTIONS`, with accounts and names decrypted; only `ENCRYPTED_SECTIONS` need the vault.
 
     Raises:
         CommandFailed: the encryption key does not open one of them.
@@ -104,7 +126,7 @@ def read_section(
     with connection.execute(text(statement), values, execution_options=options) as rows:
         for row in rows.mappings():
             try:
-                yield _decrypted(dict(row), vault, shop_id, seller_id)
+                yield dict(row) if vault is None else _decrypted(dict(row), vault, shop_id, seller_id)
             except DecryptionFailed as error:
                 raise CommandFailed(
                     f"cannot decrypt the seller's {name}: {error}; check HOLDFAST_ENCRYPTION_KEY"

@@ -45,6 +45,7 @@ ALWAYS: Final = {
     "seller credit": "seller_credited",
     "seller destination add": "seller_destination_added",
     "seller erase": "seller_erased",
+    "seller request-export": "seller_export_approved",
     "seller unfreeze": "seller_unfrozen",
     "seller verify": "seller_verified",
     "shop close": "shop_closed",

@@ -11,16 +11,16 @@ from accounting.actions.errors import FAILED, BadUsage, CommandFailed
 from accounting.actions.policy import Resource
 from accounting.amounts import money
 from accounting.day_close.checks import Safeguarded
-from accounting.day_close.evidence import NoEvidence, find_faults, write_evidence
+from accounting.day_close.commands import SignEvidence
+from accounting.day_close.evidence import Evidence, NoEvidence, find_faults, sign_evidence
 from accounting.day_close.store import Kind, find_day_records
 from holdfast.cli.commands.chain import read_keys
 from holdfast.cli.commands.reconcile import RecordsOption, print_records
 from holdfast.cli.options import JsonOption, parse_day
 from holdfast.cli.output import print_json, print_line, print_table
-from holdfast.environment import Environment
-from infra.crypto.own_keys import KeyUse
+from holdfast.cli.running import submitting
+from holdfast.environment import Environment, is_set
 from infra.files import BadText
-from infra.keys.own import find_own_keys
 from workers.query.day_close import check_safeguarding, describe_safeguarding_problems
 
 BusinessDayOption = Annotated[
@@ -69,7 +69,8 @@ def safeguarding(
     highest and lowest requirement (money owed) and resource (money at the bank), shortfalls, the largest
     excess, and your own funding. evidence-DAY.csv has the latest results, one figure per row, in minor units.
     evidence-DAY.txt is the manifest: `holdfast-evidence-1`, the day, the key and the SHA-256 of both files,
-    then a line with an Ed25519 signature over the preceding lines.
+    then a line with an Ed25519 signature over the preceding lines. Without the encryption key, the
+    `approvals` process compiles and signs them.
     """
     if verify is not None:
         _verify(verify, keys, as_json=json)
@@ -91,18 +92,23 @@ def safeguarding(
         raise typer.Exit(FAILED)
 
 
+def _sign_evidence(day: date | None) -> Evidence:
+    if is_set("encryption_key"):
+        environment = Environment(Resource.DATABASE | Resource.VAULT)
+        with environment.reading() as connection:
+            return sign_evidence(connection, environment.vault, day)
+    with submitting(command := SignEvidence(day=day)) as me:
+        return Evidence(**me.disclose(command))
+
+
 def _write_evidence(folder: Path, day: date | None, *, as_json: bool) -> None:
-    environment = Environment(Resource.DATABASE | Resource.VAULT)
-    with environment.reading() as connection:
-        keys = find_own_keys(connection, environment.vault, KeyUse.SIGN)
-        if not keys:
-            raise CommandFailed("there is no signing key: run `holdfast keys rotate`")
-        try:
-            path = write_evidence(connection, keys[0], day, folder)
-        except (NoEvidence, OSError) as error:
-            raise CommandFailed(str(error)) from None
+    evidence = _sign_evidence(day)
+    try:
+        path = evidence.write(folder)
+    except OSError as error:
+        raise CommandFailed(str(error)) from None
     if as_json:
-        print_json({"text": str(path), "kid": keys[0].kid})
+        print_json({"text": str(path), "kid": evidence.kid})
     else:
         print_line(f"wrote {path} and the files that it lists; check them with --verify")
 

@@ -21,8 +21,8 @@ from holdfast.cli.options import (
     external_id,
 )
 from holdfast.cli.output import Printed, print_json, print_line, print_table
-from holdfast.cli.running import add_command
-from holdfast.environment import Environment
+from holdfast.cli.running import add_command, submitting
+from holdfast.environment import Environment, is_set
 from infra.documents import json_chunks
 from infra.postgres.engine import lift_time_outs, read_now
 from ledger.ids import SellerId
@@ -50,7 +50,8 @@ from workers.payout.withdrawals.seller_payout_commands import (
     ProposeSellerPayout,
     RejectSellerPayout,
 )
-from workers.query.seller_export import SECTIONS, read_section
+from workers.query.seller_export import SECTIONS, read_section, require_seller
+from workers.query.seller_export_commands import DecryptExport, RequestExport
 from workers.query.sellers import find_keys, read_balances
 from workers.shops.store import is_shop
 
@@ -73,6 +74,7 @@ add_command(app, "credit", CreditSeller)
 add_command(app, "freeze", FreezeSeller)
 add_command(app, "unfreeze", UnfreezeSeller)
 add_command(app, "erase", EraseSeller)
+add_command(app, "request-export", RequestExport)
 add_command(app, "verify", VerifySeller)
 add_command(app, "unverify", UnverifySeller)
 add_command(app, "unlock", UnlockSeller)
@@ -223,18 +225,27 @@ def export_seller(
     ] = False,
     _json: Annotated[bool, typer.Option("--json", help="The output is always JSON.")] = False,
 ) -> None:
-    """Write what Holdfast stores about a seller as JSON, with full accounts. Needs the encryption key."""
-    environment, output = Environment(Resource.DATABASE | Resource.VAULT), Printed()
+    """
+    Write what Holdfast stores about a seller as JSON, with full accounts.
+
+    It needs the encryption key, or your own approved `seller request-export`.
+    """
+    decrypted: dict[str, Any] = {}
+    if is_set("encryption_key"):
+        environment = Environment(Resource.DATABASE | Resource.VAULT)
+    else:
+        with submitting(command := DecryptExport(shop=shop, seller=seller, internal=internal)) as me:
+            decrypted = me.disclose(command)
+        environment = Environment(Resource.DATABASE)
+    vault, output = environment.vault if environment.has_vault else None, Printed()
     with environment.reading() as connection:
-        if not is_shop(connection, shop):
-            raise unknown("shop", shop)
-        if find_seller(connection, shop, seller) is None:
-            raise CommandFailed(f"shop {shop} has no seller {seller}")
+        require_seller(connection, shop, seller)
         lift_time_outs(connection)
         head = {"shop": shop, "seller": seller, "exported_at": read_now(connection)}
         balances = map(asdict, read_seller_balances(connection, shop, {seller}))
-        read = partial(read_section, connection, environment.vault, shop, seller, internal=internal)
-        for part in json_chunks(head, {"balances": balances} | {name: read(name) for name in SECTIONS}):
+        read = partial(read_section, connection, vault, shop, seller, internal=internal)
+        sections = {name: decrypted[name] if name in decrypted else read(name) for name in SECTIONS}
+        for part in json_chunks(head, {"balances": balances} | sections):
             output.write(part)
 
 

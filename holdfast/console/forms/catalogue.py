@@ -66,6 +66,7 @@ FORMS: Final[Mapping[str, Form]] = {
     ),
     "unfreeze": Form("seller unfreeze", "Unfreeze a seller"),
     "seller-erase": Form("seller erase", "Erase a seller"),
+    "seller-request-export": Form("seller request-export", "Ask to export a seller"),
     "seller-verify": Form(
         "seller verify",
         "Verify a seller",

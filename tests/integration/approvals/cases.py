@@ -447,7 +447,7 @@ def a_seller_without_an_account(world):
     return Case(add, json.dumps(DESTINATION))
 
 
-@case("seller erase")
+@case("seller erase", "seller request-export")
 def a_seller_without_money(world):
     return world.shop, world.harness.a_seller(world.platform)
 

@@ -137,6 +137,7 @@ _TWO_NAMES = {
     "seller credit": ("acme", "s-1", "--id=c-1", "--amount=1", "--currency=EUR"),
     "seller destination add": ("acme", "s-1", "d-2", f"--file={_ACCOUNT_FILE}"),
     "seller erase": ("acme", "s-1", "--why=requested"),
+    "seller request-export": ("acme", "s-1"),
     "seller unfreeze": ("acme", "s-1"),
     "seller verify": ("acme", "s-1", "--reference", "case-1", "--why", "checked"),
     "shop close": ("acme",),

@@ -1,0 +1,57 @@
+"""
+Commands that give one operator something for which the encryption key is needed, without giving them the key.
+
+The caller makes a one-time X25519 key in memory, and `approvals` encrypts its answer to that key. The stored
+request therefore holds nothing that another operator, a backup or a later erasure has to care about.
+"""
+
+import json
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Annotated, Any
+
+from nacl.exceptions import CryptoError
+from nacl.public import PrivateKey, PublicKey, SealedBox
+
+from accounting.actions.command import Command, Rule
+from accounting.actions.context import Context
+from accounting.actions.errors import BadUsage, CommandFailed
+from accounting.actions.fields import Option
+from accounting.actions.result import Result
+from infra.crypto.own_keys import decode_base64url, encode_base64url
+from infra.documents import as_json_text
+
+
+class Disclosure(Command):
+    """A command that changes nothing but the action log. Run it with `Operator.disclose`."""
+
+    reply_key: Annotated[str, Option(help="The public key that the answer is encrypted to.")] = ""
+
+    def disclose(self, context: Context) -> Mapping[str, object]:
+        """Check that the operator may have the answer, log that with `context.record`, and return it."""
+        raise NotImplementedError
+
+    def execute(self, context: Context) -> Result:
+        answer = as_json_text(self.disclose(context)).encode()
+        with suppress(CryptoError, ValueError):
+            sealed = SealedBox(PublicKey(decode_base64url(self.reply_key))).encrypt(answer)
+            return Result({"sealed": encode_base64url(sealed)}, "the answer is encrypted for its requester")
+        raise BadUsage(f"`{self.policy.name}`: reply_key: is not an X25519 public key")
+
+    def _check_approval(self, context: Context, rule: Rule | None) -> None:  # noqa: ARG002 - the base's
+        # It cannot wait as a proposal: the caller's key would be gone by then.
+        if rule is Rule.ALWAYS:
+            raise CommandFailed(f"`{self.policy.name}` needs the role {' or '.join(self.policy.area.value)}")
+
+
+class ReplyKey:
+    """The one-time key of a disclosure's caller."""
+
+    def __init__(self) -> None:
+        self._private = PrivateKey.generate()
+        self.public = encode_base64url(bytes(self._private.public_key))
+
+    def open(self, output: str) -> dict[str, Any]:
+        """Decrypt the answer in a disclosure's JSON output."""
+        sealed = decode_base64url(json.loads(output)["sealed"])
+        return dict(json.loads(SealedBox(self._private).decrypt(sealed)))
