@@ -75,9 +75,10 @@ class DecryptExport(Disclosure):
             connection, operator=context.operator, action=_APPROVED, subject=subject, since=since, limit=1
         )
         if request is None or [one["database_login"] for one in approvals] != [request.login]:
+            ask = command_line("seller request-export", self.shop, self.seller, why="REASON")
             raise BadUsage(
                 f"HOLDFAST_ENCRYPTION_KEY is not set, and {context.operator} has no approved export of this"
-                f" seller: run `{command_line('seller request-export', self.shop, self.seller, why='REASON')}`"
+                f" seller: run `{ask}`"
             )
         context.record("seller_exported", subject, {"approved_in_proposal": approvals[0]["proposal_id"]})
         vault = context.session.vault
