@@ -19,6 +19,7 @@ from accounting.audit.invariants.check import attempt_suffix, derived_id, has_pr
 from accounting.audit.invariants.conditions import IS_OPEN_TRANSFER, IS_UNMATCHED_CREDIT, IS_UNMATCHED_DEBIT
 from accounting.audit.invariants.effects import BUSINESS_KEYS
 from accounting.audit.invariants.evidence import EVENT_TYPES
+from infra.postgres.lookups import FENCE
 from infra.postgres.tables import metadata
 
 # Longer than every grace period, so that rows too recent for the last audit are checked by this one.
@@ -214,7 +215,7 @@ _POSTINGS: Final = (
         CROSS JOIN LATERAL (
             SELECT * FROM public.postings
             WHERE {has_prefix("posting_id")}
-            OFFSET 0
+            {FENCE}
         ) AS p
         WHERE p.cause_id IN (SELECT id FROM pg_temp.causes) AND NOT {_NEW_POSTING}
         UNION ALL

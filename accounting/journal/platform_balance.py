@@ -14,7 +14,7 @@ from accounting.journal.card_refunds import reimbursed_sql
 from accounting.journal.debts import OVER_NETTED
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
-from infra.postgres.lookups import lookup_sql
+from infra.postgres.lookups import FENCE, lookup_sql
 from infra.postgres.tables import receivables, shop_cost_limits
 from ledger.ids import ShopId
 from ledger.platform_balance import CostLimits, PlatformBalance
@@ -71,16 +71,16 @@ _PLATFORM_BALANCE: Final = """
 _OVER_NETTED: Final = f"""(
     SELECT coalesce(sum(greatest({OVER_NETTED}, 0)), 0)
     FROM (SELECT DISTINCT payment_id FROM bank_debits WHERE payment_id IS NOT NULL) AS d
-    CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = d.payment_id OFFSET 0) AS p
+    CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = d.payment_id {FENCE}) AS p
     WHERE (p.shop_id, p.currency) = (:shop, :currency) AND p.funded_at IS NOT NULL
 )"""
 # The provider has kept this money, and the shop bears it unless operators find its order.
-_UNBOOKED: Final = """(
+_UNBOOKED: Final = f"""(
     SELECT coalesce(sum(CASE WHEN l.is_fee_open THEN greatest(l.fee_minor, 0) ELSE 0 END - l.gross_minor), 0)
     FROM providers AS v JOIN settlements AS s USING (provider)
     CROSS JOIN LATERAL (
         SELECT * FROM settlement_lines
-        WHERE settlement_key = s.settlement_key AND (state <> 'applied' OR is_fee_open) OFFSET 0
+        WHERE settlement_key = s.settlement_key AND (state <> 'applied' OR is_fee_open) {FENCE}
     ) AS l
     WHERE (v.shop_id, s.currency) = (:shop, :currency) AND l.gross_minor < 0
       AND (l.state = 'review' OR l.state = 'waiting' AND l.is_for_shop)
@@ -95,7 +95,7 @@ _REIMBURSED: Final = f"""(
         FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
         WHERE (r.shop_id, r.currency) = (:shop, :currency) AND r.attempt > 0 GROUP BY r.payment_id
     ) AS manual
-    CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = manual.payment_id OFFSET 0) AS p
+    CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = manual.payment_id {FENCE}) AS p
     CROSS JOIN LATERAL (
         SELECT coalesce(-sum(l.gross_minor) FILTER (WHERE l.state = 'review' OR l.is_for_shop), 0) AS decided,
                bool_or(l.state = 'waiting' AND NOT EXISTS (
@@ -119,7 +119,7 @@ _OF_ALL_ORDERS: Final = _PLATFORM_BALANCE.format(
 _BY_PAYMENT: Final = {"payment_id": "CAST(:payments AS uuid[])"}
 _OF_SOME_ORDERS: Final = _PLATFORM_BALANCE.format(
     holds=f"({lookup_sql('holds', '*', _BY_PAYMENT)})",
-    payment_of_hold=", LATERAL (SELECT * FROM payments WHERE payment_id = h.payment_id OFFSET 0) AS p",
+    payment_of_hold=f", LATERAL (SELECT * FROM payments WHERE payment_id = h.payment_id {FENCE}) AS p",
     payments=f"({lookup_sql('payments', '*', _BY_PAYMENT)})",
     over_netted=_OVER_NETTED,
     unbooked="0",

@@ -25,6 +25,7 @@ from accounting.reconciliation.store import (
     Item,
     lines_sql,
 )
+from infra.postgres.lookups import FENCE
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +95,7 @@ def _postings_near(causes: str) -> str:
     return f"""
         SELECT near.* FROM (SELECT DISTINCT {prefix_of("cause_id")} AS prefix FROM {causes}) AS prefixes
         CROSS JOIN LATERAL (
-            SELECT {_COLUMNS} FROM postings WHERE {has_prefix("posting_id")} AND currency = :currency OFFSET 0
+            SELECT {_COLUMNS} FROM postings WHERE {has_prefix("posting_id")} AND currency = :currency {FENCE}
         ) AS near
     """
 

@@ -19,6 +19,7 @@ from holdfast.gateway.problems import invalid
 from holdfast.gateway.resources import Listed, ListPage, ListQuery
 from holdfast.gateway.store import plan_by_index
 from infra.postgres.arrays import uuid_array
+from infra.postgres.lookups import FENCE
 from ledger.ids import ShopId
 from ledger.states import DisputeState, HoldState, RefundState, WithdrawalState
 from workers.query.decisions import read_cursor, write_cursor
@@ -128,8 +129,8 @@ class Listing:
 
 
 def _exists(rows: str) -> str:
-    # OFFSET 0 keeps it a lookup for each entry.
-    return f"EXISTS (SELECT FROM {rows} OFFSET 0)"
+    # The fence keeps it a lookup for each entry.
+    return f"EXISTS (SELECT FROM {rows} {FENCE})"
 
 
 def _find_rows(connection: Connection, query: str, times: _Times, **values: object) -> Sequence[Row[Any]]:

@@ -6,6 +6,11 @@ rows for empty, reads all of it, and compares each row with every element of `= 
 """
 
 from collections.abc import Mapping
+from typing import Final
+
+# An optimization fence, for the end of a subquery. It skips no row, but keeps the planner from merging the
+# subquery into a join: a correlated one then runs once for each outer row, as an index probe.
+FENCE: Final = "OFFSET 0"
 
 
 def lookup_sql(table: str, columns: str, keys: Mapping[str, str], where: str = "true") -> str:
@@ -20,7 +25,7 @@ def lookup_sql(table: str, columns: str, keys: Mapping[str, str], where: str = "
         SELECT found.* FROM unnest({", ".join(keys.values())}) AS given({", ".join(names)})
         CROSS JOIN LATERAL (
             SELECT {columns} FROM {table} WHERE ({", ".join(keys)}) = ({", ".join(names)}) AND {where}
-            OFFSET 0 -- keeps the planner from turning the subquery into a join
+            {FENCE}
         ) AS found
     """
 

@@ -9,10 +9,11 @@ from uuid import UUID
 from sqlalchemy import Connection, text
 
 from accounting.journal.debts import CHARGEBACKS, MAKES_A_CLAWBACK
-from accounting.reconciliation.settlement_store import IS_COMPLETE, IS_OPEN_LINE
+from accounting.reconciliation.settlement_store import IS_OPEN_LINE, is_complete_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.messaging.queue_progress import NEVER
 from infra.postgres.arrays import uuid_array
+from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
 from ledger.ids import new_id
 from schemas.disputes import RefundRequested
@@ -234,7 +235,7 @@ def block_referenced_orders(connection: Connection) -> None:
     An order may be booked after the event has left its queue. The keys are those of `decisions`.
     """
     connection.execute(
-        text("""
+        text(f"""
             WITH named AS (
                 SELECT source, event_id, array_agg(DISTINCT subject) AS subjects
                 FROM pending_events CROSS JOIN unnest(subjects) AS given(key)
@@ -247,7 +248,7 @@ def block_referenced_orders(connection: Connection) -> None:
                     WHERE starts_with(key, 'card/') AND state = 'received'
                       AND provider = split_part(key, '/', 2)
                       AND provider_reference = substring(key FROM '^card/[^/]*/(.*)')
-                    OFFSET 0
+                    {FENCE}
                 ) AS p
                 CROSS JOIN LATERAL (
                     SELECT concat_ws('/', kind, p.shop_id, p.order_id)
@@ -274,13 +275,13 @@ _ABOUT_TO_BE_REVERSED: Final = f"""
     CROSS JOIN LATERAL (
         SELECT provider, order_reference FROM settlement_lines
         WHERE settlement_key = s.settlement_key AND {IS_OPEN_LINE} AND state = 'waiting' AND gross_minor < 0
-        OFFSET 0) AS l
+        {FENCE}) AS l
     CROSS JOIN LATERAL (
         SELECT payment_id, shop_id, order_id, provider, provider_reference FROM payments
         WHERE (provider, provider_reference) = (l.provider, l.order_reference) AND state = 'received'
         LIMIT 1) AS p
     WHERE CASE WHEN s.counted_at IS NOT NULL THEN s.counted_at > :now - interval '1 minute'
-        ELSE {IS_COMPLETE} AND EXISTS (
+        ELSE {is_complete_sql("s")} AND EXISTS (
             SELECT FROM bank_credits AS e
             WHERE (e.bank_id, e.currency, e.amount_minor) = (s.bank_id, s.currency, s.net_minor)
               AND {is_unmatched_credit_sql("e")}
@@ -324,7 +325,7 @@ def find_charged_back_sellers(
                        ELSE p.missing_minor > p.shared_minor END
             UNION ALL
             SELECT h.shop_id, h.seller_id FROM ({_ABOUT_TO_BE_REVERSED}) AS p
-            CROSS JOIN LATERAL (SELECT * FROM holds WHERE payment_id = p.payment_id OFFSET 0) AS h
+            CROSS JOIN LATERAL (SELECT * FROM holds WHERE payment_id = p.payment_id {FENCE}) AS h
             WHERE h.state = 'released' {f"AND NOT ({_AWAITS_REFUND_REQUEST})" if for_refunds else ""}
         """),
         {"now": now, "days": _CLAWBACK_DAYS},

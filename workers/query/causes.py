@@ -6,6 +6,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
+from infra.postgres.lookups import FENCE
 from ledger.ids import derive_id, difference_id, match_undone_id, refund_part_id
 from ledger.postings import PostingKind
 
@@ -55,7 +56,7 @@ _BY_KEY: Final = f"""
 def _in_ranges(key: str, query: str) -> str:
     return f"""
         SELECT found.* FROM unnest(CAST(:lows AS uuid[]), CAST(:highs AS uuid[])) AS given (low, high)
-        CROSS JOIN LATERAL ({query} AND {key} BETWEEN low AND high OFFSET 0) AS found
+        CROSS JOIN LATERAL ({query} AND {key} BETWEEN low AND high {FENCE}) AS found
     """
 
 

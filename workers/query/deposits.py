@@ -10,6 +10,7 @@ from sqlalchemy import Connection, text
 
 from accounting.journal.platform_balance import find_platform_balance
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE
+from infra.postgres.lookups import FENCE
 from ledger.ids import ShopId
 from workers.payment.settlements.decisions import sum_excess
 from workers.payment.settlements.store import find_open_lines, find_orders
@@ -24,7 +25,7 @@ _COSTS: Final = f"""
                WHERE (p.provider, p.provider_reference) = (l.provider, l.order_reference)
                  AND p.state = 'received' AND p.provider IS NOT NULL AND p.funded_at IS NULL
                  AND h.state = 'released' AND h.amount_minor - h.refunded_minor >= fee
-               OFFSET 0) THEN 0 ELSE fee END) AS from_cash
+               {FENCE}) THEN 0 ELSE fee END) AS from_cash
     FROM (
         SELECT *, state = 'review' AND NOT is_for_shop AS in_review FROM settlement_lines
         WHERE {IS_OPEN_LINE} AND (state <> 'review' OR is_for_shop OR gross_minor < 0)

@@ -6,7 +6,7 @@ from typing import Any
 
 from sqlalchemy import Connection, Row, func, select, text
 
-from accounting.reconciliation.settlement_store import IS_WAITING
+from accounting.reconciliation.settlement_store import awaits_bank_entry_sql
 from infra.postgres.tables import bank_accounts, dispute_holds, disputes, holds, payments, refunds, shops
 from ledger.ids import ShopId
 from ledger.references import comparable
@@ -61,7 +61,8 @@ def find_waiting_settlements(connection: Connection, amounts_minor: Collection[i
     query = f"""
         SELECT s.provider, s.settlement_id, s.bank_id, s.net_minor, s.currency
         FROM settlements AS s JOIN providers AS v USING (provider)
-        WHERE {IS_WAITING} AND abs(s.net_minor) = ANY(CAST(:amounts AS bigint[])) ORDER BY s.received_at
+        WHERE {awaits_bank_entry_sql("s", "v")} AND abs(s.net_minor) = ANY(CAST(:amounts AS bigint[]))
+        ORDER BY s.received_at
     """
     return connection.execute(text(query), {"amounts": [*amounts_minor]}).all()
 

@@ -11,7 +11,7 @@ from sqlalchemy import Connection, text
 
 from accounting.day_close.store import NEWEST_RECORDS
 from accounting.reconciliation.open_transfers import is_open_transfer_sql
-from accounting.reconciliation.settlement_store import IS_OPEN_LINE, IS_REPLACED
+from accounting.reconciliation.settlement_store import IS_OPEN_LINE, is_replaced_sql
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from infra.postgres.references import comparable_sql
 from workers.escrow.holds.release_conditions_store import is_backed_sql, is_releasable_sql
@@ -238,7 +238,7 @@ GAUGES = (
           AND p.charged_back_at IS NULL AND r.requested_at < statement_timestamp() - interval '14 days'
         UNION ALL
         SELECT 'settlements', count(*) FROM settlements AS s LEFT JOIN providers AS v USING (provider)
-        WHERE s.counted_at IS NULL AND NOT {IS_REPLACED}
+        WHERE s.counted_at IS NULL AND NOT {is_replaced_sql("s", "v")}
           AND s.received_at < statement_timestamp() - interval '5 days'
         UNION ALL
         SELECT 'lines', count(*) FROM settlement_lines JOIN settlements AS s USING (settlement_key)

@@ -8,7 +8,8 @@ from typing import Final
 from sqlalchemy import Connection, and_, literal_column, or_, select, text
 
 from accounting.reconciliation.reversal_store import awaits_debit_sql
-from accounting.reconciliation.settlement_store import AWAITS_COVER, has_line_in_review
+from accounting.reconciliation.settlement_store import awaits_cover_sql, has_line_in_review_sql
+from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables import payments
 from ledger.ids import OrderId, SellerId, ShopId
@@ -36,7 +37,7 @@ def _has_hold(condition: str) -> str:
 
 
 def _has_payment(condition: str) -> str:
-    return f"EXISTS (SELECT FROM payments AS p WHERE p.payment_id = h.payment_id AND {condition} OFFSET 0)"
+    return f"EXISTS (SELECT FROM payments AS p WHERE p.payment_id = h.payment_id AND {condition} {FENCE})"
 
 
 def _open(condition: str = "true") -> str:
@@ -56,9 +57,9 @@ def _under_way(condition: str) -> str:
 _UNHELD: Final = _of_shop(
     "payments AS p", f"received_at >= :swept AND state = 'received' AND NOT {_has_hold('true')}"
 )
-# Of a hold `h`. By key (OFFSET 0), so that no plan reads the history to join it with what is open.
-_BESIDE_RELEASED: Final = """EXISTS (
-    SELECT FROM holds AS other WHERE other.payment_id = h.payment_id AND other.state = 'released' OFFSET 0)"""
+# Of a hold `h`. By key, so that no plan reads the history to join it with what is open.
+_BESIDE_RELEASED: Final = f"""EXISTS (
+    SELECT FROM holds AS other WHERE other.payment_id = h.payment_id AND other.state = 'released' {FENCE})"""
 _IS_ANNOUNCED: Final = f"{funding_sql('h', 's')} = 'announced'"
 _UNFUNDED: Final = f"CASE WHEN {_IS_ANNOUNCED} THEN false ELSE {_has_payment('p.funded_at IS NULL')} END"
 _IS_NOT_DUE: Final = f"{due_at_sql('h')} > statement_timestamp()"
@@ -83,7 +84,7 @@ _AMONG: Final[Mapping[OrderState | Why, str]] = {
 }
 _IS_RELEASED: Final = _has_hold("h.state = 'released'")
 _LACKS_CREDIT: Final = "p.funded_at IS NULL AND NOT " + _has_hold(_IS_ANNOUNCED)
-_CREDIT_UNMATCHED: Final = f"""({has_line_in_review()} OR EXISTS (
+_CREDIT_UNMATCHED: Final = f"""({has_line_in_review_sql("p")} OR EXISTS (
     SELECT FROM bank_credits AS c WHERE c.payment_id IS NULL
         AND {comparable_sql("c.bank_reference")} = {comparable_sql("p.bank_reference")}))"""
 # Further necessary conditions per state or wait reason; `ledger.waiting` makes the final decision.
@@ -92,8 +93,8 @@ _NEEDS: Final[Mapping[OrderState | Why, str]] = {
     OrderState.RELEASED: _IS_RELEASED,
     Why.NO_CREDIT: _LACKS_CREDIT,
     Why.OTHER_AMOUNT: f"{_LACKS_CREDIT} AND {_CREDIT_UNMATCHED}",
-    Why.PROVIDER_FEE: AWAITS_COVER,
-    Why.PROVIDER_DEDUCTION: AWAITS_COVER,
+    Why.PROVIDER_FEE: awaits_cover_sql("p"),
+    Why.PROVIDER_DEDUCTION: awaits_cover_sql("p"),
     Why.CHARGED_BACK: "p.charged_back_at IS NOT NULL",
     Why.BANK_DEBIT: awaits_debit_sql("p"),
     Why.SELLER_FROZEN: _has_hold(
@@ -113,7 +114,7 @@ def candidates_sql(wanted: OrderState | Why) -> str:
         of_each_shop = _AMONG[wanted].replace(":shop", "owner.shop_id")
         conditions.append(f"""(p.shop_id, p.order_id) IN (
             SELECT owner.shop_id, among.order_id
-            FROM shops AS owner CROSS JOIN LATERAL ({of_each_shop} OFFSET 0) AS among)""")
+            FROM shops AS owner CROSS JOIN LATERAL ({of_each_shop} {FENCE}) AS among)""")
     return " AND ".join(conditions)
 
 
@@ -146,7 +147,7 @@ def find_order_ids(
         # By key and in order, so that it stops at the limit and no plan walks all of the shop's orders.
         found = f"""
             SELECT order_id
-            FROM (SELECT DISTINCT order_id FROM ({among} OFFSET 0) AS every WHERE order_id > :after
+            FROM (SELECT DISTINCT order_id FROM ({among} {FENCE}) AS every WHERE order_id > :after
                   ORDER BY order_id) AS among
             CROSS JOIN LATERAL (
                 SELECT FROM payments AS p WHERE p.order_id = among.order_id AND {fits} LIMIT 1

@@ -20,6 +20,7 @@ from accounting.reconciliation.suspense import (
     is_unmatched_debit_sql,
     is_unmatched_or_booked_sql,
 )
+from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql, payments_by_reference_sql
 from ledger.references import comparable
 from workers.query.bank_trail import trace_transfer
@@ -50,7 +51,7 @@ class Hit:
 
 def _in_each(owners: str, hit: str) -> str:
     """SQL that runs `hit` once per shop, bank or provider, to use an index that starts with that id."""
-    return f"""SELECT hit.* FROM {owners} AS owner CROSS JOIN LATERAL ({hit} OFFSET 0) AS hit
+    return f"""SELECT hit.* FROM {owners} AS owner CROSS JOIN LATERAL ({hit} {FENCE}) AS hit
                WHERE coalesce(lower(owner.{_OWNER_IDS[owners]}) = :owner, true)"""
 
 
@@ -84,8 +85,8 @@ _BY_NAME: Final = (
     f"""
     SELECT 'seller', shop_id, name, 'seller id' FROM shops AS owner, unnest(CAST(:names AS text[])) AS name
     WHERE {_IS_OWNER} AND (
-        EXISTS (SELECT FROM sellers WHERE {_OF_SHOP} AND seller_id = name OFFSET 0)
-        OR EXISTS (SELECT FROM subtotals WHERE {_OF_SHOP} AND seller_id = name OFFSET 0)
+        EXISTS (SELECT FROM sellers WHERE {_OF_SHOP} AND seller_id = name {FENCE})
+        OR EXISTS (SELECT FROM subtotals WHERE {_OF_SHOP} AND seller_id = name {FENCE})
         OR (shop_id, name) IN (SELECT shop_id, seller_id FROM postings
                                WHERE xact >= (SELECT horizon FROM seal) AND seller_id {_IS_NAME}))
     """,
@@ -133,7 +134,7 @@ _BY_REFERENCE: Final = (
     ),
 )
 # An event that Holdfast emitted, or the answer to one that a shop sent.
-_EVENTS: Final = """
+_EVENTS: Final = f"""
     SELECT shop_id, data, occurred_at FROM events WHERE event_id = ANY(ARRAY(
         SELECT CAST(:id AS uuid)
         UNION ALL
@@ -141,7 +142,7 @@ _EVENTS: Final = """
             SELECT answer_id FROM inbox
             WHERE source IN ('/shops/' || shop_id, '/shops/' || shop_id || '#sellers',
                              '/shops/' || shop_id || '#compliance') AND event_id = :text
-            OFFSET 0
+            {FENCE}
         ) AS found
     ))
 """

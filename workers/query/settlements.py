@@ -6,9 +6,9 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from accounting.reconciliation.settlement_store import IS_COMPLETE, IS_OPEN_LINE, IS_REPLACED
+from accounting.reconciliation.settlement_store import IS_OPEN_LINE, is_complete_sql, is_replaced_sql
 from infra.postgres.arrays import uuid_array
-from infra.postgres.lookups import lookup_sql
+from infra.postgres.lookups import FENCE, lookup_sql
 from ledger.ids import ShopId
 
 _OF_SHOP = "(CAST(:shop AS text) IS NULL OR v.shop_id = :shop)"
@@ -50,11 +50,11 @@ def find_settlements(
                s.line_count AS lines, open_.lines AS open_lines,
                CASE WHEN s.counted_at IS NOT NULL THEN CASE open_.lines WHEN 0 THEN 'booked' ELSE 'open' END
                     WHEN s.booked_at IS NOT NULL THEN 'reversed'
-                    WHEN {IS_REPLACED} THEN 'replaced'
+                    WHEN {is_replaced_sql("s", "v")} THEN 'replaced'
                     WHEN v.provider IS NULL THEN 'unknown_provider'
                     WHEN v.format <> s.format THEN 'wrong_format'
                     WHEN s.lines_received < s.line_count THEN 'incomplete'
-                    WHEN NOT {IS_COMPLETE} THEN 'wrong_total'
+                    WHEN NOT {is_complete_sql("s")} THEN 'wrong_total'
                     ELSE 'unmatched' END AS state,
                s.bank_id AS bank,
                coalesce((SELECT statement_line FROM bank_credits WHERE credit_id = s.entry_id),
@@ -98,12 +98,12 @@ def _deducted(shops: str) -> str:
             SELECT FROM providers AS v JOIN settlements AS s USING (provider)
             CROSS JOIN LATERAL (
                 SELECT * FROM settlement_lines
-                WHERE settlement_key = s.settlement_key AND {IS_OPEN_LINE} OFFSET 0
+                WHERE settlement_key = s.settlement_key AND {IS_OPEN_LINE} {FENCE}
             ) AS l
             WHERE (v.shop_id, s.currency) = (shop.shop_id, shop.currency) AND s.counted_at IS NOT NULL
               AND l.gross_minor < 0
               AND (l.state = 'review' OR l.state = 'waiting' AND (l.is_for_shop OR l.kind = 'reserve'))
-            OFFSET 0))"""
+            {FENCE}))"""
 
 
 def find_open_lines(

@@ -13,8 +13,9 @@ from uuid import UUID
 from sqlalchemy import Connection, Row, text
 
 from accounting.reconciliation.reversal_store import awaits_debit_sql
-from accounting.reconciliation.settlement_store import AWAITS_COVER, has_line_in_review
+from accounting.reconciliation.settlement_store import awaits_cover_sql, has_line_in_review_sql
 from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
+from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
 from ledger.ids import SellerId
 from ledger.states import OPEN_STATES, HoldState, TransferState, WithdrawalState
@@ -44,7 +45,7 @@ from workers.query.settlements import find_waiting_for_deductions
 _OVERDUE_SECONDS: Final = 900
 # Matching is retried one second after a credit arrives.
 _UNMATCHED_SECONDS: Final = 60
-_HAS_OTHER_PAYMENT: Final = has_line_in_review("l.kind = 'payment'")
+_HAS_OTHER_PAYMENT: Final = has_line_in_review_sql("p", "l.kind = 'payment'")
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,9 +123,9 @@ def find_order_statuses(
                    p.state = 'rejected' AS is_rejected, p.funded_at IS NOT NULL AS is_funded,
                    p.charged_back_at IS NOT NULL AS is_charged_back,
                    {is_backed_sql("h", "p", "s")} AS is_backed,
-                   {awaits_debit_sql("p")} AS awaits_debit, {AWAITS_COVER} AS awaits_cover,
+                   {awaits_debit_sql("p")} AS awaits_debit, {awaits_cover_sql("p")} AS awaits_cover,
                    coalesce(lying.has_other_amount, {_HAS_OTHER_PAYMENT}) AS has_other_amount,
-                   coalesce(lying.has_unmatched, {has_line_in_review()}) AS has_unmatched,
+                   coalesce(lying.has_unmatched, {has_line_in_review_sql("p")}) AS has_unmatched,
                    p.received_at < clock_timestamp() - make_interval(secs => :overdue) AS is_overdue
             FROM unnest(CAST(:shops AS text[]), CAST(:orders AS text[])) AS given(shop_id, order_id)
             JOIN payments AS p ON (p.shop_id, p.order_id) = (given.shop_id, given.order_id)
@@ -181,7 +182,7 @@ def _find_holds(
                    coalesce(r.needs_people, false) AS refund_needs_people,
                    f.freeze_id IS NOT NULL AS seller_frozen, h.awaits_room IS TRUE AS awaits_room
             FROM holds AS h
-            CROSS JOIN LATERAL (SELECT {due_at_sql("h")} AS at OFFSET 0) AS due
+            CROSS JOIN LATERAL (SELECT {due_at_sql("h")} AS at {FENCE}) AS due
             LEFT JOIN seller_freezes AS f ON (f.shop_id, f.seller_id) = (h.shop_id, h.seller_id)
                 AND f.ended_at IS NULL AND (:for_operators OR NOT f.is_silent)
             LEFT JOIN LATERAL (

@@ -11,7 +11,7 @@ from sqlalchemy.types import NullType
 
 from accounting.day_close.store import NEWEST_RECORDS
 from accounting.reconciliation.open_transfers import is_sent_transfer_sql
-from accounting.reconciliation.settlement_store import IS_REPLACED
+from accounting.reconciliation.settlement_store import is_replaced_sql
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from banks.iso20022.gate_store import is_stopped_sql
 from banks.iso20022.upload_store import is_unknown_sql
@@ -277,7 +277,7 @@ _CASES: Final[Mapping[TaskKind, str]] = {
     + " UNION ALL "
     + _cases(
         f"""settlements AS s LEFT JOIN providers AS v USING (provider)
-            WHERE s.counted_at IS NULL AND NOT {IS_REPLACED}
+            WHERE s.counted_at IS NULL AND NOT {is_replaced_sql("s", "v")}
               AND s.received_at < statement_timestamp() - interval '5 days'""",
         "s.received_at",
         "settlement_key",

@@ -15,6 +15,7 @@ from sqlalchemy import Connection, text
 
 from infra.messaging.outbox import REPLY_ONLY_KEY, StoredEvent
 from infra.postgres.arrays import array_of, text_array, uuid_array
+from infra.postgres.lookups import FENCE
 from ledger.ids import ShopId
 from workers.webhooks.decisions import TEST_EVENT
 from workers.webhooks.store import State
@@ -66,7 +67,7 @@ def insert_deliveries(connection: Connection, state: State, event_ids: Collectio
             text(f"""
                 WITH own AS (
                     SELECT event.* FROM unnest(CAST(:ids AS uuid[])) AS given(id) CROSS JOIN LATERAL (
-                        SELECT * FROM events WHERE event_id = given.id OFFSET 0) AS event
+                        SELECT * FROM events WHERE event_id = given.id {FENCE}) AS event
                     WHERE shop_id = :shop
                 ),
                 queued AS (

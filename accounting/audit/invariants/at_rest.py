@@ -13,6 +13,7 @@ from accounting.audit.invariants.conditions import (
 )
 from accounting.audit.invariants.verification import awaits_verification_sql
 from accounting.journal.debts import CHARGEBACKS, MAKES_A_CLAWBACK
+from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
 
 _RECEIVED_PAYMENTS_ARE_HELD = f"""
@@ -82,7 +83,7 @@ _COOLED_OFF_WITHDRAWALS_GO_ON = f"""
 _IS_STOPPED: Final = "EXISTS (SELECT FROM stopped_payouts AS p WHERE p.shop_id IN ('*', {shop}))"
 _IS_IN_REVIEW: Final = (
     "EXISTS (SELECT FROM transfer_gate"
-    " WHERE end_to_end_id = t.end_to_end_id AND is_open AND in_review OFFSET 0)"
+    f" WHERE end_to_end_id = t.end_to_end_id AND is_open AND in_review {FENCE})"
 )
 
 _TRANSFERS_ARE_ASKED_FOR = f"""

@@ -4,6 +4,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from infra.postgres.lookups import FENCE
+
 # How long work may be in flight before it counts as stuck: much longer than the overdue scan needs to find
 # lost work, and long enough to catch up after an outage.
 BOUND: Final = "interval '15 minutes'"
@@ -68,5 +70,5 @@ def _stamped(raw: str) -> str:
     return f"""(
         SELECT CAST(encode(set_byte(set_byte(raw, 6, (get_byte(raw, 6) & 15) | 128),
                                     8, (get_byte(raw, 8) & 63) | 128), 'hex') AS uuid)
-        FROM (SELECT {raw} AS raw OFFSET 0) AS once
+        FROM (SELECT {raw} AS raw {FENCE}) AS once
     )"""

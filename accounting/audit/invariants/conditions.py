@@ -9,7 +9,7 @@ Only `awaits_reversal_sql` and the SQL helpers are shared, and a fault in them w
 from typing import Final
 
 from accounting.reconciliation.settlement_store import awaits_reversal_sql
-from infra.postgres.lookups import filter_sql
+from infra.postgres.lookups import FENCE, filter_sql
 from infra.postgres.references import comparable_sql
 
 _IS_OPEN_REVERSAL: Final = (
@@ -23,10 +23,10 @@ _ON_SAME_ACCOUNT: Final = (
 
 
 def _has_open_reversal(key: str, condition: str = "true") -> str:
-    """SQL for whether an unmatched reversal debit `d` meets `key`; `OFFSET 0` forces an index lookup."""
+    """SQL for whether an unmatched reversal debit `d` meets `key`, by an index lookup."""
     return f"""EXISTS (
         SELECT FROM bank_debits AS d
-        WHERE {key} AND {filter_sql(f"{_IS_OPEN_REVERSAL} AND {condition}")} OFFSET 0)"""
+        WHERE {key} AND {filter_sql(f"{_IS_OPEN_REVERSAL} AND {condition}")} {FENCE})"""
 
 
 def _has_reference(reference: str) -> str:

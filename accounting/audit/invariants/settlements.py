@@ -4,6 +4,7 @@ from typing import Final
 
 from accounting.audit.invariants.check import Check, derived_id, key_id
 from accounting.journal.card_refunds import open_sql, reimbursed_sql
+from infra.postgres.lookups import FENCE
 from ledger.accounts import AccountKind
 from ledger.postings import PostingKind
 
@@ -23,7 +24,7 @@ _SETTLEMENTS_ADD_UP = f"""
            OR lines.is_forged IS TRUE
            OR NOT EXISTS (SELECT FROM inbox AS i
                           WHERE (i.source, i.event_id) = ('/banks/' || s.bank_id, s.event_id)
-                            AND i.type = 'provider.settled' OFFSET 0)
+                            AND i.type = 'provider.settled' {FENCE})
            OR s.entry_id IS NOT NULL AND (
                SELECT sum(other.net_minor) FROM settlements AS other WHERE other.entry_id = s.entry_id
            ) IS DISTINCT FROM (

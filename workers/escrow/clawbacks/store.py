@@ -19,7 +19,7 @@ from accounting.journal.debts import (
 from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.arrays import uuid_array
-from infra.postgres.lookups import lookup_sql
+from infra.postgres.lookups import FENCE, lookup_sql
 from infra.postgres.tables import claims, holds, payments, receivables, sellers
 from ledger.ids import OrderId, SellerId, ShopId, derive_id
 from ledger.money import fee_minor, hold_rate_bps
@@ -148,7 +148,7 @@ def find_chargeback_clawbacks(connection: Connection, payment_ids: Sequence[UUID
             SELECT c.claim_id, c.hold_id, c.shop_id, c.seller_id, c.currency, c.amount_minor, c.fee_minor,
                    h.order_id
             FROM ({holds_of}) AS h
-            CROSS JOIN LATERAL (SELECT * FROM claims WHERE hold_id = h.hold_id OFFSET 0) AS c
+            CROSS JOIN LATERAL (SELECT * FROM claims WHERE hold_id = h.hold_id {FENCE}) AS c
             WHERE c.cause = 'chargeback' AND c.returned_at IS NULL ORDER BY c.claim_id
         """),
         {"ids": uuid_array(payment_ids)},

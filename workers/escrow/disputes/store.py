@@ -10,10 +10,10 @@ from sqlalchemy import Connection, Row, select, text
 
 from accounting.journal.debts import FEE_TO_RETURN, LEFT_TO_CLAW_BACK
 from accounting.reconciliation.open_transfers import is_sent_transfer_sql
-from accounting.reconciliation.settlement_store import AWAITS_COVER
+from accounting.reconciliation.settlement_store import awaits_cover_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql
 from infra.postgres.bulk import insert_rows
-from infra.postgres.lookups import filter_sql, lookup_sql
+from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables import dispute_holds, disputes, refunds
 from ledger.ids import OrderId, ShopId
@@ -133,7 +133,7 @@ def find_refundable_sellers(connection: Connection, keys: Collection[OrderKey]) 
     for row in connection.execute(
         text(f"""
             SELECT h.shop_id, h.order_id, h.seller_id FROM ({_ORDERS}) AS p
-            CROSS JOIN LATERAL (SELECT * FROM holds WHERE payment_id = p.payment_id OFFSET 0) AS h
+            CROSS JOIN LATERAL (SELECT * FROM holds WHERE payment_id = p.payment_id {FENCE}) AS h
             WHERE h.released_at IS NOT NULL AND h.refund_days IS NOT NULL
         """),
         {"shops": [shop for shop, _ in keys], "ids": [order for _, order in keys]},
@@ -248,11 +248,11 @@ def find_order_money(connection: Connection, payment_id: UUID) -> OrderMoney:
     """
     row = connection.execute(
         text(f"""
-            SELECT p.funded_at IS NOT NULL OR {AWAITS_COVER} OR EXISTS (
+            SELECT p.funded_at IS NOT NULL OR {awaits_cover_sql("p")} OR EXISTS (
                 SELECT FROM (
                     SELECT * FROM bank_credits
                     WHERE {comparable_sql("bank_reference")} = {comparable_sql("p.bank_reference")}
-                    OFFSET 0
+                    {FENCE}
                 ) AS c
                 CROSS JOIN LATERAL (
                     SELECT shop_id FROM credit_owners WHERE credit_id = c.credit_id LIMIT 1

@@ -10,7 +10,7 @@ from sqlalchemy import Connection, text
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE
 from infra.postgres.arrays import uuid_array
-from infra.postgres.lookups import filter_sql
+from infra.postgres.lookups import FENCE, filter_sql
 from ledger.ids import ShopId
 from ledger.money import BASIS_POINTS
 from workers.escrow.interruptions.store import due_at_sql
@@ -64,7 +64,7 @@ def may_pay_own_fee_sql(hold: str, payment: str) -> str:
         SELECT FROM (
             SELECT {hold}.hold_id AS asked_id, {payment}.*
             WHERE {payment}.funded_at IS NULL AND {hold}.was_blocked IS NOT TRUE
-              AND {due_at_sql(hold)} <= statement_timestamp() OFFSET 0
+              AND {due_at_sql(hold)} <= statement_timestamp() {FENCE}
         ) AS p
         {_awaiting_fee_sql("statement_timestamp()")}
           AND h.hold_id = p.asked_id AND {_IS_UNFUNDED_CARD})"""
@@ -83,7 +83,7 @@ def find_awaiting_fee(
             ) AS named
             CROSS JOIN LATERAL (
                 SELECT * FROM payments AS p
-                WHERE p.payment_id = named.payment_id AND {filter_sql(_IS_UNFUNDED_CARD)} OFFSET 0
+                WHERE p.payment_id = named.payment_id AND {filter_sql(_IS_UNFUNDED_CARD)} {FENCE}
             ) AS p
             {_awaiting_fee_sql(":now")}
         """),
@@ -105,7 +105,7 @@ def find_to_retry(connection: Connection, *, now: datetime, tried_before: dateti
                 CROSS JOIN LATERAL (
                     SELECT * FROM payments AS p
                     WHERE (p.provider, p.provider_reference) = (named.provider, named.order_reference)
-                      AND {_IS_UNFUNDED_CARD} OFFSET 0
+                      AND {_IS_UNFUNDED_CARD} {FENCE}
                 ) AS p
                 {_awaiting_fee_sql(":now")}
                   -- An interruption or a replay sets timers of its own.

@@ -10,6 +10,7 @@ from sqlalchemy import Connection, select, text, update
 
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
+from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql, prefixes_sql
 from infra.postgres.tables import payments
 from ledger.ids import OrderId, ShopId
@@ -113,7 +114,7 @@ def find_unkeyed_repeats(connection: Connection, rows: Sequence[NewPayment]) -> 
             text(f"""
                 SELECT shop_id, reference FROM unnest(CAST(:references AS text[])) AS given(reference)
                 CROSS JOIN LATERAL (
-                    SELECT shop_id FROM payments WHERE {_IS_UNKEYED} AND {_REFERENCE} = reference OFFSET 0
+                    SELECT shop_id FROM payments WHERE {_IS_UNKEYED} AND {_REFERENCE} = reference {FENCE}
                 ) AS unkeyed
             """),
             {"references": text_array([row.reference_key for row in rows])},

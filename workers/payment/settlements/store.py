@@ -9,14 +9,19 @@ from uuid import UUID
 from sqlalchemy import Connection, Row, insert, select, text, update
 
 from accounting.journal.card_refunds import open_sql, reimbursed_sql
-from accounting.reconciliation.reversal_store import COULD_TAKE, IS_OPEN_REVERSAL
-from accounting.reconciliation.settlement_store import IS_OPEN_LINE, IS_REPLACED, IS_WAITING, PAID_BY_PROVIDER
+from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
+from accounting.reconciliation.settlement_store import (
+    IS_OPEN_LINE,
+    awaits_bank_entry_sql,
+    is_paid_by_sql,
+    is_replaced_sql,
+)
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import insert_rows
 from infra.postgres.deployment import CARD_TOTALS, PROMISES, is_contracted
-from infra.postgres.lookups import filter_sql, lookup_sql
+from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables import card_adjustments, card_movements, providers, settlement_lines, settlements
 from ledger.card_totals import Position, Share, Totals, decide_position
@@ -63,7 +68,7 @@ def find_paying_provider(connection: Connection, credit_id: UUID) -> str | None:
     """Return the provider that a credit is from: by its account, or by a waiting settlement's id and sum."""
     return connection.execute(
         text(f"""
-            SELECT v.provider FROM bank_credits AS c JOIN providers AS v ON {PAID_BY_PROVIDER}
+            SELECT v.provider FROM bank_credits AS c JOIN providers AS v ON {is_paid_by_sql("c", "v")}
             WHERE c.credit_id = :credit ORDER BY v.provider LIMIT 1
         """),
         {"credit": credit_id},
@@ -118,17 +123,18 @@ _REVERSALS: Final = f"""
           AND {comparable_sql("bank_reference")} = {comparable_sql("d.bank_reference")}
         UNION ALL
         SELECT * FROM bank_credits WHERE (bank_id, statement_line) = (d.bank_id, d.takes_back)
-        OFFSET 0
+        {FENCE}
     ) AS c
-    WHERE (SELECT EXISTS (SELECT FROM providers)) AND {IS_OPEN_REVERSAL} AND {COULD_TAKE}
+    WHERE (SELECT EXISTS (SELECT FROM providers)) AND {is_open_reversal_sql("d")}
+      AND {could_reverse_sql("d", "c")}
       AND c.booked_as = 'settlement' AND c.taken_back_at IS NULL
       AND (d.amount_minor, d.currency) = (c.amount_minor, c.currency)
 """
 # For a line `l` that has cancelled out, and its settlement `s`: its order has arrived after all.
-_HAS_ORDER: Final = """EXISTS (
+_HAS_ORDER: Final = f"""EXISTS (
     SELECT FROM payments AS p
     WHERE (p.provider, p.provider_reference) = (l.provider, l.order_reference) AND p.state = 'received'
-      AND p.currency = s.currency OFFSET 0)"""
+      AND p.currency = s.currency {FENCE})"""
 
 
 def find_unfinished(connection: Connection, *, with_lines: bool) -> list[UUID]:
@@ -150,7 +156,8 @@ def find_unfinished(connection: Connection, *, with_lines: bool) -> list[UUID]:
         connection.scalars(
             text(f"""
                 SELECT DISTINCT ON (provider, currency) settlement_key FROM (
-                    SELECT s.settlement_key, s.provider, s.currency FROM {_SETTLEMENTS} WHERE {IS_WAITING}
+                    SELECT s.settlement_key, s.provider, s.currency FROM {_SETTLEMENTS}
+                    WHERE {awaits_bank_entry_sql("s", "v")}
                     UNION ALL
                     SELECT s.settlement_key, s.provider, s.currency
                     FROM ({_REVERSALS}) AS r JOIN settlements AS s ON s.entry_id = r.credit_id
@@ -214,7 +221,8 @@ def find_waiting(connection: Connection, currency: str | None = None) -> list[Se
         text(f"""
             SELECT s.settlement_key, s.bank_id, s.provider, s.settlement_id, v.shop_id, s.currency,
                    s.net_minor, v.payer_account
-            FROM {_SETTLEMENTS} WHERE {IS_WAITING} AND s.currency = coalesce(:currency, s.currency)
+            FROM {_SETTLEMENTS}
+            WHERE {awaits_bank_entry_sql("s", "v")} AND s.currency = coalesce(:currency, s.currency)
             ORDER BY s.received_at, s.settlement_key
         """),
         {"currency": currency},
@@ -336,7 +344,7 @@ _LINE_COLUMNS: Final = f"""
          THEN l.provider || ' ' || l.order_reference END
 """
 _SETTLEMENT_OF_LINE: Final = (
-    "CROSS JOIN LATERAL (SELECT * FROM settlements WHERE settlement_key = l.settlement_key OFFSET 0) AS s"
+    f"CROSS JOIN LATERAL (SELECT * FROM settlements WHERE settlement_key = l.settlement_key {FENCE}) AS s"
 )
 
 
@@ -349,7 +357,7 @@ def _lines(rows: Iterable[Sequence[Any]]) -> list[Line]:
 _OPEN_LINES: Final = f"""
     FROM {_SETTLEMENTS}
     CROSS JOIN LATERAL (
-        SELECT * FROM settlement_lines WHERE settlement_key = s.settlement_key AND {IS_OPEN_LINE} OFFSET 0
+        SELECT * FROM settlement_lines WHERE settlement_key = s.settlement_key AND {IS_OPEN_LINE} {FENCE}
     ) AS l
     WHERE {_OF_SHOP} AND s.counted_at IS NOT NULL
 """
@@ -359,7 +367,7 @@ _OPEN_LINES_OF_ORDERS: Final = f"""
     CROSS JOIN LATERAL (
         SELECT * FROM settlement_lines
         WHERE (provider, order_reference) = (wanted.provider, wanted.order_reference)
-          AND {filter_sql(IS_OPEN_LINE)} OFFSET 0
+          AND {filter_sql(IS_OPEN_LINE)} {FENCE}
     ) AS l
     {_SETTLEMENT_OF_LINE} JOIN providers AS v ON v.provider = s.provider
     WHERE {_OF_SHOP} AND s.counted_at IS NOT NULL
@@ -407,7 +415,7 @@ def find_lines_of_credit(connection: Connection, credit_id: UUID) -> list[Line]:
             text(f"""
                 SELECT {_LINE_COLUMNS} FROM settlements AS s
                 CROSS JOIN LATERAL (
-                    SELECT * FROM settlement_lines WHERE settlement_key = s.settlement_key OFFSET 0
+                    SELECT * FROM settlement_lines WHERE settlement_key = s.settlement_key {FENCE}
                 ) AS l
                 WHERE s.entry_id = :credit
             """),
@@ -431,7 +439,7 @@ def find_applied_lines(connection: Connection, payment_ids: Collection[UUID]) ->
         connection.execute(
             text(f"""
                 SELECT {_LINE_COLUMNS} FROM ({_PAYMENTS}) AS p
-                CROSS JOIN LATERAL (SELECT * {_APPLIED_TO_PAYMENT} OFFSET 0) AS l {_SETTLEMENT_OF_LINE}
+                CROSS JOIN LATERAL (SELECT * {_APPLIED_TO_PAYMENT} {FENCE}) AS l {_SETTLEMENT_OF_LINE}
             """),
             {"ids": uuid_array(payment_ids)},
         )
@@ -441,12 +449,12 @@ def find_applied_lines(connection: Connection, payment_ids: Collection[UUID]) ->
 _REFUNDS_OF_PAYMENT: Final = f"""
     SELECT sum(part.amount_minor - part.cancelled_minor) AS accepted,
            sum({reimbursed_sql("r", "part")}) AS reimbursed, sum({open_sql("r", "part")}) AS open
-    FROM (SELECT * FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id) OFFSET 0) AS r
-    CROSS JOIN LATERAL (SELECT * FROM refund_parts WHERE refund_key = r.refund_key OFFSET 0) AS part
+    FROM (SELECT * FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id) {FENCE}) AS r
+    CROSS JOIN LATERAL (SELECT * FROM refund_parts WHERE refund_key = r.refund_key {FENCE}) AS part
     WHERE p.cancelled_at IS NULL
 """
 # For each named seller: the split less refunds, and the standing and withdrawn sums, booked and requested.
-_SHARES_OF_PAYMENT: Final = """
+_SHARES_OF_PAYMENT: Final = f"""
     SELECT json_agg(json_build_array(h.seller_id, h.amount_minor - (
                SELECT coalesce(sum(part.amount_minor - part.cancelled_minor), 0)
                FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
@@ -462,7 +470,7 @@ _SHARES_OF_PAYMENT: Final = """
         WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) GROUP BY share.seller_id
     ) AS named
     CROSS JOIN LATERAL (
-        SELECT * FROM holds WHERE (payment_id, seller_id) = (p.payment_id, named.seller_id) OFFSET 0
+        SELECT * FROM holds WHERE (payment_id, seller_id) = (p.payment_id, named.seller_id) {FENCE}
     ) AS h
 """
 _ORDERS: Final = f"""
@@ -642,6 +650,6 @@ def has_open_refund_line(connection: Connection, payment_id: UUID) -> bool:
                 ON (l.provider, l.order_reference) = (p.provider, p.provider_reference)
             JOIN ({_SETTLEMENTS}) ON s.settlement_key = l.settlement_key
             WHERE p.payment_id = :payment AND l.kind = 'refund' AND l.state <> 'applied'
-              AND NOT l.is_for_shop AND NOT {IS_REPLACED})
+              AND NOT l.is_for_shop AND NOT {is_replaced_sql("s", "v")})
     """
     return bool(connection.scalar(text(query), {"payment": payment_id}))

@@ -5,10 +5,11 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from accounting.reconciliation.reversal_store import COULD_TAKE, IS_OPEN_REVERSAL
-from accounting.reconciliation.settlement_store import IS_FROM_PROVIDER
+from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
+from accounting.reconciliation.settlement_store import is_from_provider_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.postgres.deployment import HAS_ENTRY_KINDS
+from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql, payments_by_reference_sql
 from infra.postgres.sweep_marks import ALL_TIME, Window, next_window
 from workers.payment.statement_entries.store import unsent_refunds_sql
@@ -56,7 +57,7 @@ def find_matchable_credits(
                 CROSS JOIN LATERAL (
                     SELECT c.credit_id, c.received_at, owner.shop_id,
                            count(*) OVER (PARTITION BY owner.shop_id) AS credits
-                    FROM (SELECT * FROM bank_credits WHERE {_REFERENCE} = w.reference OFFSET 0) AS c
+                    FROM (SELECT * FROM bank_credits WHERE {_REFERENCE} = w.reference {FENCE}) AS c
                     CROSS JOIN LATERAL (
                         SELECT * FROM credit_owners WHERE credit_id = c.credit_id LIMIT 1
                     ) AS owner
@@ -64,7 +65,7 @@ def find_matchable_credits(
                       AND {is_unmatched_credit_sql("c")}
                       AND c.taken_minor = 0 AND c.freed_from = '{{}}' AND NOT owner.at_wrong_bank
                       AND coalesce(c.kind, 'payment') = 'payment' AND c.part_of IS NULL
-                      AND NOT {IS_FROM_PROVIDER}
+                      AND NOT {is_from_provider_sql("c")}
                 ) AS c
                 WHERE c.received_at < statement_timestamp() - make_interval(secs => :grace)
                   AND CASE WHEN c.shop_id IS NULL
@@ -85,7 +86,7 @@ def find_refunded_shortages(connection: Connection, *, limit: int) -> list[UUID]
         SELECT DISTINCT c.credit_id
         FROM (SELECT DISTINCT payment_id FROM refunds WHERE state = 'waiting') AS r
         JOIN payments AS p USING (payment_id)
-        CROSS JOIN LATERAL (SELECT * FROM bank_credits WHERE {_REFERENCE} = p.reference_key OFFSET 0) AS c
+        CROSS JOIN LATERAL (SELECT * FROM bank_credits WHERE {_REFERENCE} = p.reference_key {FENCE}) AS c
         WHERE p.funded_at IS NULL AND p.provider IS NULL AND c.currency = p.currency
           AND {is_unmatched_credit_sql("c")} AND c.taken_minor = 0 AND p.payment_id <> ALL(c.freed_from)
           AND p.amount_minor - c.amount_minor BETWEEN 1 AND {unsent_refunds_sql("p")}
@@ -111,9 +112,10 @@ def find_credits_of_open_debits(connection: Connection, *, grace_seconds: float,
                         UNION ALL
                         SELECT * FROM bank_credits
                         WHERE (bank_id, statement_line) = (d.bank_id, d.takes_back)
-                        OFFSET 0
+                        {FENCE}
                     ) AS c
-                    WHERE {IS_OPEN_REVERSAL} AND c.taken_back_at IS NULL AND {COULD_TAKE}
+                    WHERE {is_open_reversal_sql("d")} AND c.taken_back_at IS NULL
+                      AND {could_reverse_sql("d", "c")}
                       AND c.part_of IS NULL AND (c.booked_as IS NULL OR c.booked_as IN ('split', 'repayment'))
                       AND c.currency = d.currency
                       AND (d.amount_minor = c.amount_minor - c.taken_minor

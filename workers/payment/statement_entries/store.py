@@ -10,14 +10,14 @@ from sqlalchemy import Connection, Row, select, text, update
 
 from accounting.journal.postings import SellerCurrency
 from accounting.reconciliation.open_transfers import is_open_refund_sql
-from accounting.reconciliation.settlement_store import IS_FROM_PROVIDER
+from accounting.reconciliation.settlement_store import is_from_provider_sql
 from accounting.reconciliation.statement_store import HAS_ALL_LINES
 from accounting.reconciliation.store import lines_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import insert_rows
 from infra.postgres.deployment import HAS_ENTRY_KINDS, PROMISES
-from infra.postgres.lookups import filter_sql, lookup_sql
+from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql, payments_by_reference_sql
 from infra.postgres.tables import bank_credits, bank_debits, bank_statements, postings
 from ledger.ids import OrderId, ShopId, derive_id
@@ -351,7 +351,7 @@ def lock_open_credits(connection: Connection, references: Iterable[str]) -> list
         for row in connection.execute(
             text(f"""
                 SELECT c.credit_id, {_REFERENCE} AS reference, c.amount_minor, c.currency,
-                       owner.shop_id, owner.at_wrong_bank OR {IS_FROM_PROVIDER} AS is_unmatchable,
+                       owner.shop_id, owner.at_wrong_bank OR {is_from_provider_sql("c")} AS is_unmatchable,
                        c.cash_account, c.match_id, c.freed_from
                 FROM bank_credits AS c
                 CROSS JOIN LATERAL (SELECT * FROM credit_owners WHERE credit_id = c.credit_id LIMIT 1)
@@ -637,7 +637,7 @@ _ON_REFERENCES: Final = f"""
     FROM ({lookup_sql("bank_credits", "*", {"credit_id": "CAST(:ids AS uuid[])"})}) AS c
     CROSS JOIN LATERAL (
         SELECT * FROM payments
-        WHERE state = 'received' AND reference_key = {comparable_sql("c.bank_reference")} OFFSET 0
+        WHERE state = 'received' AND reference_key = {comparable_sql("c.bank_reference")} {FENCE}
     ) AS p
     CROSS JOIN LATERAL (SELECT * FROM credit_owners WHERE credit_id = c.credit_id LIMIT 1) AS owner
     JOIN shops AS s ON s.shop_id = p.shop_id

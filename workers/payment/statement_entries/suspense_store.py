@@ -7,7 +7,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, case, func, select, text, update
 
-from accounting.reconciliation.reversal_store import COULD_TAKE, IS_OPEN_REVERSAL
+from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
 from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
 from infra.postgres.tables import bank_credits, bank_debits, holds, payments
 from ledger.ids import OrderId, SellerId, ShopId
@@ -51,7 +51,8 @@ def find_possible_reversal(connection: Connection, credit_id: UUID) -> str | Non
     line: str | None = connection.scalar(
         text(f"""
             SELECT d.statement_line FROM bank_debits AS d, bank_credits AS c
-            WHERE c.credit_id = :credit AND {IS_OPEN_REVERSAL} AND {COULD_TAKE} LIMIT 1
+            WHERE c.credit_id = :credit AND {is_open_reversal_sql("d")}
+              AND {could_reverse_sql("d", "c")} LIMIT 1
         """),
         {"credit": credit_id},
     )

@@ -11,7 +11,7 @@ from sqlalchemy import Connection, text, update
 
 from accounting.journal.card_refunds import open_sql, reimbursed_sql
 from infra.postgres.arrays import uuid_array
-from infra.postgres.lookups import lookup_sql
+from infra.postgres.lookups import FENCE, lookup_sql
 from infra.postgres.tables import refund_parts
 from ledger.ids import SellerId
 from workers.payout.refunds.store import leave_open
@@ -49,9 +49,9 @@ def find_parts(connection: Connection, payment_ids: Collection[UUID]) -> dict[UU
                    part.cancelled_minor
             FROM ({_PAYMENTS}) AS p
             CROSS JOIN LATERAL (
-                SELECT * FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id) OFFSET 0
+                SELECT * FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id) {FENCE}
             ) AS r
-            CROSS JOIN LATERAL (SELECT * FROM refund_parts WHERE refund_key = r.refund_key OFFSET 0) AS part
+            CROSS JOIN LATERAL (SELECT * FROM refund_parts WHERE refund_key = r.refund_key {FENCE}) AS part
             ORDER BY r.requested_at, r.refund_key, part.seller_id
         """),
         {"ids": uuid_array(payment_ids)},

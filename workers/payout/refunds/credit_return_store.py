@@ -8,7 +8,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, select, text
 
-from accounting.reconciliation.reversal_store import COULD_TAKE, IS_OPEN_REVERSAL
+from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import bank_credits, credit_returns
 from ledger.accounts import HOUSE, NO_SELLER
@@ -49,7 +49,7 @@ _RETURNS: Final = f"""
            leaving.account AS from_account,
            -- Not while a bank debit may apply to this credit, or has left too little of it.
            NOT EXISTS (SELECT FROM bank_debits AS d
-                       WHERE {IS_OPEN_REVERSAL} AND {COULD_TAKE})
+                       WHERE {is_open_reversal_sql("d")} AND {could_reverse_sql("d", "c")})
            AND c.amount_minor - c.taken_minor >= (
                SELECT coalesce(sum(other.amount_minor), 0) FROM credit_returns AS other
                WHERE other.credit_id = c.credit_id AND other.state NOT IN ('failed', 'returned')
@@ -102,7 +102,8 @@ def lock_credit(connection: Connection, bank_id: str, statement_line: str) -> Cr
                         ELSE c.surplus_minor END AS left_minor,
                    c.booked_as, coalesce(c.kind, 'payment') AS kind,
                    EXISTS (SELECT FROM bank_debits AS d
-                           WHERE {IS_OPEN_REVERSAL} AND {COULD_TAKE}) AS awaits_debit
+                           WHERE {is_open_reversal_sql("d")} AND {could_reverse_sql("d", "c")})
+                               AS awaits_debit
             FROM bank_credits AS c WHERE (c.bank_id, c.statement_line) = (:bank, :line) FOR UPDATE OF c
         """),
         {"bank": bank_id, "line": statement_line},

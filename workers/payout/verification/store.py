@@ -15,6 +15,7 @@ from sqlalchemy import Connection, Row, select, text, update
 
 from infra.postgres.arrays import text_array
 from infra.postgres.bulk import insert_rows
+from infra.postgres.lookups import FENCE
 from infra.postgres.tables import seller_verdicts, verified_names
 from ledger.states import Verification
 from workers.payout.gate.store import gate_sql
@@ -219,7 +220,7 @@ def find_unsent_transfers(
             CROSS JOIN LATERAL (
                 SELECT payout_id FROM withdrawals
                 WHERE (shop_id, seller_id) = (given.shop_id, given.seller_id) AND reserved_at IS NOT NULL
-                OFFSET 0) AS w
+                {FENCE}) AS w
             CROSS JOIN LATERAL (
                 SELECT * FROM transfers WHERE payout_id = w.payout_id AND ended_at IS NULL LIMIT 1) AS t
             CROSS JOIN LATERAL {gate_sql("t")} AS g
