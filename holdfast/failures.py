@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 from psycopg import errors as postgres_errors
 from sqlalchemy.exc import DBAPIError, InterfaceError, OperationalError, ProgrammingError, SQLAlchemyError
 
-from accounting.actions.errors import CommandFailed
+from accounting.actions.errors import CommandFailed, one_line
 from accounting.actions.policy import Resource
 from infra import database_hosts
 from infra.postgres.refusals import configuration_error
@@ -124,9 +124,3 @@ def _refusal_of_database(error: SQLAlchemyError, cause: BaseException | None) ->
 def database_place(settings: Settings) -> str:
     """Return the database's hosts and name, without credentials."""
     return database_hosts.database_place(settings.database_url)
-
-
-def one_line(error: BaseException) -> str:
-    """Return the first line of an error's message, or its class name if the message is empty."""
-    lines = [line.strip() for line in str(error).splitlines() if line.strip()]
-    return lines[0] if lines else type(error).__name__

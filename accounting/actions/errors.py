@@ -36,3 +36,9 @@ def unknown(kind: str, sender_id: str) -> CommandFailed:
     """Build the refusal for a sender that is not registered."""
     remedy = "holdfast shop add" if kind == "shop" else "holdfast bank key add"
     return CommandFailed(f"{kind} {sender_id} is not registered; register it with `{remedy}`")
+
+
+def one_line(error: BaseException) -> str:
+    """Return the first line of an error's message, or its class name if the message is empty."""
+    lines = [line.strip() for line in str(error).splitlines() if line.strip()]
+    return lines[0] if lines else type(error).__name__

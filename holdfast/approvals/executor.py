@@ -18,7 +18,7 @@ from sqlalchemy.exc import SQLAlchemyError
 
 from accounting.actions.command import BaseCommand, Content, PagedCommand, Rule
 from accounting.actions.context import Request, Session
-from accounting.actions.errors import ApprovalRequired, CommandFailed, NotYet
+from accounting.actions.errors import ApprovalRequired, CommandFailed, NotYet, one_line
 from accounting.actions.fields import Source
 from accounting.actions.policy import Actor, Approval, Policy, Role, SecondCall
 from accounting.actions.result import Result
@@ -28,7 +28,7 @@ from holdfast.approvals.catalogue import all_commands
 from holdfast.approvals.request_files import UnreadableFiles, decrypt_files
 from holdfast.approvals.store import Proposal
 from holdfast.command_names import current_name
-from holdfast.failures import command_failures, one_line
+from holdfast.failures import command_failures
 from holdfast.rendering import render
 from infra.keys.vault import open_vault
 from infra.postgres.states import ProposalState

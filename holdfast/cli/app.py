@@ -13,13 +13,12 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from accounting.actions.errors import BAD_USAGE, FAILED, CommandFailed
+from accounting.actions.errors import BAD_USAGE, FAILED, CommandFailed, one_line
 from holdfast.cli.aliases import add_aliases
 from holdfast.cli.command_line import HoldfastGroup, use_shared_classes
 from holdfast.cli.output import READER_GONE, OutputLost, finish_output, print_error, print_line, silence_logs
 from holdfast.command_names import current_name
 from holdfast.environment import hint_at_local_settings
-from holdfast.failures import one_line
 from infra.settings import SettingsError
 
 # What a shell reports for a process that was interrupted: 128 + SIGINT.

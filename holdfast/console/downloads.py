@@ -15,8 +15,8 @@ from starlette.concurrency import run_in_threadpool
 from starlette.responses import StreamingResponse
 from starlette.types import Receive, Scope, Send
 
+from accounting.actions.errors import one_line
 from holdfast.console.web import PageError, Visit
-from holdfast.failures import one_line
 from infra.documents import csv_chunks
 from ledger.ids import ShopId
 from workers.query.exports import Export, prepare_export

@@ -18,12 +18,11 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 from starlette.routing import Route
 
-from accounting.actions.errors import CommandFailed
+from accounting.actions.errors import CommandFailed, one_line
 from holdfast.approvals.api import Operator
 from holdfast.console import formats
 from holdfast.console.readings import Readings
 from holdfast.console.sessions import Session, Sessions
-from holdfast.failures import one_line
 from holdfast.web_protection import Exposure
 from infra.settings import Settings
 from workers.payout.withdrawals.facts import describe_account

@@ -5,8 +5,8 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
+from accounting.actions.errors import one_line
 from holdfast.doctor.diagnosis import Diagnosis
-from holdfast.failures import one_line
 
 ASK_FOR_HELP = "report this as a bug, with the full output of this command"
 

@@ -24,8 +24,6 @@ from workers.ordering.store import leave_out_deferred
 from workers.payment.settlements import store
 from workers.payment.settlements.cover import Cover
 from workers.payment.settlements.decisions import (
-    BankEntry,
-    Line,
     Plan,
     SettlementMatch,
     decide_by_commission,
@@ -35,6 +33,7 @@ from workers.payment.settlements.decisions import (
 )
 from workers.payment.settlements.order_booking import Cause, OrderBooking
 from workers.payment.settlements.order_decisions import CardOrder, OrderChange
+from workers.payment.settlements.records import BankEntry, Line
 from workers.payment.statement_entries import store as entry_store
 from workers.payment.statement_entries.decisions import OpenCredit, OpenDebit, Reversal
 from workers.payment.statement_entries.matching import debit_posting, unblock_orders

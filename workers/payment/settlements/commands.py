@@ -26,13 +26,12 @@ from workers.payment.settlements import review_store, store
 from workers.payment.settlements.booking import book_entry, book_match
 from workers.payment.settlements.cover import Cover
 from workers.payment.settlements.decisions import (
-    BankEntry,
-    Settlement,
     SettlementMatch,
     decide_lines,
     ways_to_pay,
 )
 from workers.payment.settlements.handlers import request_booking, resume_settlements
+from workers.payment.settlements.records import BankEntry, Settlement
 
 # The first revision whose workers know card payments.
 _CARDS_SINCE: Final = "0072"

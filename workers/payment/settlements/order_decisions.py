@@ -7,7 +7,7 @@ is kept until `migrate --finalize`, and for orders that it booked differently un
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from uuid import UUID
 
 from msgspec import Struct, structs
@@ -15,9 +15,7 @@ from msgspec import Struct, structs
 from ledger.card_totals import Position, Share, Totals, decide_position
 from ledger.ids import OrderId, SellerId, ShopId
 from schemas.provider_settled import SIGN_OF_KIND, LineKind
-
-if TYPE_CHECKING:
-    from workers.payment.settlements.decisions import Line
+from workers.payment.settlements.records import Line
 
 _K = LineKind
 _PAYS: Final = (_K.PAYMENT, _K.CAPTURE_REVERSAL)
@@ -111,7 +109,7 @@ def add_lines(totals: Totals, lines: Iterable[tuple[str, int]]) -> Totals:
 class Effect(Struct, frozen=True, gc=False):
     """A line that is applied. Under pairing it settles refunds, or sets the order's credited amount."""
 
-    line: "Line"
+    line: Line
     credited_minor: int = 0
     refund_keys: tuple[UUID, ...] = ()
 
@@ -130,7 +128,7 @@ class OrderChange(Struct, frozen=True, gc=False):
     # What it takes out of `clearing`.
     net_minor: int
 
-    def find_unrequested_refunds(self) -> list["Line"]:
+    def find_unrequested_refunds(self) -> list[Line]:
         """Return its refund lines if they are charged to sellers for lack of a request."""
         lines = [one.line for one in self.effects if one.line.kind is _K.REFUND and not one.refund_keys]
         if lines and self.totals is not None:
@@ -139,7 +137,7 @@ class OrderChange(Struct, frozen=True, gc=False):
         return lines
 
 
-def change_order(order: CardOrder, lines: Sequence["Line"]) -> tuple[OrderChange, list[tuple["Line", str]]]:
+def change_order(order: CardOrder, lines: Sequence[Line]) -> tuple[OrderChange, list[tuple[Line, str]]]:
     """Return the combined change of an order's open lines, and those left for review with the reason."""
     ordered = sorted(lines, key=lambda line: _TRIED[line.kind])
     totals, excess_minor = None, 0
@@ -158,7 +156,7 @@ def change_order(order: CardOrder, lines: Sequence["Line"]) -> tuple[OrderChange
     return OrderChange(order, tuple(effects), totals, funds, fee_minor + excess_minor, net_minor), left
 
 
-def _with(totals: Totals, lines: Iterable["Line"]) -> Totals:
+def _with(totals: Totals, lines: Iterable[Line]) -> Totals:
     return add_lines(totals, ((line.kind, line.gross_minor) for line in lines))
 
 
@@ -173,7 +171,7 @@ class _Entered:
         for key in order.applied:
             self._count(key)
 
-    def enter(self, line: "Line") -> str | None:
+    def enter(self, line: Line) -> str | None:
         """Add a line to the totals, or return why it cannot enter them."""
         kind, minor = line.kind, abs(line.gross_minor)
         key, after = (line.line_id, kind, line.gross_minor), _with(self.totals, [line])
@@ -198,7 +196,7 @@ class _Entered:
         self._known.add(key)
 
 
-def _choose_lines(order: CardOrder, lines: Sequence["Line"]) -> tuple[list["Line"], list[tuple["Line", str]]]:
+def _choose_lines(order: CardOrder, lines: Sequence[Line]) -> tuple[list[Line], list[tuple[Line, str]]]:
     """Divide an order's sorted lines into those that enter its totals now, and those that need review."""
     entered = _Entered(order)
     fitting: list[Line] = []
@@ -246,7 +244,7 @@ def _why_unpaired(order: CardOrder) -> str:
     )
 
 
-def _pair_lines(order: CardOrder, lines: Sequence["Line"]) -> tuple[list[Effect], list["Line"]]:
+def _pair_lines(order: CardOrder, lines: Sequence[Line]) -> tuple[list[Effect], list[Line]]:
     """Apply an order's sorted lines one by one, in a valid sequence; also return the lines left over."""
     left = list(lines)
     credited_minor, refunds, applied = order.position.credited_minor, dict(order.refunds), set(order.applied)
@@ -264,7 +262,7 @@ def _pair_lines(order: CardOrder, lines: Sequence["Line"]) -> tuple[list[Effect]
 
 
 def _pair(
-    line: "Line",
+    line: Line,
     totals: Totals,
     credited_minor: int,
     refunds: Mapping[UUID, int],

@@ -28,8 +28,8 @@ from ledger.card_totals import Position, Share, Totals, decide_position
 from ledger.ids import ShopId
 from ledger.states import LineState
 from schemas.provider_settled import LineKind
-from workers.payment.settlements.decisions import BankEntry, Line, Settlement
 from workers.payment.settlements.order_decisions import CardOrder, add_lines
+from workers.payment.settlements.records import BankEntry, Line, Settlement
 
 _IDS: Final = "CAST(:ids AS uuid[])"
 
@@ -47,7 +47,7 @@ class Provider:
 def find_providers(connection: Connection, names: Iterable[str]) -> dict[str, Provider]:
     query = select(*providers.c["provider", "shop_id", "format", "payer_account"])
     rows = connection.execute(query.where(providers.c.provider.in_(sorted(set(names)))))
-    return {row.provider: Provider(*row) for row in rows}
+    return {row.provider: Provider(**row._asdict()) for row in rows}
 
 
 def lock_provider(connection: Connection, name: str) -> Provider | None:
@@ -227,22 +227,24 @@ def find_waiting(connection: Connection, currency: str | None = None) -> list[Se
         """),
         {"currency": currency},
     )
-    return [Settlement(*row) for row in rows]
+    return [Settlement(**row._asdict()) for row in rows]
 
 
 _OF_ENTRY: Final = f"""
-    currency, booked_at, cash_account, {comparable_sql("counter_account")},
-    concat_ws(' ', bank_reference, text, end_to_end_id)
+    currency, booked_at, cash_account, {comparable_sql("counter_account")} AS counter_account,
+    concat_ws(' ', bank_reference, text, end_to_end_id) AS wording
 """
 _UNUSED_CREDITS: Final = f"""
-    SELECT credit_id, coalesce(match_id, credit_id), bank_id, amount_minor, {_OF_ENTRY},
-           (SELECT shop_id FROM credit_owners AS owner WHERE owner.credit_id = e.credit_id LIMIT 1)
+    SELECT credit_id AS entry_id, coalesce(match_id, credit_id) AS cause_id, bank_id, amount_minor,
+           {_OF_ENTRY},
+           (SELECT shop_id FROM credit_owners AS owner WHERE owner.credit_id = e.credit_id LIMIT 1) AS shop_id
     FROM bank_credits AS e
     WHERE {is_unmatched_credit_sql("e")} AND taken_minor = 0
       AND coalesce(kind, 'payment') IN ('payment', 'other') AND part_of IS NULL
 """
 _UNUSED_DEBITS: Final = f"""
-    SELECT debit_id, debit_id, bank_id, -amount_minor, {_OF_ENTRY}, NULL
+    SELECT debit_id AS entry_id, debit_id AS cause_id, bank_id, -amount_minor AS amount_minor, {_OF_ENTRY},
+           NULL AS shop_id
     FROM bank_debits
     WHERE {is_unmatched_debit_sql("bank_debits")}
       AND coalesce(kind, 'other') NOT IN ('transfer', 'own_transfer')
@@ -260,14 +262,14 @@ def find_unused_entries(connection: Connection, currency: str, amounts: Collecti
         """),
         {"currency": currency, "amounts": array_of(list(amounts))},
     )
-    return [BankEntry(*row) for row in rows]
+    return [BankEntry(**row._asdict()) for row in rows]
 
 
 def lock_unused_entry(connection: Connection, entry: BankEntry) -> BankEntry | None:
     """Lock an entry and read it again; None if it has left suspense."""
     query = f"{_UNUSED_CREDITS} AND credit_id" if entry.amount_minor > 0 else f"{_UNUSED_DEBITS} AND debit_id"
     row = connection.execute(text(f"{query} = :id FOR UPDATE"), {"id": entry.entry_id}).one_or_none()
-    return None if row is None else BankEntry(*row)
+    return None if row is None else BankEntry(**row._asdict())
 
 
 def lock_named_entry(connection: Connection, bank_id: str, statement_line: str) -> BankEntry | None:
@@ -275,7 +277,7 @@ def lock_named_entry(connection: Connection, bank_id: str, statement_line: str) 
     for query in (_UNUSED_CREDITS, _UNUSED_DEBITS):
         named = text(f"{query} AND (bank_id, statement_line) = (:bank, :line) FOR UPDATE")
         if row := connection.execute(named, {"bank": bank_id, "line": statement_line}).one_or_none():
-            return BankEntry(*row)
+            return BankEntry(**row._asdict())
     return None
 
 
@@ -338,19 +340,19 @@ _LINE_COLUMNS: Final = f"""
     l.is_for_shop, l.settles_refund, l.bookings,
     (SELECT payment_id FROM payments AS p
      WHERE (p.provider, p.provider_reference) = (l.provider, l.order_reference) AND p.state = 'received'
-       AND p.currency = s.currency),
+       AND p.currency = s.currency) AS payment_id,
     s.entry_id, s.booked_at, s.received_at, l.cancels_out,
     CASE WHEN (SELECT oldest_code >= '{PROMISES}' FROM deployment)
-         THEN l.provider || ' ' || l.order_reference END
+         THEN l.provider || ' ' || l.order_reference END AS reference
 """
 _SETTLEMENT_OF_LINE: Final = (
     f"CROSS JOIN LATERAL (SELECT * FROM settlements WHERE settlement_key = l.settlement_key {FENCE}) AS s"
 )
 
 
-def _lines(rows: Iterable[Sequence[Any]]) -> list[Line]:
+def _lines(rows: Iterable[Row[Any]]) -> list[Line]:
     return [
-        Line(row[0], row[1], LineKind(row[2]), row[3], row[4], LineState(row[5]), *row[6:]) for row in rows
+        Line(**row._asdict() | {"kind": LineKind(row.kind), "state": LineState(row.state)}) for row in rows
     ]
 
 
@@ -522,35 +524,35 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
         shares = tuple(Share(seller_id, room, *sums[:2]) for seller_id, room, sums in row.shares)
         requested = tuple(Share(seller_id, room, *sums[2:]) for seller_id, room, sums in row.shares)
     totals = Totals(
-        row.amount_minor,
-        0,
-        declared_minor,
-        0,
-        reimbursed_minor,
-        row.is_cancelled,
-        shares,
-        bool(row.may_be_short),
+        amount_minor=row.amount_minor,
+        paid_minor=0,
+        declared_minor=declared_minor,
+        deducted_minor=0,
+        reimbursed_minor=reimbursed_minor,
+        is_cancelled=row.is_cancelled,
+        shares=shares,
+        may_be_short=bool(row.may_be_short),
     )
     if applied:
         totals = add_lines(totals, ((kind, gross_minor) for _, kind, gross_minor in applied))
     settled_minor = declared_minor - int(row.open or 0) - taken_minor
     position = Position(row.credited, settled_minor, row.card_rest_minor or 0)
     return CardOrder(
-        row.payment_id,
-        row.shop_id,
-        row.order_id,
-        row.currency,
-        totals,
-        position,
+        payment_id=row.payment_id,
+        shop_id=row.shop_id,
+        order_id=row.order_id,
+        currency=row.currency,
+        totals=totals,
+        position=position,
         # An order that pairing has booked changes over as soon as both rules agree on it.
-        row.card_rest_minor is not None
+        follows_totals=row.card_rest_minor is not None
         or (is_finalized and not taken_minor and position == decide_position(totals)),
-        row.was_reversed,
-        max(0, int(row.exposed or 0)),
-        tuple((UUID(key), open_minor) for key, open_minor in row.refunds or ()),
-        taken_minor,
-        applied,
-        requested,
+        was_reversed=row.was_reversed,
+        exposed_minor=max(0, int(row.exposed or 0)),
+        refunds=tuple((UUID(key), open_minor) for key, open_minor in row.refunds or ()),
+        taken_from_refunds_minor=taken_minor,
+        applied=applied,
+        requested_shares=requested,
     )
 
 
