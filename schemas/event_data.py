@@ -7,8 +7,9 @@ from pydantic import BaseModel, ConfigDict
 
 from schemas.handling import Handling
 
-# Any of the shop's own keys is accepted.
-ANY_SCOPE: Final = "orders or sellers"
+# The scopes of a shop's own keys, and the `SCOPE` of an event that any of them may send.
+SHOP_SCOPES: Final = ("orders", "sellers")
+ANY_SCOPE: Final = " or ".join(SHOP_SCOPES)
 # The scope of the seller page's key, which signs some events on behalf of a shop's sellers.
 AGENT_SCOPE: Final = "agent"
 # That key's event ids and withdrawal ids have a prefix, so that it cannot use up the shop's own ids.
@@ -39,9 +40,18 @@ class EventData(Strict):
     AGENT: ClassVar[bool] = False
 
     @classmethod
-    def signing_scope(cls) -> str | None:
-        """Return the scopes of all keys that may sign this type, such as `sellers or agent`."""
-        return f"{cls.SCOPE} or {AGENT_SCOPE}" if cls.AGENT else cls.SCOPE
+    def shop_scopes(cls) -> tuple[str, ...]:
+        """Return the scopes of which a shop's key needs one; there are none for a bank's event."""
+        if cls.SCOPE is None:
+            return ()
+        return SHOP_SCOPES if cls.SCOPE == ANY_SCOPE else (cls.SCOPE,)
+
+    @classmethod
+    def signing_scopes(cls) -> tuple[str, ...] | None:
+        """Return the scopes of all keys that may sign this type; None if any key of its bank may."""
+        if cls.SCOPE is None:
+            return None
+        return (*cls.shop_scopes(), AGENT_SCOPE) if cls.AGENT else cls.shop_scopes()
 
     @property
     def needs_link(self) -> bool:

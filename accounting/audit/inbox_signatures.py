@@ -360,7 +360,7 @@ def _check_signature(
             now=datetime.fromtimestamp(signed.timestamp, UTC),
             max_age_s=_A_CENTURY_SECONDS,
             max_ahead_s=_A_CENTURY_SECONDS,
-            scope=INBOUND[first.type].signing_scope(),
+            scopes=INBOUND[first.type].signing_scopes(),
         )
     except SignatureRefused as error:
         return error.detail

@@ -18,7 +18,7 @@ from holdfast.gateway.batching import Batcher
 from holdfast.gateway.problems import Problem, unauthorized
 from holdfast.gateway.store import ShopKey, find_shop_keys
 from infra.crypto.bearer_keys import BearerKey, parse_bearer_key
-from infra.crypto.signatures import SignatureRefused, VerifiedSignature, verify
+from infra.crypto.signatures import SignatureRefused, VerifiedSignature, describe_missing, verify
 from infra.keys.senders import FRESH_SECONDS
 from infra.postgres.polling import poll
 from infra.settings import Settings
@@ -62,8 +62,8 @@ class Access:
         self._reader = Batcher("keys", self._read)
         self._read_again_at = 0.0
 
-    async def admit_bearer(self, bearer: BearerKey, scope: str) -> datetime:
-        """Admit an API key to a scope, such as `orders` or `orders or sellers`; return the time."""
+    async def admit_bearer(self, bearer: BearerKey, scopes: tuple[str, ...]) -> datetime:
+        """Admit an API key that has any of these scopes; return the time."""
         public = bearer.public
 
         def check(keys: Sequence[ShopKey], now: datetime) -> datetime:
@@ -72,14 +72,14 @@ class Access:
                 raise unauthorized(
                     "the API key is unknown, expired or revoked; `holdfast shop api-key add` registers one"
                 )
-            if all(key.scopes.isdisjoint(scope.split(" or ")) for key in matching):
-                raise Problem(HTTPStatus.FORBIDDEN, f"the key lacks the scope {scope}")
+            if all(key.scopes.isdisjoint(scopes) for key in matching):
+                raise Problem(HTTPStatus.FORBIDDEN, describe_missing(scopes))
             return now
 
         return await self._admit(bearer.shop_id, check)
 
     async def admit_signed(
-        self, shop_id: str, scope: str, headers: Mapping[str, str], body: bytes
+        self, shop_id: str, scopes: tuple[str, ...], headers: Mapping[str, str], body: bytes
     ) -> VerifiedSignature:
         """Admit a message that the shop has just signed with any of its Ed25519 keys."""
 
@@ -92,7 +92,7 @@ class Access:
                     now=now,
                     max_age_s=min(SIGNATURE_SECONDS, self._settings.signature_max_age_seconds),
                     max_ahead_s=min(SIGNATURE_SECONDS, self._settings.signature_max_ahead_seconds),
-                    scope=scope,
+                    scopes=scopes,
                 )
             except SignatureRefused as error:
                 if error.reason is QuarantineReason.WRONG_SCOPE:

@@ -46,7 +46,7 @@ from schemas.envelope import (
     SINGLE_CONTENT_TYPE,
     TIMESTAMP_HEADER,
 )
-from schemas.event_data import ANY_SCOPE, EventData
+from schemas.event_data import SHOP_SCOPES, EventData
 from schemas.questions import Question
 from schemas.reasons import Reason
 from schemas.seller_link_requested import SellerLinkRequested
@@ -56,7 +56,7 @@ from workers.query.paging import plan_for_pages
 from workers.query.snapshots import Snapshots
 
 _SIGNATURE_HEADERS: Final = (ID_HEADER, TIMESTAMP_HEADER, SIGNATURE_HEADER)
-_SCOPES: Final = {model.TYPE: model.SCOPE for model in POSTED.values()}
+_SCOPES: Final = {model.TYPE: model.shop_scopes() for model in POSTED.values()}
 # Queries and the feed each have their own threads, so that slow statements delay neither orders nor the feed.
 _QUERY_THREADS: Final = 2
 
@@ -85,9 +85,9 @@ class Gateway:
 
     async def post_event(self, model: type[EventData], request: Request) -> Response:
         """Sign the body as an event of this type, publish it, and return its answer."""
-        bearer, scope = read_bearer_key(request.headers.getlist("authorization")), model.SCOPE or ""
+        bearer, scopes = read_bearer_key(request.headers.getlist("authorization")), model.shop_scopes()
         async with asyncio.timeout(DATABASE_SECONDS):
-            await self._access.admit_bearer(bearer, scope)
+            await self._access.admit_bearer(bearer, scopes)
 
         async def submit() -> tuple[Sequence[Sent], Sequence[Progress]]:
             messages.read_media_type(request, JSON_TYPE)
@@ -95,7 +95,7 @@ class Gateway:
             data = await messages.read_body(request, MAX_EVENT_BYTES)
             # The key may have been revoked while a slow client sent the body.
             async with asyncio.timeout(DATABASE_SECONDS):
-                now = await self._access.admit_bearer(bearer, scope)
+                now = await self._access.admit_bearer(bearer, scopes)
             return await self._sender.submit(messages.sign_event(bearer, model.TYPE, event_id, data, now))
 
         self._request_rate.count(bearer.shop_id)
@@ -104,9 +104,12 @@ class Gateway:
 
     async def post_link(self, request: Request) -> Response:
         """Request a link to the seller page, and return its URL."""
-        bearer, scope = read_bearer_key(request.headers.getlist("authorization")), SellerLinkRequested.SCOPE
+        bearer, scopes = (
+            read_bearer_key(request.headers.getlist("authorization")),
+            SellerLinkRequested.shop_scopes(),
+        )
         async with asyncio.timeout(DATABASE_SECONDS):
-            await self._access.admit_bearer(bearer, scope or "")
+            await self._access.admit_bearer(bearer, scopes)
         self._request_rate.count(bearer.shop_id)
         with self._in_progress.one(bearer.shop_id):
             messages.read_media_type(request, JSON_TYPE)
@@ -116,7 +119,7 @@ class Gateway:
             token = links.derive_token(bearer, event_id)
             data = links.add_link_id(await messages.read_body(request, MAX_EVENT_BYTES), token)
             async with asyncio.timeout(DATABASE_SECONDS):
-                now = await self._access.admit_bearer(bearer, scope or "")
+                now = await self._access.admit_bearer(bearer, scopes)
             submission = messages.sign_event(bearer, SellerLinkRequested.TYPE, event_id, data, now)
             if self._page_url is None:
                 raise unavailable("an operator has to set HOLDFAST_SELLERS_URL for the `api` process")
@@ -144,7 +147,7 @@ class Gateway:
 
     async def get_answer(self, model: type[Question], request: Request) -> Response:
         """Answer a query from the read model, without storing the query or its answer."""
-        shop_id = await self._admit_reader(request, model.SCOPE or "")
+        shop_id = await self._admit_reader(request, model.shop_scopes())
         self._query_rate.count(shop_id)
         event_id = str(new_id())
         question = messages.read_query(request, model, request_id=event_id)
@@ -153,7 +156,7 @@ class Gateway:
 
     async def get_resource(self, route: ReadRoute, request: Request) -> Response:
         """Return a list or a profile from the read model."""
-        shop_id = await self._admit_reader(request, route.scope)
+        shop_id = await self._admit_reader(request, route.scopes)
         self._query_rate.count(shop_id)
         query = messages.read_query(request, route.query)
 
@@ -167,7 +170,7 @@ class Gateway:
 
     async def get_feed(self, request: Request) -> Response:
         """Return the shop's next events."""
-        shop_id = await self._admit_reader(request, ANY_SCOPE)
+        shop_id = await self._admit_reader(request, SHOP_SCOPES)
         query = messages.read_query(request, feed.FeedQuery)
 
         def read() -> feed.Page:
@@ -187,14 +190,14 @@ class Gateway:
     async def _verify(self, request: Request, body: bytes, media_type: str) -> Submission:
         envelopes = messages.read_envelopes(body, media_type)
         first = envelopes[0]
-        (kind, shop_id), scope = first.sender, _SCOPES.get(first.type)
-        if scope is None:
+        (kind, shop_id), scopes = first.sender, _SCOPES.get(first.type)
+        if scopes is None:
             raise invalid("type: is not an event that shops send")
         if kind != "shop":
             raise invalid("source: must be /shops/<shop_id>")
         headers = {name: request.headers[name] for name in _SIGNATURE_HEADERS}
         async with asyncio.timeout(DATABASE_SECONDS):
-            signature = await self._access.admit_signed(shop_id, scope, headers, body)
+            signature = await self._access.admit_signed(shop_id, scopes, headers, body)
         self._request_rate.count(shop_id)
         if media_type == SINGLE_CONTENT_TYPE and signature.webhook_id != first.id:
             raise invalid(f"{ID_HEADER}: must be the event's id")
@@ -208,10 +211,10 @@ class Gateway:
         failpoint("api: before response")
         return respond(sent, known, progress, is_batch=is_batch)
 
-    async def _admit_reader(self, request: Request, scope: str) -> ShopId:
+    async def _admit_reader(self, request: Request, scopes: tuple[str, ...]) -> ShopId:
         bearer = read_bearer_key(request.headers.getlist("authorization"))
         async with asyncio.timeout(DATABASE_SECONDS):
-            await self._access.admit_bearer(bearer, scope)
+            await self._access.admit_bearer(bearer, scopes)
         self._request_rate.count(bearer.shop_id)
         return bearer.shop_id
 

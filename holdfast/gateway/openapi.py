@@ -266,7 +266,7 @@ def _read(path: str, route: ReadRoute) -> JsonSchema:
         "operationId": f"get_{name.replace('-', '_')}",
         "tags": ["queries"],
         "summary": meaning.partition(".")[0],
-        "description": f"{meaning} The key needs the scope {route.scope}.",
+        "description": f"{meaning} The key needs the scope {' or '.join(route.scopes)}.",
         "parameters": _query_parameters(schema_of(route.query, refuse_unknown=True)[0], examples),
         "responses": {"200": found, **_problems([*_OF_READS, "422"])},
     }

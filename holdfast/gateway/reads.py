@@ -8,13 +8,14 @@ from typing import Final
 from holdfast.gateway import instructions, list_store, profile_store, resources
 from holdfast.gateway.resources import ListQuery, Resource
 from ledger.ids import SellerId, ShopId
-from schemas.event_data import ANY_SCOPE
+from schemas.event_data import SHOP_SCOPES
 from workers.query.snapshots import Snapshot
 
 
 @dataclass(frozen=True, slots=True)
 class ReadRoute:
-    scope: str
+    # A key needs one of them.
+    scopes: tuple[str, ...]
     query: type[Resource]
     response: type[Resource]
     listing: list_store.Listing | None = None
@@ -33,13 +34,13 @@ class ReadRoute:
 
 
 def _list(scope: str, query: type[ListQuery], listing: list_store.Listing) -> ReadRoute:
-    return ReadRoute(scope, query, listing.page, listing)
+    return ReadRoute((scope,), query, listing.page, listing)
 
 
 READS: Final[Mapping[str, ReadRoute]] = {
-    "/v1/shop": ReadRoute(ANY_SCOPE, resources.ShopQuery, resources.ShopProfile),
-    "/v1/seller": ReadRoute("sellers", resources.SellerQuery, resources.SellerProfile),
-    "/v1/payment-instructions": ReadRoute("orders", resources.OrderQuery, resources.TransferInstructions),
+    "/v1/shop": ReadRoute(SHOP_SCOPES, resources.ShopQuery, resources.ShopProfile),
+    "/v1/seller": ReadRoute(("sellers",), resources.SellerQuery, resources.SellerProfile),
+    "/v1/payment-instructions": ReadRoute(("orders",), resources.OrderQuery, resources.TransferInstructions),
     "/v1/orders": _list("orders", resources.OrdersQuery, list_store.ORDERS),
     "/v1/refunds": _list("orders", resources.RefundsQuery, list_store.REFUNDS),
     "/v1/disputes": _list("orders", resources.DisputesQuery, list_store.DISPUTES),

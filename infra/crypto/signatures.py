@@ -135,11 +135,11 @@ def verify(
     now: datetime,
     max_age_s: int,
     max_ahead_s: int,
-    scope: str | None,
+    scopes: tuple[str, ...] | None,
     first_key: str | None = None,
 ) -> VerifiedSignature:
     """
-    Verify a message's signatures; one valid signature by a key with `scope` (`a`, `a or b`) is enough.
+    Verify a message's signatures; one valid signature by a key with any of `scopes` is enough.
 
     `first_key` is the id of the key to try first: the one that verified this sender's last message. At most
     `MAX_CHECKS` signatures are checked, however many keys and signatures there are.
@@ -158,7 +158,7 @@ def verify(
     right_key = wrong_key = None
     signatures = _Signatures(signature)
     for key in signatures.fitting(keys, signed, first_key):
-        if scope is None or scope in key.scopes or not key.scopes.isdisjoint(scope.split(" or ")):
+        if scopes is None or not key.scopes.isdisjoint(scopes):
             right_key = key
             break
         wrong_key = key
@@ -178,8 +178,12 @@ def verify(
             signed=True,
         )
     if right_key is None:
-        raise SignatureRefused(QuarantineReason.WRONG_SCOPE, f"the key lacks the scope {scope}", signed=True)
+        raise SignatureRefused(QuarantineReason.WRONG_SCOPE, describe_missing(scopes or ()), signed=True)
     return VerifiedSignature(right_key, webhook_id, unix_s, signature)
+
+
+def describe_missing(scopes: Sequence[str]) -> str:
+    return f"the key lacks the scope {' or '.join(scopes)}"
 
 
 class Signer:

@@ -33,7 +33,7 @@ from schemas.order_paid import OrderPaid
 from schemas.reasons import QuarantineReason
 
 # Attribute access on a model class is slow, so read these once.
-_ORDER_PAID, _OF_ORDERS = OrderPaid.TYPE, OrderPaid.SCOPE
+_ORDER_PAID, _OF_ORDERS = OrderPaid.TYPE, OrderPaid.signing_scopes()
 
 # As many senders as the key cache holds; only a valid signature adds an entry.
 _MAX_LAST_KEYS = 10_000
@@ -50,7 +50,7 @@ class ReadMessage(Struct, frozen=True, gc=False):
     """
 
     sender: tuple[str, str]
-    scope: str | None
+    scopes: tuple[str, ...] | None
     envelopes: Sequence[Envelope]
     orders: Sequence[FastOrder] | None
 
@@ -75,7 +75,7 @@ def read_message(delivery: Delivery) -> ReadMessage | Refusal:
     sender = first.sender
     if sender[0] != ("bank" if model.SCOPE is None else "shop"):
         return Refusal(QuarantineReason.UNKNOWN_SENDER, f"{first.type} does not come from a {sender[0]}")
-    return ReadMessage(sender, model.signing_scope(), envelopes, None)
+    return ReadMessage(sender, model.signing_scopes(), envelopes, None)
 
 
 def _check_route(delivery: Delivery, type_: str) -> Refusal | None:
@@ -169,7 +169,7 @@ class Ingress:
         self._now = now
         self._earliest_arrivals = earliest_arrivals
         # The key that last verified a signature, by sender and scope.
-        self._last_key_ids: dict[tuple[tuple[str, str], str | None], str] = {}
+        self._last_key_ids: dict[tuple[tuple[str, str], tuple[str, ...] | None], str] = {}
 
     def admit(self, deliveries: Sequence[Delivery]) -> list[InboundEvent]:
         """
@@ -302,7 +302,7 @@ class Ingress:
         sender = senders.get(read.sender)
         if sender is None:
             return Refusal(QuarantineReason.UNKNOWN_SENDER, f"{kind} {sender_id} is not registered")
-        last_key_id = self._last_key_ids.get((read.sender, read.scope))
+        last_key_id = self._last_key_ids.get((read.sender, read.scopes))
         try:
             verified = verify(
                 body=delivery.body,
@@ -311,7 +311,7 @@ class Ingress:
                 now=batch.now,
                 max_age_s=self._max_age_seconds,
                 max_ahead_s=self._max_ahead_seconds,
-                scope=read.scope,
+                scopes=read.scopes,
                 first_key=last_key_id,
             )
         except SignatureRefused as error:
@@ -319,7 +319,7 @@ class Ingress:
         if verified.key.key_id != last_key_id:
             if len(self._last_key_ids) >= _MAX_LAST_KEYS:
                 self._last_key_ids.clear()
-            self._last_key_ids[read.sender, read.scope] = verified.key.key_id
+            self._last_key_ids[read.sender, read.scopes] = verified.key.key_id
         envelopes = read.envelopes
         is_agent = AGENT_SCOPE in verified.key.scopes
         if wrong := _check_ids(delivery, envelopes, verified.webhook_id, is_agent=is_agent):

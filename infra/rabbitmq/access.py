@@ -51,7 +51,7 @@ from infra.rabbitmq.topology import (
 )
 from infra.settings import PUBLIC_SCHEMA
 from ledger.ids import ShopId
-from schemas.event_data import ANY_SCOPE
+from schemas.event_data import SHOP_SCOPES
 from schemas.inbound import INBOUND
 
 NOTHING = "^$"
@@ -174,7 +174,7 @@ def api_user() -> BrokerUser:
         API,
         write=f"^{_one_of([INBOUND_EXCHANGE])}$",
         read=NOTHING,
-        routing_keys={INBOUND_EXCHANGE: _types_of([*ANY_SCOPE.split(" or "), "compliance"])},
+        routing_keys={INBOUND_EXCHANGE: _types_of([*SHOP_SCOPES, "compliance"])},
     )
 
 
@@ -319,8 +319,7 @@ def _types_of(scopes: Collection[str | None]) -> str:
     types = [
         name
         for name, model in INBOUND.items()
-        # Some event types accept any scope.
-        if model.SCOPE in scopes or (model.SCOPE == ANY_SCOPE and set(ANY_SCOPE.split(" or ")) & set(scopes))
+        if model.SCOPE in scopes or not set(model.shop_scopes()).isdisjoint(scopes)
     ]
     if not types:
         raise ValueError(f"no event has one of the scopes {sorted(map(str, scopes))}")

@@ -103,7 +103,7 @@ def every_request(client):
         yield model.SCOPE, client.http.get(path, params=EXAMPLES[model.TYPE])
     for path, route in READS.items():
         ids = {name: "x-1" for name in ("seller_id", "order_id") if name in route.query.model_fields}
-        yield route.scope, client.http.get(path, params=ids)
+        yield " or ".join(route.scopes), client.http.get(path, params=ids)
     yield "orders or sellers", client.get("events")
 
 

@@ -196,7 +196,7 @@ def test_replayed_events_keep_their_ids_and_verify(
             now=datetime.now(UTC),
             max_age_s=60,
             max_ahead_s=60,
-            scope=None,
+            scopes=None,
         )
         content = json.loads(body)
         events = content if isinstance(content, list) else [content]

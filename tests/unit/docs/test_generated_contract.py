@@ -56,7 +56,7 @@ def test_examples_as_they_travel_are_signed_by_the_key_beside_them() -> None:
             now=signed_at,
             max_age_s=1,
             max_ahead_s=1,
-            scope=None,
+            scopes=None,
         )
         assert json.loads(body) == example_event(type_)
 

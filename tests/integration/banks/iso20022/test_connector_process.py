@@ -122,7 +122,7 @@ def take(inbound: Inbound, public_key: str) -> object:
         now=datetime.now(UTC),
         max_age_s=60,
         max_ahead_s=5,
-        scope=None,
+        scopes=None,
     )
     [event] = parse_message(body, properties.content_type)  # type: ignore[attr-defined]
     assert event.source == "/banks/haus"

@@ -36,7 +36,7 @@ def read_authentic(bank: BankProcess, message: tuple[Any, Any, bytes]) -> list[E
         now=datetime.now(UTC),
         max_age_s=60,
         max_ahead_s=5,
-        scope=None,
+        scopes=None,
     )
     envelopes = [
         event for event in parse_message(body, properties.content_type) if isinstance(event, Envelope)

@@ -51,7 +51,7 @@ def check(
         now=now,
         max_age_s=3600,
         max_ahead_s=300,
-        scope=scope,
+        scopes=scope and (scope,),
         first_key=first_key,
     )
 
