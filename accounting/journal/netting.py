@@ -12,6 +12,7 @@ from uuid import UUID
 from accounting.journal.debts import lock_debts, lock_standing_debts, write_debts
 from accounting.journal.postings import SellerCurrency, lock_available
 from accounting.journal.unit_of_work import UnitOfWork
+from ledger.event_ids import EventKind, debt_incurred_id
 from ledger.ids import OrderId, derive_id
 from ledger.postings import Posting, PostingKind
 from schemas.outgoing import SellerDebtIncurred, SellerDebtPaid
@@ -76,7 +77,7 @@ def emit_debt_paid(
 ) -> None:
     """Notify the shop that money paid a debt; `cause_id` is the hold, payout or entry behind it."""
     work.emit(
-        derive_id("seller_debt_paid", cause_id),
+        derive_id(EventKind.SELLER_DEBT_PAID, cause_id),
         key.shop_id,
         SellerDebtPaid(
             seller_id=key.seller_id,
@@ -154,7 +155,7 @@ def debit_late_payouts(
 def _incur_debt(work: UnitOfWork, posting: Posting, owed_minor: int) -> None:
     work.post([posting])
     work.emit(
-        derive_id("seller_debt_incurred", posting.posting_id),
+        debt_incurred_id(posting.posting_id),
         posting.shop_id,
         SellerDebtIncurred(
             seller_id=posting.seller_id,

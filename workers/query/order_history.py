@@ -9,12 +9,20 @@ from sqlalchemy import Connection
 
 from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
 from infra.postgres.references import comparable_sql
+from ledger.event_ids import (
+    DisputeEvent,
+    EventKind,
+    RefundOutcome,
+    dispute_answer_id,
+    dispute_event_id,
+    possible_event_ids,
+    refund_outcome_id,
+)
 from ledger.ids import (
     OrderId,
     ShopId,
-    attempt_suffix,
     derive_id,
-    key_id,
+    hold_scheduled_id,
     loss_answer_id,
     match_undone_id,
     order_answer_id,
@@ -31,7 +39,7 @@ from workers.query.history import collect_history, find_events, read_rows, value
 from workers.query.status import find_order_statuses
 from workers.query.timeline import History, Row
 
-_OF_CREDITS: Final = ("order_funded", "order_payment_differs")
+_OF_MATCHES: Final = (EventKind.ORDER_FUNDED, EventKind.ORDER_PAYMENT_DIFFERS)
 # Columns of optional features; an order that does not use them does not show them.
 _OPTIONAL: Final = frozenset(
     {"cancelled_at", "split_fee_minor", "delivery_days", "delivered_at", "refund_days"}
@@ -170,7 +178,7 @@ def trace_order(connection: Connection, shop_id: ShopId, order_id: OrderId, *, o
     """Collect what is known about an order, and what it waits for; for `outbox` see `collect_history`."""
     states = _find_states(connection, shop_id, order_id)
     payments, refunds = states["payments"], states["refunds"]
-    payment_ids = values_of(payments, "payment_id")
+    payment_ids, causes = values_of(payments, "payment_id"), _causes(states)
     matches = _Matches(states["bank_credits"], payment_ids)
     status = find_order_statuses(connection, [(shop_id, order_id)], for_operators=True).get(
         (shop_id, order_id)
@@ -184,12 +192,12 @@ def trace_order(connection: Connection, shop_id: ShopId, order_id: OrderId, *, o
         order_id,
         status=status,
         states=states,
-        causes=_causes(states),
+        causes=causes,
         postings=matches.postings,
         events=find_events(
             connection,
             shop_id,
-            _event_ids(shop_id, order_id, states, matches),
+            [*possible_event_ids(causes), *_other_event_ids(shop_id, order_id, states, matches)],
             min(values_of(payments, "received_at"), default=None),
             type_="order.rejected",
             value=order_id,
@@ -306,7 +314,7 @@ def _causes(states: dict[str, list[Row]]) -> list[UUID]:
 def _scheduled_ids(states: dict[str, list[Row]]) -> list[UUID]:
     """Return the ids that `hold.scheduled` may have: after a delivery, and after each funding."""
     credited = [row["received_at"] for row in states["bank_credits"]]
-    return [derive_id("hold_scheduled", row["hold_id"]) for row in states["holds"]] + [
+    return [hold_scheduled_id(row["hold_id"]) for row in states["holds"]] + [
         period_started_id(row["hold_id"], funded_at)
         for row in states["holds"]
         if "period_started_at" in row
@@ -314,60 +322,34 @@ def _scheduled_ids(states: dict[str, list[Row]]) -> list[UUID]:
     ]
 
 
-def _event_ids(
+def _other_event_ids(
     shop_id: ShopId, order_id: OrderId, states: dict[str, list[Row]], matches: _Matches
 ) -> list[UUID]:
-    """Return the ids of all events that may exist for an order; keep in step with the handlers."""
-    hold_ids = values_of(states["holds"], "hold_id")
-    ids = [order_answer_id(shop_id, order_id), order_closed_id(shop_id, order_id)]
-    ids += _scheduled_ids(states)
-    ids += [derive_id(told, cause) for cause in matches.booked for told in _OF_CREDITS]
-    ids += [derive_id("order_unfunded", id_) for id_ in matches.undone]
-    ids += [derive_id("order_unfunded", row["debit_id"]) for row in states["bank_debits"]]
-    ids += [derive_id(f"order_{row['what']}", row["movement_id"]) for row in states.get("card_movements", ())]
-    ids += [
-        derive_id(what, row["adjustment_id"])
-        for what in ("refund_settled", "refund_failed")
-        for row in states.get("card_adjustments", ())
-    ]
-    ids += [derive_id(what, id_) for what in ("hold_released", "seller_debt_paid") for id_ in hold_ids]
-    ids += [
-        derive_id(what, row["claim_id"])
-        for what in ("seller_debited", "seller_debit_reversed")
-        for row in states["claims"]
-    ]
-    ids += [
-        derive_id(what, row["part_id"])
-        for what in (
-            "hold_reduced",
-            "hold_restored",
-            "seller_debit_reversed",
-            "seller_debt_paid",
-            "refund_failed",
-        )
-        for row in states["taken_parts"]
-    ]
+    """Return the possible ids of the order's events that are not derived from one of its `_causes` alone."""
+    ids = [order_answer_id(shop_id, order_id), order_closed_id(shop_id, order_id), *_scheduled_ids(states)]
+    ids += [derive_id(kind, cause) for cause in matches.booked for kind in _OF_MATCHES]
+    ids += [derive_id(EventKind.ORDER_UNFUNDED, cause) for cause in matches.undone]
     ids += [
         loss_answer_id(type_, shop_id, order_id, row["loss_id"])
         for type_ in ("loss.assigned", "loss.withdrawn")
         for row in states.get("losses", ())
     ]
-    for row in states["disputes"]:
-        ids += [
-            key_id(f"answer:{type_}", shop_id, row["dispute_id"])
-            for type_ in ("dispute.opened", "dispute.resolved")
-        ]
-        ids += [
-            derive_id(f"{what}:{hold_id}", row["dispute_key"])
-            for what in ("hold_frozen", "hold_unfrozen")
-            for hold_id in hold_ids
-        ]
-    for row in states["refunds"]:
-        ids.append(key_id("answer:refund.requested", shop_id, row["refund_id"]))
-        ids += [derive_id(f"hold_refunded:{hold_id}", row["refund_key"]) for hold_id in hold_ids]
-        ids += [
-            derive_id(f"refund.{name}{attempt_suffix(attempt)}", row["refund_key"])
-            for name in ("settled:settled", "failed:failed", "failed:returned", "failed:paid_again")
-            for attempt in range(row["attempt"] + 1)
-        ]
+    ids += [
+        dispute_answer_id(type_, shop_id, row["dispute_id"])
+        for type_ in ("dispute.opened", "dispute.resolved")
+        for row in states["disputes"]
+    ]
+    ids += [dispute_answer_id("refund.requested", shop_id, row["refund_id"]) for row in states["refunds"]]
+    ids += [
+        dispute_event_id(event, key, hold["hold_id"])
+        for key in values_of(states["disputes"], "dispute_key") + values_of(states["refunds"], "refund_key")
+        for hold in states["holds"]
+        for event in DisputeEvent
+    ]
+    ids += [
+        refund_outcome_id(outcome, row["refund_key"], attempt)
+        for row in states["refunds"]
+        for attempt in range(row["attempt"] + 1)
+        for outcome in RefundOutcome
+    ]
     return ids

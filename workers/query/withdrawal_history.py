@@ -9,6 +9,7 @@ from sqlalchemy import Connection
 
 from accounting.actions.store import is_agreed_sql
 from ledger.accounts import NO_SELLER
+from ledger.event_ids import debt_incurred_id, possible_event_ids
 from ledger.ids import ShopId, derive_id, difference_id
 from ledger.postings import PostingKind
 from workers.payout.transfers.store import shop_payout_state_sql
@@ -153,32 +154,18 @@ def trace_shop_payout(connection: Connection, shop_id: ShopId, reference: str, *
 def _event_ids(
     shop_id: ShopId, withdrawal_id: str, payout_ids: Sequence[UUID], differences: Sequence[UUID]
 ) -> list[UUID]:
-    """Return the ids of all events that may exist for a withdrawal; keep in step with the handlers."""
+    """Return the ids of all events that may exist for a withdrawal."""
     answer_id = withdrawal_answer_id(shop_id, withdrawal_id)
-    return (
-        [answer_id, *other_event_ids(answer_id)]
-        + [
-            derive_id(what, payout_id)
-            for what in (
-                "payout.submitted",
-                "payout.settled",
-                "payout.failed",
-                "payout.returned",
-                "seller_debt_paid",
-            )
-            for payout_id in payout_ids
-        ]
-        + [
-            derive_id(what, cause)
-            for what in ("seller_credited", "seller_debt_paid")
-            for cause in differences
-        ]
-        + [
-            derive_id("seller_debt_incurred", derive_id(kind, payout_id))
+    return [
+        answer_id,
+        *other_event_ids(answer_id),
+        *possible_event_ids([*payout_ids, *differences]),
+        *(
+            debt_incurred_id(derive_id(kind, payout_id))
             for kind in (PostingKind.PAYOUT_ADVANCED, PostingKind.PAYOUT_OWED_LATE)
             for payout_id in payout_ids
-        ]
-    )
+        ),
+    ]
 
 
 def _find_lapsed(connection: Connection, subject: str, maker_action: str) -> list[Row]:

@@ -15,6 +15,7 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import claims
 from ledger.accounts import NO_SELLER
+from ledger.event_ids import EventKind
 from ledger.ids import derive_id
 from ledger.postings import Posting, PostingKind
 from schemas.outgoing import SellerDebited, SellerDebitReversed
@@ -104,7 +105,7 @@ def _post_return(work: UnitOfWork, clawback: ActiveClawback, *, waived: int) -> 
 
 def _emit_debited(work: UnitOfWork, clawback: Clawback, *, taken: int, owed: int) -> None:
     work.emit(
-        derive_id("seller_debited", clawback.claim_id),
+        derive_id(EventKind.SELLER_DEBITED, clawback.claim_id),
         clawback.shop_id,
         SellerDebited(
             seller_id=clawback.seller_id,
@@ -120,7 +121,7 @@ def _emit_debited(work: UnitOfWork, clawback: Clawback, *, taken: int, owed: int
 
 def _emit_reversed(work: UnitOfWork, clawback: ActiveClawback, paid: DebtPaid) -> None:
     work.emit(
-        derive_id("seller_debit_reversed", clawback.claim_id),
+        derive_id(EventKind.SELLER_DEBIT_REVERSED, clawback.claim_id),
         clawback.key.shop_id,
         SellerDebitReversed(
             seller_id=clawback.key.seller_id,

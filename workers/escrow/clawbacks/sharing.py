@@ -19,6 +19,7 @@ from accounting.journal.netting import pay_debts
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from ledger.accounts import NO_SELLER
+from ledger.event_ids import EventKind
 from ledger.ids import derive_id
 from ledger.money import fee_minor
 from ledger.postings import Posting, PostingKind
@@ -183,7 +184,7 @@ def take_from_hold(allocation: Allocation, hold: AdjustableHold, share: int) -> 
     hold.refunded_minor += share
     hold.taken_back_minor += share
     hold.state = hold.state if hold.left_minor else "refunded"
-    _emit(allocation, part, "hold_reduced", HoldReduced)
+    _emit(allocation, part, EventKind.HOLD_REDUCED, HoldReduced)
 
 
 def return_to_hold(allocation: Allocation, hold: AdjustableHold, minor: int) -> UUID:
@@ -251,7 +252,7 @@ def put_back(allocation: Allocation, parts: Sequence[TakenPart]) -> None:
             _lift(hold, part)
             hold.state = "frozen" if hold.is_disputed else "held"
             _post(allocation, part, PostingKind.HELD_RESTORED, part.amount_minor)
-            _emit(allocation, part, "hold_restored", HoldRestored)
+            _emit(allocation, part, EventKind.HOLD_RESTORED, HoldRestored)
     returned: dict[UUID, tuple[int, int] | None] = dict.fromkeys(part.part_id for part in parts)
     mark_parts_returned(
         allocation.work.connection, returned | _release_late(allocation, late), now=allocation.work.now
@@ -294,7 +295,7 @@ def _release_late(allocation: Allocation, parts: Sequence[TakenPart]) -> dict[UU
         returned[part.part_id] = (minor, debt.owed_minor)
         if minor:
             allocation.work.emit(
-                derive_id("seller_debit_reversed", part.part_id),
+                derive_id(EventKind.SELLER_DEBIT_REVERSED, part.part_id),
                 key.shop_id,
                 SellerDebitReversed(
                     seller_id=key.seller_id,
@@ -308,10 +309,10 @@ def _release_late(allocation: Allocation, parts: Sequence[TakenPart]) -> dict[UU
     return returned
 
 
-def _emit(allocation: Allocation, part: TakenPart, name: str, event_type: type[HoldReduced]) -> None:
+def _emit(allocation: Allocation, part: TakenPart, kind: EventKind, event_type: type[HoldReduced]) -> None:
     hold = allocation.holds[part.hold_id]
     allocation.work.emit(
-        derive_id(name, part.part_id),
+        derive_id(kind, part.part_id),
         hold.key.shop_id,
         event_type(
             hold_id=str(hold.hold_id),

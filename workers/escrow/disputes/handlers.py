@@ -13,7 +13,8 @@ from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYMENT_BANK, PAYMENT_INTAKE
-from ledger.ids import OrderId, SellerId, derive_id, key_id
+from ledger.event_ids import DisputeEvent, dispute_event_id
+from ledger.ids import OrderId, SellerId, key_id
 from ledger.references import comparable
 from ledger.states import DisputeState, HoldState
 from schemas.credit_requested import CreditRequested
@@ -22,23 +23,13 @@ from schemas.handling import Asset
 from schemas.inbound import queues_that_reduce
 from schemas.losses import LossAssigned, LossWithdrawn
 from schemas.order_updates import OrderCancelled, OrderDelivered
-from schemas.outgoing import (
-    DisputeAccepted,
-    HoldFrozen,
-    HoldUnfrozen,
-)
+from schemas.outgoing import DisputeAccepted, HoldFrozen, HoldUnfrozen
 from schemas.reasons import Reason
 from workers.escrow.card_orders.assignments import receive_losses
 from workers.escrow.card_orders.takeover import holds_to_refund
 from workers.escrow.credits.handlers import receive_credits
 from workers.escrow.disputes import store
-from workers.escrow.disputes.decisions import (
-    ProtectedHold,
-    decide_dispute,
-    decide_refund,
-    freeze,
-    unfreeze,
-)
+from workers.escrow.disputes.decisions import ProtectedHold, decide_dispute, decide_refund, freeze, unfreeze
 from workers.escrow.disputes.late_refunds import lock_balances
 from workers.escrow.disputes.order_updates import cancel, deliver, repeat_schedules
 from workers.escrow.disputes.refunds import give_back_parts, request_refund
@@ -323,7 +314,7 @@ def _open_dispute(
     for hold in frozen:
         working_set.change(order, freeze(hold, dispute_key))
         work.emit(
-            derive_id(f"hold_frozen:{hold.hold_id}", dispute_key),
+            dispute_event_id(DisputeEvent.FROZEN, dispute_key, hold.hold_id),
             event.shop_id,
             HoldFrozen(
                 hold_id=str(hold.hold_id),
@@ -411,7 +402,7 @@ def _free(
     times = find_release_times(work.connection, [hold.hold_id for hold in freed])
     for hold in freed:
         work.emit(
-            derive_id(f"hold_unfrozen:{hold.hold_id}", dispute.dispute_key),
+            dispute_event_id(DisputeEvent.UNFROZEN, dispute.dispute_key, hold.hold_id),
             event.shop_id,
             HoldUnfrozen(
                 hold_id=str(hold.hold_id),

@@ -5,7 +5,8 @@ from uuid import UUID
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import PAYOUT_BANK
-from ledger.ids import OrderId, SellerId, ShopId, derive_id, key_id, refund_attempt_id, refund_part_id
+from ledger.event_ids import DisputeEvent, dispute_event_id
+from ledger.ids import OrderId, SellerId, ShopId, key_id, refund_attempt_id, refund_part_id
 from ledger.postings import Posting, PostingKind
 from schemas.disputes import DisputeResolved, RefundRequested
 from schemas.outgoing import HoldRefunded, RefundAccepted
@@ -117,7 +118,7 @@ def give_back_parts(
 def _emit_refunded(work: UnitOfWork, refund: NewRefund, part: RefundOf) -> None:
     hold = part.hold
     work.emit(
-        derive_id(f"hold_refunded:{hold.hold_id}", refund.refund_key),
+        dispute_event_id(DisputeEvent.REFUNDED, refund.refund_key, hold.hold_id),
         refund.shop_id,
         HoldRefunded(
             hold_id=str(hold.hold_id),

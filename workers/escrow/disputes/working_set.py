@@ -9,6 +9,7 @@ from sqlalchemy import Connection
 from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
+from ledger.event_ids import dispute_answer_id
 from ledger.ids import OrderId, ShopId, key_id
 from ledger.states import DisputeState
 from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
@@ -68,7 +69,7 @@ class WorkingSet:
 def answer_id(event: InboundEvent) -> UUID:
     match event.data:
         case DisputeOpened(dispute_id=id_) | DisputeResolved(dispute_id=id_) | RefundRequested(refund_id=id_):
-            return key_id(f"answer:{event.envelope.type}", event.sender_id, id_)
+            return dispute_answer_id(event.envelope.type, event.sender_id, id_)
         case OrderDelivered() | OrderCancelled():
             # The id of a rejection, which is not final for the order. An accepted event replaces it.
             return key_id(f"answer:{event.envelope.type}", event.envelope.source, event.envelope.id)

@@ -20,6 +20,7 @@ from infra.observability.metrics import (
     observe_repeated,
 )
 from infra.rabbitmq.topology import ESCROW_HOLD, ESCROW_RELEASE
+from ledger.event_ids import EventKind
 from ledger.ids import derive_ids, each_once, order_answer_ids, period_started_id
 from ledger.postings import Posting, PostingKind
 from ledger.protection_period import ends_at
@@ -328,7 +329,9 @@ def _release(work: UnitOfWork, releases: Sequence[Release]) -> None:
             if amount
         ]
     )
-    event_ids = derive_ids(repeat("hold_released", len(releases)), [one.hold.hold_id for one in releases])
+    event_ids = derive_ids(
+        repeat(EventKind.HOLD_RELEASED, len(releases)), [one.hold.hold_id for one in releases]
+    )
     for event_id, release, (key, _), paid in zip(event_ids, releases, coming, debts_paid, strict=True):
         hold = release.hold
         if paid.amount_minor:

@@ -17,7 +17,8 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from ledger.accounts import NO_SELLER
 from ledger.card_totals import Position, Totals, decide_position
-from ledger.ids import SellerId, attempt_suffix, derive_id, refund_part_id
+from ledger.event_ids import EventKind, RefundOutcome, refund_outcome_id
+from ledger.ids import SellerId, derive_id, refund_part_id
 from ledger.postings import Posting, PostingKind
 from ledger.states import RefundState
 from schemas.outgoing import OrderFunded, OrderUnfunded, RefundFailed, RefundSettled
@@ -180,7 +181,7 @@ class OrderBooking:
                 currency=order.currency,
                 booked_at=cause.booked_at,
             )
-            work.emit(derive_id("order_funded", cause_id), order.shop_id, funded)
+            work.emit(derive_id(EventKind.ORDER_FUNDED, cause_id), order.shop_id, funded)
             return
         unfunded = OrderUnfunded(
             order_id=order.order_id,
@@ -190,7 +191,7 @@ class OrderBooking:
             booked_at=cause.booked_at,
             reason=str(cause.reason),
         )
-        work.emit(derive_id("order_unfunded", cause_id), order.shop_id, unfunded)
+        work.emit(derive_id(EventKind.ORDER_UNFUNDED, cause_id), order.shop_id, unfunded)
 
     def _settle_refunds(self) -> None:
         if not self._settling:
@@ -214,7 +215,7 @@ class OrderBooking:
         emitted = find_emitted(work.connection, [_settled_id(part) for _, part, _ in ended])
         for order, part, cause_id in ended:
             is_first = _settled_id(part) not in emitted
-            event_id = _settled_id(part) if is_first else derive_id("refund_settled", cause_id)
+            event_id = _settled_id(part) if is_first else derive_id(EventKind.REFUND_SETTLED, cause_id)
             _emit_refund_settled(work, order, part, event_id)
 
     def _move_parts(self, one: _Settling, parts: Sequence[CardPart]) -> dict[UUID, UUID]:
@@ -281,7 +282,7 @@ def _has_refund_failed(before: Totals, after: Totals) -> bool:
 
 
 def _settled_id(part: CardPart) -> UUID:
-    return derive_id(f"refund.settled:settled{attempt_suffix(part.attempt)}", part.refund_key)
+    return refund_outcome_id(RefundOutcome.SETTLED, part.refund_key, part.attempt)
 
 
 def _emit_refund_settled(work: UnitOfWork, order: CardOrder, part: CardPart, event_id: UUID) -> None:
@@ -296,4 +297,4 @@ def emit_refund_failed(
     failed = RefundFailed(
         refund_id=part.refund_id, order_id=order.order_id, event_id=part.event_id, reason=reason
     )
-    work.emit(derive_id("refund_failed", cause_id), order.shop_id, failed)
+    work.emit(derive_id(EventKind.REFUND_FAILED, cause_id), order.shop_id, failed)

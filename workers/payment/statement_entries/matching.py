@@ -9,6 +9,7 @@ from accounting.journal.platform_balance import find_platform_balance, lock_plat
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import ESCROW_RELEASE, PAYMENT_MATCH
 from ledger.accounts import HOUSE, NO_SELLER, AccountKind
+from ledger.event_ids import EventKind
 from ledger.ids import ShopId, derive_id
 from ledger.postings import Posting, PostingKind
 from schemas.outgoing import OrderFunded, OrderPaymentDiffers, OrderUnfunded
@@ -175,7 +176,7 @@ def unblock_orders(work: UnitOfWork, debits: Sequence[OpenDebit]) -> None:
 
 def _emit_unfunded(work: UnitOfWork, debit: OpenDebit, order: Credited, remaining_minor: int) -> None:
     work.emit(
-        derive_id("order_unfunded", debit.debit_id),
+        derive_id(EventKind.ORDER_UNFUNDED, debit.debit_id),
         order.shop_id,
         OrderUnfunded(
             order_id=order.order_id,
@@ -228,7 +229,7 @@ def emit_amount_mismatches(work: UnitOfWork, credit_ids: Sequence[UUID]) -> None
     """Notify shops, once per credit, of a credit with an order's reference but a different amount."""
     if not credit_ids:
         return
-    event_ids = {derive_id("order_payment_differs", credit_id): credit_id for credit_id in credit_ids}
+    event_ids = {derive_id(EventKind.ORDER_PAYMENT_DIFFERS, credit_id): credit_id for credit_id in credit_ids}
     known = store.find_emitted(work.connection, event_ids)
     new = {credit_id: event_id for event_id, credit_id in event_ids.items() if event_id not in known}
     for differing in store.find_differing(work.connection, new) if new else ():
@@ -309,7 +310,7 @@ def _confirm(work: UnitOfWork, match: Match, *, booked_at: datetime, from_suspen
         return
     beyond_minor = match.surplus_minor - payment.short_minor - match.short_minor
     work.emit(
-        derive_id("order_funded", credit.cause_id),
+        derive_id(EventKind.ORDER_FUNDED, credit.cause_id),
         payment.shop_id,
         OrderFunded(
             order_id=payment.order_id,

@@ -14,6 +14,7 @@ from accounting.journal.netting import reverse_repayment
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import PAYMENT_MATCH
 from ledger.accounts import HOUSE, NO_SELLER
+from ledger.event_ids import EventKind
 from ledger.ids import OrderId, ShopId, derive_id, match_undone_id
 from ledger.postings import Posting, PostingKind
 from ledger.references import comparable
@@ -419,7 +420,7 @@ def undo_match(work: UnitOfWork, *, bank_id: str, statement_line: str) -> Undone
     refund_store.hold_back_refunds(work.connection, [payment_id], now=work.now)
     amount_minor = sum(credit.amount_minor for credit in credits_)
     work.emit(
-        derive_id("order_unfunded", freed),
+        derive_id(EventKind.ORDER_UNFUNDED, freed),
         order.shop_id,
         OrderUnfunded(
             order_id=order.order_id,

@@ -25,7 +25,8 @@ from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import ESCROW_RELEASE, PAYOUT_BANK
-from ledger.ids import OrderId, ShopId, attempt_suffix, derive_id, refund_attempt_id, refund_part_id
+from ledger.event_ids import RefundOutcome, refund_outcome_id
+from ledger.ids import OrderId, ShopId, derive_id, refund_attempt_id, refund_part_id
 from ledger.postings import Posting, PostingKind
 from ledger.states import RefundState, TransferState
 from schemas.outgoing import RefundSettled
@@ -275,7 +276,7 @@ def settle_refund_by_hand(
         for part in parts
     )
     work.emit(
-        derive_id(f"refund.settled:settled{attempt_suffix(attempt.attempt)}", attempt.refund_key),
+        refund_outcome_id(RefundOutcome.SETTLED, attempt.refund_key, attempt.attempt),
         shop_id,
         RefundSettled(refund_id=refund_id, order_id=attempt.order_id, event_id=refund.event_id),
     )

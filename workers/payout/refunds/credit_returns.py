@@ -20,7 +20,8 @@ from infra.failpoints import failpoint
 from infra.observability.metrics import REFUNDS
 from infra.rabbitmq.topology import PAYMENT_MATCH, PAYOUT_BANK
 from ledger.accounts import HOUSE, NO_SELLER
-from ledger.ids import ShopId, attempt_suffix, derive_id, refund_part_id
+from ledger.event_ids import RefundOutcome, refund_outcome_id
+from ledger.ids import ShopId, refund_part_id
 from ledger.money import share_out
 from ledger.postings import Posting, PostingKind, moves_cash
 from ledger.states import RefundState, TransferState
@@ -254,9 +255,11 @@ def _end(work: UnitOfWork, refund_keys: Collection[UUID]) -> None:
         reason = (refund.reason or "not_credited") if state is RefundState.FAILED else None
         refund_store.mark_ended(work.connection, refund.refund_key, state, reason=reason, now=work.now)
         event_type: type[RefundSettled | RefundFailed] = RefundFailed if refund.open_minor else RefundSettled
-        outcome = "returned" if refund.open_minor and refund.came_back else state.value
+        outcome = (
+            RefundOutcome.RETURNED if refund.open_minor and refund.came_back else RefundOutcome[state.name]
+        )
         work.emit(
-            derive_id(f"{event_type.TYPE}:{outcome}{attempt_suffix(refund.attempt)}", refund.refund_key),
+            refund_outcome_id(outcome, refund.refund_key, refund.attempt),
             refund.shop_id,
             event_type(
                 refund_id=refund.refund_id, order_id=refund.order_id, event_id=refund.event_id, reason=reason

@@ -12,7 +12,8 @@ from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.failpoints import failpoint
 from infra.observability.metrics import REFUNDS, begin_at_zero
 from infra.rabbitmq.topology import PAYOUT_BANK
-from ledger.ids import attempt_suffix, derive_id, refund_part_id
+from ledger.event_ids import RefundOutcome, refund_outcome_id
+from ledger.ids import refund_part_id
 from ledger.money import share_out
 from ledger.postings import Posting, PostingKind
 from ledger.states import TransferState
@@ -137,7 +138,7 @@ def _emit(work: UnitOfWork, refund: store.Refund, state: TransferState, answer: 
     else:
         return
     work.emit(
-        derive_id(f"{event_type.TYPE}:{state.value}{attempt_suffix(refund.attempt)}", refund.refund_key),
+        refund_outcome_id(RefundOutcome[state.name], refund.refund_key, refund.attempt),
         refund.shop_id,
         event_type(
             refund_id=refund.refund_id,

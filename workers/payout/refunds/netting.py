@@ -10,7 +10,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from accounting.journal.unit_of_work import UnitOfWork
-from ledger.ids import attempt_suffix, derive_id, refund_part_id
+from ledger.event_ids import RefundOutcome, refund_outcome_id
+from ledger.ids import refund_part_id
 from ledger.postings import Posting, PostingKind
 from ledger.states import RefundState
 from schemas.outgoing import RefundFailed
@@ -58,7 +59,7 @@ def _reopen(work: UnitOfWork, refund: store.NettedRefund, amount_minor: int) -> 
     if refund.state == RefundState.SETTLED:
         store.mark_ended(work.connection, key, RefundState.FAILED, reason=_REASON, now=work.now)
         work.emit(
-            derive_id(f"refund.failed:paid_again{attempt_suffix(refund.attempt)}", key),
+            refund_outcome_id(RefundOutcome.PAID_AGAIN, key, refund.attempt),
             refund.shop_id,
             RefundFailed(
                 refund_id=refund.refund_id, order_id=refund.order_id, event_id=refund.event_id, reason=_REASON

@@ -21,6 +21,7 @@ from accounting.journal.platform_balance import find_platform_balance, lock_plat
 from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import UnitOfWork
 from ledger.accounts import HOUSE, NO_SELLER, AccountKind
+from ledger.event_ids import EventKind
 from ledger.ids import derive_id, difference_id
 from ledger.postings import Posting, PostingKind
 from ledger.states import EndVerdict
@@ -213,7 +214,7 @@ def _give_back(work: UnitOfWork, row: store.Shortfall, cause: UUID, minor: int, 
         if amount_minor
     )
     work.emit(
-        derive_id("seller_credited", cause),
+        derive_id(EventKind.SELLER_CREDITED, cause),
         key.shop_id,
         SellerCredited(
             seller_id=key.seller_id, amount=minor, currency=key.currency, withdrawal_id=row.reference

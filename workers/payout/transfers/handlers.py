@@ -14,6 +14,7 @@ from infra.crypto.destinations import destination_context
 from infra.failpoints import failpoint
 from infra.observability.metrics import PAYOUTS, begin_at_zero
 from infra.rabbitmq.topology import PAYOUT_BANK
+from ledger.event_ids import EventKind
 from ledger.ids import derive_id
 from ledger.postings import Posting, PostingKind, moves_cash
 from ledger.states import OPEN_STATES, EndVerdict, ScheduleEnd, TransferState
@@ -242,7 +243,7 @@ def _emit(work: UnitOfWork, one: Booked[store.Transfer]) -> None:
     transfer = one.row
     for type_ in one.change.events:
         work.emit(
-            derive_id(type_, transfer.payout_id),
+            derive_id(EventKind(type_), transfer.payout_id),
             transfer.shop_id,
             OUTGOING[type_].model_validate(
                 {
