@@ -102,10 +102,10 @@ def signer(type_: str) -> str:
     """Describe whose key signs events of this type."""
     if type_ in OUTGOING:
         return f"Holdfast (`source` is `{OUR_SOURCE}`)"
-    scope = INBOUND[type_].signing_scope()
-    if scope is None:
+    scopes = INBOUND[type_].signing_scopes()
+    if scopes is None:
         return "a bank"
-    return f"a shop, with a key of scope {' or '.join(f'`{one}`' for one in scope.split(' or '))}"
+    return f"a shop, with a key of scope {' or '.join(f'`{scope}`' for scope in scopes)}"
 
 
 def _operation(action: str, channel: str, summary: str, types: dict[str, Any]) -> JsonSchema:

@@ -195,12 +195,12 @@ def _leave_marks(connection: Connection, outcome: _Outcome, *, full: bool) -> No
 
 def _print_text(findings: list[Finding], coverage: Coverage) -> None:
     print_table(
-        ("", "check", "invariant", "checked#", "violations#"),
+        ("", "invariant", "check", "checked#", "violations#"),
         [
             (
                 "ok" if finding.ok else "BROKEN",
-                finding.check.name,
                 finding.check.promise,
+                finding.check.name,
                 f"{finding.checked:,}",
                 f"{finding.violations:,}",
             )
@@ -210,7 +210,8 @@ def _print_text(findings: list[Finding], coverage: Coverage) -> None:
     broken = [finding for finding in findings if not finding.ok]
     for finding in broken:
         more = ", ..." if finding.violations > len(finding.examples) else ""
-        print_line(f"{finding.check.name}: {', '.join(finding.examples)}{more}")
+        print_line(f"Does not hold: {finding.check.promise}")
+        print_line(f"  {finding.check.name}: {', '.join(finding.examples)}{more}")
     _print_chain_summary(coverage)
     print_line(
         f"{len(broken)} of {len(findings)} checks failed"

@@ -21,6 +21,7 @@ from tests.workflow_support.books import find_violations
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.links import enable_page
 from tests.workflow_support.stepped_clock import stepped_clock
+from workers.query.order_history import trace_order
 
 HISTORIES = int(os.environ.get("HOLDFAST_ORDERING_HISTORIES", "45"))
 SEED = int(os.environ.get("HOLDFAST_MODEL_SEED", "1"))
@@ -161,12 +162,31 @@ def outcomes(queues, labels):
     return dict(found)
 
 
+def find_untraced(harness):
+    """Return the types of events about an order that its `trace` omits."""
+    by_order = defaultdict(dict)
+    for event in harness.execute("""
+        SELECT shop_id, data ->> 'order_id' AS order_id, event_id, type FROM events
+        WHERE data ->> 'order_id' IS NOT NULL AND type NOT LIKE '%.rejected' AND type NOT LIKE '%reported'
+    """):
+        by_order[event.shop_id, event.order_id][event.event_id] = event.type
+    assert by_order
+    untraced = set()
+    with harness.engine.connect() as connection:
+        for order, types in by_order.items():
+            traced = {event["event_id"] for event in trace_order(connection, *order, outbox=False).events}
+            untraced |= {type_ for event_id, type_ in types.items() if event_id not in traced}
+    return untraced
+
+
 def compare(engine, clock, public_jwk, group):
     """Return the histories of one group, the prompt run's outcomes, and where the slow run differs."""
     histories = [History(f"{SEED}-{group}-{number}", public_jwk) for number in range(TOGETHER)]
     prompt = PromptQueues(engine, clock)
     run_promptly(prompt, histories)
     labels = {id_: label for history in histories for id_, label in history.labels.items()}
+    if group == 0:
+        assert find_untraced(prompt.harness) == set()
     expected = outcomes(prompt, labels)
     slow = SlowQueues(engine, clock, f"{SEED}-{group}")
     run_slowly(slow, histories)

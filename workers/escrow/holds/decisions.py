@@ -77,39 +77,38 @@ class NewHold(Struct, frozen=True, gc=False):
 
 def decide_holds(payments: Sequence[Payment], *, now: datetime, day_seconds: int) -> list[list[NewHold]]:
     """Create one hold per seller for each payment; a delivery or the funding may move `release_at`."""
-    most_days = [payment.most_days for payment in payments]
-    ends = {days: ends_at(now, days, day_seconds=day_seconds) for days in set(most_days)}
+    most_days = {payment.most_days for payment in payments}
+    ends = {days: ends_at(now, days, day_seconds=day_seconds) for days in most_days}
     ids = iter(
         derive_ids(
             [f"hold:{part.seller_id}" for payment in payments for part in payment.parts],
             [payment.payment_id for payment in payments for _ in payment.parts],
         )
     )
-    # Positional arguments are faster, and this runs for every order.
     return [
         [
             NewHold(
-                next(ids),
-                payment.payment_id,
-                payment.shop_id,
-                payment.order_id,
-                part.seller_id,
-                part.amount_minor,
-                payment.fee_bps,
-                payment.currency,
-                payment.protection_days,
-                day_seconds,
-                now,
-                ends[days],
-                payment.funding,
-                part.fee,
-                payment.delivery_days,
-                payment.refund_days,
-                payment.starts_at_funding,
+                hold_id=next(ids),
+                payment_id=payment.payment_id,
+                shop_id=payment.shop_id,
+                order_id=payment.order_id,
+                seller_id=part.seller_id,
+                amount_minor=part.amount_minor,
+                fee_bps=payment.fee_bps,
+                currency=payment.currency,
+                protection_days=payment.protection_days,
+                day_seconds=day_seconds,
+                held_at=now,
+                release_at=ends[payment.most_days],
+                funding=payment.funding,
+                split_fee_minor=part.fee,
+                delivery_days=payment.delivery_days,
+                refund_days=payment.refund_days,
+                starts_at_funding=payment.starts_at_funding,
             )
             for part in payment.parts
         ]
-        for payment, days in zip(payments, most_days, strict=True)
+        for payment in payments
     ]
 
 

@@ -58,7 +58,7 @@ from workers.escrow.holds.resume import set_timer
 from workers.messages import HoldFunds, ReleaseHold, SettleClawbacks
 from workers.ordering.decisions import Prerequisite, order_subject
 from workers.ordering.handlers import CommandDeferrer
-from workers.ordering.replay_store import find_replay_position
+from workers.ordering.replay_store import ReplayPosition, find_replay_position
 from workers.runtime.actors import batch_actor
 
 log = structlog.get_logger(__name__)
@@ -93,7 +93,7 @@ def release_hold(transactions: Transactions, commands: Sequence[ReleaseHold]) ->
     _report(done)
     for holds in group_by_balance(done.awaiting_fee):
         with transactions.begin("release_with_fee") as work:
-            paid = _release_due(work, [hold.hold_id for hold in holds], FeesFromCommission(work, holds))
+            paid = _release_with_fee(work, holds)
         _report(paid)
 
 
@@ -128,8 +128,8 @@ def _hold_payments(work: UnitOfWork, payment_ids: Sequence[UUID], *, day_seconds
         holds = list(chain.from_iterable(decided))
     work.post(
         [
-            Posting(_HELD, one.hold_id, one.shop_id, one.seller_id, one.currency, one.amount_minor)
-            for one in holds
+            Posting(_HELD, hold.hold_id, hold.shop_id, hold.seller_id, hold.currency, hold.amount_minor)
+            for hold in holds
         ]
     )
     _emit_held(work, payments, decided)
@@ -174,39 +174,68 @@ class _Released:
                 assert_never(decision)
 
 
-def _release_due(
-    work: UnitOfWork, hold_ids: Sequence[UUID], fees: FeesFromCommission | None = None
-) -> _Released:
+def _release_due(work: UnitOfWork, hold_ids: Sequence[UUID]) -> _Released:
     """Release the holds that are due and reschedule the timers that fired early."""
-    done = _Released(work.now)
+    batch = _lock(work, hold_ids)
+    done = _decide(work, batch.holds, batch.replay)
+    done.releases[:] = _defer_newly_allowed(work, batch.deferrer, done.releases)
+    _set_aside_awaiting_fee(work, done)
+    _book(work, done)
+    return done
+
+
+def _release_with_fee(work: UnitOfWork, holds: Sequence[AwaitingFee]) -> _Released:
+    """Fund and release one shop's card orders whose provider's fee is paid from their commission."""
+    fees = FeesFromCommission(work, holds)
+    batch = _lock(work, [hold.hold_id for hold in holds])
+    done = _decide(work, fees.assume_funded(batch.holds), batch.replay)
+    done.releases[:] = fees.fund(_defer_newly_allowed(work, batch.deferrer, fees.keep_covered(done.releases)))
+    _book(work, done)
+    return done
+
+
+@dataclass(frozen=True, slots=True)
+class _LockedBatch:
+    holds: list[Hold]
+    deferrer: CommandDeferrer
+    replay: ReplayPosition | None
+
+
+def _lock(work: UnitOfWork, hold_ids: Sequence[UUID]) -> _LockedBatch:
+    """Lock the holds, except due ones that must wait for an earlier event, such as a dispute."""
     due = {
         hold_id: Prerequisite(release_at, order_subject(shop_id, order_id))
         for hold_id, shop_id, order_id, release_at in store.find_due(work.connection, hold_ids, now=work.now)
     }
-    deferrer = CommandDeferrer(work, {one.subject for one in due.values()}, awaits=_BEFORE_RELEASES)
+    subjects = {prerequisite.subject for prerequisite in due.values()}
+    deferrer = CommandDeferrer(work, subjects, awaits=_BEFORE_RELEASES)
     # After the watermarks, which go on only once the replay is requested.
-    restored_to, limit = find_replay_position(work.connection) or (None, None)
+    replay = find_replay_position(work.connection)
     deferred = deferrer.defer(due, queue=ESCROW_RELEASE, command=ReleaseHold)
-    locked = store.lock_holds(work.connection, [id_ for id_ in hold_ids if id_ not in deferred])
-    locked = fees.assume_funded(locked) if fees else locked
-    over_bound = _find_over_limit(work, locked)
+    holds = store.lock_holds(work.connection, [id_ for id_ in hold_ids if id_ not in deferred])
+    return _LockedBatch(holds, deferrer, replay)
+
+
+def _decide(work: UnitOfWork, locked: Sequence[Hold], replay: ReplayPosition | None) -> _Released:
+    done = _Released(work.now)
+    restored_to, due_until = replay or (None, None)
+    over_limit = _find_over_limit(work, locked)
     for hold in locked:
         done.add(
             decide_release(
                 hold,
                 now=work.now,
                 confirmed_until=work.confirmed_until,
-                due_until=limit,
+                due_until=due_until,
                 restored_to=restored_to,
                 again_at=work.now + _REPLAY_PAUSE,
-                within_limit=hold.hold_id not in over_bound,
+                within_limit=hold.hold_id not in over_limit,
             )
         )
-    if fees:
-        done.releases[:] = fees.fund(_defer_newly_allowed(work, deferrer, fees.keep_covered(done.releases)))
-    else:
-        done.releases[:] = _defer_newly_allowed(work, deferrer, done.releases)
-        _set_aside_awaiting_fee(work, done)
+    return done
+
+
+def _book(work: UnitOfWork, done: _Released) -> None:
     _release(work, done.releases)
     store.mark_blocked(work.connection, [*done.unfunded, *done.over_limit])
     if done.newly_funded:
@@ -217,7 +246,6 @@ def _release_due(
         _reschedule_for_clock(work, done.clock_unconfirmed)
     if done.over_limit:
         store.mark_over_exposure_limit(work.connection, done.over_limit)
-    return done
 
 
 def _set_aside_awaiting_fee(work: UnitOfWork, done: _Released) -> None:
@@ -245,7 +273,9 @@ def _defer_newly_allowed(
     }
     deferred = deferrer.defer(later, queue=ESCROW_RELEASE, command=ReleaseHold)
     unblocked = [
-        one.hold.hold_id for one in releases if one.hold.was_blocked and one.hold.hold_id in deferred
+        release.hold.hold_id
+        for release in releases
+        if release.hold.was_blocked and release.hold.hold_id in deferred
     ]
     store.mark_allowed(work.connection, unblocked, now=work.now)
     return [release for release in releases if release.hold.hold_id not in deferred]
@@ -330,7 +360,7 @@ def _release(work: UnitOfWork, releases: Sequence[Release]) -> None:
         ]
     )
     event_ids = derive_ids(
-        repeat(EventKind.HOLD_RELEASED, len(releases)), [one.hold.hold_id for one in releases]
+        repeat(EventKind.HOLD_RELEASED, len(releases)), [release.hold.hold_id for release in releases]
     )
     for event_id, release, (key, _), paid in zip(event_ids, releases, coming, debts_paid, strict=True):
         hold = release.hold

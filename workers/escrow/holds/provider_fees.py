@@ -48,7 +48,7 @@ class FeesFromCommission:
     def keep_covered(self, releases: Sequence[Release]) -> list[Release]:
         """Return the releases whose orders can be funded, and record that the others are blocked."""
         kept = self._keep(releases, self._funding.find_covered(self._commissions(releases)))
-        blocked = {one.hold.hold_id for one in releases} - {one.hold.hold_id for one in kept}
+        blocked = {release.hold.hold_id for release in releases} - {release.hold.hold_id for release in kept}
         store.mark_blocked(self._work.connection, sorted(blocked))
         return kept
 
@@ -65,8 +65,8 @@ class FeesFromCommission:
 
     def _keep(self, releases: Sequence[Release], payment_ids: Collection[UUID]) -> list[Release]:
         return [
-            one
-            for one in releases
-            if one.hold.hold_id not in self._unfunded
-            or self._holds[one.hold.hold_id].payment_id in payment_ids
+            release
+            for release in releases
+            if release.hold.hold_id not in self._unfunded
+            or self._holds[release.hold.hold_id].payment_id in payment_ids
         ]

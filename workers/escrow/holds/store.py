@@ -37,13 +37,16 @@ _LOCK_HOLDS = text("""
     CROSS JOIN LATERAL (SELECT 1 FROM holds WHERE hold_id = given.id LIMIT 1 FOR UPDATE) AS locked
 """)
 _READ_LOCKED = text(f"""
-    SELECT h.hold_id, h.shop_id, h.order_id, h.seller_id, h.currency, h.state,
-           h.amount_minor - h.refunded_minor, h.fee_bps, h.release_at, {funding_sql("h", "s")},
-           p.funded_at IS NOT NULL, p.charged_back_at IS NOT NULL, {awaits_debit_sql("p")},
-           h.taken_back_minor, h.split_fee_minor, h.amount_minor,
-           greatest(h.allowed_at, p.funded_at), h.was_blocked IS TRUE,
-           {must_start_period_sql("h", "p.funded_at")},
-           nullif({due_at_sql("h")}, 'infinity')
+    SELECT h.hold_id, h.shop_id, h.order_id, h.seller_id, h.currency, h.state, h.amount_minor,
+           h.refunded_minor, h.taken_back_minor, h.fee_bps, h.split_fee_minor, h.release_at,
+           {funding_sql("h", "s")} AS funding,
+           p.funded_at IS NOT NULL AS funded,
+           p.charged_back_at IS NOT NULL AS charged_back,
+           {awaits_debit_sql("p")} AS awaits_debit,
+           greatest(h.allowed_at, p.funded_at) AS allowed_at,
+           h.was_blocked IS TRUE AS was_blocked,
+           {must_start_period_sql("h", "p.funded_at")} AS must_start_period,
+           nullif({due_at_sql("h")}, 'infinity') AS due_at
     FROM unnest(CAST(:ids AS uuid[])) AS given(id)
     CROSS JOIN LATERAL (SELECT * FROM holds WHERE hold_id = given.id LIMIT 1) AS h
     CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = h.payment_id LIMIT 1) AS p
@@ -77,11 +80,13 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
     """Read received payments with their shop's terms; ids that are unknown or rejected are left out."""
     rows = connection.execute(
         text("""
-            SELECT position - 1, p.shop_id, order_id, event_id, currency, p.protection_days,
-                   CAST(splits AS text), funded_at IS NOT NULL, fee_bps, funding,
-                   CASE period_starts WHEN 'delivery' THEN delivery_days END, nullif(refund_days, 0),
-                   charged_back_at IS NOT NULL OR missing_minor <> shared_minor,
-                   nullif(period_starts = 'funding' AND p.provider IS NULL, false)
+            SELECT position, p.shop_id, order_id, event_id, currency, p.protection_days, fee_bps, funding,
+                   CAST(splits AS text) AS splits,
+                   funded_at IS NOT NULL AS funded,
+                   CASE period_starts WHEN 'delivery' THEN delivery_days END AS delivery_days,
+                   nullif(refund_days, 0) AS refund_days,
+                   charged_back_at IS NOT NULL OR missing_minor <> shared_minor AS has_chargeback,
+                   nullif(period_starts = 'funding' AND p.provider IS NULL, false) AS starts_at_funding
             FROM unnest(CAST(:ids AS uuid[])) WITH ORDINALITY AS given(id, position)
             -- Forces index lookups: with stale statistics the planner would choose a sequential scan.
             CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = given.id LIMIT 1) AS p
@@ -93,37 +98,22 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
     # Intern strings that thousands of rows share: each is stored once and compared by identity.
     return [
         Payment(
-            payment_ids[index],
-            ShopId(intern(shop_id)),
-            order_id,
-            event_id,
-            intern(currency),
-            days,
-            _SPLITS.decode(splits),
-            funded,
-            fee_bps,
-            intern(funding),
-            delivery_days,
-            refund_days,
-            has_chargeback,
-            starts_at_funding,
+            payment_id=payment_ids[row.position - 1],
+            shop_id=ShopId(intern(row.shop_id)),
+            order_id=row.order_id,
+            event_id=row.event_id,
+            currency=intern(row.currency),
+            protection_days=row.protection_days,
+            parts=_SPLITS.decode(row.splits),
+            funded=row.funded,
+            fee_bps=row.fee_bps,
+            funding=intern(row.funding),
+            delivery_days=row.delivery_days,
+            refund_days=row.refund_days,
+            has_chargeback=row.has_chargeback,
+            starts_at_funding=row.starts_at_funding,
         )
-        for (
-            index,
-            shop_id,
-            order_id,
-            event_id,
-            currency,
-            days,
-            splits,
-            funded,
-            fee_bps,
-            funding,
-            delivery_days,
-            refund_days,
-            has_chargeback,
-            starts_at_funding,
-        ) in rows
+        for row in rows
     ]
 
 
@@ -182,48 +172,27 @@ def lock_holds(connection: Connection, hold_ids: Sequence[UUID]) -> list[Hold]:
     # A separate statement, so that it sees what was committed while we waited for the locks.
     return [
         Hold(
-            hold_id,
-            shop_id,
-            order_id,
-            seller_id,
-            currency,
-            _STATES[state],
-            remaining_minor,
-            hold_rate_bps(fee_bps, split_fee_minor, amount_minor),
-            release_at,
-            _FUNDINGS[funding],
-            funded,
-            charged_back,
-            awaits_debit,
-            taken_back_minor,
-            allowed_at,
-            was_blocked,
-            must_start_period,
-            due_at,
-            due_at is None,
+            hold_id=row.hold_id,
+            shop_id=row.shop_id,
+            order_id=row.order_id,
+            seller_id=row.seller_id,
+            currency=row.currency,
+            state=_STATES[row.state],
+            remaining_minor=row.amount_minor - row.refunded_minor,
+            fee_bps=hold_rate_bps(row.fee_bps, row.split_fee_minor, row.amount_minor),
+            release_at=row.release_at,
+            funding=_FUNDINGS[row.funding],
+            funded=row.funded,
+            charged_back=row.charged_back,
+            awaits_debit=row.awaits_debit,
+            taken_back_minor=row.taken_back_minor,
+            allowed_at=row.allowed_at,
+            was_blocked=row.was_blocked,
+            must_start_period=row.must_start_period,
+            delayed_until=row.due_at,
+            is_paused=row.due_at is None,
         )
-        for (
-            hold_id,
-            shop_id,
-            order_id,
-            seller_id,
-            currency,
-            state,
-            remaining_minor,
-            fee_bps,
-            release_at,
-            funding,
-            funded,
-            charged_back,
-            awaits_debit,
-            taken_back_minor,
-            split_fee_minor,
-            amount_minor,
-            allowed_at,
-            was_blocked,
-            must_start_period,
-            due_at,
-        ) in connection.execute(_READ_LOCKED, {"ids": ids})
+        for row in connection.execute(_READ_LOCKED, {"ids": ids})
     ]
 
 

@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from functools import cache
-from typing import assert_never
+from typing import NamedTuple, assert_never
 from uuid import UUID
 
 from msgspec.structs import replace
@@ -42,6 +42,13 @@ _RECEIVED = PostingKind.PAYMENT_RECEIVED
 _ORDERS = (FastOrder, OrderPaid)
 _SUSPENDED = Refused(Reason.SHOP_SUSPENDED, "the shop is suspended, or closing")
 _CANCELLED = Refused(Reason.ALREADY_RESOLVED, "order_id: the order was cancelled; use a new id and reference")
+
+
+class _NewOrder(NamedTuple):
+    """An `order.paid` event that is not a redelivery, and the row that would book it."""
+
+    event: InboundEvent
+    row: store.NewPayment
 
 
 @batch_actor(queue=PAYMENT_INTAKE, message=InboundEvent, name="order_paid")
@@ -103,19 +110,15 @@ def _receive_round(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
     if not fresh:
         return
     shops = store.find_shop_terms(work.connection, {event.sender_id for event in fresh})
-    booked = _build_payments(fresh, shops, work.now)
-    faults = _find_faults(work, booked, shops)
-    if faults:
-        refuse_keeping_key(
-            work, [(fresh[position], fault) for position, fault in faults.items()], _order_rejection
-        )
-        fresh = [event for position, event in enumerate(fresh) if position not in faults]
-        booked = [row for position, row in enumerate(booked) if position not in faults]
-    known = _insert(work, booked, shops)
-    if known:
-        left_out = [(event, row) for event, row in zip(fresh, booked, strict=True) if row.payment_id in known]
+    orders = _build_orders(fresh, shops, work.now)
+    if refusals := _find_refusals(work, [order.row for order in orders], shops):
+        refused = [(event, refusals[row.payment_id]) for event, row in orders if row.payment_id in refusals]
+        refuse_keeping_key(work, refused, _order_rejection)
+        orders = [order for order in orders if order.row.payment_id not in refusals]
+    booked = [order.row for order in orders]
+    if known := _insert(work, booked, shops):
         booked = [row for row in booked if row.payment_id not in known]
-        for row in _settle_left_out(work, left_out):
+        for row in _settle_left_out(work, [order for order in orders if order.row.payment_id in known]):
             _reject_reference(work, row)
     _follow_up(work, booked)
 
@@ -132,35 +135,80 @@ def _insert(
     return repeats | store.insert_payments(work.connection, rows, optimistic=work.optimistic)
 
 
-def _find_faults(
+def _find_refusals(
     work: UnitOfWork, orders: Sequence[store.NewPayment], shops: Mapping[str, store.ShopTerms]
-) -> dict[int, Refused]:
+) -> dict[UUID, Refused]:
     """
-    Return the refusals that leave an order's id free, keyed by position.
+    Return the refusals that leave an order's id free, by payment id.
 
-    They are for a suspended shop, and for errors in references, currencies and fees.
-
-    Other shops' prefixes are queried only for references without a prefix of their own shop. Known orders are
+    They are for a suspended shop, and for errors in references, currencies and fees. Known orders are
     skipped: they were validated on arrival.
     """
-    # If no shop has prefixes, only a blank reference is wrong.
-    prefixes_exist = any(shop.prefixes or shop.others_have_prefixes for shop in shops.values())
-    doubtful = {
-        position: order
-        for position, order in enumerate(orders)
-        if (prefixes_exist or not order.reference_key)
-        and not begins_with(order.reference_key, shops[order.shop_id].prefixes)
+    faults = (
+        _find_withdrawn_currencies(orders)
+        | _find_unsupported_fees(work, orders)
+        | _find_unknown_providers(work, orders)
+        | _find_wrong_references(work, orders, shops)
+    )
+    refusals = {payment_id: Refused(Reason.INVALID_DATA, fault) for payment_id, fault in faults.items()}
+    refusals |= {order.payment_id: _SUSPENDED for order in orders if order.reason is not None}
+    if not refusals:
+        return refusals
+    keys = {
+        order.payment_id: (order.shop_id, order.order_id) for order in orders if order.payment_id in refusals
     }
-    faults = {
-        position: f"currency: {order.currency} was withdrawn from ISO 4217 and is not accepted for new orders"
-        for position, order in enumerate(orders)
+    known = store.find_contents(work.connection, keys.values())
+    return {payment_id: refusals[payment_id] for payment_id, key in keys.items() if key not in known}
+
+
+def _find_withdrawn_currencies(orders: Sequence[store.NewPayment]) -> dict[UUID, str]:
+    return {
+        order.payment_id: (
+            f"currency: {order.currency} was withdrawn from ISO 4217 and is not accepted for new orders"
+        )
+        for order in orders
         if order.currency in WITHDRAWN_CURRENCIES
     }
-    faults |= _find_unsupported_fees(work, orders)
-    faults |= _find_unknown_providers(work, orders)
-    references = {order.reference_key for order in doubtful.values()}
-    owners = store.find_prefix_owners(work.connection, references) if references else {}
-    for position, order in doubtful.items():
+
+
+def _find_unsupported_fees(work: UnitOfWork, orders: Sequence[store.NewPayment]) -> dict[UUID, str]:
+    """Refuse fees in splits while an older escrow worker may run; it would charge the shop's rate."""
+    with_fee = [order.payment_id for order in orders if '"fee":' in order.splits]
+    if not with_fee or is_contracted(work.connection, ORDER_LIFECYCLE):
+        return {}
+    return dict.fromkeys(with_fee, "splits: `fee` is not supported until Holdfast's upgrade is finalized")
+
+
+def _find_unknown_providers(work: UnitOfWork, orders: Sequence[store.NewPayment]) -> dict[UUID, str]:
+    names = {order.provider for order in orders if order.provider is not None}
+    if not names:
+        return {}
+    providers = settlement_store.find_providers(work.connection, names)
+    known = {(provider.shop_id, name) for name, provider in providers.items()}
+    return {
+        order.payment_id: "provider: the shop has no provider of this name"
+        for order in orders
+        if order.provider is not None and (order.shop_id, order.provider) not in known
+    }
+
+
+def _find_wrong_references(
+    work: UnitOfWork, orders: Sequence[store.NewPayment], shops: Mapping[str, store.ShopTerms]
+) -> dict[UUID, str]:
+    """Other shops' prefixes are queried only for references without a prefix of their own shop."""
+    # If no shop has prefixes, only a blank reference is wrong.
+    prefixes_exist = any(shop.prefixes or shop.others_have_prefixes for shop in shops.values())
+    doubtful = [
+        order
+        for order in orders
+        if (prefixes_exist or not order.reference_key)
+        and not begins_with(order.reference_key, shops[order.shop_id].prefixes)
+    ]
+    if not doubtful:
+        return {}
+    owners = store.find_prefix_owners(work.connection, (order.reference_key for order in doubtful))
+    faults: dict[UUID, str] = {}
+    for order in doubtful:
         shop = shops[order.shop_id]
         fault = find_fault(
             order.reference_key,
@@ -169,41 +217,13 @@ def _find_faults(
             in_grace=shop.grace_until is not None and work.now < shop.grace_until,
         )
         if fault is not None:
-            faults[position] = fault
-    refusals = {position: Refused(Reason.INVALID_DATA, fault) for position, fault in faults.items()}
-    refusals |= {position: _SUSPENDED for position, order in enumerate(orders) if order.reason is not None}
-    if not refusals:
-        return refusals
-    keys = {position: (orders[position].shop_id, orders[position].order_id) for position in refusals}
-    known = store.find_contents(work.connection, keys.values())
-    return {position: refused for position, refused in refusals.items() if keys[position] not in known}
+            faults[order.payment_id] = fault
+    return faults
 
 
-def _find_unsupported_fees(work: UnitOfWork, orders: Sequence[store.NewPayment]) -> dict[int, str]:
-    """Refuse fees in splits while an older escrow worker may run; it would charge the shop's rate."""
-    with_fee = [position for position, order in enumerate(orders) if '"fee":' in order.splits]
-    if not with_fee or is_contracted(work.connection, ORDER_LIFECYCLE):
-        return {}
-    return dict.fromkeys(with_fee, "splits: `fee` is not supported until Holdfast's upgrade is finalized")
-
-
-def _find_unknown_providers(work: UnitOfWork, orders: Sequence[store.NewPayment]) -> dict[int, str]:
-    names = {order.provider for order in orders if order.provider is not None}
-    if not names:
-        return {}
-    known = {
-        (one.shop_id, name) for name, one in settlement_store.find_providers(work.connection, names).items()
-    }
-    return {
-        position: "provider: the shop has no provider of this name"
-        for position, order in enumerate(orders)
-        if order.provider is not None and (order.shop_id, order.provider) not in known
-    }
-
-
-def _build_payments(
+def _build_orders(
     events: Sequence[InboundEvent], shops: Mapping[str, store.ShopTerms], now: datetime
-) -> list[store.NewPayment]:
+) -> list[_NewOrder]:
     """Build the rows of new orders. Ids are deterministic, so an order lost in a restore keeps its id."""
 
     @cache
@@ -232,8 +252,10 @@ def _build_payments(
         ((event.sender_id, order.order_id) for event, order in zip(events, orders, strict=True)),
         [order.paid_at for order in orders],
     )
-    return [
-        store.NewPayment(
+    built: list[_NewOrder] = []
+    for payment_id, event, order in zip(payment_ids, events, orders, strict=True):
+        state, reason, protection_days = evaluate(event.sender_id, order.protection_days)
+        row = store.NewPayment(
             payment_id=payment_id,
             shop_id=ShopId(event.sender_id),
             order_id=OrderId(order.order_id),
@@ -253,14 +275,11 @@ def _build_payments(
             provider=order.provider,
             provider_reference=order.provider_reference,
         )
-        for payment_id, event, order in zip(payment_ids, events, orders, strict=True)
-        for state, reason, protection_days in [evaluate(event.sender_id, order.protection_days)]
-    ]
+        built.append(_NewOrder(event, row))
+    return built
 
 
-def _settle_left_out(
-    work: UnitOfWork, left_out: Sequence[tuple[InboundEvent, store.NewPayment]]
-) -> list[store.NewPayment]:
+def _settle_left_out(work: UnitOfWork, left_out: Sequence[_NewOrder]) -> list[store.NewPayment]:
     """
     Handle orders whose insert hit a unique key: answer duplicates again, and reject conflicts.
 

@@ -65,13 +65,13 @@ class ShopTerms:
 def find_shop_terms(connection: Connection, shop_ids: Iterable[str]) -> dict[str, ShopTerms]:
     return {
         row.shop_id: ShopTerms(
-            row.shop_id,
-            row.state == ShopState.ACTIVE,
-            row.protection_days,
-            tuple(row.prefixes or ()),
-            row.grace_until,
-            row.others_have_prefixes,
-            row.unkeyed_exist,
+            shop_id=row.shop_id,
+            active=row.state == ShopState.ACTIVE,
+            protection_days=row.protection_days,
+            prefixes=tuple(row.prefixes or ()),
+            grace_until=row.grace_until,
+            others_have_prefixes=row.others_have_prefixes,
+            unkeyed_exist=row.unkeyed_exist,
         )
         for row in connection.execute(
             text(f"""
@@ -300,10 +300,10 @@ def write_card_funding(connection: Connection, changes: Sequence[CardFunding], *
             WHERE payments.payment_id = given.payment_id
         """),
         {
-            "payments": uuid_array(one.payment_id for one in changes),
-            "minors": array_of([one.credited_minor for one in changes]),
-            "credits": [one.credit_id for one in changes],
-            "restored": [one.is_restored for one in changes],
+            "payments": uuid_array(change.payment_id for change in changes),
+            "minors": array_of([change.credited_minor for change in changes]),
+            "credits": [change.credit_id for change in changes],
+            "restored": [change.is_restored for change in changes],
             "now": now,
         },
     )
@@ -322,7 +322,7 @@ class CardPosition(Struct, frozen=True, gc=False):
 def write_card_positions(connection: Connection, changes: Sequence[CardPosition], *, now: datetime) -> None:
     """Record the positions of locked card payments; a paid one with nothing left is charged back."""
     # Not every caller has such credits, or the right to record them.
-    has_credits = any(one.credit_id for one in changes)
+    has_credits = any(change.credit_id for change in changes)
     connection.execute(
         text(f"""
             UPDATE payments SET
@@ -342,11 +342,11 @@ def write_card_positions(connection: Connection, changes: Sequence[CardPosition]
             WHERE payments.payment_id = given.payment_id
         """),
         {
-            "payments": uuid_array(one.payment_id for one in changes),
-            "paid": [one.is_paid for one in changes],
-            "minors": array_of([one.credited_minor for one in changes]),
-            "rests": array_of([one.rest_minor for one in changes]),
-            "credits": [one.credit_id for one in changes],
+            "payments": uuid_array(change.payment_id for change in changes),
+            "paid": [change.is_paid for change in changes],
+            "minors": array_of([change.credited_minor for change in changes]),
+            "rests": array_of([change.rest_minor for change in changes]),
+            "credits": [change.credit_id for change in changes],
             "now": now,
         },
     )

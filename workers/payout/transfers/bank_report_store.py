@@ -107,19 +107,19 @@ def _find_refunds(connection: Connection, end_to_end_ids: Sequence[str]) -> dict
         )
     }
     instructions: dict[str, Instruction] = {}
-    for end_to_end_id, one in attempts.items():
-        left = moved.get((one.refund_key, one.attempt, PostingKind.REFUND_SETTLED))
-        back = moved.get((one.refund_key, one.attempt, PostingKind.REFUND_RETURNED))
-        if left is None and one.is_over:
+    for end_to_end_id, attempt in attempts.items():
+        left = moved.get((attempt.refund_key, attempt.attempt, PostingKind.REFUND_SETTLED))
+        back = moved.get((attempt.refund_key, attempt.attempt, PostingKind.REFUND_RETURNED))
+        if left is None and attempt.is_over:
             continue
-        account = left.account if left else one.cash_account
+        account = left.account if left else attempt.cash_account
         instructions[end_to_end_id] = Instruction(
-            left.minor if left else one.open_minor,
-            one.currency,
+            left.minor if left else attempt.open_minor,
+            attempt.currency,
             account,
             back.minor if back else None,
-            left_no_account=account is None and one.was_sent,
-            is_over=one.is_over,
+            left_no_account=account is None and attempt.was_sent,
+            is_over=attempt.is_over,
         )
     return instructions
 

@@ -133,7 +133,7 @@ def _book(
     }
     outcome = book(work, life, of_ours, answers, asked_at=work.now)
     states = {row.end_to_end_id: row.state for row in life.lock(work.connection, of_ours)}
-    booked = {one.row.end_to_end_id for one in outcome.booked}
+    booked = {booking.row.end_to_end_id for booking in outcome.booked}
     confirmed.update(
         line.line_id
         for line in ours

@@ -75,24 +75,28 @@ def _compare_names(
 
     A payment that the connector holds waits for this comparison after each new verdict.
     """
-    held = [one for one in to_ask.rows if to_ask.gate[one.end_to_end_id].reason is GateReason.NAME_CHECK]
+    held = [
+        transfer
+        for transfer in to_ask.rows
+        if to_ask.gate[transfer.end_to_end_id].reason is GateReason.NAME_CHECK
+    ]
     leaving = [
-        one
-        for one in to_ask.rows
-        if one.state is not TransferState.SUBMITTED
-        and to_ask.gate[one.end_to_end_id].verdict is GateVerdict.SEND
+        transfer
+        for transfer in to_ask.rows
+        if transfer.state is not TransferState.SUBMITTED
+        and to_ask.gate[transfer.end_to_end_id].verdict is GateVerdict.SEND
     ]
     mismatched = find_mismatches(
-        work.connection, tools.vault, (one.destination_key for one in held + leaving)
+        work.connection, tools.vault, (transfer.destination_key for transfer in held + leaving)
     )
     if held:
-        store.mark_names_compared(work.connection, [one.key for one in held], now=work.now)
-        others = [one.key for one in held if one.destination_key in mismatched]
+        store.mark_names_compared(work.connection, [transfer.key for transfer in held], now=work.now)
+        others = [transfer.key for transfer in held if transfer.destination_key in mismatched]
         store.mark_cancelled(work.connection, others, GateReason.NAME_MISMATCH)
-    gate = {one.end_to_end_id: to_ask.gate[one.end_to_end_id] for one in to_ask.rows}
-    for one in leaving:
-        if one.destination_key in mismatched:
-            gate[one.end_to_end_id] = GateAnswer(GateVerdict.CANCEL, GateReason.NAME_MISMATCH)
+    gate = {transfer.end_to_end_id: to_ask.gate[transfer.end_to_end_id] for transfer in to_ask.rows}
+    for transfer in leaving:
+        if transfer.destination_key in mismatched:
+            gate[transfer.end_to_end_id] = GateAnswer(GateVerdict.CANCEL, GateReason.NAME_MISMATCH)
     return replace(to_ask, gate=gate)
 
 
@@ -102,25 +106,41 @@ def apply_gate(work: UnitOfWork, payout_ids: Sequence[UUID]) -> tuple[list[UUID]
 
     A cancelled payout that was never submitted fails at once. The others are submitted or queried.
     """
-    locked = [one for one in store.lock_transfers(work.connection, payout_ids) if one.state in OPEN_STATES]
+    locked = [
+        transfer
+        for transfer in store.lock_transfers(work.connection, payout_ids)
+        if transfer.state in OPEN_STATES
+    ]
     if not locked:
         return [], []
     block_uploads(work.connection)
-    gate = find_verdicts(work.connection, [one.end_to_end_id for one in locked])
+    gate = find_verdicts(work.connection, [transfer.end_to_end_id for transfer in locked])
     failed = life_cycle.fail_cancelled(work, PAYOUT, locked, gate)
-    ready = [one.key for one in locked if one.state is TransferState.READY and one.key not in failed]
+    ready = [
+        transfer.key
+        for transfer in locked
+        if transfer.state is TransferState.READY and transfer.key not in failed
+    ]
     if ready:
         store.TRANSFERS.touch(work.connection, ready, now=work.now)
     work.command_for_each(PAYOUT_BANK, ready, lambda ids: SubmitTransfer(payout_ids=ids))
-    held = [one.key for one in locked if gate[one.end_to_end_id].stage in {Stage.CONNECTOR, Stage.FILE}]
+    held = [
+        transfer.key
+        for transfer in locked
+        if gate[transfer.end_to_end_id].stage in {Stage.CONNECTOR, Stage.FILE}
+    ]
     work.command_for_each(PAYOUT_BANK, held, lambda ids: CheckTransfer(payout_ids=ids))
-    gone = {one.key for one in locked if gate[one.end_to_end_id].stage in {Stage.BANK, Stage.UNKNOWN}}
-    return [one.key for one in locked if one.key not in gone], sorted(gone)
+    gone = {
+        transfer.key
+        for transfer in locked
+        if gate[transfer.end_to_end_id].stage in {Stage.BANK, Stage.UNKNOWN}
+    }
+    return [transfer.key for transfer in locked if transfer.key not in gone], sorted(gone)
 
 
 def lock_payouts_of_seller(connection: Connection, shop_id: str, seller_id: str) -> list[UUID]:
     """Keep a seller's open transfers from being submitted or uploaded until the commit; return their ids."""
-    payout_ids = [one.key for one in find_open_transfers(connection, shop_id, seller_id)]
+    payout_ids = [transfer.key for transfer in find_open_transfers(connection, shop_id, seller_id)]
     if payout_ids:
         store.TRANSFERS.lock(connection, payout_ids)
         block_uploads(connection)
@@ -181,8 +201,8 @@ def _follow(work: UnitOfWork, booked: Sequence[Booked[store.Transfer]]) -> None:
     """Write the postings and events for transfers' state changes; returned money pays debts first."""
     back: list[tuple[UUID, SellerCurrency, int]] = []
     paid_late: list[tuple[UUID, SellerCurrency, int, str | None]] = []
-    for one in booked:
-        transfer, came_back = one.row, one.came_back_minor
+    for booking in booked:
+        transfer, came_back = booking.row, booking.came_back_minor
         work.post(
             Posting(
                 own_kind(transfer.source, kind),
@@ -193,31 +213,37 @@ def _follow(work: UnitOfWork, booked: Sequence[Booked[store.Transfer]]) -> None:
                 came_back if kind is PostingKind.PAYOUT_RETURNED else transfer.amount_minor,
                 transfer.cash_account if moves_cash(kind) else None,
             )
-            for kind in one.change.postings
+            for kind in booking.change.postings
             if kind is not PostingKind.PAYOUT_PAID_LATE or transfer.source is not Source.SELLER
         )
         # The contract has no event for platform balance payouts; the operator informs the shop.
         if transfer.source is Source.SELLER:
-            _emit(work, one)
-            if PostingKind.PAYOUT_PAID_LATE in one.change.postings:
+            _emit(work, booking)
+            if PostingKind.PAYOUT_PAID_LATE in booking.change.postings:
                 paid_late.append(
                     (transfer.payout_id, transfer.balance_key, transfer.amount_minor, transfer.cash_account)
                 )
-            if one.change.state in _BACK:
+            if booking.change.state in _BACK:
                 back.append((_repays(transfer), transfer.balance_key, came_back))
     if paid_late:
         debit_late_payouts(work, paid_late)
     if back:
         repay_from_payouts(work, back)
         # A debt says nothing about the account, so the schedule continues.
-        failed = [one for one in booked if one.change.state in _BACK and one.answer.reason != GateReason.DEBT]
-        end_schedules_of_payouts(work, {one.row.payout_id: _why_schedule_ends(one) for one in failed})
+        failed = [
+            booking
+            for booking in booked
+            if booking.change.state in _BACK and booking.answer.reason != GateReason.DEBT
+        ]
+        end_schedules_of_payouts(
+            work, {booking.row.payout_id: _why_schedule_ends(booking) for booking in failed}
+        )
         close_accounts(
             work,
             (
-                (one.row.destination_key, one.answer.reason)
-                for one in booked
-                if one.change.state in _BACK and one.row.source is Source.SELLER
+                (booking.row.destination_key, booking.answer.reason)
+                for booking in booked
+                if booking.change.state in _BACK and booking.row.source is Source.SELLER
             ),
         )
 
@@ -239,9 +265,9 @@ def _repays(transfer: store.Transfer) -> UUID:
     return derive_id("paid_late_and_returned", transfer.payout_id) if is_second else transfer.payout_id
 
 
-def _emit(work: UnitOfWork, one: Booked[store.Transfer]) -> None:
-    transfer = one.row
-    for type_ in one.change.events:
+def _emit(work: UnitOfWork, booking: Booked[store.Transfer]) -> None:
+    transfer = booking.row
+    for type_ in booking.change.events:
         work.emit(
             derive_id(EventKind(type_), transfer.payout_id),
             transfer.shop_id,
@@ -249,13 +275,17 @@ def _emit(work: UnitOfWork, one: Booked[store.Transfer]) -> None:
                 {
                     "withdrawal_id": transfer.reference,
                     "seller_id": transfer.seller_id,
-                    "amount": one.came_back_minor if type_ == "payout.returned" else transfer.amount_minor,
+                    "amount": booking.came_back_minor
+                    if type_ == "payout.returned"
+                    else transfer.amount_minor,
                     "currency": transfer.currency,
                     "end_to_end_id": transfer.end_to_end_id,
-                    "reason": one.answer.reason if type_ in {"payout.failed", "payout.returned"} else None,
+                    "reason": booking.answer.reason
+                    if type_ in {"payout.failed", "payout.returned"}
+                    else None,
                     **(
                         {"sent": transfer.amount_minor}
-                        if type_ == "payout.returned" and one.came_back_minor < transfer.amount_minor
+                        if type_ == "payout.returned" and booking.came_back_minor < transfer.amount_minor
                         else {}
                     ),
                 }

@@ -143,11 +143,13 @@ class BookingResult(Generic[RowT]):
     def report(self) -> None:
         """Update metrics and log; work that was rolled back or booked earlier is not reported again."""
         life = self.life
-        for one in self.booked:
-            for kind in one.change.postings:
+        for booking in self.booked:
+            for kind in booking.change.postings:
                 life.counter.labels(result=RESULTS[kind]).inc()
-            if life.failure_event and one.change.state in {TransferState.FAILED, TransferState.RETURNED}:
-                log.error(life.failure_event, end_to_end_id=one.row.end_to_end_id, reason=one.answer.reason)
+            if life.failure_event and booking.change.state in {TransferState.FAILED, TransferState.RETURNED}:
+                log.error(
+                    life.failure_event, end_to_end_id=booking.row.end_to_end_id, reason=booking.answer.reason
+                )
         for discrepancy, row, answer in self.discrepancies:
             BANK_DISCREPANCIES.labels(what=discrepancy).inc()
             match discrepancy:
@@ -193,7 +195,7 @@ def begin_sending(work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[UUID])
     rows = [row for row in life.lock(work.connection, keys) if row.state in OPEN_STATES]
     gate = pass_gate(work.connection, [row.end_to_end_id for row in rows])
     # Other cancellations fail their instruction when they are made, unless the bank may have it.
-    for_debts = {id_: one for id_, one in gate.items() if one.reason is GateReason.DEBT}
+    for_debts = {id_: answer for id_, answer in gate.items() if answer.reason is GateReason.DEBT}
     failed = fail_cancelled(work, life, rows, for_debts)
     to_query = [row for row in rows if row.state is not TransferState.READY]
     # These states were read before marking: only these rows have certainly never been sent.
@@ -220,9 +222,9 @@ def fail_cancelled(
 ) -> set[UUID]:
     """Fail the instructions that the gate cancels and that were certainly never sent; return their keys."""
     answers = {
-        id_: TransferAnswer(BankStatus.REJECTED, one.reason)
-        for id_, one in gate.items()
-        if one.verdict is GateVerdict.CANCEL and one.stage is Stage.HOLDFAST
+        id_: TransferAnswer(BankStatus.REJECTED, answer.reason)
+        for id_, answer in gate.items()
+        if answer.verdict is GateVerdict.CANCEL and answer.stage is Stage.HOLDFAST
     }
     keys = {row.key for row in locked if row.end_to_end_id in answers}
     if keys:
@@ -300,8 +302,12 @@ def book(
         answer = answers.get(row.end_to_end_id)
         if answer is not None:
             evaluations.append(_evaluate(row, answer, asked_at, timedelta(seconds=arrival_seconds)))
-    marks = [one.mark for one in evaluations if one.mark is not None]
-    booked = [Booked(one.row, one.answer, one.change) for one in evaluations if one.change is not None]
+    marks = [evaluation.mark for evaluation in evaluations if evaluation.mark is not None]
+    booked = [
+        Booked(evaluation.row, evaluation.answer, evaluation.change)
+        for evaluation in evaluations
+        if evaluation.change is not None
+    ]
     if marks:
         life.table.mark(work.connection, marks, work.now)
     if booked:
@@ -309,12 +315,16 @@ def book(
     return BookingResult(
         life,
         [
-            one.row.key
-            for one in evaluations
-            if (one.change.state if one.change else one.row.state) in OPEN_STATES
+            evaluation.row.key
+            for evaluation in evaluations
+            if (evaluation.change.state if evaluation.change else evaluation.row.state) in OPEN_STATES
         ],
         booked,
-        [(one.discrepancy, one.row, one.answer) for one in evaluations if one.discrepancy is not None],
+        [
+            (evaluation.discrepancy, evaluation.row, evaluation.answer)
+            for evaluation in evaluations
+            if evaluation.discrepancy is not None
+        ],
     )
 
 

@@ -23,19 +23,20 @@ from workers.payout.transfers.life_cycle import ToAsk
 def cancel_uncovered(work: UnitOfWork, to_ask: ToAsk[store.Transfer]) -> ToAsk[store.Transfer]:
     """Cancel the shop payouts among these locked transfers, smallest first, until the balance is covered."""
     stoppable = [
-        one
-        for one in to_ask.rows
-        if one.source is not Source.SELLER and _can_be_cancelled(one, to_ask.gate[one.end_to_end_id])
+        transfer
+        for transfer in to_ask.rows
+        if transfer.source is not Source.SELLER
+        and _can_be_cancelled(transfer, to_ask.gate[transfer.end_to_end_id])
     ]
     if not stoppable:
         return to_ask
     # This transaction may have cancelled withdrawals, whose money has paid debts.
     work.book_postings()
     gate = dict(to_ask.gate)
-    for one in sorted(stoppable, key=lambda one: one.amount_minor):
-        if _is_overdrawn(work.connection, one.shop_id, one.currency):
-            store.mark_cancelled(work.connection, [one.key], GateReason.DEBT)
-            gate[one.end_to_end_id] = GateAnswer(GateVerdict.CANCEL, GateReason.DEBT)
+    for transfer in sorted(stoppable, key=lambda transfer: transfer.amount_minor):
+        if _is_overdrawn(work.connection, transfer.shop_id, transfer.currency):
+            store.mark_cancelled(work.connection, [transfer.key], GateReason.DEBT)
+            gate[transfer.end_to_end_id] = GateAnswer(GateVerdict.CANCEL, GateReason.DEBT)
     return replace(to_ask, gate=gate)
 
 
@@ -53,13 +54,15 @@ def _is_overdrawn(connection: Connection, shop_id: ShopId, currency: str) -> boo
     if left_minor >= 0:
         return False
     unsent = Counter[str]()
-    for one in find_open_transfers(connection, shop_id):
-        if one.currency != currency or one.stage is Stage.BANK:
+    for transfer in find_open_transfers(connection, shop_id):
+        if transfer.currency != currency or transfer.stage is Stage.BANK:
             continue
-        if one.kind == "shop_payout" and (one.verdict is GateVerdict.CANCEL or one.stage is Stage.REJECTED):
-            left_minor += one.amount
-        elif one.kind == "withdrawal" and one.stage is not Stage.UNKNOWN:
-            unsent[one.seller] += one.amount
+        if transfer.kind == "shop_payout" and (
+            transfer.verdict is GateVerdict.CANCEL or transfer.stage is Stage.REJECTED
+        ):
+            left_minor += transfer.amount
+        elif transfer.kind == "withdrawal" and transfer.stage is not Stage.UNKNOWN:
+            unsent[transfer.seller] += transfer.amount
     # The gate cancels a debtor's unsent withdrawals, which then pay the debt.
     debts = store.find_debts(connection, shop_id, currency)
     return left_minor + sum(min(minor, unsent[seller_id]) for seller_id, minor in debts.items()) < 0

@@ -71,8 +71,12 @@ def receive_withdrawals(
             )
             _book_withdrawals(work, fresh, opener)
             deferrals += deferred
-        replayed = [one for one in events if one.is_replayed and isinstance(one.data, WithdrawalRequested)]
-        wake_earlier_withdrawals(work, {(one.sender_id, _withdrawal(one).seller_id) for one in replayed})
+        replayed = [
+            event for event in events if event.is_replayed and isinstance(event.data, WithdrawalRequested)
+        ]
+        wake_earlier_withdrawals(
+            work, {(event.sender_id, _withdrawal(event).seller_id) for event in replayed}
+        )
     return deferrals
 
 
@@ -224,7 +228,9 @@ def resume_withdrawals(transactions: Transactions, commands: Sequence[ResumeWith
     with transactions.begin("resume_withdrawals") as work:
         ready: list[store.Withdrawal] = []
         waiting = store.lock_pending(work.connection, payout_ids - defer_resumptions(work, payout_ids))
-        frozen = find_frozen(work.connection, (one.seller for one in waiting if one.awaits_unfreezing))
+        frozen = find_frozen(
+            work.connection, (pending.seller for pending in waiting if pending.awaits_unfreezing)
+        )
         for pending in waiting:
             decision = decide_resumption(
                 reason=pending.reason,
@@ -243,7 +249,9 @@ def resume_withdrawals(transactions: Transactions, commands: Sequence[ResumeWith
                     set_timer(work, pending.withdrawal, decision)
                 case AwaitReview():
                     pass
-        needed = {one.payout_id: one for one in find_needed_for_debts(work.connection, ready)}
+        needed = {
+            withdrawal.payout_id: withdrawal for withdrawal in find_needed_for_debts(work.connection, ready)
+        }
         for withdrawal in needed.values():
             cancel(work, withdrawal, _NEEDED_FOR_DEBT)
-        accept(work, [one for one in ready if one.payout_id not in needed])
+        accept(work, [withdrawal for withdrawal in ready if withdrawal.payout_id not in needed])

@@ -126,12 +126,12 @@ class WithdrawalRequests:
         decisions = decide_withdrawals(
             work,
             withdrawals,
-            right={one.payout_id for one in withdrawals},
+            right={withdrawal.payout_id for withdrawal in withdrawals},
             known_sellers=sellers,
             cooling_off_seconds=self._cooling_off_seconds,
             vault=self._vault,
         )
-        _apply(work, [(one, decisions[one.payout_id]) for one in withdrawals])
+        _apply(work, [(withdrawal, decisions[withdrawal.payout_id]) for withdrawal in withdrawals])
 
 
 def new_withdrawal(
@@ -194,7 +194,9 @@ def decide_withdrawals(
     conditions = find_conditions(work.connection, balances, now=work.certain_now)
     unverified = _find_unverified(work, checked)
     mismatched = find_mismatches(work.connection, vault, (w.destination for w in checked))
-    suspect = {w.destination for w in checked} & {key for key, one in changes.items() if one.has_refusals}
+    suspect = {w.destination for w in checked} & {
+        key for key, changed in changes.items() if changed.has_refusals
+    }
     refused = find_refused(work.connection, vault, suspect)
     used_by_shops = dict(spending.used_by_shops)
     decisions: dict[UUID, Reserve | Pend | Refused] = {}
@@ -279,7 +281,9 @@ def find_needed_for_debts(
     debts = lock_standing_debts(connection, map(balance_key, pending)) if pending else {}
     if not any(debts.values()) or may_have_lost_data(connection):
         return []
-    unsent = set(store.find_requested_after_data_loss(connection, [one.payout_id for one in pending]))
+    unsent = set(
+        store.find_requested_after_data_loss(connection, [withdrawal.payout_id for withdrawal in pending])
+    )
     needed: list[store.Withdrawal] = []
     for withdrawal in pending:
         key = balance_key(withdrawal)
@@ -316,7 +320,7 @@ def put_in_review(work: UnitOfWork, payout_ids: Collection[UUID], cause: str) ->
     """Put those of a locked seller's withdrawals that are pending into manual review; return how many."""
     if not payout_ids:
         return 0
-    pending = [one.withdrawal for one in store.lock_pending(work.connection, payout_ids)]
+    pending = [locked.withdrawal for locked in store.lock_pending(work.connection, payout_ids)]
     store.mark_in_review(work.connection, [withdrawal.payout_id for withdrawal in pending], cause)
     for withdrawal in pending:
         _emit_pending(work, withdrawal, Reason.UNDER_REVIEW, _CAUSE_DETAILS[cause])
@@ -351,7 +355,7 @@ def _stop_withdrawals(work: UnitOfWork, key: seller_store.DestinationKey) -> Rem
     if may_have_lost_data(work.connection):
         return Removal([], open_ids)
     unsent_ids = store.find_requested_after_data_loss(work.connection, open_ids)
-    pending = [one.withdrawal for one in store.lock_pending(work.connection, unsent_ids)]
+    pending = [locked.withdrawal for locked in store.lock_pending(work.connection, unsent_ids)]
     # After that lock: a withdrawal that was accepted meanwhile has its transfer by now.
     stopped, _ = apply_gate(work, open_ids)
     for withdrawal in pending:

@@ -154,7 +154,7 @@ def find_request(
 def lock_withdrawals(connection: Connection, payout_ids: Iterable[UUID]) -> dict[UUID, Withdrawal]:
     """Lock withdrawals that are not decided yet, in id order."""
     return {
-        row.payout_id: Withdrawal(*row)
+        row.payout_id: Withdrawal(**row._asdict())
         for row in connection.execute(
             text("""
                 SELECT payout_id, shop_id, withdrawal_id, event_id, seller_id, amount_minor, currency,
