@@ -1,4 +1,5 @@
 import gc
+import os
 import sys
 
 from infra.stop_signals import exit_if_stopped
@@ -9,3 +10,6 @@ if sys.argv[1:2] == ["worker"] and sys.argv[0].rpartition("/")[2] in {"holdfast"
 # Imported modules live until the command ends, and garbage collection would take a sixth of its start-up
 # time.
 gc.set_threshold(50_000, 20, 50)
+
+# As in `infra.settings`, which a command may import only after its first models.
+os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")

@@ -5,6 +5,7 @@ During start-up a process exits at once with code 0. Nothing is in flight yet, a
 to interrupt, so there is nothing to drain.
 """
 
+import gc
 import os
 import signal
 import sys
@@ -16,13 +17,15 @@ from typing import Any
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
 
-def exit_if_stopped_while_importing() -> None:
-    """Exit cleanly on SIGTERM or SIGINT during a service's imports; call it from its `__init__.py`.
+def prepare_service_imports() -> None:
+    """Exit cleanly on SIGTERM or SIGINT during a service's imports, and speed them up; for its `__init__.py`.
 
     Does nothing unless `python -m` is locating a module in that package, to run it without arguments.
     """
     if sys.argv == ["-m"]:
         exit_if_stopped()
+        # By default the collector runs 300 times during the imports, and takes a seventh of their time.
+        gc.set_threshold(50_000, 20, 50)
 
 
 def exit_if_stopped() -> None:

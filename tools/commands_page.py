@@ -1,5 +1,6 @@
-"""`python -m tools.commands_page`: generate the table of commands in docs/commands.md."""
+"""`python -m tools.commands_page`: generate the table in docs/commands.md, and the summaries of `--help`."""
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -41,5 +42,13 @@ def with_table(page: str) -> str:
     return with_generated(page, "commands", table(("command", "purpose", "operators"), rows))
 
 
+def summaries() -> str:
+    """Return the first paragraph of each top-level command's help, as JSON."""
+    root: Any = typer.main.get_command(cli.build_app())
+    found = {name: one.help.split("\n\n")[0] for name, one in root.commands.items() if not one.hidden}
+    return json.dumps(found, indent=1, sort_keys=True) + "\n"
+
+
 if __name__ == "__main__":
+    cli.SUMMARIES.write_text(summaries(), encoding="utf-8")
     PAGE.write_text(with_table(PAGE.read_text(encoding="utf-8")), encoding="utf-8")

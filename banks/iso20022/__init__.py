@@ -4,6 +4,6 @@ It offers Holdfast the interface described in docs/bank.md. See docs/guides/bank
 bank.
 """
 
-from infra.stop_signals import exit_if_stopped_while_importing
+from infra.stop_signals import prepare_service_imports
 
-exit_if_stopped_while_importing()
+prepare_service_imports()

@@ -6,6 +6,6 @@ often a request is repeated. It can also be told to misbehave. `python -m banks.
 endpoints.
 """
 
-from infra.stop_signals import exit_if_stopped_while_importing
+from infra.stop_signals import prepare_service_imports
 
-exit_if_stopped_while_importing()
+prepare_service_imports()

@@ -2,13 +2,14 @@
 
 import atexit
 import gc
+import json
 import logging
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cache
 from importlib import import_module
-from importlib.metadata import version
+from pathlib import Path
 from typing import Annotated, Any, Final
 
 import typer
@@ -18,12 +19,13 @@ from holdfast.cli.aliases import add_aliases
 from holdfast.cli.command_line import HoldfastGroup, use_shared_classes
 from holdfast.cli.output import READER_GONE, OutputLost, finish_output, print_error, print_line, silence_logs
 from holdfast.command_names import current_name
-from holdfast.environment import hint_at_local_settings
-from infra.settings import SettingsError
 
 # What a shell reports for a process that was interrupted: 128 + SIGINT.
 _INTERRUPTED = 130
 _VERSION: Final = "--version"
+_HELP: Final = "--help"
+# Each top-level command's summary, so that `--help` need not import them all; `make contract` writes it.
+SUMMARIES: Final = Path(__file__).with_name("summaries.json")
 
 # The top-level commands by `--help` section, each with its module in `commands/` and its name there.
 _SECTIONS: Final = {
@@ -92,6 +94,8 @@ _LIGHT: Final = {"order find": ("orders", "app"), "order list": ("orders", "app"
 
 def _show_version(wanted: bool) -> None:  # noqa: FBT001 - as typer calls it
     if wanted:
+        from importlib.metadata import version  # noqa: PLC0415 - slow to import
+
         print_line(f"holdfast {version('holdfast')}")
         raise typer.Exit
 
@@ -124,7 +128,11 @@ def build_app(*words: str) -> typer.Typer:
         pretty_exceptions_enable=False,
     )
     app.callback()(_before_each)
-    if words != (_VERSION,):
+    if words == (_HELP,):
+        summaries = json.loads(SUMMARIES.read_bytes())
+        for word, section in _SECTION_OF.items():
+            app.command(word, help=summaries.get(word), rich_help_panel=section)(lambda: None)
+    elif words != (_VERSION,):
         for word in words or _SECTION_OF:
             _add(app, word)
     add_aliases(app)
@@ -206,6 +214,8 @@ def _app_for(arguments: Sequence[str] | None) -> typer.Typer:
     words = tuple(sys.argv[1:] if arguments is None else arguments)
     if (command := " ".join(words[:2])) in _LIGHT:
         return build_app(command)
+    if words == (_HELP,):
+        return build_app(_HELP)
     first = current_name(words[0]) if words else ""
     return build_app(first) if first in {*_SECTION_OF, _VERSION} else build_app()
 
@@ -227,6 +237,10 @@ def _explain(error: Exception) -> tuple[str, int]:
         command = context.command_path.removeprefix("holdfast").strip()
         prefix = f"{command}: " if command else ""
         return f"{prefix}{message} (see `{context.command_path} --help`)", error.exit_code
+    # `--help`, `worker` and `run` start a second sooner without these.
+    from holdfast.environment import hint_at_local_settings  # noqa: PLC0415
+    from infra.settings import SettingsError  # noqa: PLC0415
+
     if isinstance(error, SettingsError):
         return f"settings: {error}{hint_at_local_settings(error)}", BAD_USAGE
     if isinstance(error, CommandFailed):

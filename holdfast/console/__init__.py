@@ -1,5 +1,5 @@
 """The web console: a thin layer over queries and operator commands, with no privileges of its own."""
 
-from infra.stop_signals import exit_if_stopped_while_importing
+from infra.stop_signals import prepare_service_imports
 
-exit_if_stopped_while_importing()
+prepare_service_imports()

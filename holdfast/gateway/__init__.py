@@ -5,6 +5,6 @@ It turns requests into signed events on `holdfast.inbound`, and reads answers fr
 business rule, writes nothing to the database and stores no key.
 """
 
-from infra.stop_signals import exit_if_stopped_while_importing
+from infra.stop_signals import prepare_service_imports
 
-exit_if_stopped_while_importing()
+prepare_service_imports()

@@ -2,9 +2,11 @@
 
 A process that exits is restarted with backoff. SIGTERM drains all processes and exits; in the background,
 SIGHUP reloads the plan. The current state is written to `state.json` for readiness checks.
+
+Processes that start together are forked from one short-lived fork server. A restart runs a new interpreter,
+and so loads the code that is installed by then.
 """
 
-import ctypes
 import json
 import os
 import select
@@ -16,9 +18,9 @@ from collections.abc import Callable, Mapping
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
-from functools import partial
 from pathlib import Path
 
+from holdfast.launcher.fork_server import ForkedProcess, ForkServer, can_fork, end_with_parent
 from holdfast.launcher.process_records import kill_group, record_of, save_record, stop_recorded
 from infra.files import read_json_object, write_whole
 
@@ -36,7 +38,6 @@ _DEFAULT_DRAIN_SECONDS = 25.0
 STOP_MARGIN_SECONDS = 5.0
 # The exit code of a process whose settings or database are wrong.
 _MISCONFIGURED = 2
-_PR_SET_PDEATHSIG = 1
 
 
 class ProcessState(StrEnum):
@@ -92,7 +93,9 @@ class Plan:
 class _Instance:
     name: str
     command: tuple[str, ...]
-    process: subprocess.Popen[bytes] | None = None
+    process: subprocess.Popen[bytes] | ForkedProcess | None = None
+    # Whether the running fork server is to start it.
+    awaits_fork: bool = False
     state: ProcessState = ProcessState.PAUSING
     started_at: float = 0.0
     start_due_at: float = 0.0
@@ -165,6 +168,7 @@ class Supervisor:
     _stopping: bool = False
     _plan_changed: bool = False
     _written: str = ""
+    _fork_server: ForkServer | None = None
 
     def run(self) -> int:
         """Run until SIGTERM or SIGINT and until the last process has ended; return the exit code."""
@@ -194,6 +198,7 @@ class Supervisor:
             # After an error such as a full disk, a process may have no record by which to find it later.
             for instance in self._instances.values():
                 self._begin_stop(instance)
+            self._close_fork_server()
 
     def _on_stop(self, _number: int, _frame: object) -> None:
         self._stopping = True
@@ -212,6 +217,8 @@ class Supervisor:
         now = time.monotonic()
         for instance in list(self._instances.values()):
             self._maintain(instance, now)
+        if not any(instance.awaits_fork for instance in self._instances.values()):
+            self._close_fork_server()
         self._write_state()
 
     def _follow_plan(self) -> None:
@@ -219,9 +226,18 @@ class Supervisor:
         for name, instance in self._instances.items():
             if name not in wanted:
                 self._begin_stop(instance)
-        for name, command in wanted.items():
-            if name not in self._instances:
-                self._instances[name] = _Instance(name, command)
+        new = [_Instance(name, command) for name, command in wanted.items() if name not in self._instances]
+        self._instances.update((instance.name, instance) for instance in new)
+        forkable = [one for one in new if can_fork(one.command, self._variables(one))]
+        if len(forkable) > 1 and self._fork_server is None:
+            self._fork_server = ForkServer({instance.command[-1]: None for instance in forkable})
+            for instance in forkable:
+                instance.state, instance.awaits_fork = ProcessState.STARTING, True
+
+    def _close_fork_server(self) -> None:
+        if self._fork_server is not None:
+            self._fork_server.close()
+            self._fork_server = None
 
     def _maintain(self, instance: _Instance, now: float) -> None:
         if instance.process is not None and (code := instance.process.poll()) is not None:
@@ -229,6 +245,8 @@ class Supervisor:
         if instance.process is None:
             if instance.state is ProcessState.STOPPING:
                 self._forget(instance)
+            elif instance.awaits_fork and self._fork_server and self._fork_server.is_importing:
+                return
             elif now >= instance.start_due_at:
                 self._start(instance, now)
         elif instance.state is ProcessState.STOPPING:
@@ -241,9 +259,11 @@ class Supervisor:
             instance.state, instance.was_ready = ProcessState.READY, True
             log("process_ready", name=instance.name, seconds=round(now - instance.started_at, 2))
 
+    def _variables(self, instance: _Instance) -> dict[str, str]:
+        return {**os.environ, **self.plan.variables.get(instance.name.partition(".")[0], {})}
+
     def _environment(self, instance: _Instance, ready: Path) -> dict[str, str]:
-        own = self.plan.variables.get(instance.name.partition(".")[0], {})
-        environment = {**os.environ, **own, READY_FILE_VARIABLE: str(ready)}
+        environment = self._variables(instance) | {READY_FILE_VARIABLE: str(ready)}
         instance.metrics_port = self.metrics_port(instance.name)
         if instance.metrics_port is not None:
             environment[METRICS_PORT_VARIABLE] = str(instance.metrics_port)
@@ -255,22 +275,39 @@ class Supervisor:
         with (
             nullcontext() if self.foreground else self.folders.instance_log(instance.name).open("ab") as file
         ):
-            instance.process = subprocess.Popen(  # noqa: S603 - our own command, no shell is involved
-                instance.command,
-                stdin=subprocess.DEVNULL,
-                stdout=file,
-                stderr=file,
-                env=self._environment(instance, ready),
-                # Ctrl-C must reach only the supervisor, which then stops each process once.
-                start_new_session=True,
-                preexec_fn=_end_with_parent() if self.foreground else None,  # noqa: PLW1509 - it has no threads
-            )
+            output = None if file is None else file.fileno()
+            instance.process = self._spawn(instance, self._environment(instance, ready), output)
         record = record_of(instance.process.pid)
         if record is not None:
             save_record(self.folders.instance_record(instance.name), record)
         instance.state = ProcessState.STARTING
         instance.started_at = now
         log("process_started", name=instance.name, pid=instance.process.pid)
+
+    def _spawn(
+        self, instance: _Instance, environment: Mapping[str, str], output: int | None
+    ) -> subprocess.Popen[bytes] | ForkedProcess:
+        server = self._fork_server if instance.awaits_fork else None
+        instance.awaits_fork = False
+        if server is not None:
+            try:
+                return server.fork(
+                    instance.command[-1], environment, output=output, ends_with_parent=self.foreground
+                )
+            except OSError as error:
+                # If one module cannot be imported, the others must still run.
+                log("fork_failed", name=instance.name, problem=str(error))
+                self._close_fork_server()
+        return subprocess.Popen(  # noqa: S603 - our own command, no shell is involved
+            instance.command,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            env=environment,
+            # Ctrl-C must reach only the supervisor, which then stops each process once.
+            start_new_session=True,
+            preexec_fn=end_with_parent if self.foreground else None,  # noqa: PLW1509 - it has no threads
+        )
 
     def _note_end(self, instance: _Instance, code: int, now: float) -> None:
         instance.process = None
@@ -341,11 +378,6 @@ class Supervisor:
             log("state_not_written", problem=error.strerror)
         else:
             self._written = text
-
-
-def _end_with_parent() -> Callable[[], object]:
-    """Return a function that makes the kernel send its caller SIGTERM when the parent process dies."""
-    return partial(ctypes.CDLL(None).prctl, _PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGTERM))
 
 
 def stop_seconds(environment: Mapping[str, str]) -> float:

@@ -10,8 +10,8 @@ import threading
 from collections.abc import Callable
 from pathlib import Path
 
+from holdfast.launcher.process_records import find_running, kill_group
 from holdfast.sandbox.errors import LocalServiceError
-from holdfast.sandbox.services import services_in, start_services
 
 # A fast writer fills the remaining space in about this time.
 _CHECK_SECONDS = 0.05
@@ -27,19 +27,21 @@ def has_free_space(folder: Path) -> bool:
 
 def guard_servers(folder: Path, stopping: threading.Event, say: Callable[[str], None]) -> None:
     """Kill an installation's broker when its disk is full, and restart the servers once space is free."""
-    both = services_in(folder)
-    broker, database = (bool(one and one.is_running) for one in (both.rabbitmq, both.postgres))
-    services = services_in(folder, broker=broker, database=database)
+    records = {name: folder / name / "server.pid.json" for name in ("rabbitmq", "postgres")}
+    broker, database = (find_running(path) is not None for path in records.values())
     was_full = False
     while (broker or database) and not stopping.wait(_CHECK_SECONDS):
         if not was_full and shutil.disk_usage(folder).free < _FULL_BYTES:
             was_full = True
-            if services.rabbitmq is not None:
-                services.rabbitmq.kill()
+            if broker and (running := find_running(records["rabbitmq"])):
+                kill_group(running)
             say("disk_full")
         elif was_full and has_free_space(folder):
+            # The supervisor runs this guard, and starts a second sooner without this import.
+            from holdfast.sandbox.services import services_in, start_services  # noqa: PLC0415
+
             try:
-                start_services(services)
+                start_services(services_in(folder, broker=broker, database=database))
             except (LocalServiceError, OSError):
                 say("servers_not_started")
                 stopping.wait(_AGAIN_SECONDS)

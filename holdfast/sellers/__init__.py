@@ -6,6 +6,6 @@ a live link their own data, and signs their requests as ordinary inbound events.
 writes nothing to the database, and cannot open what the browser has sealed.
 """
 
-from infra.stop_signals import exit_if_stopped_while_importing
+from infra.stop_signals import prepare_service_imports
 
-exit_if_stopped_while_importing()
+prepare_service_imports()

@@ -16,7 +16,7 @@ def begin_at_zero(counter: Counter, *labels: Iterable[str]) -> None:
     Initialise a counter to 0 for every combination of these label values.
 
     Prometheus ignores a series' first value, so without this `rate` and `increase` miss the first event. Call
-    it in the module that counts, so that only those processes export the series.
+    it in the module that counts, so that other processes need not export the series.
     """
     for values in itertools.product(*labels):
         counter.labels(*values)

@@ -1,3 +1,3 @@
-from infra.stop_signals import exit_if_stopped_while_importing
+from infra.stop_signals import prepare_service_imports
 
-exit_if_stopped_while_importing()
+prepare_service_imports()

@@ -6,6 +6,8 @@ import sys
 
 import pytest
 
+from holdfast.cli import app as cli
+
 
 def _printed_by(script: str) -> list[str]:
     ran = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
@@ -63,3 +65,20 @@ def test_a_command_imports_only_what_it_uses(line: str, monkeypatch: pytest.Monk
         *("alembic", "argon2", "cryptography", "dramatiq", "httpx", "joserfc", "lxml", "mako"),
         *("pika", "prometheus_client", "rich", "schwifty", "structlog"),
     }
+
+
+@pytest.mark.parametrize("arguments", [["--help"], ["worker", "--help"]])
+def test_help_and_the_launcher_import_no_database_code(arguments: list[str]) -> None:
+    script = (
+        f"import sys; from holdfast.cli import app; app.main({arguments}); print('sqlalchemy' in sys.modules)"
+    )
+    assert _printed_by(script)[-1] == "False"
+
+
+def test_the_help_from_stored_summaries_equals_that_of_the_commands(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    cli.build_app()(args=["--help"], prog_name="holdfast", standalone_mode=False)
+    expected = capsys.readouterr().out
+    assert cli.main(["--help"]) == 0
+    assert capsys.readouterr().out == expected, "run `make contract`"
