@@ -93,7 +93,7 @@ class ForkServer:
         with theirs:
             self._process = subprocess.Popen(  # noqa: S603 - our own command, no shell is involved
                 [*python_command(__name__), *modules],
-                stdin=theirs,
+                stdin=theirs.fileno(),
                 env=_start_up_variables(os.environ) | {_PADDING_VARIABLE: " " * _PADDING_BYTES},
                 start_new_session=True,
             )
