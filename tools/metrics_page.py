@@ -8,6 +8,7 @@ from prometheus_client.metrics import MetricWrapperBase
 from infra.observability import metrics
 from tools.generated_table import table, with_generated
 from workers.exporter.snapshot import Snapshot
+from workers.exporter.todo import TODO_GAUGES
 from workers.query.gauges import GAUGES
 
 PAGE = Path(__file__).parents[1] / "docs" / "metrics.md"
@@ -88,6 +89,7 @@ def registered_metrics() -> dict[str, Registered]:
     """Return all of Holdfast's metrics by name."""
     found = [_describe(one) for one in vars(metrics).values() if isinstance(one, MetricWrapperBase)]
     found += [Registered(gauge.name, "gauge", gauge.labels, gauge.help, "Exporter") for gauge in GAUGES]
+    found += [Registered(name, "gauge", ("kind",), help_, "Exporter") for name, help_ in TODO_GAUGES.items()]
     found += [
         Registered(_exposed_name(family.name, family.type), family.type, (), family.documentation, "Exporter")
         for family in Snapshot(lambda: 0.0).collect()

@@ -8,16 +8,26 @@ DECIDED_ABOUT_FILES: Final = (
     "GRANT UPDATE (lost_at, resolution) ON connector.payment_files TO {role}",
     "GRANT UPDATE (state, reason, changed_at) ON connector.transfers TO {role}",
 )
+# What the to-do list reads, for the exporter; nothing about payers or payees.
+_FOR_VIEWERS: Final = {
+    "received_files": "file, state, sentence, received_at",
+    "payment_files": (
+        "message_id, currency, upload_stage, upload_problem, upload_changed_at, resolution, lost_at"
+    ),
+    "transfers": "end_to_end_id, message_id, state, hold_reason, amount_minor, currency, changed_at",
+}
 CONNECTOR: Final = (
     "REVOKE ALL ON ALL TABLES IN SCHEMA connector FROM {operator}",
-    "GRANT USAGE ON SCHEMA connector TO {bank}, {approvals}, {operator}",
+    "GRANT USAGE ON SCHEMA connector TO {bank}, {approvals}, {operator}, {viewer}",
     "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA connector TO {bank}",
     "GRANT SELECT ON ALL TABLES IN SCHEMA connector TO {approvals}, {operator}",
     *(statement.format(role="{approvals}") for statement in DECIDED_ABOUT_FILES),
+    *(f"GRANT SELECT ({names}) ON connector.{table} TO {{viewer}}" for table, names in _FOR_VIEWERS.items()),
 )
 
 # The paragraph about this schema in docs/database-roles.md.
 ABOUT_CONNECTOR: Final = (
     "The schema `connector` is the bank connector's journal. `holdfast_bank` has all rights on its tables."
-    " Operators can read them and record decisions about files. No other role has access."
+    " Operators can read them and record decisions about files. `holdfast_viewer` can read the state of files"
+    " and payments, but no payer or payee. No other role has access."
 )

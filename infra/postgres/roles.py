@@ -466,7 +466,14 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "bank": {"providers": ("payer_account",)},
     "webhooks": {"holdfast_keys": ("kid", "not_after"), "signing_keys": ("kid", "encrypted_under")},
     "operator": {"webhook_secrets": ("shop_id", "secret_id", "encrypted_under", "not_after")},
-    "viewer": {"recorded_messages": ("kind", "state")},
+    # What the to-do list reads, for the exporter.
+    "viewer": {
+        "recorded_messages": ("record_id", "kind", "state", "first_seen_at"),
+        "sellers": (
+            *("shop_id", "seller_id", "password_changed_at", "failed_attempts", "locked_until"),
+            "locked_by_failures",
+        ),
+    },
 }
 
 

@@ -21,7 +21,9 @@ from infra.postgres.refusals import configuration_error
 from infra.settings import Settings, SettingsError, load_settings
 from infra.stop_signals import on_stop_signal
 from workers.exporter.snapshot import Snapshot
+from workers.exporter.todo import REQUIRED_PROCESSES, read_todo_gauges
 from workers.query.gauges import read_gauges
+from workers.query.tasks import Overdue
 from workers.runtime.database_watch import overdue
 from workers.runtime.failures import describe_failure
 from workers.runtime.process import WrongDeployment, announce_ready_file
@@ -86,11 +88,14 @@ def main() -> int:
 
 def _read_on(engine: Engine, snapshot: Snapshot, stopping: threading.Event, settings: Settings) -> None:
     failing, has_read = False, False
+    overdue_after = Overdue(
+        settings.end_unknown_after_seconds, settings.dispute_alarm_seconds, [*REQUIRED_PROCESSES]
+    )
     while not stopping.is_set():
         try:
             with engine.connect() as connection:
                 must_be_the_primary(connection)
-                snapshot.take(read_gauges(connection))
+                snapshot.take(read_gauges(connection) + read_todo_gauges(connection, overdue_after))
         except (SQLAlchemyError, ReadOnlyServer) as error:
             snapshot.fail()
             problem = None if has_read else configuration_error(error, settings.database_url)

@@ -20,6 +20,8 @@ from workers.ordering.handlers import AWAITED_QUEUES
 
 # Counts are capped here to keep the queries cheap; a larger count shows as this value.
 COUNT_AT_MOST = 1_000_000
+# Some buyers never pay, but not this many in a row.
+_UNPAID_IN_A_ROW = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +102,8 @@ GAUGES = (
     ),
     Gauge(
         "holdfast_holds_due_without_credit",
-        f"Holds that are due and wait for the bank's credit, capped at {COUNT_AT_MOST:,}. Normal: 0.",
+        f"Holds that are due and wait for the bank's credit, capped at {COUNT_AT_MOST:,}. Normal: those of"
+        " late and abandoned orders.",
         (),
         f"""
         SELECT count(*) FROM (
@@ -109,6 +112,27 @@ GAUGES = (
             WHERE h.state = 'held' AND h.release_at < statement_timestamp()
               AND NOT {is_backed_sql("h", "p", "s")}
             LIMIT :most) AS counted
+        """,
+    ),
+    Gauge(
+        "holdfast_shops_without_credits",
+        f"Shops with {_UNPAID_IN_A_ROW} or more due orders, all newer than their last released one, that have"
+        " no bank credit after 5 days (14 for cards). Normal: 0.",
+        (),
+        f"""
+        SELECT count(*) FROM shops AS s
+        CROSS JOIN LATERAL (
+            SELECT max(held_at) AS held_at FROM holds WHERE shop_id = s.shop_id AND state = 'released'
+        ) AS released
+        WHERE EXISTS (
+            SELECT DISTINCT due.payment_id FROM holds AS due
+            CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = due.payment_id LIMIT 1) AS p
+            WHERE due.shop_id = s.shop_id AND due.state = 'held'
+              AND due.held_at > coalesce(released.held_at, '-infinity')
+              AND due.held_at < statement_timestamp() - interval '5 days'
+              AND (p.provider IS NULL OR due.held_at < statement_timestamp() - interval '14 days')
+              AND due.release_at < statement_timestamp() AND NOT {is_backed_sql("due", "p", "s")}
+            OFFSET {_UNPAID_IN_A_ROW - 1})
         """,
     ),
     Gauge(
@@ -318,12 +342,13 @@ GAUGES = (
     ),
     Gauge(
         "holdfast_full_audit_age_seconds",
-        "Time since the last complete 'holdfast audit --full', or since the database was created."
+        "Time since 'holdfast audit --full' last passed, or since the database was created."
         " Normal: below 7 days.",
         (),
         """
         SELECT coalesce(greatest(0, extract(epoch FROM clock_timestamp() - coalesce(
-            (SELECT max(acted_at) FROM operator_actions WHERE action = 'audited_in_full'),
+            (SELECT max(acted_at) FROM operator_actions
+             WHERE action = 'audited_in_full' AND details -> 'ok' = 'true'),
             (SELECT created_at FROM deployment)))), 0)
         """,
     ),

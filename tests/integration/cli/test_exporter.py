@@ -15,10 +15,13 @@ from sqlalchemy import Engine, text
 
 from accounting.journal.postings import roll_up_postings
 from holdfast.sandbox.ports import choose_ports
+from infra.postgres.roles import grant_roles, role_name
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
 from tests.workflow_support.harness import Harness
+from workers.exporter.todo import TODO_GAUGES, read_todo_gauges
 from workers.payment.statement_entries.handlers import receive_bank_events
 from workers.query.gauges import GAUGES, read_gauges
+from workers.query.tasks import Overdue, TaskKind
 
 _PATIENCE_SECONDS = 60.0
 
@@ -66,6 +69,52 @@ def test_a_hold_that_waits_for_its_exposure_limit_is_not_overdue(engine: Engine,
     # The credit is booked, and no escrow worker follows it up.
     receive_bank_events(harness.transactions, [bank_credited(credit_data(order))])
     assert values(engine, "holdfast_oldest_due_hold_seconds")[()] >= 3_600
+
+
+def test_a_viewer_reads_every_kind_of_the_to_do_list(engine, harness):
+    """If a new kind fails here, grant its columns to `viewer` in infra/postgres/roles.py."""
+    with engine.connect() as connection:
+        grant_roles(connection)
+        connection.execute(text("INSERT INTO audit_failures VALUES ('any', now() - interval '2 hours')"))
+        connection.execute(text(f"SET LOCAL ROLE {role_name('viewer')}"))
+        items, oldest = (
+            {sample.labels["kind"]: sample.value for sample in family.samples}
+            for family in read_todo_gauges(connection, Overdue(60, 60))
+        )
+    assert items.keys() == oldest.keys() == set(TaskKind)
+    assert (items["failed_audit"], items["data_loss"], oldest["data_loss"]) == (1, 0, 0)
+    assert oldest["failed_audit"] >= 7_200
+
+
+def test_only_a_full_audit_that_passes_resets_its_age(engine, harness):
+    harness.execute("SELECT note_full_audit(0, true)")
+    with engine.connect() as connection:
+        [gauge] = [gauge for gauge in GAUGES if gauge.name == "holdfast_full_audit_age_seconds"]
+        for ok, is_reset in ((False, False), (True, True)):
+            began = connection.scalar(text("SELECT clock_timestamp()"))
+            connection.execute(text("SELECT note_full_audit(0, :ok)"), {"ok": ok})
+            [sample] = gauge.read(connection).samples
+            elapsed = connection.scalar(text("SELECT clock_timestamp()")) - began
+            assert (sample.value <= elapsed.total_seconds()) == is_reset
+
+
+def test_abandoned_orders_are_no_alert_until_a_shops_credits_stop(engine, harness):
+    shop = harness.a_shop()
+
+    def order(*, days_overdue, is_paid=False):
+        data = order_data(splits={"s-1": 10, "s-2": 20}, protection_days=3)
+        harness.send_orders(order_paid(shop, data))
+        if is_paid:
+            harness.send_bank_events(bank_credited(credit_data(data)))
+        harness.pass_protection(shop, data["order_id"], but_for=f"-{days_overdue} days")
+        return values(engine, "holdfast_shops_without_credits")[()]
+
+    assert [order(days_overdue=8) for _ in range(9)] == [0] * 9
+    assert [order(days_overdue=1), order(days_overdue=7)] == [0, 1]
+    order(days_overdue=6, is_paid=True)
+    harness.fire_timers()
+    assert values(engine, "holdfast_shops_without_credits")[()] == 0
+    assert values(engine, "holdfast_holds_due_without_credit")[()] >= 22
 
 
 def test_the_rollup_ages_while_a_long_transaction_holds_it_back(engine: Engine, harness: Harness) -> None:
@@ -127,7 +176,7 @@ def wait_for(url: str, status: int) -> str:
 def test_it_serves_its_last_reading_and_says_when_it_is_old(exporter: str, engine: Engine) -> None:
     wait_for(f"{exporter}/readyz", 200)
     families = {family.name for family in text_string_to_metric_families(ask(f"{exporter}/metrics")[1])}
-    assert {gauge.name for gauge in GAUGES} <= families
+    assert {*(gauge.name for gauge in GAUGES), *TODO_GAUGES} <= families
     with engine.connect() as locking:
         # Nobody can read what every reading needs: as good as away, and over when this transaction is.
         locking.execute(text("LOCK TABLE seal IN ACCESS EXCLUSIVE MODE"))

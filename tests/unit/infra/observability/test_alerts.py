@@ -176,7 +176,7 @@ def test_alert_leads_to_its_own_section_of_the_runbook(alert: Alert) -> None:
     page, _, anchor = alert["annotations"]["runbook_url"].partition("#")
     assert page == "{{ $externalLabels.holdfast_runbook }}"
     severity = alert["labels"]["severity"]
-    assert severity in {"critical", "warning"}
+    assert severity in ({"none"} if alert["alert"] == "HoldfastHeartbeat" else {"critical", "warning"})
     text = sections()[anchor]
     assert text.lstrip().startswith(f"`{alert['alert']}`, {severity}.")
     assert "**Action:**" in text

@@ -56,13 +56,13 @@ groups:
           summary: 'Releases are blocked: holds are due by the database clock, but no second clock confirms it'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#holds-wait-for-a-second-clock'
 
-      # The next day's bank statement may still contain the credit.
+      # Single unpaid orders need no operator. The gauge counts shops whose credits have stopped altogether.
       - alert: HoldfastHoldsAwaitCredit
-        expr: holdfast_holds_due_without_credit > 0
-        for: 1d
+        expr: holdfast_shops_without_credits > 0
+        for: 15m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $value }} due holds have waited a day for the bank credit'
+          summary: '{{ $value }} shops have ten or more overdue orders in a row without a bank credit'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#holds-wait-for-the-banks-credit'
 
       # A relay publishes leftover rows within seconds and retries within a minute.
@@ -74,10 +74,10 @@ groups:
           summary: 'An outbox row has waited for {{ $value | humanizeDuration }}'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-outbox-grows'
 
-      # An order may be published after its money arrives, so allow a day.
+      # An order may be published after its money arrives, so allow each credit a day.
       - alert: HoldfastSuspenseCredits
-        expr: holdfast_suspense_credits > 0
-        for: 1d
+        expr: 'holdfast_suspense_credits > 0 and on () holdfast_todo_oldest_seconds{kind="suspense"} > 86400'
+        for: 15m
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} bank credits match no payment'
@@ -188,7 +188,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: 'No full audit has verified the event signatures for {{ $value | humanizeDuration }}'
+          summary: 'No full audit has passed for {{ $value | humanizeDuration }}'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-full-audit-is-overdue'
 
       # Relays verify and delete sealed content within minutes. A message that fails verification is counted in every

@@ -45,20 +45,20 @@ groups:
 
       # A buyer is waiting for the money, and refunds are not retried automatically.
       - alert: HoldfastRefundsFail
-        expr: 'sum(increase(holdfast_refunds_total{result=~"failed|returned"}[1h])) > 0'
-        for: 0m
+        expr: 'max(holdfast_todo_items{kind="failed_refunds"}) > 0'
+        for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $value | humanize }} refunds failed or were returned in the last hour and need manual review'
+          summary: '{{ $value | humanize }} refunds failed or were returned, and need manual review'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-refund-has-failed'
 
-      # Every process exports the gauge, but only relays set it.
+      # By age: on a busy day the list may never be empty, although each withdrawal is reviewed in time.
       - alert: HoldfastWithdrawalsInReview
-        expr: max(holdfast_withdrawals_in_review) > 0
-        for: 4h
+        expr: 'max(holdfast_todo_oldest_seconds{kind="reviews"}) > 4 * 3600'
+        for: 15m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $value }} withdrawals have waited four hours for approval by two operators'
+          summary: 'A withdrawal has waited {{ $value | humanizeDuration }} and needs approval by two operators'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#withdrawals-wait'
 
       # Pauses are deliberate; this is a reminder in case one was forgotten.

@@ -166,13 +166,16 @@ groups:
           summary: '{{ $value | humanize }} messages were dropped in 15 minutes because quarantine is full ({{ $labels.bound }})'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#quarantine-is-full'
 
-      # Work should never get stuck. The scan recovered it, but the cause needs investigation.
+      # The scan also finds work after an outage, or just ahead of its message. Only a lasting cause needs a person.
       - alert: HoldfastSweepFindsWork
-        expr: sum by (what) (increase(holdfast_swept_total[30m])) > 0
+        expr: |-
+          sum by (what) (increase(holdfast_swept_total[30m])) > 0
+          and sum by (what) (increase(holdfast_swept_total[30m] offset 30m)) > 0
+          and sum by (what) (increase(holdfast_swept_total[30m] offset 1h)) > 0
         for: 0m
         labels: {severity: warning}
         annotations:
-          summary: 'The overdue scan requeued {{ $value | humanize }} {{ $labels.what }} in 30 minutes'
+          summary: 'The overdue scan requeued {{ $value | humanize }} {{ $labels.what }} in 30 minutes, and has found some for over an hour'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-overdue-scan-finds-work'
 
       # The relay's broker user lacks a permission. Stuck work goes undetected meanwhile.

@@ -156,25 +156,27 @@ tests:
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
     input_series:
-      - series: 'holdfast_holds_due_without_credit'
-        values: '3x1500'
+      - series: 'holdfast_shops_without_credits'
+        values: '3x20'
     alert_rule_test:
-      - eval_time: 1441m
+      - eval_time: 16m
         alertname: HoldfastHoldsAwaitCredit
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: '3 due holds have waited a day for the bank credit'
+              summary: '3 shops have ten or more overdue orders in a row without a bank credit'
               runbook_url: 'https://docs.example.com/runbook.html#holds-wait-for-the-banks-credit'
 
-  - name: HoldfastHoldsAwaitCredit stays quiet
+  - name: HoldfastHoldsAwaitCredit stays quiet for abandoned orders
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
     input_series:
+      - series: 'holdfast_shops_without_credits'
+        values: '0x20'
       - series: 'holdfast_holds_due_without_credit'
-        values: '3x700 0 1x900'
+        values: '40x20'
     alert_rule_test:
-      - eval_time: 1441m
+      - eval_time: 16m
         alertname: HoldfastHoldsAwaitCredit
         exp_alerts: []
 
@@ -209,9 +211,11 @@ tests:
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
     input_series:
       - series: 'holdfast_suspense_credits'
-        values: '2x1500'
+        values: '2x20'
+      - series: 'holdfast_todo_oldest_seconds{kind="suspense"}'
+        values: '90000x20'
     alert_rule_test:
-      - eval_time: 1441m
+      - eval_time: 16m
         alertname: HoldfastSuspenseCredits
         exp_alerts:
           - exp_labels: {severity: warning}
@@ -219,14 +223,16 @@ tests:
               summary: '2 bank credits match no payment'
               runbook_url: 'https://docs.example.com/runbook.html#credits-are-in-suspense'
 
-  - name: HoldfastSuspenseCredits stays quiet
+  - name: HoldfastSuspenseCredits stays quiet while each credit is matched within a day
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
     input_series:
       - series: 'holdfast_suspense_credits'
-        values: '2x700 0 1x900'
+        values: '2x20'
+      - series: 'holdfast_todo_oldest_seconds{kind="suspense"}'
+        values: '80000x20'
     alert_rule_test:
-      - eval_time: 1441m
+      - eval_time: 16m
         alertname: HoldfastSuspenseCredits
         exp_alerts: []
 
@@ -508,7 +514,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: 'No full audit has verified the event signatures for 8d 0h 0m 0s'
+              summary: 'No full audit has passed for 8d 0h 0m 0s'
               runbook_url: 'https://docs.example.com/runbook.html#the-full-audit-is-overdue'
 
   - name: HoldfastAuditOld stays quiet

@@ -120,25 +120,25 @@ tests:
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
     input_series:
-      - series: 'holdfast_refunds_total{result="returned"}'
-        values: '0x30 1x60'
+      - series: 'holdfast_todo_items{kind="failed_refunds"}'
+        values: '1x10'
     alert_rule_test:
-      - eval_time: 45m
+      - eval_time: 6m
         alertname: HoldfastRefundsFail
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: '1 refunds failed or were returned in the last hour and need manual review'
+              summary: '1 refunds failed or were returned, and need manual review'
               runbook_url: 'https://docs.example.com/runbook.html#a-refund-has-failed'
 
-  - name: HoldfastRefundsFail stays quiet
+  - name: HoldfastRefundsFail stays quiet once the refund is sent again
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
     input_series:
-      - series: 'holdfast_refunds_total{result="settled"}'
-        values: '0+1x90'
+      - series: 'holdfast_todo_items{kind="failed_refunds"}'
+        values: '1x7 0x3'
     alert_rule_test:
-      - eval_time: 75m
+      - eval_time: 9m
         alertname: HoldfastRefundsFail
         exp_alerts: []
 
@@ -146,27 +146,25 @@ tests:
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
     input_series:
-      - series: 'holdfast_withdrawals_in_review{job="holdfast-relay"}'
-        values: '2x250'
-      - series: 'holdfast_withdrawals_in_review{job="holdfast-payout"}'
-        values: '0x250'
+      - series: 'holdfast_todo_oldest_seconds{kind="reviews"}'
+        values: '18000x20'
     alert_rule_test:
-      - eval_time: 241m
+      - eval_time: 16m
         alertname: HoldfastWithdrawalsInReview
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: '2 withdrawals have waited four hours for approval by two operators'
+              summary: 'A withdrawal has waited 5h 0m 0s and needs approval by two operators'
               runbook_url: 'https://docs.example.com/runbook.html#withdrawals-wait'
 
   - name: HoldfastWithdrawalsInReview stays quiet
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
     input_series:
-      - series: 'holdfast_withdrawals_in_review{job="holdfast-relay"}'
-        values: '2x100 0 1x150'
+      - series: 'holdfast_todo_oldest_seconds{kind="reviews"}'
+        values: '14000x20'
     alert_rule_test:
-      - eval_time: 241m
+      - eval_time: 16m
         alertname: HoldfastWithdrawalsInReview
         exp_alerts: []
 

@@ -570,31 +570,28 @@ tests:
         exp_alerts: []
 
   - name: HoldfastSweepFindsWork fires
-    # As above.
-    interval: 4m
-    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
-    input_series:
-      - series: 'holdfast_swept_total{what="overdue_holds"}'
-        values: '0x4 8x8'
-      - series: 'holdfast_swept_total{what="resting_refunds"}'
-        values: '0x12'
-    alert_rule_test:
-      - eval_time: 39m
-        alertname: HoldfastSweepFindsWork
-        exp_alerts:
-          - exp_labels: {severity: warning, what: overdue_holds}
-            exp_annotations:
-              summary: 'The overdue scan requeued 9 overdue_holds in 30 minutes'
-              runbook_url: 'https://docs.example.com/runbook.html#the-overdue-scan-finds-work'
-
-  - name: HoldfastSweepFindsWork stays quiet
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
     input_series:
       - series: 'holdfast_swept_total{what="overdue_holds"}'
-        values: '7x40'
+        values: '0+1x100'
     alert_rule_test:
-      - eval_time: 39m
+      - eval_time: 95m
+        alertname: HoldfastSweepFindsWork
+        exp_alerts:
+          - exp_labels: {severity: warning, what: overdue_holds}
+            exp_annotations:
+              summary: 'The overdue scan requeued 30 overdue_holds in 30 minutes, and has found some for over an hour'
+              runbook_url: 'https://docs.example.com/runbook.html#the-overdue-scan-finds-work'
+
+  - name: HoldfastSweepFindsWork stays quiet after one outage
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_swept_total{what="overdue_holds"}'
+        values: '0x50 10+10x30 310x20'
+    alert_rule_test:
+      - eval_time: 95m
         alertname: HoldfastSweepFindsWork
         exp_alerts: []
 

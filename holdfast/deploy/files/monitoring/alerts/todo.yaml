@@ -1,0 +1,44 @@
+# Alerts on the console's to-do list. See docs/runbook.md for what to do about each.
+groups:
+  - name: holdfast-todo
+    rules:
+
+      # It lasts until an audit passes; after a failed full audit, that must be a full one.
+      - alert: HoldfastAuditFailed
+        expr: 'max(holdfast_todo_items{kind="failed_audit"}) > 0'
+        for: 0m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The last audit failed'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-audit-fails'
+
+      # A proposal lapses after three days.
+      - alert: HoldfastProposalWaits
+        expr: 'max(holdfast_todo_oldest_seconds{kind="proposals"}) > 4 * 3600'
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A proposal has waited {{ $value | humanizeDuration }} for a second operator'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-proposal-waits'
+
+      # The approvals process normally executes a request within a second.
+      - alert: HoldfastRequestsNotExecuted
+        expr: 'max(holdfast_todo_oldest_seconds{kind="unprocessed"}) > 600'
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: 'An operator request has waited {{ $value | humanizeDuration }} to be executed'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#requests-are-not-executed'
+
+      # Covers every kind, including new ones, except those that another rule reports in full and sooner.
+      - alert: HoldfastTodoOverdue
+        expr: |-
+          max by (kind) (holdfast_todo_oldest_seconds{
+            kind!~"data_loss|failed_audit|stopped_processes|unreconciled|paused|paused_releases|unprocessed",
+            kind!~"proposals|reviews|failed_refunds|card_refunds|suspense|disputes|full_queues|webhooks"
+          }) > 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A to-do item of the kind {{ $labels.kind }} is {{ $value | humanizeDuration }} old'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-to-do-item-is-overdue'
