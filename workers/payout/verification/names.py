@@ -11,7 +11,7 @@ from infra.crypto.destinations import destination_context, verified_name_context
 from infra.crypto.encryption import Vault
 from workers.payout.sellers.store import DestinationKey
 from workers.payout.verification import store
-from workers.payout.verification.decisions import is_same_name
+from workers.payout.verification.name_matching import is_same_name
 
 
 def encrypt_name(vault: Vault, verdict: store.Verdict, name: str) -> bytes:

@@ -36,7 +36,7 @@ from workers.payout.sellers.commands import (
 )
 from workers.payout.sellers.store import find_destinations, lift_refusal, list_destinations
 from workers.payout.verification import store as verification_store
-from workers.payout.verification.decisions import is_same_name
+from workers.payout.verification.name_matching import is_same_name
 from workers.payout.verification.names import find_mismatches, find_verified_name
 from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import Proposed, find_objection

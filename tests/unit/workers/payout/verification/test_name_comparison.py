@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from workers.payout.verification.decisions import is_same_name
+from workers.payout.verification.name_matching import is_same_name
 
 
 @pytest.mark.parametrize(
@@ -23,6 +23,25 @@ from workers.payout.verification.decisions import is_same_name
         ("\uff21\uff43\uff4d\uff45\u3000Ltd", "Acme Ltd"),
         ("张 伟", "张伟"),
         ("Ελένη Παππάς", "ΠΑΠΠΑΣ ΕΛΕΝΗ"),
+        ("Jörg Müller", "JOERG MUELLER"),
+        ("Søren Åberg", "Soeren Aaberg"),
+        ("Þóra Guðrún", "Thora Gudrun"),
+        ("Dr. Ada Seller", "Seller, Ada"),
+        ("Acme Trading Limited", "ACME TRADING LTD."),
+        ("Acme Company, Incorporated", "Acme Co Inc"),
+        ("Acme Limited Liability Company", "Acme L.L.C."),
+        ("Acme Gesellschaft mit beschränkter Haftung", "Acme GmbH"),
+        ("Smith & Sons", "Smith and Sons"),
+        ("Smith & Sons", "Smith Sons"),
+        ("Müller + Söhne", "Mueller und Soehne"),
+        ("王小明", "王 小明"),
+        ("王 小 明", "王 小明"),
+        ("山田太郎", "山田\u3000太郎"),
+        ("김민준", "김 민준"),
+        ("WANG XIAOMING", "Xiao Ming Wang"),
+        ("Min-jun Kim", "KIM MINJUN"),
+        ("Jan van der Berg", "Jan Vanderberg"),
+        ("Sean O Brien", "Sean O'Brien"),
     ],
 )
 def test_these_are_one_name(one, other):
@@ -43,6 +62,24 @@ def test_these_are_one_name(one, other):
         ("张伟", "伟张"),
         ("カト", "ガド"),
         ("कमल", "कमला"),
+        ("Hans Müller", "Hans Möller"),
+        ("Hans Muller", "Hans Mueller"),
+        ("Michael Samuel", "Michal Samul"),
+        ("Mr John Smith", "Mrs John Smith"),
+        ("Dr Smith", "Smith"),
+        ("Acme Limited", "Acme Inc"),
+        ("Acme Limited", "Acme"),
+        ("Acme Limited", "Acme Limited Liability Company"),
+        ("Ada and Bob Seller", "Ada Seller"),
+        ("Acme 10 20 Ltd", "Acme 1020 Ltd"),
+        ("王小明", "王晓明"),
+        ("王小明", "王明小"),
+        ("王小明", "Wang Xiaoming"),
+        ("Wang Xiaoming", "Wang Ming Xiao"),
+        ("Wang Xiaoming", "Wang Xiao"),
+        ("Li Na", "Lina"),
+        ("Alan Smith", "A. Lan Smith"),
+        ("and", "&"),
         ("", ""),
         ("...", "-"),
     ],
@@ -52,7 +89,13 @@ def test_these_are_not(one, other):
     assert not is_same_name(other, one)
 
 
-_WORDS = st.lists(st.text("abcde", min_size=2, max_size=4), min_size=1, max_size=4)
+def test_a_name_of_many_words_is_compared_without_trying_every_grouping():
+    assert is_same_name("ab cd " * 23, "cd ab " * 23)
+    assert not is_same_name("ab cd " * 23, "abcd " * 23)
+
+
+# Too short for two words to make a third.
+_WORDS = st.lists(st.text("abcde", min_size=2, max_size=3), min_size=1, max_size=4)
 
 
 @given(_WORDS, _WORDS, st.sampled_from([" ", ", ", " - ", ". "]), st.data())
