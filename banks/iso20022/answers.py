@@ -8,6 +8,7 @@ from pathlib import Path
 
 from banks.iso20022.messages import AnnouncedReturn, Unreadable
 from banks.iso20022.own_ids import as_ours
+from banks.iso20022.reason_codes import reason_code
 from banks.iso20022.xml_files import Fields, read_elements
 
 NO_REASON = "MS03"
@@ -47,7 +48,8 @@ class Status:
 
     code: str
     reason: str = ""
-    text: str = ""
+    # Whether the bank explains it in free text. That may name the payee, so it stays in the bank's file.
+    has_text: bool = False
     # Why a rejection does not prove that the payment has failed; empty if it does.
     doubt: str = ""
 
@@ -59,14 +61,19 @@ class Status:
 
     @property
     def hold_reason(self) -> str | None:
-        """Return why the bank holds the payment, or None; omits the bank's text, which may name the payee."""
+        """Return why the bank holds the payment, or None."""
         if self.outcome is not PaymentOutcome.HELD:
             return None
         meaning = self.doubt or _HOLDING.get(self.code, "unknown status")
         return f"{self.code} {self.reason}".strip() + f" ({meaning})"
 
+    @property
+    def remark(self) -> str:
+        """Return the reason code, and a pointer to the bank's text if there is one."""
+        return ", ".join(filter(None, (self.reason, "see the text in the bank's report" * self.has_text)))
+
     def __str__(self) -> str:
-        return f"{self.code} {self.reason}".strip() + (f", {self.text}" if self.text else "")
+        return f"{self.code} {self.remark}".strip()
 
 
 @dataclass(slots=True)
@@ -97,9 +104,9 @@ class StatusReport:
 
     @property
     def remark(self) -> str:
-        """Return the bank's reason code and text for the whole file or batch; empty if it gives none."""
+        """Return the remark on the whole file or batch; empty if the bank gives no reason."""
         levels = filter(None, (self.group, *(batch.status for batch in self.batches)))
-        return next(filter(None, (f"{status.reason} {status.text}".strip() for status in levels)), "")
+        return next(filter(None, (status.remark for status in levels)), "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,7 +168,7 @@ def read_returns(path: Path) -> list[AnnouncedReturn]:
         end_to_end_id = fields.first("OrgnlEndToEndId")
         if end_to_end_id:
             reason = fields.first("RtrRsnInf/Rsn/Cd", "RtrRsnInf/RtrRsn/Cd", "RtrRsnInf/Rsn/Prtry")
-            found.append(AnnouncedReturn(end_to_end_id, reason or NO_REASON))
+            found.append(AnnouncedReturn(end_to_end_id, reason_code(reason) or NO_REASON))
     return found
 
 
@@ -171,11 +178,12 @@ def _status(fields: Fields, name: str) -> Status | None:
         return None
     paths = ("StsRsnInf/Rsn/Cd", "StsRsnInf/Rsn/Prtry", "StsRsnInf/StsRsn/Cd")
     reasons = [reason.strip()[:_MAX_CODE] for path in paths for reason in fields.all(path)]
-    text = " ".join(" ".join(fields.all("StsRsnInf/AddtlInf")).split())[:_MAX_TEXT]
-    duplicate = next((reason for reason in reasons if reason.upper() in _DUPLICATE), None)
+    codes = [reason.upper() if reason.upper() in _DUPLICATE else reason_code(reason) for reason in reasons]
+    has_text = codes != reasons or any(text.strip() for text in fields.all("StsRsnInf/AddtlInf"))
+    duplicate = next((one for one in codes if one.upper() in _DUPLICATE), None)
     if duplicate and code in _REJECTING:
-        return Status(code, duplicate, text, doubt="a duplicate; the original may be executed")
-    return Status(code, next(iter(reasons), ""), text)
+        return Status(code, duplicate, has_text, doubt="a duplicate; the original may be executed")
+    return Status(code, next(iter(codes), ""), has_text)
 
 
 def _rejected_count(fields: Fields) -> int:
@@ -293,7 +301,8 @@ def summary(payments: Sequence[SentPayment], remark: str = "") -> tuple[str, str
     for payment in payments:
         if payment.state == "pending" and payment.hold_reason:
             held.setdefault(payment.hold_reason, []).append(payment.end_to_end_id)
-    suffix = f": {remark}" if remark else ""
+    # Not after a colon: retention takes what follows one for an earlier release's copy of the bank's text.
+    suffix = f" ({remark})" if remark else ""
     rejection = f"{refused} of {total} payments refused"
     if held:
         return "held", "; ".join([*_holds(held, total), *([rejection + suffix] if refused else [])])

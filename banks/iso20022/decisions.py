@@ -13,6 +13,7 @@ from banks.iso20022.batches import OpenBatch, Shown, not_shown, split, split_as_
 from banks.iso20022.entries import Detail, Entry, Party
 from banks.iso20022.ibans import is_iban
 from banks.iso20022.own_ids import as_ours, file_ids_in, searched_text, transfer_ids_in
+from banks.iso20022.reason_codes import reason_code
 from banks.iso20022.references import MAX_REFERENCE, MAX_TEXT, ReferenceFinder, text_of
 from ledger.references import comparable
 from schemas.bank_line import CreditKind, DebitKind
@@ -355,12 +356,16 @@ class _Explanation:
             end_to_end_id=detail.end_to_end_id[:MAX_REFERENCE],
             transaction_id=(detail.transaction_id or detail.servicer_reference)[:MAX_REFERENCE],
             entry_reference=(entry.reference or entry.servicer_reference)[:MAX_REFERENCE],
-            reason=(detail.return_reason or entry.code or entry.own_code or "debited")[:_MAX_REASON],
+            reason=(reason_code(detail.return_reason) or entry.code or entry.own_code or "debited")[
+                :_MAX_REASON
+            ],
         )
 
     def _credit(self, detail: Detail, line: Line, ours: OurTransfer | None) -> Line:
         if ours is not None and ours.returned_minor + line.amount_minor <= ours.amount_minor:
-            reason = detail.return_reason or self.known.returns.get(ours.end_to_end_id) or NO_REASON
+            reason = reason_code(
+                detail.return_reason or self.known.returns.get(ours.end_to_end_id) or NO_REASON
+            )
             back = replace(line, kind=CreditKind.TRANSFER_RETURN, bank_reference="", reason=reason)
             return replace(back, returns=ours.end_to_end_id)
         cost = self._cost(detail)

@@ -52,6 +52,7 @@ class RetentionPass:
         terms, bank_id, now = self._profile.statements, self._profile.bank.id, self._now
         with self._engine.begin() as connection:
             store.delete_breakdowns(connection, before=now - timedelta(days=terms.keep_payers_days))
+            self._erased["remarks"] += store.erase_remarks(connection)
         for what, erase, days in (
             ("payers", store.erase_payers, terms.keep_payers_days),
             ("texts", store.erase_texts, terms.keep_texts_days),

@@ -28,6 +28,20 @@ def delete_breakdowns(connection: Connection, *, before: datetime) -> None:
     connection.execute(text("DELETE FROM connector.breakdowns WHERE read_at < :before"), {"before": before})
 
 
+def erase_remarks(connection: Connection) -> int:
+    """Cut the bank's text from the summaries that releases up to 0.4.0 wrote; return how many."""
+    return sum(
+        connection.execute(
+            text(f"""
+                UPDATE connector.{table} SET sentence = regexp_replace(sentence, :remark, '\\1')
+                WHERE sentence ~ :remark
+            """),
+            {"remark": "(payments refused|payments accepted|that it calls (?:[^(:]|:[^ ])*): .*$"},
+        ).rowcount
+        for table in ("payment_files", "received_files")
+    )
+
+
 def erase_payers(connection: Connection, bank_id: str, *, after: int, before: datetime, now: datetime) -> int:
     """Erase the payers of the settled lines in a page that were published before a time; return how many."""
     return connection.execute(

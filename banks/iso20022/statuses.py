@@ -41,7 +41,9 @@ def apply_reports(connection: Connection, reports: Sequence[StatusReport]) -> Ap
         if status is None:
             others.append(f"refers to {name}, which is not one of our payment files")
         else:
-            unmatched.append(f"the bank has not accepted a file that it calls {name}: {_with_reason(report)}")
+            unmatched.append(
+                f"the bank has not accepted a file that it calls {name} ({_with_reason(report)})"
+            )
             log.error("bank_rejection_unmatched", message_id=name, status=status.code, reason=status.reason)
     summaries = [*unmatched, *others]
     more = f"; and {len(summaries) - _NAMED_AT_MOST} more" if len(summaries) > _NAMED_AT_MOST else ""
@@ -95,4 +97,4 @@ def _payments(connection: Connection, message_id: str) -> list[SentPayment]:
 def _with_reason(report: StatusReport) -> str:
     """Describe the report's first status that is not an acceptance, preferring one with a reason."""
     negative = [status for status in report.statuses() if status.outcome is not PaymentOutcome.ACCEPTED]
-    return str(next((status for status in negative if status.reason or status.text), negative[0]))
+    return str(next((status for status in negative if status.remark), negative[0]))

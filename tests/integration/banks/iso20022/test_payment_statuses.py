@@ -43,7 +43,7 @@ def test_each_report_in_a_container_applies_to_its_own_file(connector, wrapper, 
     reports = (iso.status_report(first, part="RJCT", reason="AM04"), iso.status_report(second, part="ACCP"))
     connector.receive("status.xml", wrapper % reports[::order])
     assert [connector.state("w-1"), connector.state("w-2")] == [("rejected", "AM04"), ("pending", None)]
-    assert shown(connector, first)["sentence"] == "1 of 1 payments refused: AM04"
+    assert shown(connector, first)["sentence"] == "1 of 1 payments refused (AM04)"
     assert shown(connector, second)["sentence"] == "1 payments accepted"
 
 
@@ -104,6 +104,6 @@ def test_a_rejection_that_names_no_file_is_shown_and_fails_nothing(connector, na
     assert gauge(connector, "rejections_unmatched") == 0
     report = iso.status_report(name, "RJCT", reason="FF01")
     connector.receive("2.xml", report.replace(b"</Rsn>", b"</Rsn><AddtlInf>Schema error</AddtlInf>"))
-    assert shown(connector, "2.xml")["sentence"].endswith("RJCT FF01, Schema error")
+    assert shown(connector, "2.xml")["sentence"].endswith("(RJCT FF01, see the text in the bank's report)")
     assert gauge(connector, "rejections_unmatched") == 1
     assert (connector.state("w-1"), shown(connector, file)["state"]) == (("pending", None), "written")
