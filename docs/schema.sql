@@ -557,6 +557,8 @@ ALTER TABLE connector.extracts ALTER COLUMN seq ADD GENERATED ALWAYS AS IDENTITY
 CREATE TABLE connector.journal (
     bank_id text NOT NULL,
     only_one boolean DEFAULT true NOT NULL,
+    reach jsonb,
+    reach_at timestamp with time zone,
     CONSTRAINT journal_only_one_check CHECK (only_one)
 );
 
@@ -943,6 +945,11 @@ CREATE TABLE public.bank_debits (
     part_of text,
     CONSTRAINT bank_debits_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint)))
 );
+
+CREATE VIEW public.bank_reach AS
+ SELECT journal.reach
+   FROM connector.journal
+  WHERE (journal.reach_at > (statement_timestamp() - '1 day'::interval));
 
 CREATE TABLE public.bank_statements (
     bank_id text NOT NULL,

@@ -27,7 +27,8 @@ from schemas.seller_enrolled import BankAccountDestination, IbanDestination
 log = structlog.get_logger(__name__)
 
 NO_PAYER_ACCOUNT = "no_payer_account"
-NO_IBAN = "AC01"
+# ISO 20022 has no code for this: its AC01 and AC03 say that the number is wrong.
+NO_IBAN = "iban_required"
 WRONG_CURRENCY = "AM03"
 UNKNOWN_ACCOUNT = "AC02"
 _AT_ONCE = 1_000
@@ -179,12 +180,13 @@ class JournalBook:
         # A statement may lack the payer's name, and nobody can supply it later.
         if not is_writable(name or "", self._profile.payments):
             name = "NOTPROVIDED"
+        known_address = _valid_address(*address) if address else None
         if is_iban(account):
-            return Payee(name, account, address=_valid_address(*address) if address else None)
+            return Payee(name, account, address=known_address)
         # Without a bank code, the number would address a different account at our own bank.
         if not self._profile.payments.plain_accounts or not bank_code:
             return Refusal(NO_PAYER_ACCOUNT)
-        return Payee(name, account, bank_code)
+        return Payee(name, account, bank_code, address=known_address)
 
     def _text(self, destination: object) -> str:
         if isinstance(destination, ReturnOfCredit):

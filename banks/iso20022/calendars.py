@@ -55,11 +55,14 @@ class BankDays:
                 return found
         raise ValueError(f"no business day within {_LONGEST_HOLIDAY_DAYS} days of {day}")
 
-    def execution_day(self, now: datetime) -> date:
-        """Return the execution date of a payment that the bank receives now."""
+    def execution_day(self, now: datetime, lead_days: int = 0) -> date:
+        """Return the execution date of a payment that the bank receives now, and needs business days for."""
         local = now.astimezone(self.zone)
         late = local.time() >= self.cut_off
-        return self.next_business_day(local.date() + timedelta(days=late))
+        day = self.next_business_day(local.date() + timedelta(days=late))
+        for _ in range(lead_days):
+            day = self.next_business_day(day + timedelta(days=1))
+        return day
 
     def business_days(self, after: date, before: date) -> Iterator[date]:
         """Yield the business days strictly between two days."""

@@ -23,7 +23,16 @@ def is_iban(number: str) -> bool:
     compact = _compact(number)
     if not (number.isascii() and _SHAPE.fullmatch(compact)):
         return False
-    return int("".join(str(int(character, 36)) for character in compact[4:] + compact[:4])) % 97 == 1
+    return _remainder(compact[4:] + compact[:4]) == 1
+
+
+def check_digits(country: str, account: str) -> str:
+    """Return the two digits that make an IBAN of a country's code and a national account number."""
+    return f"{98 - _remainder(f'{account}{country}00'):02d}"
+
+
+def _remainder(characters: str) -> int:
+    return int("".join(str(int(character, 36)) for character in characters)) % 97
 
 
 def find_ibans(text: str) -> list[str]:

@@ -23,6 +23,7 @@ from schemas.bank_numbers import CLEARING_SYSTEMS, STRICT_BIC, is_bic
 from schemas.postal_address import PostalAddress
 
 SEPA = "SEPA"
+MAX_NAME = 70
 
 _NAMESPACE = "urn:iso:std:iso:20022:tech:xsd:"
 # ISO 20022's ExternalOrganisationIdentification1Code; any other scheme is proprietary.
@@ -31,13 +32,14 @@ _ID_SCHEMES = frozenset({
     "DUNS", "EMPL", "GS1G", "SREN", "SRET", "TXID",
 })  # fmt: skip
 _ACCOUNT_TYPES = {"checking": "CACC", "savings": "SVGS"}
-_MAX_NAME = 70
 _MAX_TEXT = 140
 
 _SEPA_CHARACTERS = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/-?:().,'+ ")
 # Where European banks expect another spelling than anyascii's.
 _WRITTEN_OUT = str.maketrans({"&": "+", "_": "-", "@": "(at)", "`": "'"})
 _GERMAN = _WRITTEN_OUT | str.maketrans({"ä": "ae", "ö": "oe", "ü": "ue", "Ä": "Ae", "Ö": "Oe", "Ü": "Ue"})
+# Unicode's names of the Latin letters that have no case, such as ª.
+_LATIN = ("LATIN", "FEMININE ORDINAL", "MASCULINE ORDINAL")
 _NOT_IN_XML = re.compile("[\x00-\x1f\ud800-\udfff\ufffe\uffff]")
 
 
@@ -94,8 +96,15 @@ def _written(text: str, terms: Payments) -> str:
 
 
 def is_writable(name: str, terms: Payments) -> bool:
-    """Whether a name keeps a letter or digit in the profile's character set."""
-    return any(character.isalnum() for character in _written(name, terms)[:_MAX_NAME])
+    """Whether a name keeps a letter or digit in the profile's character set, without a forbidden guess."""
+    if terms.characters == "sepa" and not terms.guess_readings and any(map(_needs_reading, name)):
+        return False
+    return any(character.isalnum() for character in _written(name, terms)[:MAX_NAME])
+
+
+def _needs_reading(character: str) -> bool:
+    """Whether a letter has no one Latin spelling: 乐 is read as Le or Yue, and Arabic omits vowels."""
+    return unicodedata.category(character) == "Lo" and not unicodedata.name(character, "").startswith(_LATIN)
 
 
 class _Writer:
@@ -109,7 +118,7 @@ class _Writer:
         return escape(_written(value, self._terms)[:most].strip() or "NOTPROVIDED")
 
     def _party(self, name: str, address: PostalAddress | None) -> str:
-        named = f"<Nm>{self.text(name, _MAX_NAME)}</Nm>"
+        named = f"<Nm>{self.text(name, MAX_NAME)}</Nm>"
         if address is None:
             return named
         parts = (
@@ -136,7 +145,7 @@ class _Writer:
         yield '<?xml version="1.0" encoding="UTF-8"?>\n'
         yield f'<Document xmlns="{_NAMESPACE}{terms.version}"><CstmrCdtTrfInitn>\n'
         yield f"<GrpHdr><MsgId>{file.message_id}</MsgId><CreDtTm>{created}</CreDtTm>{totals}"
-        party = self.text(terms.initiating_party, _MAX_NAME)
+        party = self.text(terms.initiating_party, MAX_NAME)
         yield f"<InitgPty><Nm>{party}</Nm>{customer}</InitgPty></GrpHdr>\n"
         yield f"<PmtInf><PmtInfId>{file.message_id}</PmtInfId><PmtMtd>TRF</PmtMtd>"
         yield f"<BtchBookg>{str(terms.batch_booking and not file.instant).lower()}</BtchBookg>{totals}"

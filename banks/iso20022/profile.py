@@ -199,6 +199,8 @@ class Payments(_Part):
     # Alternative to the times above: a fixed interval in seconds, on every day.
     every_seconds: PositiveInt | None = None
     cut_off: TimeOfDay = time(15)
+    # Business days from the bank's receipt of a file of `service_level` to its execution: 2 for Bacs.
+    lead_days: Annotated[NonNegativeInt, Field(le=10, strict=True)] = 0
     batch_booking: bool = True
     instant: bool = False
     # Any other level than SEPA applies to every payment.
@@ -213,10 +215,15 @@ class Payments(_Part):
     address: PostalAddress | None = None
     # Turn off for a bank that adds missing addresses itself, or needs none.
     require_addresses: bool = True
+    # Turn on for a scheme that needs the payee's town and country at home too: Fedwire, CHAPS, Swiss SIC.
+    require_domestic_addresses: bool = False
     # The character set: the one that all SEPA banks accept, or any.
     characters: Literal["sepa", "any"] = "sepa"
     # In the SEPA set, ä becomes "ae" or "a". The default is the spelling of profiles that predate this key.
     umlauts: Literal["german", "plain"] = "german"
+    # Whether the SEPA set gets a guessed reading of a name in a script such as Chinese, Japanese or Arabic.
+    # Otherwise that payment is refused. The default keeps paying accounts that were enrolled with such names.
+    guess_readings: bool = True
     text: Annotated[OneLine, Len(1, 100)] = "Payout"
     # Whether accounts without an IBAN can be paid, by the number of a bank and of an account.
     plain_accounts: bool = False
@@ -233,6 +240,8 @@ class Payments(_Part):
             )
         if self.local_instrument and (self.instant or self.local_instrument == "INST"):
             raise ValueError("local_instrument: leave it out for instant payments, and set instant = true")
+        if self.lead_days and self.instant:
+            raise ValueError("lead_days: leave it out for instant payments")
         return self
 
 

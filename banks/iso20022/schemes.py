@@ -52,12 +52,13 @@ def choose_route(payee: Payee, amount_minor: int, account: Account, terms: Payme
         return Refusal(UNKNOWN_CLEARING_SYSTEM)
     within_eea = fits_sepa and {ours, theirs} <= EEA
     address = payee.address if not within_eea and _is_usable(payee.address, terms) else None
-    if terms.require_addresses and ours != theirs and not within_eea:
-        if not _is_usable(terms.address, terms):
-            return Refusal(NO_DEBTOR_ADDRESS)
-        # SEPA requires the payer's address only.
-        if address is None and not fits_sepa:
-            return Refusal(NO_CREDITOR_ADDRESS)
+    is_abroad = terms.require_addresses and ours != theirs and not within_eea
+    if is_abroad and not _is_usable(terms.address, terms):
+        return Refusal(NO_DEBTOR_ADDRESS)
+    needs_address = is_abroad or (terms.require_domestic_addresses and ours == theirs)
+    # SEPA requires the payer's address only.
+    if needs_address and address is None and not fits_sepa:
+        return Refusal(NO_CREDITOR_ADDRESS)
     if fits_sepa and terms.service_level in (SEPA, None):
         # SEPA needs the IBAN only, and national schemas refuse more.
         payee = replace(payee, bank_code="", account_type="")

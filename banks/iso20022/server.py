@@ -31,6 +31,7 @@ from banks.iso20022.folders import BankSide, OutFolder, make_folders
 from banks.iso20022.kept_files import KeptFiles
 from banks.iso20022.pgp import Keyring
 from banks.iso20022.profile import BadProfile, Profile, read_profile
+from banks.iso20022.reach import describe_reach
 from banks.iso20022.reading import FileReader
 from banks.iso20022.retention import RetentionPass
 from banks.iso20022.watch import report_fetches, report_key_expiry, report_problems
@@ -323,6 +324,7 @@ def _watch(
     report_fetches(profile.folders.incoming, datetime.now(UTC))
     connector_lock.reacquire()
     with engine.begin() as connection:
+        store.write_reach(connection, describe_reach(profile))
         statuses.refresh_held_files(connection)
         report_problems(connection, profile, datetime.now(UTC))
         reencrypt_payers(connection, vault)

@@ -47,6 +47,14 @@ def claim_journal(connection: Connection, bank_id: str) -> str:
     return str(connection.execute(text("SELECT bank_id FROM connector.journal")).scalar_one())
 
 
+def write_reach(connection: Connection, reach: Row | None) -> None:
+    """Record which accounts the connector can pay; the view `bank_reach` shows it for a day."""
+    connection.execute(
+        text("UPDATE connector.journal SET reach = CAST(:reach AS jsonb), reach_at = clock_timestamp()"),
+        {"reach": None if reach is None else json.dumps(reach)},
+    )
+
+
 # --- transfers ---
 
 

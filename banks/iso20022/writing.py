@@ -268,7 +268,8 @@ class PaymentWriter:
 
     def _decide(self, connection: Connection, waiting: Mapping[str, Any], now: datetime) -> None:
         message_id = new_file_id()
-        days = self._profile.days
+        days, terms = self._profile.days, self._profile.payments
+        lead_days = terms.lead_days if waiting["service_level"] == (terms.service_level or "") else 0
         file = {
             "message_id": message_id,
             "account": waiting["account"],
@@ -278,12 +279,12 @@ class PaymentWriter:
             # Instant payments are also executed on holidays.
             "execution_day": now.astimezone(days.zone).date()
             if waiting["instant"]
-            else days.execution_day(now),
+            else days.execution_day(now, lead_days),
             "stage": "decided",
             "folder": self._kept.id,
             "created_at": now.isoformat(),
         }
-        payments = store.decide_file(connection, file, at_most=self._profile.payments.at_most)
+        payments = store.decide_file(connection, file, at_most=terms.at_most)
         # No transfers remain if an earlier decision has just become visible; this file is then abandoned too.
         if payments:
             self._decided.add(message_id)

@@ -17,6 +17,7 @@ from starlette.types import ASGIApp
 from holdfast.gateway.problems import invalid
 from holdfast.gateway.routing import Endpoint, RouteFactory
 from holdfast.sellers import views
+from holdfast.sellers.account_rules import show_account_rules
 from holdfast.sellers.endpoints import SellerPage
 from holdfast.web_protection import ISOLATING_HEADERS, Exposure, Protection, Site
 from infra.observability.metrics import SELLER_PAGE_REQUEST_SECONDS, SELLER_PAGE_REQUESTS, begin_at_zero
@@ -34,6 +35,7 @@ _POLICY: Final = (
 SITE: Final = Site("sellers", "the seller page", {"Content-Security-Policy": _POLICY, **ISOLATING_HEADERS})
 VIEWS: Final = {
     "/api/overview": views.show_overview,
+    "/api/account-rules": show_account_rules,
     "/api/holds": views.show_holds,
     "/api/payouts": views.show_payouts,
     "/api/payout": views.show_payout,

@@ -29,6 +29,11 @@ def read_clock(connection: Connection) -> datetime:
     return now.astimezone(UTC)
 
 
+def find_reach(connection: Connection) -> object:
+    """Return which accounts the bank connector can pay, as it recorded that; None if it has not."""
+    return connection.execute(text("SELECT reach FROM bank_reach")).scalar_one_or_none()
+
+
 def find_enrolment(connection: Connection, link: LiveLink) -> Row[Any] | None:
     """Return the state of the seller's password; None if they have not enrolled."""
     s = sellers.c

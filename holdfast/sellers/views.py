@@ -80,6 +80,10 @@ BANK_PROBLEMS: Final[Mapping[str, str]] = {
     **dict.fromkeys(CLOSED_ACCOUNT_CODES, "closed"),
     **dict.fromkeys(("AC06", "AG01", "AM03", "CNOR"), "refused"),
     **dict.fromkeys(("BE01", "BE04", "RR03", "name_mismatch"), "holder"),
+    **dict.fromkeys(("AG03", "BE07"), "unreachable"),
+    "iban_required": "iban_required",
+    "RC08": "bic_required",
+    "BE22": "latin_required",
     "destination_removed": "removed",
     Reason.INSUFFICIENT_FUNDS: "debt",
 }

@@ -99,6 +99,7 @@ _VIEWS: Final = (
     *("entries", "balance_lines", "cash_lines", "credit_owners", "payouts", "stopped_payouts"),
     *("entry_needs", "seller_verifications", "unverified_transfers", "transfer_gate", "transfer_verdicts"),
     "open_data_losses",
+    "bank_reach",
     "interruptions",
 )
 _EVERYTHING_READ: Final = dict.fromkeys(("alembic_version", *metadata.tables, *_VIEWS), "r")
@@ -316,6 +317,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
     "sellers": {
         **dict.fromkeys(("alembic_version", "deployment", "seal", "shops", "inbox", "events"), "r"),
         **dict.fromkeys(("seller_links", "withdrawal_terms", "withdrawal_limits", "available_balances"), "r"),
+        "bank_reach": "r",
         # For the scheduler, which sends nothing during a recovery.
         **dict.fromkeys(("payout_schedules", "payout_pauses", "replays"), "r"),
         **_BOOKS,

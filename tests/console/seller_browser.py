@@ -47,6 +47,12 @@ class Phone:
     def field(self, key):
         return self.tab.get_by_label(self.words(key))
 
+    def enter_iban(self, holder, iban):
+        """Fill in the first step of the account form, and continue."""
+        self.field("account.holder").fill(holder)
+        self.tab.get_by_role("textbox", name="IBAN").fill(iban)
+        self.control("common.continue").click()
+
     def open(self, path, title):
         """Go to a screen by its address, and wait until it has replaced the one before."""
         self.tab.evaluate("document.querySelector('main').dataset.old = ''")

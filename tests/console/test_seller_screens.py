@@ -83,7 +83,7 @@ SCREENS = {
     "06-statement": ("/statement", "statement.title", "statement.closing"),
     "07-settings": ("/settings", "settings.title", "settings.link"),
     "08-accounts": ("/accounts", "accounts.title", "accounts.cooling"),
-    "09-account-add": ("/accounts/add", "accounts.add", "accounts.add_effects"),
+    "09-account-add": ("/accounts/add", "accounts.add", "account.holder_help"),
     "10-account-remove": ("/accounts/remove?id=d-2", "accounts.remove_title", "accounts.remove_effects"),
     "11-password": ("/password", "password.change", "password.forgotten"),
     "12-schedule": ("/schedule", "schedule.title", "schedule.every_week"),
@@ -125,12 +125,13 @@ def check_other_sellers(phone, market, language):
     phone.check("20-first-visit")
     phone.open("/enrol", "enrol.title")
     phone.check("21-enrol")
-    phone.field("account.holder").fill("Ada Seller")
-    phone.tab.get_by_role("textbox", name="IBAN").fill("DE89 3704 0044 0532 0130 01")
     phone.tab.locator("summary").click()
-    phone.control("enrol.submit").click()
+    phone.enter_iban("Ada Seller", "DE89 3704 0044 0532 0130 01")
     phone.sees("account.bad_iban")
     phone.check("22-enrol-mistake")
+    phone.enter_iban("Ada Seller", "DE89 3704 0044 0532 0130 00")
+    phone.sees("account.check")
+    phone.check("22-enrol-confirm")
     phone.open(market.link("ended", locale=language), "balance.title")
     phone.open("/schedule", "schedule.title")
     phone.sees("schedule.ended.destination_removed")

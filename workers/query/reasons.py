@@ -17,6 +17,7 @@ _ISO_20022: Final[Mapping[str, str]] = {
     "AC07": "the recipient's account is closed",
     "AG01": "the account does not accept this kind of transfer",
     "AG02": "the bank does not accept the transaction code",
+    "AG03": "the paying account cannot make this kind of transfer",
     "AM01": "the amount is zero",
     "AM02": "the amount is above the bank's maximum",
     "AM03": "the bank does not accept the currency",
@@ -26,6 +27,8 @@ _ISO_20022: Final[Mapping[str, str]] = {
     "AM14": "the amount is above the limit agreed with the bank",
     "BE01": "the recipient's name does not match the account",
     "BE04": "the recipient's address is missing or wrong",
+    "BE07": "the paying account's address is missing",
+    "BE22": "the recipient's name cannot be written in the bank's characters",
     "CNOR": "the recipient's bank cannot be reached in this scheme",
     "CUST": "the customer asked to cancel it",
     "DNOR": "the paying bank is not a member of this scheme",
@@ -42,6 +45,7 @@ _ISO_20022: Final[Mapping[str, str]] = {
     "MS03": "the bank gave no reason",
     "NARR": "the bank explains it in its own text",
     "RC01": "the bank identifier (BIC) is wrong",
+    "RC08": "the bank code belongs to no known clearing system",
     "RR01": "regulation requires the payer's account or id",
     "RR02": "regulation requires the payer's name or address",
     "RR03": "regulation requires the recipient's name or address",
@@ -51,6 +55,7 @@ _ISO_20022: Final[Mapping[str, str]] = {
 }
 _OWN: Final[Mapping[str, str]] = {
     "below_minimum": "the amount was below the minimum withdrawal",
+    "iban_required": "the bank's profile pays only accounts with an IBAN",
     "insufficient_funds": "the seller's withdrawable balance was too low",
     "locked": "the seller was locked after wrong passwords",
     "name_mismatch": "the account is not in the seller's verified name",

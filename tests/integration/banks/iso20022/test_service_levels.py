@@ -45,6 +45,21 @@ def test_non_sepa_payments_have_their_own_file(connector):
     assert connector.query("SELECT count(payee) + count(payee_location) FROM connector.transfers") == [0]
 
 
+def test_an_account_without_an_iban_fails_with_that_reason(connector):
+    british = {"type": "bank_account", "country": "GB", "bank_code": "20-00-00", "account_number": "12345678"}
+    assert connector.pay("w-1", holder_name="A", **british)["reason"] == "iban_required"
+
+
+def test_the_lead_time_applies_to_the_profiles_own_service_level(connector):
+    terms = connector.profile.payments.model_copy(update={"lead_days": 2, "require_addresses": False})
+    connector.restart(payments=terms)
+    connector.pay("w-1")
+    connector.pay("w-2", **TURKISH)
+    connector.write()
+    at_once, later = (read_payment_file(path).execution_day for path in connector.out())
+    assert len([*connector.profile.days.business_days(at_once, later)]) == 1
+
+
 IZMIR = "<TwnNm>Izmir</TwnNm><Ctry>TR</Ctry>"
 
 

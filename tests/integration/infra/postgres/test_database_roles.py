@@ -92,6 +92,7 @@ def test_every_table_has_a_line_and_every_line_a_table() -> None:
         "payouts",
         "stopped_payouts",
         "open_data_losses",
+        "bank_reach",
         "interruptions",
         "credit_owners",
         "cash_lines",

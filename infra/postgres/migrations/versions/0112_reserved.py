@@ -1,8 +1,0 @@
-"""Reserved."""
-
-revision = "0112"
-down_revision = "0111"
-
-
-def upgrade() -> None:
-    pass

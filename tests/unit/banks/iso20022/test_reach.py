@@ -1,0 +1,67 @@
+"""What a profile asks of payees, and what it therefore offers them."""
+
+from dataclasses import replace
+from datetime import UTC, date, datetime
+from pathlib import Path
+
+import pytest
+
+from banks.iso20022.pain001 import Payee
+from banks.iso20022.profile import read_profile
+from banks.iso20022.reach import describe_reach
+from banks.iso20022.schemes import Refusal, Route, choose_route
+from schemas.postal_address import PostalAddress
+
+EXAMPLES = Path(__file__).parents[4] / "examples" / "banks"
+AMERICAN = Payee("A", "12345", "021000021", "US")
+
+
+def example(name, **payments):
+    profile = read_profile(EXAMPLES / f"{name}.toml")
+    return profile.model_copy(update={"payments": profile.payments.model_copy(update=payments)})
+
+
+def route(profile, payee):
+    return choose_route(payee, 100, profile.accounts[0], profile.payments)
+
+
+def test_the_minimal_profile_reaches_only_ibans_of_the_eea():
+    reach = describe_reach(example("plain"))["currencies"]["EUR"]
+    assert [reach["iban"].get(country) for country in ("DE", "NO", "GB", "TR")] == [False, False, None, None]
+    assert reach["bank_account"] == {}
+
+
+@pytest.mark.parametrize("is_required", [False, True])
+def test_a_profile_can_require_the_address_of_a_domestic_payee(is_required):
+    profile = example("us", require_domestic_addresses=is_required)
+    assert (route(profile, AMERICAN) == Refusal("BE04")) is is_required
+    address = PostalAddress(town="Albany", country="US")
+    assert route(profile, replace(AMERICAN, address=address)).payee.address == address
+    countries = describe_reach(profile)["currencies"]["USD"]["bank_account"]
+    assert (countries["US"], countries["CN"]) == (is_required, True)
+
+
+def test_sepa_payments_need_no_domestic_address():
+    profile = example("german", require_domestic_addresses=True)
+    assert isinstance(route(profile, Payee("A", "DE89370400440532013000")), Route)
+
+
+@pytest.mark.parametrize("name", ["山田 太郎", "曾乐", "محمد", "Acme 株式会社"])
+def test_a_profile_can_refuse_to_guess_how_a_name_is_read(name):
+    payee = replace(AMERICAN, name=name)
+    assert route(example("us", guess_readings=False), payee) == Refusal("BE22")
+    assert isinstance(route(example("us", guess_readings=True), payee), Route)
+    assert isinstance(route(example("us", guess_readings=False, characters="any"), payee), Route)
+
+
+@pytest.mark.parametrize("name", ["Mª Núñez", "Иван Петров", "Νίκος"])
+def test_alphabets_are_transliterated_without_a_guess(name):
+    assert isinstance(route(example("us", guess_readings=False), replace(AMERICAN, name=name)), Route)
+
+
+@pytest.mark.parametrize(
+    ("day", "hour", "expected"),
+    [(22, 10, date(2027, 3, 24)), (24, 10, date(2027, 3, 30)), (24, 17, date(2027, 3, 31))],
+)
+def test_the_lead_time_counts_business_days_after_the_cut_off(day, hour, expected):
+    assert example("uk").days.execution_day(datetime(2027, 3, day, hour, tzinfo=UTC), 2) == expected
