@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from holdfast.sandbox.archived_postgres import ArchivedPostgres
 from holdfast.sandbox.postgres import PrivatePostgres
+from tests.recovery.archived_postgres import ArchivedPostgres
 from tests.recovery.losable_broker import LosableBroker
 from tests.workflow_support.system import System
 

@@ -8,7 +8,7 @@ from typing import Any
 import httpx
 import psycopg
 
-from holdfast.sandbox.archived_postgres import ArchivedPostgres
+from tests.recovery.archived_postgres import ArchivedPostgres
 from tests.workflow_support.outsider import Shop, fresh, order_data
 from tests.workflow_support.system import System
 

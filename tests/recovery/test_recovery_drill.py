@@ -9,7 +9,7 @@ from typing import Any
 import httpx
 import pytest
 
-from holdfast.sandbox.archived_postgres import ArchivedPostgres
+from tests.recovery.archived_postgres import ArchivedPostgres
 from tests.recovery.losable_broker import LosableBroker
 from tests.recovery.restored_system import (
     ADA,

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.sandbox.archived_postgres import ArchivedPostgres
+from tests.recovery.archived_postgres import ArchivedPostgres
 from tests.recovery.restored_system import (
     ADA,
     BEN,

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.sandbox.archived_postgres import ArchivedPostgres
+from tests.recovery.archived_postgres import ArchivedPostgres
 from tests.recovery.restored_system import database_time
 from tests.workflow_support.outsider import SINGLE, Ed25519Key, Message, order_data, signed
 from tests.workflow_support.postgres_pair import eventually

@@ -52,12 +52,37 @@ def find_release_limit(connection: Connection) -> datetime | None:
     return None if position is None else position.reached_at
 
 
+def precedes_replayed(request: str) -> str:
+    """Return the SQL condition that an open replay awaits a later withdrawal of this request's seller."""
+    is_later = f"""(r.shop_id, r.seller_id) = ({request}.shop_id, {request}.seller_id)
+        AND r.is_replayed AND r.requested_at >= {request}.requested_at"""
+    return f"""(EXISTS (SELECT FROM replays WHERE state <> 'finished') AND (
+        EXISTS (SELECT FROM withdrawals AS r
+                WHERE {is_later} AND r.state = 'checking' AND r.schedule_id IS NOT NULL)
+        OR EXISTS (SELECT FROM password_attempts AS r
+                   WHERE {is_later} AND r.state IN ('waiting', 'counted') AND r.purpose = 'withdrawal')))"""
+
+
+def follows_lost_backlog(request: str) -> str:
+    """
+    Return the SQL condition that the replay may yet repeat an event that arrived before this request.
+
+    A refund that was still queued at the restore point comes before a withdrawal that was undecided then. A
+    later withdrawal of the seller that is being replayed shows that all such events have been repeated.
+    """
+    return f"""(NOT {request}.is_replayed
+        AND EXISTS (SELECT FROM replays WHERE state IN ('asked', 'in_order')
+                    AND reached_at < {request}.requested_at AND {request}.requested_at <= since)
+        AND NOT {precedes_replayed(request)})"""
+
+
 def waits_for_replay(attempt: str) -> str:
     """
-    Return the SQL condition that the password attempt with this alias waits until the open replay ends.
+    Return the SQL condition that the password attempt with this alias waits for the open replay.
 
-    That applies to withdrawals which arrived after the data loss. They could take the money of a lost
-    withdrawal that the bank has paid, and their password checks would delay each window of the replay.
+    A withdrawal that arrived after the data loss waits until the replay ends. It could take the money of a
+    lost withdrawal that the bank has paid, and its password check would delay each window of the replay.
     """
     return f"""({attempt}.purpose = 'withdrawal' AND {attempt}.state = 'waiting' AND NOT {attempt}.is_replayed
-        AND EXISTS (SELECT FROM replays WHERE state <> 'finished' AND since < {attempt}.requested_at))"""
+        AND (EXISTS (SELECT FROM replays WHERE state <> 'finished' AND since < {attempt}.requested_at)
+             OR {follows_lost_backlog(attempt)}))"""

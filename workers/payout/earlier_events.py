@@ -145,7 +145,8 @@ def defer_runs(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:
     ready = [one for one in runs if one.payout_id not in deferred]
     preceding = {one.payout_id: (one.shop_id, one.seller_id) for one in ready if one.precedes_replayed}
     later = sorted(
-        {one.payout_id for one in ready if one.follows_withdrawal} | _find_behind_refunds(work, preceding)
+        {one.payout_id for one in ready if one.follows_withdrawal or one.follows_lost_backlog}
+        | _find_behind_refunds(work, preceding)
     )
     work.command_for_each(PAYOUT_BANK, later, lambda ids: DecideRuns(payout_ids=ids), delay_ms=_LOOK_AGAIN_MS)
     return deferred.union(later)
@@ -200,9 +201,9 @@ def defer_refunds(work: UnitOfWork, refund_keys: Iterable[UUID]) -> set[UUID]:
 
 def wake_earlier_withdrawals(work: UnitOfWork, sellers: Collection[tuple[str, str]]) -> None:
     """
-    Send the commands of these sellers' undecided withdrawals again, because replayed ones now follow them.
+    Send the commands of these sellers' undecided withdrawals again, because the replay now awaits them.
 
-    They may have been deferred for a refund that waits for the replay.
+    They may have been deferred for the replay, or for a refund that waits for it.
     """
     if not sellers:
         return

@@ -10,18 +10,7 @@ from sqlalchemy import Connection, Row, text
 from infra.postgres.arrays import uuid_array
 from infra.rabbitmq.topology import PAYMENT_INTAKE
 from ledger.states import Purpose
-from workers.ordering.replay_store import waits_for_replay
-
-
-def _precedes_replayed(request: str) -> str:
-    """Return the SQL condition that an open replay awaits a later withdrawal of this request's seller."""
-    is_later = f"""(r.shop_id, r.seller_id) = ({request}.shop_id, {request}.seller_id)
-        AND r.is_replayed AND r.requested_at >= {request}.requested_at"""
-    return f"""(EXISTS (SELECT FROM replays WHERE state <> 'finished') AND (
-        EXISTS (SELECT FROM withdrawals AS r
-                WHERE {is_later} AND r.state = 'checking' AND r.schedule_id IS NOT NULL)
-        OR EXISTS (SELECT FROM password_attempts AS r
-                   WHERE {is_later} AND r.state IN ('waiting', 'counted') AND r.purpose = 'withdrawal')))"""
+from workers.ordering.replay_store import follows_lost_backlog, precedes_replayed, waits_for_replay
 
 
 def find_undecided_unreplayed(
@@ -56,7 +45,7 @@ def find_waiting_attempts(connection: Connection, attempt_ids: Collection[UUID])
         text(f"""
             SELECT attempt_id, shop_id, seller_id, purpose, requested_at, is_replayed,
                    {waits_for_replay("a")} AS waits_for_replay,
-                   {_precedes_replayed("a")} AS precedes_replayed,
+                   {precedes_replayed("a")} AS precedes_replayed,
                    purpose <> 'enrolment' AND NOT EXISTS (
                        SELECT FROM sellers AS s WHERE (s.shop_id, s.seller_id) = (a.shop_id, a.seller_id)
                    ) AS needs_enrolment,
@@ -93,7 +82,8 @@ def find_undecided_runs(connection: Connection, payout_ids: Iterable[UUID]) -> S
                          AND a.state IN ('waiting', 'counted') AND a.requested_at < w.requested_at
                          AND NOT {waits_for_replay("a")}
                    ) AS follows_withdrawal,
-                   {_precedes_replayed("w")} AS precedes_replayed
+                   {follows_lost_backlog("w")} AS follows_lost_backlog,
+                   {precedes_replayed("w")} AS precedes_replayed
             FROM unnest(CAST(:ids AS uuid[])) AS given(id)
             CROSS JOIN LATERAL (SELECT * FROM withdrawals WHERE payout_id = given.id LIMIT 1) AS w
             WHERE state = 'checking'

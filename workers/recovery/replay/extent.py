@@ -26,7 +26,15 @@ class Extent:
 
     def find_margin(self) -> int:
         """Return the stream offset at `MARGIN` before the replay's start time, or the stream's end."""
-        first = self._reader.find_first(self._since - MARGIN)
+        return self._find_offset(self._since - MARGIN)
+
+    def find_backlog_end(self) -> int:
+        """Return the offset that follows the messages which had reached the broker by the restore point."""
+        # The broker looks up whole seconds.
+        return self._find_offset(self._since + timedelta(seconds=1))
+
+    def _find_offset(self, moment: datetime) -> int:
+        first = self._reader.find_first(moment)
         return self._reader.find_end() if first is None else first
 
     def find_left_behind(self, oldest: int, margin: int, go_on: Callable[[], None]) -> int:

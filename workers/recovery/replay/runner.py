@@ -8,6 +8,7 @@ the database already has are skipped, so a replay can be interrupted anywhere an
 import threading
 import time
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -18,6 +19,7 @@ import structlog
 from msgspec import structs
 from sqlalchemy import Connection
 
+from accounting.journal.unit_of_work import UnitOfWork
 from infra.failpoints import failpoint
 from infra.observability.metrics import REPLAYED, REPLAYING
 from infra.postgres.polling import poll
@@ -31,6 +33,7 @@ from ledger.states import ReplayState
 from schemas.handling import ReplayKind
 from workers.messages import ReleaseHold
 from workers.ordering.replay_store import is_replay_open
+from workers.payout.earlier_events import wake_earlier_withdrawals
 from workers.recovery.replay import store
 from workers.recovery.replay.coverage import end_loss, find_gap, request_automatically
 from workers.recovery.replay.extent import Extent, leave_out_known
@@ -104,6 +107,7 @@ class _Replaying:
             return
         if self._state() is ReplayState.IN_ORDER:
             self._find_deferred()
+            self._decide_earlier_withdrawals()
             self._go_through(self._replay_stage, skips=self._is_put_off)
             if self._put_off:
                 self._lease.write(lambda connection: store.begin_deferred(connection, replay.replay_id))
@@ -160,9 +164,25 @@ class _Replaying:
     def _extent(self, reader: KeptReader) -> Extent:
         return Extent(self._process.engine, reader, self._replay.since)
 
-    def _go_through(self, replay_stage: _Replay, *, skips: Callable[[RetainedMessage], bool]) -> None:
+    def _decide_earlier_withdrawals(self) -> None:
+        """Replay the backlog of the restore point, then have the withdrawals decided that waited for it."""
+        find = partial(store.find_undecided_withdrawals, since=self._replay.since)
+        with self._process.engine.connect() as connection:
+            undecided = find(connection)
+        if not undecided or self._reader is None:
+            return
+        backlog_end = self._extent(self._reader).find_backlog_end()
+        self._go_through(self._replay_stage, skips=self._is_put_off, before=backlog_end)
+        self._advance(Progress(reached_at=max(undecided.values())))
+        with self._begin_commands() as work:
+            wake_earlier_withdrawals(work, undecided)
+        self._wait(lambda connection: not find(connection), seconds=_RELEASE_SECONDS)
+
+    def _go_through(
+        self, replay_stage: _Replay, *, skips: Callable[[RetainedMessage], bool], before: int | None = None
+    ) -> None:
         """
-        Replay one stage at a time, from the stored offset to the last offset fixed at the start.
+        Replay one stage at a time, from the stored offset to the last offset fixed at the start, or `before`.
 
         A relay that takes over repeats the unfinished stage, without the messages that were processed.
         """
@@ -170,6 +190,7 @@ class _Replaying:
             return
         replay, extent = self._now(), self._extent(self._reader)
         first, end = replay.next_offset or 0, 0 if replay.last_offset is None else replay.last_offset + 1
+        end = end if before is None else min(end, before)
         for unknown, next_offset in extent.read_unknown(first, end=end, margin=extent.find_margin()):
             for stage in split_into_stages(one for one in unknown if not skips(one)):
                 self._advance(replace(replay_stage(stage), next_offset=stage[-1].message.offset + 1))
@@ -322,11 +343,15 @@ class _Replaying:
 
     def _release(self, find: Callable[[Connection], list[UUID]]) -> None:
         """Request the release of the holds that were due at the time the replay has reached."""
-        with self._process.transactions.begin("replay_release") as work:
+        with self._begin_commands() as work:
             ids = find(work.connection)
             work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: ReleaseHold(hold_ids=chunk))
         if ids:
             self._wait(lambda connection: not find(connection), seconds=_RELEASE_SECONDS)
+
+    def _begin_commands(self) -> AbstractContextManager[UnitOfWork]:
+        """Begin a transaction that only sends commands; a relay that takes over sends them again."""
+        return self._process.transactions.begin("replay_release")
 
     def _wait(self, holds: Callable[[Connection], bool], *, seconds: float) -> None:
         began = time.monotonic()

@@ -223,6 +223,24 @@ def give_up_replay(connection: Connection) -> int | None:
     ).scalar_one_or_none()
 
 
+def find_undecided_withdrawals(connection: Connection, *, since: datetime) -> dict[tuple[str, str], datetime]:
+    """Return the sellers with an undecided withdrawal from before the restore point, and its latest time."""
+    rows = connection.execute(
+        text("""
+            SELECT shop_id, seller_id, max(requested_at) AS requested_at FROM (
+                SELECT shop_id, seller_id, requested_at FROM password_attempts
+                WHERE state IN ('waiting', 'counted') AND purpose = 'withdrawal' AND NOT is_replayed
+                UNION ALL
+                SELECT shop_id, seller_id, requested_at FROM withdrawals
+                WHERE state = 'checking' AND schedule_id IS NOT NULL AND NOT is_replayed
+            ) AS undecided
+            WHERE requested_at <= :since GROUP BY shop_id, seller_id
+        """),
+        {"since": since},
+    )
+    return {(row.shop_id, row.seller_id): row.requested_at for row in rows}
+
+
 # Inbox rows written by earlier releases have a source without the scope.
 _IS_THAT: Final = "i.source IN (g.source, split_part(g.source, '#', 1)) AND i.event_id = g.id"
 

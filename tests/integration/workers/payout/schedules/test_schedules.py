@@ -404,6 +404,28 @@ def test_a_replayed_request_lets_no_earlier_one_overtake_a_failed_refund(
             give_up_replay(connection)
 
 
+@pytest.mark.parametrize("is_run", [True, False])
+def test_a_request_that_was_undecided_at_the_restore_point_waits_for_the_lost_backlog(
+    harness, platform, seller, is_run
+):
+    harness.book_withdrawals(
+        a_run(platform.shop, seller, 4_000) if is_run else platform.withdraws(seller, 4_000)
+    )
+    with harness.transactions.begin("replay") as work:
+        assert ask_for_replay(work.connection, since=work.now, asked_by="ada", why="restored")
+    try:
+        harness.execute("UPDATE replays SET reached_at = since - interval '1 minute' WHERE state = 'asked'")
+        harness.run()
+        harness.fire_timers()
+        assert money(harness, platform, seller) == (10_000, 0)
+        harness.execute("UPDATE replays SET reached_at = since WHERE state = 'asked'")
+        harness.fire_timers()
+        assert money(harness, platform, seller) == (6_000, 4_000)
+    finally:
+        with harness.engine.begin() as connection:
+            give_up_replay(connection)
+
+
 def test_a_command_cannot_pass_a_password_withdrawal_off_as_a_run(harness, platform, seller):
     harness.book_withdrawals(platform.withdraws(seller, 4_000, password=WRONG_PASSWORD))
     harness.handle(
