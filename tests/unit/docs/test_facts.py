@@ -55,16 +55,14 @@ def test_the_licence_is_one_and_the_same_everywhere() -> None:
 
 def test_every_make_target_that_a_page_names_exists() -> None:
     targets = set(re.findall(r"^([a-z-]+):", text_of("Makefile"), flags=re.MULTILINE))
-    named = {
-        target for page in PAGES for target in re.findall(r"(?:`|\$ )make ([a-z-]+)", page.read_text("utf-8"))
-    }
+    command = re.compile(r"(?:`|\$ )(?:\w+=\S+ )*make ([a-z-]+)")
+    named = {target for page in PAGES for target in command.findall(page.read_text("utf-8"))}
     assert named - targets == set()
 
 
 def test_every_source_path_that_a_page_names_exists() -> None:
-    path = re.compile(
-        r"(?:`|FILE=)((?:banks|bench|docs|examples|infra|ledger|ops|schemas|tests|tools|workers)/[\w/.-]*)"
-    )
+    folders = [folder.name for folder in CHECKOUT.iterdir() if folder.is_dir() and folder.name.isalpha()]
+    path = re.compile(rf"(?:`|FILE=)((?:{'|'.join(folders)})/[\w/.-]*)")
     named = {found for page in PAGES for found in path.findall(page.read_text(encoding="utf-8"))}
     assert len(named) > 20
     assert [name for name in sorted(named) if not (CHECKOUT / name).exists()] == []
