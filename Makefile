@@ -78,7 +78,7 @@ test-image: ## manual: build the image with buildah and run a worker from it (ro
 	@$(set_up) dev
 	$(bin)/pytest tests/manual/check_image.py
 
-test-upgrade: ## manual: upgrade an installation of 0.3.1 with unfinished work by the upgrade page
+test-upgrade: ## manual: upgrade an installation of 0.4.0 with unfinished work by the upgrade page
 	@$(set_up) dev
 	$(bin)/pytest -rP --show-capture=stdout tests/manual/check_upgrade.py
 

@@ -1,5 +1,5 @@
 """
-Release 0.3.1 with unfinished work upgrades by docs/upgrade.md: `make test-upgrade`.
+Release 0.4.0 with unfinished work upgrades by docs/upgrade.md: `make test-upgrade`.
 
 Needs the git history and the package index. The file's name keeps it out of other runs. A protection day
 lasts seconds, so that the old release's timers end during the check. That rules out the production checks;
@@ -25,14 +25,16 @@ from tests.integration.deploy.plain_servers import PlainServers
 from tests.integration.deploy.test_install import PROFILE
 from tests.workflow_support import iso_files, outsider
 from tests.workflow_support.child_processes import CHECKOUT, Launcher, start_process, wait_until
+from tests.workflow_support.http_api import HttpShop
 from tests.workflow_support.iso_files import Entry
 from tests.workflow_support.provider_reports import generic
 
-RELEASE = "1a4c58f4"
+RELEASE = "aa16b67c"
 DAY_SECONDS = 4
 TODAY = datetime.now(UTC).date()
 # In the order in which the page replaces them.
-WORKERS = ("approvals", "payment", "bank-events", "escrow", "payout", "query", "bank", "relay")
+WEB = ("api", "sellers", "console", "webhooks", "exporter")
+WORKERS = ("approvals", "payment", "bank-events", "escrow", "payout", "query", *WEB, "bank", "relay")
 SCOPES = "--scope orders --scope sellers"
 SHOP_IBAN = "NL91ABNA0417164300"
 CHECK_LOGINS = """
@@ -78,7 +80,10 @@ class Site:
         self.workers, self._numbers = {}, itertools.count()
         for name in ("etc", "logs"):
             (folder / name).mkdir()
-        (folder / "etc/settings.env").write_text(f"HOLDFAST_PROTECTION_DAY_SECONDS={DAY_SECONDS}\n")
+        (folder / "etc/settings.env").write_text(
+            f"HOLDFAST_PROTECTION_DAY_SECONDS={DAY_SECONDS}\nHOLDFAST_API_PORT={servers.ports['api']}\n"
+            "HOLDFAST_CONSOLE_PORT=0\nHOLDFAST_SELLERS_PORT=0\nHOLDFAST_SELLERS_URL=http://127.0.0.1\n"
+        )
         (folder / "profile.toml").write_text(PROFILE)
         (folder / "password").write_text(servers.password)
         (folder / "verifier").write_text(make_verifier(servers.password))
@@ -145,7 +150,7 @@ class Site:
 
     def check_logins(self):
         """Fail if production would refuse to start a worker, because its login has too many rights."""
-        checked = sorted({*WORKERS} - {"approvals", "bank"})
+        checked = sorted({*WORKERS} - {"approvals", "bank", *WEB})
         logins = [part for name in checked for part in (name, self.variables(name)["HOLDFAST_DATABASE_URL"])]
         run(self.release.python, "-c", CHECK_LOGINS, *logins, cwd=self.release.source)
 
@@ -173,6 +178,10 @@ class Site:
 
         wait_until(lambda: len(payments()) >= count, what=f"{count} payments", log=lambda: str(payments()))
         return payments()
+
+    def order_state(self, api_key, order_id):
+        api = HttpShop(f"http://127.0.0.1:{self.servers.ports['api']}", api_key)
+        return api.get("order", order_id=order_id).raise_for_status().json()["data"]["state"]
 
     def filled_queues(self):
         names = [queue["name"] for queue in self.servers.api("GET", "queues/holdfast")]
@@ -258,6 +267,14 @@ def set_up(site):
     return outsider.Shop(servers.rabbitmq.url_of("shop.acme", servers.password), "acme", key, keys)
 
 
+def add_api_key(site):
+    variables = site.variables() | {"HOLDFAST_DATABASE_URL": site.servers.database_url("ada")}
+    printed = site.holdfast(f"shop api-key add acme {SCOPES} --json", variables)
+    proposed, _ = json.JSONDecoder().raw_decode(printed[printed.index("{") :])
+    site.approve(proposed["proposal"])
+    return proposed["api_key"]
+
+
 def leave_proposals_and_payments(site, shop):
     """Leave a payout in a file, a booked and a pending settlement, and three proposals; return those."""
     shop.enrols("s-1")
@@ -286,9 +303,21 @@ def leave_proposals_and_payments(site, shop):
     return proposals
 
 
+def leave_payment_in_connector(site, shop):
+    """Leave a payout that the connector has accepted, but has not written into a file."""
+    site.stop("bank")
+    (site.folder / "profile.toml").write_text(PROFILE.replace("every_seconds = 1", "every_seconds = 3600"))
+    site.start("bank")
+    withdraw(shop, "w-4", 30)
+    shop.wait_for_event("payout.submitted", withdrawal_id="w-4")
+    site.stop("bank")
+    assert len(site.wait_for_payments(1)) == 1
+    (site.folder / "profile.toml").write_text(PROFILE)
+
+
 def leave_messages_and_files(site, shop):
     """Stop some workers, so that funded holds, events, a command and files wait for them."""
-    site.stop("bank", "payout")
+    site.stop("payout")
     for number, euros in ((2, 300), (3, 80), (4, 120)):
         sell(shop, number, euros, days=7)
         shop.wait_for_event("order.held", order_id=f"o-{number}")
@@ -349,10 +378,10 @@ def finish(site, shop, proposals):
     site.deliver("cards_2-again.csv", PENDING_REPORT.replace(b"\n", b"\r\n"))
     for proposal in proposals:
         site.approve(proposal)
-    payments = site.wait_for_payments(6)
+    payments = site.wait_for_payments(7)
     debits = {payment.end_to_end_id: -payment.amount_minor // 100 for payment in payments}
     site.deliver("3.xml", statement(3, sum(FIRST_DAY.values()) + sum(SECOND_DAY.values()), debits))
-    for type_, count in (("payout.settled", 3), ("refund.settled", 2), ("hold.released", 10)):
+    for type_, count in (("payout.settled", 4), ("refund.settled", 2), ("hold.released", 10)):
         shop.wait_for_events(lambda event, type_=type_: event.type == type_, count)
 
 
@@ -372,13 +401,17 @@ def test_unfinished_work_of_the_old_release_finishes_after_the_upgrade(site):
     new = Release(sys.executable, CHECKOUT)
     with closing(set_up(site)) as shop:
         proposals = leave_proposals_and_payments(site, shop)
+        leave_payment_in_connector(site, shop)
         leave_messages_and_files(site, shop)
+        api_key = add_api_key(site)
+        assert site.order_state(api_key, "o-1") == "released"
         upgrade(site, shop, new)
         finish(site, shop, proposals)
+        assert site.order_state(api_key, "o-7") == "released"
 
     by_transfer = 500 + (300 - 40) + 80 + (120 - 20) + 60 + 70 + 10
     by_card = (100 - 30) + 200 + 50
-    withdrawn, paid_back = [100, 200, 50], [40, 20, 15]
+    withdrawn, paid_back = [100, 200, 50, 30], [40, 20, 15]
     cash = sum(FIRST_DAY.values()) + sum(SECOND_DAY.values()) - sum(withdrawn) - sum(paid_back)
     # In cents, of which a seller gets 90 for each euro.
     site.wait_for(
@@ -396,7 +429,7 @@ def test_unfinished_work_of_the_old_release_finishes_after_the_upgrade(site):
             ("recovered", None, 30 * 100),
         ],
     )
-    assert sorted((one.payee_account, one.amount_minor) for one in site.wait_for_payments(6)) == sorted(
+    assert sorted((one.payee_account, one.amount_minor) for one in site.wait_for_payments(7)) == sorted(
         [("DE89370400440532013000", euros * 100) for euros in withdrawn]
         + [(iso_files.BUYERS, euros * 100) for euros in paid_back]
     )
