@@ -39,6 +39,9 @@ STUCK_BATCH_SECONDS = 900.0
 # where other processes can consume it and the overdue scan and the autoscaler can see it.
 SHORT_PREFETCH = 64
 _REACH_SECONDS = 2.0
+# Under a steady trickle, every queue would run tiny batches back to back and take the CPU from new orders.
+_BACKGROUND_SECONDS = 0.2
+_BACKGROUND_BURST = 10
 
 
 class HoldfastBroker(Broker):
@@ -98,7 +101,7 @@ class HoldfastBroker(Broker):
         self._external: dict[str, str] = {}
         self._low_priority: set[str] = set()
         self._prefetch_limits: dict[str, int] = {}
-        self._gather_seconds: dict[str, float] = {}
+        self._gathering: dict[str, tuple[float, int]] = {}
         self._commands: dict[str, set[str]] = {}
         self._consumers: dict[str, QueueConsumer] = {}
         self._borrowed: set[str] = set()
@@ -173,12 +176,16 @@ class HoldfastBroker(Broker):
         # An actor registers itself with its broker.
         Actor(run, broker=self, actor_name=actor_name, queue_name=queue_name, priority=0, options={})
 
-    def gather(self, queue_name: str, seconds: float) -> None:
+    def gather(self, queue_name: str, seconds: float, *, after: int = 1) -> None:
         """Start a queue's batches at least `seconds` apart unless full, so that they grow larger.
 
-        A message that arrives after an idle period does not wait.
+        The first `after` batches that follow an idle period do not wait.
         """
-        self._gather_seconds[queue_name] = seconds
+        self._gathering[queue_name] = seconds, after
+
+    def gather_in_background(self, queue_name: str) -> None:
+        """Like `gather`, for a queue whose messages no caller waits for."""
+        self.gather(queue_name, _BACKGROUND_SECONDS, after=_BACKGROUND_BURST)
 
     def limit_prefetch(self, queue_name: str, messages: int) -> None:
         """Cap a queue's prefetch, so that its backlog stays visible to other processes and the autoscaler."""
@@ -219,6 +226,7 @@ class HoldfastBroker(Broker):
 
     def consume(self, queue_name: str, prefetch: int = 1, timeout: int = 1000) -> QueueConsumer:  # noqa: ARG002
         """Create a consumer of one queue, ignoring the worker's `prefetch`."""
+        gather_seconds, gather_after = self._gathering.get(queue_name, (0.0, 1))
         consumer = QueueConsumer(
             self._broker_url,
             queue_name,
@@ -232,7 +240,8 @@ class HoldfastBroker(Broker):
             batches_ahead=self.batches_ahead - (queue_name in self._low_priority),
             idle_seconds=timeout / 1000,
             empty_seconds=self.empty_wait_seconds,
-            gather_seconds=self._gather_seconds.get(queue_name, 0.0),
+            gather_seconds=gather_seconds,
+            gather_after=gather_after,
             on_refused=partial(self.leave, [queue_name]) if queue_name in self._borrowed else None,
             report_probe=self._report_probe,
             new_lease=partial(self._new_lease, queue_name),

@@ -98,6 +98,7 @@ class QueueConsumer(Consumer):
         empty_seconds: how long it waits instead, if that is longer, while the consumer holds no message.
             Call `wake` after setting `stopping` to end that wait.
         gather_seconds: minimum interval between batch starts while the next batch can still grow.
+        gather_after: how many batches may start without that interval after an idle period.
         on_refused: called when RabbitMQ denies access to the queue; if None, the consumer retries.
         report_probe: called, without blocking, for each probe before which everything is finished.
         new_lease: returns the lease for a new connection, or None if this queue needs no leases.
@@ -120,6 +121,7 @@ class QueueConsumer(Consumer):
         idle_seconds: float,
         empty_seconds: float = 0.0,
         gather_seconds: float = 0.0,
+        gather_after: int = 1,
         on_refused: Callable[[], None] | None = None,
         report_probe: Callable[[ProbeReport], None] = lambda _report: None,
         new_lease: Callable[[], ConsumerLease | None] = lambda: None,
@@ -140,9 +142,11 @@ class QueueConsumer(Consumer):
         self._idle_seconds = idle_seconds
         self._empty_seconds = empty_seconds
         self._gather_seconds = gather_seconds
+        self._gather_after = gather_after
+        self._prefetch = prefetch
         self._lock = threading.Lock()
         self._unfinished_batches = 0
-        self._taken_at = -math.inf
+        self._taken_at = self._gathers_until = -math.inf
         self._session: Session | None = None
         self._wait = QueueWait(queue_name)
         self._buffers: OrderedDict[str, _Waiting] = OrderedDict()
@@ -340,15 +344,18 @@ class QueueConsumer(Consumer):
 
     def _growing_seconds(self, now: float) -> float:
         """Return how many more seconds the next batch may grow."""
+        # Half the prefetch is a backlog, which the broker delivers only as fast as it is acknowledged.
+        has_backlog = 2 * sum(len(waiting.buffered) for waiting in self._buffers.values()) >= self._prefetch
+        gathered_at = now if has_backlog else self._gathers_until
         if not self._unfinished_batches:
-            return self._taken_at + self._gather_seconds - now
+            return gathered_at - now
         if self._unfinished_batches >= self._batches_ahead - 1:
             # No worker thread is free until a running batch ends.
             return math.inf
         # Also measured from the end of a batch: the broker delivers more of a backlog only after the
         # acknowledgement, and the first few of those messages would otherwise get their own transaction.
         grown_at = max(self._taken_at, self._progress_at) + GROW_SECONDS
-        return max(grown_at, self._taken_at + self._gather_seconds) - now
+        return max(grown_at, gathered_at) - now
 
     def _awaits_only_deliveries(self, session: Session) -> bool:
         """Whether the consumer holds no message and expects no reply, so that a long wait delays nothing."""
@@ -407,6 +414,9 @@ class QueueConsumer(Consumer):
             self._progress_at = now
         self._unfinished_batches += 1
         self._taken_at = now
+        # Each batch uses up one interval, and an idle period saves up to `gather_after` of them.
+        saved_since = max(self._gathers_until, now - (self._gather_after - 1) * self._gather_seconds)
+        self._gathers_until = min(saved_since, now) + self._gather_seconds
 
     def _cut(self, waiting: _Waiting) -> list[Buffered]:
         """

@@ -14,6 +14,7 @@ def declare_actors(process: WorkerProcess) -> None:
     process.declare(hold_funds, transactions, day_seconds=process.settings.protection_day_seconds)
     process.declare(release_hold, transactions)
     process.declare(settle_clawbacks, transactions)
+    process.broker.gather_in_background(release_hold.queue)
 
 
 if __name__ == "__main__":

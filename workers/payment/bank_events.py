@@ -13,6 +13,8 @@ def declare_actors(process: WorkerProcess) -> None:
     process.declare(receive_bank_events, process.transactions)
     process.declare(match_credits, process.transactions)
     process.declare(apply_settlements, process.transactions)
+    for queue in BANK_QUEUES:
+        process.broker.gather_in_background(queue)
 
 
 if __name__ == "__main__":

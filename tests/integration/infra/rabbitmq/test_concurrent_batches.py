@@ -221,6 +221,23 @@ def test_a_queue_that_gathers_keeps_neither_the_first_message_waiting_nor_a_full
     assert sizes == [1, 3]
 
 
+def test_a_queue_gathers_only_after_its_first_batches_and_never_a_backlog(url: str) -> None:
+    sizes: list[int] = []
+    place = WorkerHarness(url, threads=2, batch_bound=100)
+    place.broker.limit_prefetch("escrow.hold", 4)
+    place.broker.gather("escrow.hold", 3_600, after=2)
+    with place.on("escrow.hold", lambda batch: sizes.append(len(batch)), actor_name="hold_funds"):
+        (consumer,) = place.broker._consumers.values()
+        for expected in ([1], [1, 1]):
+            send_commands(url, b"1")
+            wait_until(lambda expected=expected: sizes == expected and consumer.stuck_seconds == 0)
+        send_commands(url, b"3")
+        wait_until(lambda: consumer._buffered_bytes == 1)
+        send_commands(url, b"4")
+        wait_until(lambda: sum(sizes) == 4)
+    assert sizes == [1, 1, 2]
+
+
 def test_bytes_of_large_messages_in_progress_are_limited(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Everybody is busy, much is to come: the broker keeps what is beyond the bound; all is done later."""
     monkeypatch.setattr("infra.rabbitmq.consumer.BUFFERED_BYTES", 4 * MIB)
