@@ -90,16 +90,13 @@ def find_events(connection: Connection, event_ids: Iterable[UUID]) -> list[Store
     ids = list(event_ids)
     if not ids:
         return []
-    return [
-        StoredEvent(row.event_id, row.shop_id, row.type, row.occurred_at, row.data)
-        for row in connection.execute(
-            text("""
-                SELECT event_id, shop_id, type, occurred_at, CAST(data AS text) AS data FROM events
-                WHERE event_id = ANY(CAST(:ids AS uuid[])) ORDER BY occurred_at, event_id
-            """),
-            {"ids": uuid_array(ids)},
-        )
-    ]
+    return [StoredEvent(*row) for row in connection.execute(_FIND_EVENTS, {"ids": uuid_array(ids)})]
+
+
+_FIND_EVENTS = text("""
+    SELECT event_id, shop_id, type, occurred_at, CAST(data AS text) AS data FROM events
+    WHERE event_id = ANY(CAST(:ids AS uuid[])) ORDER BY occurred_at, event_id
+""")
 
 
 def group_events(events: Iterable[StoredEvent]) -> Iterator[EventsRow]:
@@ -207,14 +204,15 @@ def mark_published(connection: Connection, outbox_ids: Sequence[int]) -> None:
 
     Commits asynchronously: if the update is lost, the rows are only re-published.
     """
-    connection.execute(text("SET LOCAL synchronous_commit = off"))
-    connection.execute(
-        text("""
-            UPDATE outbox SET published_at = clock_timestamp()
-            WHERE outbox_id = ANY(CAST(:ids AS bigint[])) AND published_at IS NULL
-        """),
-        {"ids": list(outbox_ids)},
-    )
+    connection.execute(_MARK_PUBLISHED, {"ids": list(outbox_ids)})
+
+
+# The setting is part of the statement, which therefore needs no transaction around it, and ends with it.
+_MARK_PUBLISHED = text("""
+    UPDATE outbox SET published_at = clock_timestamp()
+    WHERE outbox_id = ANY(CAST(:ids AS bigint[])) AND published_at IS NULL
+      AND (SELECT set_config('synchronous_commit', 'off', true)) = 'off'
+""")
 
 
 def lease_commands(

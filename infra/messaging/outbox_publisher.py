@@ -19,6 +19,7 @@ from sqlalchemy.exc import SQLAlchemyError
 from infra.crypto.signatures import Signer
 from infra.failpoints import failpoint
 from infra.messaging.outbox import EventsRow, OutboxRow, mark_published, postpone
+from infra.postgres.polling import poll
 from infra.rabbitmq.exchange_names import EVENTS_EXCHANGE
 from infra.rabbitmq.messages import Outgoing, PublishOutcome, command_message
 from infra.rabbitmq.publisher import Publisher
@@ -123,9 +124,9 @@ class OutboxPublisher:
         for row, outcome in refused:
             log.warning("outbox_row_not_published", outbox_id=row.outbox_id, outcome=outcome.value)
         try:
-            with self._engine.begin() as connection:
-                mark_published(connection, confirmed)
-                if refused:
+            poll(self._engine, lambda connection: mark_published(connection, confirmed))
+            if refused:
+                with self._engine.begin() as connection:
                     postpone(
                         connection,
                         [row.outbox_id for row, _ in refused],

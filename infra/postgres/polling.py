@@ -1,4 +1,4 @@
-"""Cheap periodic reads: they skip the connection pool's ping and run without a transaction."""
+"""Cheap, frequent statements: they skip the connection pool's ping and run without a transaction."""
 
 from collections.abc import Callable
 from contextvars import ContextVar
@@ -25,12 +25,12 @@ def allow_polling(engine: Engine) -> None:
     engine.dialect.do_ping = ping_unless_polling  # type: ignore[method-assign]
 
 
-def poll(engine: Engine, read: Callable[[Connection], Result]) -> Result:
+def poll(engine: Engine, run: Callable[[Connection], Result]) -> Result:
     """
-    Call `read` in autocommit mode. It must be quick and safe to repeat.
+    Call `run` in autocommit mode. It must be quick and safe to repeat, and must not wait for a commit.
 
-    The read replaces the ping and has its deadline. If the session turns out to be dead, the read is repeated
-    once, with the usual deadline.
+    Its statements replace the ping and have its deadline. If the session turns out to be dead, they are
+    repeated once, with the usual deadline.
 
     Raises:
         SQLAlchemyError: the database is unreachable, or a statement failed.
@@ -45,9 +45,9 @@ def poll(engine: Engine, read: Callable[[Connection], Result]) -> Result:
             driver = connection.connection.driver_connection
             if isinstance(driver, BoundedConnection):
                 driver.answer_seconds = PING_SECONDS
-            return read(connection.execution_options(isolation_level="AUTOCOMMIT"))
+            return run(connection.execution_options(isolation_level="AUTOCOMMIT"))
     except DBAPIError as error:
         if not error.connection_invalidated:
             raise
     with engine.connect() as connection:
-        return read(connection.execution_options(isolation_level="AUTOCOMMIT"))
+        return run(connection.execution_options(isolation_level="AUTOCOMMIT"))
