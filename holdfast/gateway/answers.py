@@ -6,8 +6,11 @@ hide a missing shop queue.
 """
 
 import asyncio
+import math
 import time
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 from uuid import UUID
@@ -18,10 +21,10 @@ from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import SQLAlchemyError
 
 from holdfast.gateway.batching import Batcher
-from holdfast.gateway.store import plan_by_index
 from infra.messaging.inbox import Seen, find_arrived
 from infra.messaging.ingress import InboundEvent
 from infra.messaging.outbox import StoredEvent, find_events
+from infra.postgres.polling import poll
 from ledger.ids import ShopId, hold_scheduled_id
 from ledger.states import AttemptState
 from schemas.order_updates import OrderDelivered
@@ -35,7 +38,7 @@ from workers.runtime.intake import conflict_id
 
 # The pause between polls grows with the number of waiting requests, so that each poll serves many of them,
 # and for each request with its age.
-_FIRST_PAUSE_SECONDS: Final = 0.003
+_SHORTEST_PAUSE_SECONDS: Final = 0.003
 _PAUSE_PER_REQUEST_SECONDS: Final = 0.0005
 _LONGEST_PAUSE_SECONDS: Final = 0.05
 _PAUSE_PER_AGE: Final = 0.1
@@ -91,7 +94,6 @@ _ANSWERED: Final = Decoder(_Answered)
 
 def find_progress(connection: Connection, sent: Sequence[Sent]) -> list[Progress]:
     """Return each event's progress. A withdrawal with several answers always gets its first."""
-    plan_by_index(connection)
     seen = find_arrived(connection, {one.key: one.type for one in sent})
     resealed = _find_resealed(connection, sent, seen)
     candidates = [_possible_answers(one, seen.get(one.key), resealed) for one in sent]
@@ -161,13 +163,25 @@ def _possible_answers(
     return [*earlier, seen.answer_id]
 
 
+@dataclass(slots=True)
+class FirstPause:
+    """The wait before a request's first poll. It settles where two of three such polls find the answer."""
+
+    seconds: float = _SHORTEST_PAUSE_SECONDS
+
+    def adjust(self, *, was_answered: bool) -> None:
+        seconds = self.seconds * (0.95 if was_answered else 1.1)
+        self.seconds = min(max(seconds, _SHORTEST_PAUSE_SECONDS), _LONGEST_PAUSE_SECONDS)
+
+
 @dataclass(eq=False, slots=True)
 class _Waiter:
     sent: Sequence[Sent]
     progress: list[Progress]
     answered: asyncio.Event = field(default_factory=asyncio.Event)
     since: float = field(default_factory=time.monotonic)
-    due_at: float = 0.0
+    due_at: float = math.inf
+    polls: int = 0
 
     @property
     def open(self) -> list[int]:
@@ -175,12 +189,13 @@ class _Waiter:
 
 
 class Answers:
-    """Reads answers for all requests of the process through one database session."""
+    """Reads answers for all requests of the process through the one session of `lookups`."""
 
-    def __init__(self, engine: Engine) -> None:
-        self._engine = engine
+    def __init__(self, lookups: Engine) -> None:
+        self._lookups = lookups
         self._reader = Batcher("answers", self._read)
         self._waiters: set[_Waiter] = set()
+        self._first_pauses: dict[str, FirstPause] = defaultdict(FirstPause)
         self._polling: asyncio.Task[None] | None = None
 
     async def find(self, sent: Sequence[Sent]) -> list[Progress]:
@@ -192,12 +207,16 @@ class Answers:
         waiter = _Waiter(sent, list(known))
         if not waiter.open:
             return waiter.progress
+        first_pause = self._first_pauses[sent[0].type]
         self._waiters.add(waiter)
-        if self._polling is None or self._polling.done():
-            self._polling = asyncio.create_task(self._poll())
         try:
             async with asyncio.timeout(seconds):
+                await asyncio.sleep(first_pause.seconds)
+                waiter.due_at = 0.0
+                if self._polling is None or self._polling.done():
+                    self._polling = asyncio.create_task(self._poll())
                 await waiter.answered.wait()
+                first_pause.adjust(was_answered=waiter.polls == 1)
         except TimeoutError:
             pass
         finally:
@@ -205,27 +224,30 @@ class Answers:
         return waiter.progress
 
     async def _poll(self) -> None:
-        while self._waiters:
-            pause = _FIRST_PAUSE_SECONDS + _PAUSE_PER_REQUEST_SECONDS * len(self._waiters)
+        """Poll for as long as any request is past its first pause."""
+        while any(waiter.due_at < math.inf for waiter in self._waiters):
+            with suppress(SQLAlchemyError):
+                await self._poll_due()
+            pause = _SHORTEST_PAUSE_SECONDS + _PAUSE_PER_REQUEST_SECONDS * len(self._waiters)
             await asyncio.sleep(min(pause, _LONGEST_PAUSE_SECONDS))
-            now = time.monotonic()
-            due = [waiter for waiter in self._waiters if waiter.due_at <= now]
-            for waiter in due:
-                waiter.due_at = now + _PAUSE_PER_AGE * (now - waiter.since)
-            wanted = [(waiter, position) for waiter in due for position in waiter.open]
-            if not wanted:
-                continue
-            try:
-                found = await self.find([waiter.sent[position] for waiter, position in wanted])
-            except SQLAlchemyError:
-                continue
-            for (waiter, position), progress in zip(wanted, found, strict=True):
-                waiter.progress[position] = progress
-            for waiter in due:
-                if not waiter.open:
-                    waiter.answered.set()
+
+    async def _poll_due(self) -> None:
+        now = time.monotonic()
+        due = [waiter for waiter in self._waiters if waiter.due_at <= now]
+        for waiter in due:
+            waiter.due_at = now + _PAUSE_PER_AGE * (now - waiter.since)
+            waiter.polls += 1
+        wanted = [(waiter, position) for waiter in due for position in waiter.open]
+        if not wanted:
+            return
+        found = await self.find([waiter.sent[position] for waiter, position in wanted])
+        for (waiter, position), progress in zip(wanted, found, strict=True):
+            waiter.progress[position] = progress
+        for waiter in due:
+            if not waiter.open:
+                waiter.answered.set()
 
     def _read(self, requests: Sequence[Sequence[Sent]]) -> list[list[Progress]]:
-        with self._engine.begin() as connection:
-            found = iter(find_progress(connection, [one for request in requests for one in request]))
+        sent = [one for request in requests for one in request]
+        found = iter(poll(self._lookups, lambda connection: find_progress(connection, sent)))
         return [[next(found) for _ in request] for request in requests]

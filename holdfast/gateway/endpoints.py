@@ -67,14 +67,14 @@ class Gateway:
     """The state of one `api` process; all of it can be lost at any moment."""
 
     def __init__(
-        self, settings: Settings, engine: Engine, publisher: Publisher, snapshots: Snapshots
+        self, settings: Settings, engine: Engine, lookups: Engine, publisher: Publisher, snapshots: Snapshots
     ) -> None:
         self._engine = engine
         self._snapshots = snapshots
         self._page_url = settings.sellers_url
         self._cooling_off = timedelta(seconds=settings.cooling_off)
         self._access = Access(engine, settings)
-        self._sender = Sender(settings, engine, publisher, _SCOPES)
+        self._sender = Sender(settings, lookups, publisher, _SCOPES)
         self._request_rate = RateLimit(settings.api_requests_per_minute, "requests")
         self._query_rate = RateLimit(settings.questions_per_minute, "queries")
         self._in_progress = InProgress()

@@ -71,7 +71,7 @@ def read_page(connection: Connection, shop_id: ShopId, query: FeedQuery) -> Page
         Problem: the cursor is not one of this shop's feed.
     """
     last = after = _read_place(query.cursor, shop_id) if query.cursor else START
-    store.plan_by_index(connection, ordered=True)
+    store.plan_by_index(connection)
     if last != START and not store.is_in_place(connection, shop_id, last):
         after = store.find_place_before(connection, shop_id, last.occurred_at - _OVERLAP)
     found = store.read_feed(connection, shop_id, after, limit=query.limit + 1)

@@ -111,7 +111,7 @@ class Listing:
         limits = {"start": query.from_, "end": query.to, "scanned": MAX_SCANNED, "limit": query.limit + 1}
         # Rolling back restores the planner's settings for the statements that follow.
         with connection.begin_nested() as savepoint:
-            plan_by_index(connection, ordered=True)
+            plan_by_index(connection)
             connection.execute(_STREAM_ROWS)
             rows = connection.execute(text(statement), values | limits).all()
             savepoint.rollback()

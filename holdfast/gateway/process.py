@@ -19,7 +19,7 @@ from holdfast.web_server import Listener, listening
 from infra.observability.health import Check, Observer, first_problem, serve_health
 from infra.observability.log_lines import write_exit_message
 from infra.observability.logs import configure_logs
-from infra.postgres.engine import create_database_engine
+from infra.postgres.engine import OVERFLOW_SESSIONS, create_database_engine, create_lookup_engine
 from infra.postgres.polling import poll
 from infra.postgres.revisions import schema_problem
 from infra.rabbitmq.amqp import parse_broker_url
@@ -41,6 +41,7 @@ class Resources:
     """What an application gets from its process. What it adds to `running` is closed at the end."""
 
     engine: Engine
+    lookups: Engine
     publisher: Publisher
     stopping: threading.Event
     running: ExitStack
@@ -91,6 +92,8 @@ def run(name: str, configure: Callable[[Settings], Service]) -> int:
 def _serve(running: ExitStack, settings: Settings, service: Service, stopping: threading.Event) -> None:
     name = service.listener.name
     engine = open_engine(running, settings, name)
+    lookups = create_lookup_engine(settings, application_name=f"holdfast-{name}")
+    running.callback(lookups.dispose)
     publisher = Publisher(str(settings.broker_url), name=f"holdfast-{name}")
     running.callback(publisher.close)
     publisher.connect()
@@ -106,7 +109,7 @@ def _serve(running: ExitStack, settings: Settings, service: Service, stopping: t
         running.callback(health.shutdown)
     await_deployment(engine, settings, stopping, process=name, has_key=False)
     _allow_open_files(BoundedProtocol.MAX_CONNECTIONS + _OTHER_FILES)
-    app = service.create_app(Resources(engine, publisher, stopping, running))
+    app = service.create_app(Resources(engine, lookups, publisher, stopping, running))
     on_stop_signal(lambda _number: stopping.set())
     url, thread = running.enter_context(
         listening(
@@ -128,7 +131,10 @@ def _serve(running: ExitStack, settings: Settings, service: Service, stopping: t
 
 
 def open_engine(running: ExitStack, settings: Settings, name: str) -> Engine:
-    engine = create_database_engine(settings, application_name=f"holdfast-{name}")
+    # The session for lookups counts towards the process's limit.
+    engine = create_database_engine(
+        settings, application_name=f"holdfast-{name}", overflow=OVERFLOW_SESSIONS - 1
+    )
     running.callback(engine.dispose)
     return engine
 

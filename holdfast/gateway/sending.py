@@ -22,13 +22,13 @@ DATABASE_SECONDS: Final = 10.0
 
 
 class Sender:
-    """Sends events of the given types."""
+    """Sends events of the given types; `lookups` is an engine from `create_lookup_engine`."""
 
     def __init__(
-        self, settings: Settings, engine: Engine, publisher: Publisher, types: Iterable[str]
+        self, settings: Settings, lookups: Engine, publisher: Publisher, types: Iterable[str]
     ) -> None:
         self._settings = settings
-        self._answers = Answers(engine)
+        self._answers = Answers(lookups)
         publish = partial(publisher.publish, timeout_s=settings.publish_timeout_seconds)
         # One for each type, so that a queue that does not confirm delays only its own events.
         self._publishers = {type_: Batcher(f"publish-{type_}", publish) for type_ in types}

@@ -35,6 +35,6 @@ def _configure(settings: Settings) -> Service:
             reading = open_engine(given.running, of_replica, _NAME)
         snapshots = Snapshots(given.engine, reading, max_age_seconds=settings.query_max_age_seconds)
         threading.Thread(target=snapshots.watch, args=(given.stopping,), name="primary", daemon=True).start()
-        return create_app(Gateway(settings, given.engine, given.publisher, snapshots), proxies)
+        return create_app(Gateway(settings, given.engine, given.lookups, given.publisher, snapshots), proxies)
 
     return Service(listener, create, lambda url: log.info("api_listening", url=url))

@@ -113,13 +113,12 @@ def read_feed(
     ]
 
 
-def plan_by_index(connection: Connection, *, ordered: bool = False) -> None:
+def plan_by_index(connection: Connection) -> None:
     """
-    Use indexes in this transaction; with `ordered`, also for the order of rows.
+    Use indexes in this transaction, also for the order of rows.
 
     A plan that was made with stale statistics would scan a table, or sort all of a shop's events for a page.
     """
     connection.execute(
-        text("SELECT set_config('enable_seqscan', 'off', true), set_config('enable_sort', :sort, true)"),
-        {"sort": "off" if ordered else "on"},
+        text("SELECT set_config('enable_seqscan', 'off', true), set_config('enable_sort', 'off', true)")
     )

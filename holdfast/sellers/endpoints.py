@@ -56,12 +56,17 @@ class SellerPage:
     """The state of one `sellers` process; all of it can be lost at any moment. Methods raise `Problem`."""
 
     def __init__(
-        self, settings: Settings, engine: Engine, publisher: Publisher, key: Ed25519PrivateKey
+        self,
+        settings: Settings,
+        engine: Engine,
+        lookups: Engine,
+        publisher: Publisher,
+        key: Ed25519PrivateKey,
     ) -> None:
         self._cooling_off = timedelta(seconds=settings.cooling_off)
         self._engine = engine
         self._key = key
-        self._sender = Sender(settings, engine, publisher, requests.FIELDS)
+        self._sender = Sender(settings, lookups, publisher, requests.FIELDS)
         self._read_rate = _SellerRate(READS_PER_MINUTE)
         self._send_rate = _SellerRate(SENDS_PER_MINUTE)
         self._in_progress = InProgress()

@@ -15,6 +15,7 @@ from msgspec import Struct
 from sqlalchemy import Connection, text
 
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
+from infra.postgres.lookups import lookup_sql
 from infra.postgres.tables import inbox
 from schemas.inbound import INBOUND
 
@@ -111,15 +112,18 @@ def find_seen(connection: Connection, keys: Collection[tuple[str, str]]) -> dict
     return {
         (row.source, row.event_id): Seen(row.type, bytes(row.content_hash), row.answer_id)
         for row in connection.execute(
-            text("""
-                SELECT source, event_id, type, content_hash, answer_id FROM inbox
-                WHERE (source, event_id) IN (
-                    SELECT * FROM unnest(CAST(:sources AS text[]), CAST(:ids AS text[]))
-                )
-            """),
-            {"sources": [source for source, _ in keys], "ids": [event_id for _, event_id in keys]},
+            _FIND_SEEN, {"sources": [source for source, _ in keys], "ids": [event_id for _, event_id in keys]}
         )
     }
+
+
+_FIND_SEEN = text(
+    lookup_sql(
+        "inbox",
+        "source, event_id, type, content_hash, answer_id",
+        {"source": "CAST(:sources AS text[])", "event_id": "CAST(:ids AS text[])"},
+    )
+)
 
 
 def find_arrived(connection: Connection, types: Mapping[tuple[str, str], str]) -> dict[tuple[str, str], Seen]:

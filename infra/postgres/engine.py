@@ -1,6 +1,6 @@
 """The connection to PostgreSQL: one engine per process, with the same session settings everywhere."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from functools import partial
 from typing import Any
@@ -25,9 +25,15 @@ from infra.settings import Settings
 
 # The class of SQLSTATEs whose primary message quotes the value, as in `invalid input syntax for type uuid`.
 _DATA_EXCEPTION = "22"
+# How many sessions a process may open under load, beyond its pool.
+OVERFLOW_SESSIONS = 2
+# Each statement is planned once, and never as a scan of a table that was small at the time.
+_BY_KEY = {"enable_seqscan": "off", "plan_cache_mode": "force_generic_plan"}
 
 
-def create_database_engine(settings: Settings, *, application_name: str) -> Engine:
+def create_database_engine(
+    settings: Settings, *, application_name: str, overflow: int = OVERFLOW_SESSIONS
+) -> Engine:
     """
     Build the process's engine; connects on first use.
 
@@ -37,10 +43,21 @@ def create_database_engine(settings: Settings, *, application_name: str) -> Engi
     old are discarded, so the next one may reach another server. Isolation is READ COMMITTED: every rule that
     needs more takes its row locks, in key order.
     """
+    return _create_engine(settings, application_name, settings.database_pool_size, overflow, planner={})
+
+
+def create_lookup_engine(settings: Settings, *, application_name: str) -> Engine:
+    """Build an engine of one session, for statements that find rows by key and run without a transaction."""
+    return _create_engine(settings, application_name, pool_size=1, overflow=0, planner=_BY_KEY)
+
+
+def _create_engine(
+    settings: Settings, application_name: str, pool_size: int, overflow: int, *, planner: Mapping[str, str]
+) -> Engine:
     engine = create_engine(
         "postgresql+psycopg://",
-        pool_size=settings.database_pool_size,
-        max_overflow=2,
+        pool_size=pool_size,
+        max_overflow=overflow,
         pool_pre_ping=True,
         # The most recently used session has its prepared statements and warm caches.
         pool_use_lifo=True,
@@ -50,15 +67,12 @@ def create_database_engine(settings: Settings, *, application_name: str) -> Engi
         hide_parameters=True,
         connect_args=connection_arguments(settings.database_url, application_name),
     )
-    prepare_sessions(
-        engine,
-        time_limits(
-            statement_ms=settings.statement_timeout_ms,
-            lock_ms=settings.lock_timeout_ms,
-            idle_in_transaction_ms=settings.statement_timeout_ms,
-        ),
-        schema=settings.database_schema,
+    limits = time_limits(
+        statement_ms=settings.statement_timeout_ms,
+        lock_ms=settings.lock_timeout_ms,
+        idle_in_transaction_ms=settings.statement_timeout_ms,
     )
+    prepare_sessions(engine, {**limits, **planner}, schema=settings.database_schema)
     bound_waits(
         engine,
         answer_seconds=settings.statement_timeout_ms / 1000 + MARGIN_SECONDS,

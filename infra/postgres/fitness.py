@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from sqlalchemy import Connection, text
 
 from infra.database_hosts import unaimed_hosts
+from infra.postgres.engine import OVERFLOW_SESSIONS
 from infra.settings import Settings
 
 # Every process with a login of its own has a pool. The console and operators' commands use a few sessions.
@@ -14,8 +15,6 @@ _SINGLE_SESSIONS = 4
 # Payment, bank-events, escrow, payout, query and relay, whose pools fill under load. The other processes are
 # optional or use few sessions, so a limit that is too low only for them is a warning.
 _WORKER_POOLS = 6
-# `max_overflow` of a pool.
-_RUSH_SESSIONS = 2
 
 _SERVER = text(
     """
@@ -50,7 +49,7 @@ def find_risks(connection: Connection, settings: Settings) -> Iterator[Risk]:
             "set `fsync = on` in the server's configuration",
             forbidden_in_production=True,
         )
-    one_process = settings.database_pool_size + _RUSH_SESSIONS
+    one_process = settings.database_pool_size + OVERFLOW_SESSIONS
     all_processes, workers = (pools * one_process + _SINGLE_SESSIONS for pools in (POOLS, _WORKER_POOLS))
     of_all = (workers, all_processes, "one process of each kind")
     limits = {

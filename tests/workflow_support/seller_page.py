@@ -55,7 +55,7 @@ def serving_page(database_url, broker_url):
     listener = Listener("sellers", "127.0.0.1", 0, None, None)
     publisher = Publisher(broker_url, name="holdfast-sellers")
     with _own_login(database_url) as own_url, database_engine(own_url) as engine:
-        page = SellerPage(settings, engine, publisher, read_page_key(_new_seed()))
+        page = SellerPage(settings, engine, engine, publisher, read_page_key(_new_seed()))
         app = create_app(page, check_exposure(listener, None, None))
         with listening(app, listener, drain_seconds=1) as (url, _):
             yield url
