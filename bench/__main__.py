@@ -1,6 +1,7 @@
 """Measure Holdfast with default settings, beside baselines that do the same work; see docs/performance.md."""
 
 import argparse
+import asyncio
 import logging
 import shlex
 import sys
@@ -13,12 +14,13 @@ import pika
 import structlog
 from api_lists import measure_lists
 from baselines import MODULES, ORM_BASELINE, running_baseline
+from comparison import compare, resolve_commit
 from console_pages import measure_pages
 from installed import KEPT_LOGS, Holdfast, running_holdfast
 from lifecycle import BATCH_SIZES, Credits, System, measure_lifecycles
 from measuring import MeasurementFailed
 from operation import measure_idle, measure_latency, measure_withdrawals
-from over_http import measure_http
+from over_http import measure_many_callers, measure_one_caller, measure_round_trips, open_api
 from payday import measure_paydays
 from report import Results, describe_commit, headline, render, write_docs
 from sqlalchemy import text
@@ -43,6 +45,7 @@ def _parse() -> argparse.Namespace:
     add("--only", nargs="+", choices=_FULL, metavar="PART", help=f"measure only these of: {', '.join(_FULL)}")
     add("--also", nargs="+", choices=_FULL, metavar="PART", default=[], help="add parts of the full run")
     add("--full", action="store_true", help="add every other part, with Celery and DBOS")
+    add("--against", metavar="COMMIT", help="compare with this commit; other parts run only if named")
     add("--seconds", type=float, default=30, help="length of a lifecycle measurement (%(default)s)")
     add("--entries", type=int, default=20_000, help="entries of the statement (%(default)s)")
     add("--large", type=int, default=100_000, help="size of scaling, suspense and webhooks (%(default)s)")
@@ -50,7 +53,10 @@ def _parse() -> argparse.Namespace:
     add("--payouts", type=int, default=10_000, help="scheduled payouts on the payday (%(default)s)")
     add("--write-docs", action="store_true", help="write the results to docs/performance.md and README.md")
     options = parser.parse_args()
-    options.parts = {*(options.only or (_FULL if options.full else _USUAL)), *options.also}
+    usual = () if options.against else _USUAL
+    options.parts = {*(options.only or (_FULL if options.full else usual)), *options.also}
+    if options.against and resolve_commit(options.against) is None:
+        parser.error(f"--against: this repository has no commit {options.against}")
     if options.write_docs and not options.parts >= {"lifecycle", "orm"}:
         parser.error("--write-docs needs the parts lifecycle and orm")
     if min(options.seconds, options.entries, options.large // 10, options.payouts // 10) < 1:
@@ -101,6 +107,7 @@ def _measure_speed(system: System, batch_size: int, seconds: float, results: Res
 
 def _measure_installation(options: argparse.Namespace, results: Results) -> None:
     with _holdfast(results) as holdfast:
+        results.start_up = holdfast.start_up
         if "idle" in options.parts:
             with _part("idle cost", results):
                 results.idle = measure_idle(holdfast, seconds=options.seconds * 2 / 3)
@@ -126,8 +133,10 @@ def _measure_http(holdfast: Holdfast, seconds: float, results: Results) -> None:
         results.lifecycles.append(
             measure_lifecycles(system, batch_size=1, credits_=credits_, seconds=seconds)
         )
-    lifecycles, results.round_trips = measure_http(holdfast, seconds=seconds)
-    results.lifecycles.append(lifecycles)
+    api = open_api(holdfast)
+    results.one_caller = measure_one_caller(api, system)
+    results.round_trips = asyncio.run(measure_round_trips(api, system))
+    results.lifecycles.append(measure_many_callers(api, system, seconds=seconds))
 
 
 def _measure_orders(options: argparse.Namespace, results: Results) -> None:
@@ -155,6 +164,9 @@ def _measure_orders(options: argparse.Namespace, results: Results) -> None:
 
 def _measure_others(options: argparse.Namespace, results: Results) -> None:
     parts = options.parts
+    if options.against:
+        with _part(f"this checkout against {options.against}", results):
+            results.comparison = compare(options.against, seconds=options.seconds / 3)
     if "payday" in parts:
         with _part(f"paydays of {options.payouts // 10:,} and {options.payouts:,} payouts", results):
             results.paydays = measure_paydays(sizes=(options.payouts // 10, options.payouts))

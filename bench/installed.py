@@ -42,12 +42,21 @@ _POLL_SECONDS = 0.05
 
 
 @dataclass(frozen=True, slots=True)
+class StartUp:
+    """The time of a first `holdfast up`, and of its last step, which starts the processes."""
+
+    seconds: float
+    workers_seconds: float
+
+
+@dataclass(frozen=True, slots=True)
 class Holdfast:
     """A running installation; `owner` connects to its database as the owner."""
 
     installation: Installation
     system: System
     owner: Engine
+    start_up: StartUp
 
     def warnings(self) -> Counter[str]:
         """Count the warnings and errors that its processes have logged, by event."""
@@ -76,7 +85,7 @@ def running_holdfast(**variables: str) -> Iterator[Holdfast]:
     installation = Installation(FOLDER, caller=clean_environment() | {DAY_VARIABLE: "1"} | variables)
     with ExitStack() as stack:
         stack.callback(_remove, installation)
-        installation.up()
+        start_up = _start(installation)
         shop_key = _register_shop(installation)
         shop_url = installation.shop_broker_url(SHOP)
         of_bank = Plan.load(installation.folders.plan).variables[BANK_PROCESS]
@@ -97,7 +106,14 @@ def running_holdfast(**variables: str) -> Iterator[Holdfast]:
             catch_up=lambda: _catch_up_chain(owner),
         )
         warm_up(system)
-        yield Holdfast(installation, system, owner)
+        yield Holdfast(installation, system, owner, start_up)
+
+
+def _start(installation: Installation) -> StartUp:
+    steps = [time.monotonic()]
+    installation.up(announce=lambda _step: steps.append(time.monotonic()))
+    ready_at = time.monotonic()
+    return StartUp(ready_at - steps[0], ready_at - steps[-1])
 
 
 def _register_shop(installation: Installation) -> Ed25519PrivateKey:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from installed import FOLDER, Holdfast
 from lifecycle import System, await_releases
-from measuring import Stopwatch, pid_of
+from measuring import Stopwatch, pid_of, pss_mib
 from sqlalchemy import text
 
 from clients import CURRENCY, SHOP, Order, credit_of, make_order
@@ -30,11 +30,12 @@ _HASHES = 20
 
 @dataclass(frozen=True, slots=True)
 class Idle:
-    """The resources that Holdfast, PostgreSQL and RabbitMQ use while no message arrives."""
+    """What Holdfast and both servers use while no message arrives; the memory is Holdfast's alone."""
 
     cpu_seconds_per_minute: float
     statements_per_second: float
     wal_kib_per_minute: float
+    pss_mib: float
 
 
 def measure_idle(holdfast: Holdfast, *, seconds: float) -> Idle:
@@ -52,7 +53,12 @@ def measure_idle(holdfast: Holdfast, *, seconds: float) -> Idle:
             time.sleep(pause)
     statements = len(re.findall(rb" LOG:  (?:statement|execute)", log.read_bytes()[start:]))
     del cpu["clients"]
-    return Idle(sum(cpu.values()) * 60 / seconds, statements / (seconds / 2), wal_bytes / 1024 * 60 / seconds)
+    return Idle(
+        cpu_seconds_per_minute=sum(cpu.values()) * 60 / seconds,
+        statements_per_second=statements / (seconds / 2),
+        wal_kib_per_minute=wal_bytes / 1024 * 60 / seconds,
+        pss_mib=pss_mib(holdfast.system.pids["workers"]),
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Measures the HTTP API: the order lifecycle with events from the feed, and a lone request's round trip."""
+"""Measures the HTTP API: one caller, the order lifecycle with many, and a round trip beside AMQP's."""
 
 import asyncio
 import json
@@ -21,6 +21,10 @@ CALLERS: Final = 64
 OVER_HTTP: Final = f"Holdfast, {CALLERS} HTTP callers"
 _LONE_REQUESTS: Final = 50
 _LONE_PAUSE_SECONDS: Final = 0.05
+# One caller's orders have the longest protection period, and it stops before the first is released.
+_ONE_CALLER_DAYS: Final = 7
+_ONE_CALLER_SECONDS: Final = 5.0
+_ONE_CALLER_WARM_UP_SECONDS: Final = 1.5
 _CREDITS_SECONDS: Final = 0.2
 _FEED_PAUSE_SECONDS: Final = 0.1
 
@@ -31,6 +35,14 @@ class RoundTrips:
 
     http_ms: float
     amqp_ms: float
+
+
+@dataclass(frozen=True, slots=True)
+class OneCaller:
+    """An order's median time to its answer, and its CPU time in Holdfast and both servers."""
+
+    median_ms: float
+    cpu_ms: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +68,9 @@ class _Connection:
 
 
 @dataclass(frozen=True, slots=True)
-class _Api:
+class Api:
+    """The API's address, and the shop's key."""
+
     url: str
     key: str
 
@@ -70,12 +84,38 @@ class _Api:
             writer.close()
 
 
-def measure_http(holdfast: Holdfast, *, seconds: float) -> tuple[Lifecycles, RoundTrips]:
-    """Measure the round trips, and then send orders for `seconds` and wait for every release."""
-    installation, system = holdfast.installation, holdfast.system
-    key = installation.run_command("shop", "api-key", "add", SHOP, "--scope", "orders").strip()
-    api = _Api(installation.api_url or "", key)
-    round_trips = asyncio.run(_measure_round_trips(api, system))
+def open_api(holdfast: Holdfast) -> Api:
+    """Give the shop an API key."""
+    key = holdfast.installation.run_command("shop", "api-key", "add", SHOP, "--scope", "orders").strip()
+    return Api(holdfast.installation.api_url or "", key)
+
+
+def measure_one_caller(api: Api, system: System) -> OneCaller:
+    """Send each order when the last is answered. Credits and releases follow after the measurement."""
+    system.answers.clear()
+    orders: list[Order] = []
+
+    async def call(seconds: float) -> list[float]:
+        until, round_trips = time.monotonic() + seconds, []
+        async with api.connect() as connection:
+            while (began := time.monotonic()) < until:
+                orders.append(make_order() | {"protection_days": _ONE_CALLER_DAYS})
+                await connection.pay(orders[-1])
+                round_trips.append(time.monotonic() - began)
+        return round_trips
+
+    asyncio.run(call(_ONE_CALLER_WARM_UP_SECONDS))
+    stopwatch = Stopwatch(system.pids)
+    round_trips = asyncio.run(call(_ONE_CALLER_SECONDS))
+    cpu = stopwatch.cpu_seconds()
+    del cpu["clients"]
+    _credit(system, orders)
+    await_releases(system.answers, orders)
+    return OneCaller(statistics.median(round_trips) * 1000, sum(cpu.values()) / len(round_trips) * 1000)
+
+
+def measure_many_callers(api: Api, system: System, *, seconds: float) -> Lifecycles:
+    """Send orders for `seconds`, and wait for every release."""
     system.answers.clear()
     # The feed may be a moment behind the queue; this waits until every earlier transaction has ended.
     system.catch_up()
@@ -86,14 +126,14 @@ def measure_http(holdfast: Holdfast, *, seconds: float) -> tuple[Lifecycles, Rou
         system.catch_up()
         measured = stopwatch.seconds(), stopwatch.cpu_seconds(), feed.repeated.total()
     await_releases(system.answers, orders)
-    return Lifecycles(OVER_HTTP, 1, Credits.INTERLEAVED, len(orders), *measured), round_trips
+    return Lifecycles(OVER_HTTP, 1, Credits.INTERLEAVED, len(orders), *measured)
 
 
 def _credit(system: System, orders: list[Order]) -> None:
     system.bank.publish("bank.credited", [credit_of(order) for order in orders], batch_size=1)
 
 
-async def _measure_round_trips(api: _Api, system: System) -> RoundTrips:
+async def measure_round_trips(api: Api, system: System) -> RoundTrips:
     """Alternate between the transports, so that both meet the same background work."""
     answers = system.answers
     answers.clear()
@@ -115,7 +155,7 @@ async def _measure_round_trips(api: _Api, system: System) -> RoundTrips:
     return RoundTrips(statistics.median(http) * 1000, statistics.median(amqp) * 1000)
 
 
-async def _send_orders(api: _Api, system: System, seconds: float) -> list[Order]:
+async def _send_orders(api: Api, system: System, seconds: float) -> list[Order]:
     """Let each caller send its next order when the last is answered; the credits follow the answers."""
     until, held, credited = time.monotonic() + seconds, [], 0
 
@@ -135,7 +175,7 @@ async def _send_orders(api: _Api, system: System, seconds: float) -> list[Order]
 
 
 @contextmanager
-def _polling(api: _Api) -> Iterator[Answers]:
+def _polling(api: Api) -> Iterator[Answers]:
     """Read the feed in a thread; yield the events from its present end on."""
     answers, at_end, stopping = Answers(), threading.Event(), threading.Event()
 

@@ -11,10 +11,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from baselines import ORM_BASELINE
+from comparison import Comparison
 from console_pages import PageTime
+from installed import StartUp
 from lifecycle import BATCH_SIZES, Credits, Lifecycles
 from operation import LATENCY_ORDERS_PER_SECOND, Idle, Latency, Withdrawals
-from over_http import OVER_HTTP, RoundTrips
+from over_http import OVER_HTTP, OneCaller, RoundTrips
 from payday import Payday
 from statement import Statement
 from storage import TABLES, Storage
@@ -39,6 +41,9 @@ class Results:
     lists: list[PageTime] = field(default_factory=list)
     latency: Latency | None = None
     round_trips: RoundTrips | None = None
+    one_caller: OneCaller | None = None
+    start_up: StartUp | None = None
+    comparison: Comparison | None = None
     withdrawals: Withdrawals | None = None
     paydays: list[Payday] = field(default_factory=list)
     idle: Idle | None = None
@@ -82,6 +87,7 @@ def render(results: Results) -> str:
         origin,
         f"Failed, and so missing below: {'; '.join(results.failed)}." if results.failed else "",
         _table("Ratios", ("ratio", "measured"), ((name, f"{ratio:.2f}") for name, ratio in _ratios(results))),
+        _comparison_table(results.comparison) if results.comparison else "",
         _table(
             "Order lifecycle",
             (
@@ -183,6 +189,14 @@ def _page_row(one: PageTime) -> Sequence[str]:
     return one.page, f"{one.first_ms:,.0f} ms", f"{one.median_ms:,.0f} ms"
 
 
+def _comparison_table(one: Comparison) -> str:
+    rows = (
+        (name, f"{one.theirs[name]:,.1f}", f"{ours:,.1f}", f"{ours / one.theirs[name]:.2f}")
+        for name, ours in one.ours.items()
+    )
+    return _table(f"Against commit `{one.commit}`", ("what", "then", "now", "now ÷ then"), rows)
+
+
 def _storage_table(one: Storage) -> str:
     columns = (one.as_written, one.before, one.after)
     rows = [(f"`{name}`", *(f"{column[name]:,.0f}" for column in columns)) for name in TABLES]
@@ -202,6 +216,8 @@ def _other_rows(results: Results) -> Iterator[Sequence[str]]:
         )
     if trips := results.round_trips:
         yield "a lone order's round trip, median", f"HTTP {trips.http_ms:.0f} ms, AMQP {trips.amqp_ms:.0f} ms"
+    if caller := results.one_caller:
+        yield "one HTTP caller", f"median {caller.median_ms:.0f} ms, {caller.cpu_ms:.0f} ms of CPU an order"
     if backlog := results.webhooks:
         yield (
             f"peak memory of `webhooks` with a dead endpoint behind 1,000 and {backlog.events:,} events",
@@ -223,6 +239,12 @@ def _other_rows(results: Results) -> Iterator[Sequence[str]]:
         yield "idle: CPU of all processes and both servers", f"{idle.cpu_seconds_per_minute:.1f} s a minute"
         yield "idle: SQL statements", f"{idle.statements_per_second:.0f} a second"
         yield "idle: write-ahead log", f"{idle.wal_kib_per_minute:,.0f} KiB a minute"
+        yield "idle: memory of Holdfast's processes (PSS)", f"{idle.pss_mib:,.0f} MiB"
+    if start := results.start_up:
+        yield (
+            "a first `holdfast up`",
+            f"{start.seconds:.0f} s, of which the workers {start.workers_seconds:.0f} s",
+        )
     if results.versions and (results.lifecycles or results.scaling or latency or paid or idle):
         yield "warnings and errors that Holdfast logged outside the statement", _listed(results.warnings)
 
