@@ -525,6 +525,12 @@ ALTER TABLE connector.breakdowns ALTER COLUMN seq ADD GENERATED ALWAYS AS IDENTI
     CACHE 1
 );
 
+CREATE TABLE connector.calendars (
+    bank_id text NOT NULL,
+    holidays date[],
+    every_business_day boolean NOT NULL
+);
+
 CREATE TABLE connector.extracts (
     file text NOT NULL,
     "position" integer NOT NULL,
@@ -2929,6 +2935,9 @@ ALTER TABLE ONLY connector.announced_returns
 
 ALTER TABLE ONLY connector.breakdowns
     ADD CONSTRAINT breakdowns_pkey PRIMARY KEY (id);
+
+ALTER TABLE ONLY connector.calendars
+    ADD CONSTRAINT calendars_pkey PRIMARY KEY (bank_id);
 
 ALTER TABLE ONLY connector.extracts
     ADD CONSTRAINT extracts_pkey PRIMARY KEY (file, "position");

@@ -44,6 +44,7 @@ _SET_BY = {
         metrics.BANK_FILES_UNANSWERED,
         metrics.BANK_FILES_UNKNOWN,
         metrics.BANK_FILES_STOPPED,
+        metrics.BANK_HOLIDAYS_REMAINING_SECONDS,
         metrics.BANK_PAYMENTS_HELD,
         metrics.BANK_PGP_KEY_REMAINING_SECONDS,
         metrics.PROVIDER_FETCH_AGE_SECONDS,

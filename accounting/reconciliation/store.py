@@ -51,6 +51,7 @@ class Statement:
     opening_minor: int
     closing_minor: int
     is_complete: bool
+    sequence: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +119,7 @@ def find_statements(connection: Connection, account: OperatingAccount) -> list[S
         Statement(*row)
         for row in connection.execute(
             text(f"""
-                SELECT first_day, last_day, opening_minor, closing_minor, {HAS_ALL_LINES}
+                SELECT first_day, last_day, opening_minor, closing_minor, {HAS_ALL_LINES}, sequence
                 FROM bank_statements AS s
                 WHERE (bank_id, account_key, currency) = (:bank, :key, :currency)
                 ORDER BY last_day, first_day, sequence, received_at, statement_id

@@ -73,6 +73,19 @@ class BankDays:
             day += timedelta(days=1)
 
 
+@dataclass(frozen=True, slots=True)
+class StatementCalendar:
+    """The days for which a bank issues statements.
+
+    Args:
+        holidays: as in `BankDays`.
+        every_business_day: whether it also issues one for a day without entries.
+    """
+
+    holidays: Collection[date] | None
+    every_business_day: bool
+
+
 def last_due(now: datetime, times: Collection[time], days: BankDays) -> datetime | None:
     """Return the latest past occurrence of any of `times` on a business day; None if none in 14 days."""
     local = now.astimezone(days.zone)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from datetime import date
 from enum import StrEnum
 from itertools import groupby
+from typing import Protocol
 
 from banks.iso20022.amounts import decimal_text
 from banks.iso20022.calendars import BankDays
@@ -49,6 +50,36 @@ class Problem:
     what: Break
     statement_id: str
     message: str
+
+
+class Extent(Protocol):
+    """A statement's days, number and balances."""
+
+    @property
+    def first_day(self) -> date: ...
+    @property
+    def last_day(self) -> date: ...
+    @property
+    def sequence(self) -> int | None: ...
+    @property
+    def opening_minor(self) -> int | None: ...
+    @property
+    def closing_minor(self) -> int | None: ...
+
+
+def is_gap_explained(before: Extent, after: Extent, *, every_business_day: bool) -> bool:
+    """
+    Whether the bank issued no statement for the business days between two statements.
+
+    The balances must continue. Consecutive numbers then prove it, and a skipped number disproves it. Numbers
+    that are absent or start again prove nothing, so the bank must be one that leaves out days.
+    """
+    balances = (before.closing_minor, after.opening_minor)
+    if None not in balances and balances[0] != balances[1]:
+        return False
+    if before.sequence is None or after.sequence is None or after.sequence <= before.sequence:
+        return not every_business_day
+    return after.sequence == before.sequence + 1
 
 
 def own_problem(statement: ReadStatement) -> Problem | None:
@@ -187,7 +218,7 @@ def find_problems(
     Args:
         statements: all that were read, in any order.
         days: the bank's calendar.
-        every_business_day: whether a business day without a statement counts as a break.
+        every_business_day: whether the bank issues a statement even for a day without entries.
         until: the first day of which no statement is expected yet.
     """
     before: ReadStatement | None = None
@@ -205,7 +236,7 @@ def find_problems(
 def _between(
     before: ReadStatement, after: ReadStatement, days: BankDays, *, every_business_day: bool
 ) -> Iterator[Problem]:
-    if every_business_day:
+    if not is_gap_explained(before, after, every_business_day=every_business_day):
         yield from _missing(before, after.first_day, days)
     if before.closing_minor is None or after.opening_minor is None:
         return

@@ -7,7 +7,7 @@ import re
 import string
 import tomllib
 from collections.abc import Iterator
-from datetime import date, time
+from datetime import date, time, timedelta
 from pathlib import Path
 from typing import Annotated, Any, Literal, Self
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
@@ -25,7 +25,7 @@ from pydantic import (
     model_validator,
 )
 
-from banks.iso20022.calendars import BankDays
+from banks.iso20022.calendars import BankDays, StatementCalendar
 from banks.iso20022.ibans import check_iban, iban_country
 from infra.files import BadText, read_text
 from ledger.references import comparable
@@ -146,6 +146,16 @@ class Bank(_Part):
     holidays: Literal["TARGET"] | tuple[date, ...] = "TARGET"
     # The key with which the connector signs its events.
     signing_key: Path = Path("bank.key")
+
+    def holidays_remaining(self, today: date) -> timedelta | None:
+        """Return the time until the last listed holiday; None if there is no list that could run out."""
+        return None if self.holidays == "TARGET" or not self.holidays else max(self.holidays) - today
+
+    def holiday_warnings(self, today: date) -> Iterator[str]:
+        """Yield a warning if the listed holidays end within 30 days."""
+        remaining = self.holidays_remaining(today)
+        if remaining is not None and remaining < timedelta(days=30):
+            yield f"bank.holidays: the last one is {today + remaining}; add the next year's"
 
 
 class Account(_Part):
@@ -368,6 +378,10 @@ class Profile(_Part):
     def days(self) -> BankDays:
         holidays = None if self.bank.holidays == "TARGET" else frozenset(self.bank.holidays)
         return BankDays(ZoneInfo(self.bank.time_zone), self.payments.cut_off, holidays)
+
+    @property
+    def statement_calendar(self) -> StatementCalendar:
+        return StatementCalendar(self.days.holidays, every_business_day=self.statements.every_business_day)
 
     def warnings(self) -> Iterator[str]:
         """Yield what is valid, but likely to make the bank refuse or hold payments."""

@@ -26,6 +26,7 @@ from starlette.routing import Route
 from banks.interface import TransferInterface, no_such_thing, refused
 from banks.iso20022 import statuses, store
 from banks.iso20022.book import JournalBook, reencrypt_payers
+from banks.iso20022.calendar_store import save_calendar
 from banks.iso20022.feed import JournalFeed
 from banks.iso20022.folders import BankSide, OutFolder, make_folders
 from banks.iso20022.kept_files import KeptFiles
@@ -34,7 +35,7 @@ from banks.iso20022.profile import BadProfile, Profile, read_profile
 from banks.iso20022.reach import describe_reach
 from banks.iso20022.reading import FileReader
 from banks.iso20022.retention import RetentionPass
-from banks.iso20022.watch import report_fetches, report_key_expiry, report_problems
+from banks.iso20022.watch import report_fetches, report_holidays, report_key_expiry, report_problems
 from banks.iso20022.writing import PaymentWriter
 from banks.keys import read_signing_key
 from banks.publishing import EventPublisher
@@ -322,9 +323,11 @@ def _watch(
     if keyring is not None:
         report_key_expiry(keyring.expires_at, datetime.now(UTC))
     report_fetches(profile.folders.incoming, datetime.now(UTC))
+    report_holidays(profile, datetime.now(UTC))
     connector_lock.reacquire()
     with engine.begin() as connection:
         store.write_reach(connection, describe_reach(profile))
+        save_calendar(connection, profile.bank.id, profile.statement_calendar)
         statuses.refresh_held_files(connection)
         report_problems(connection, profile, datetime.now(UTC))
         reencrypt_payers(connection, vault)

@@ -1,5 +1,6 @@
 """Monitors for missing statements and bank responses, and reports them in metrics and the log."""
 
+import math
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from itertools import groupby
@@ -20,6 +21,7 @@ from infra.observability.metrics import (
     BANK_FILES_STOPPED,
     BANK_FILES_UNANSWERED,
     BANK_FILES_UNKNOWN,
+    BANK_HOLIDAYS_REMAINING_SECONDS,
     BANK_PAYMENTS_HELD,
     BANK_PGP_KEY_REMAINING_SECONDS,
     BANK_REJECTIONS_UNMATCHED,
@@ -77,6 +79,13 @@ def report_key_expiry(expires_at: Mapping[str, float], now: datetime) -> None:
         if remaining_seconds < _KEY_WARNING.total_seconds():
             at = datetime.fromtimestamp(expiry, UTC).isoformat()
             log.warning("pgp_key_expires", fingerprint=fingerprint, expires_at=at)
+
+
+def report_holidays(profile: Profile, now: datetime) -> None:
+    """Report how long the profile's list of holidays lasts."""
+    remaining = profile.bank.holidays_remaining(now.date())
+    seconds = math.inf if remaining is None else remaining.total_seconds()
+    BANK_HOLIDAYS_REMAINING_SECONDS.labels(bank=profile.bank.id).set(seconds)
 
 
 def report_fetches(incoming: Path, now: datetime) -> None:

@@ -267,6 +267,12 @@ BANK_PGP_KEY_REMAINING_SECONDS = Gauge(
     "Time until a PGP key of the bank profile expires; +Inf if it never does. Normal: more than 30 days.",
     ["fingerprint"],
 )
+BANK_HOLIDAYS_REMAINING_SECONDS = Gauge(
+    "holdfast_bank_holidays_remaining_seconds",
+    "Time until the last holiday in the bank profile; +Inf for TARGET or an empty list. Normal: more than 30"
+    " days.",
+    ["bank"],
+)
 PROVIDER_FETCH_AGE_SECONDS = Gauge(
     "holdfast_provider_fetch_age_seconds",
     "Time since `provider fetch` last got all of a provider's reports. Normal: below the timer's interval.",

@@ -8,8 +8,9 @@ DECIDED_ABOUT_FILES: Final = (
     "GRANT UPDATE (lost_at, resolution) ON connector.payment_files TO {role}",
     "GRANT UPDATE (state, reason, changed_at) ON connector.transfers TO {role}",
 )
-# What the to-do list reads, for the exporter; nothing about payers or payees.
+# What `reconcile` and the exporter's to-do list read; nothing about payers or payees.
 _FOR_VIEWERS: Final = {
+    "calendars": "bank_id, holidays, every_business_day",
     "received_files": "file, state, sentence, received_at",
     "payment_files": (
         "message_id, currency, upload_stage, upload_problem, upload_changed_at, resolution, lost_at"

@@ -1,5 +1,6 @@
 """A day's reconciliation and safeguarding results, computed on request. Recorded days are in `accounting`."""
 
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from datetime import UTC, date, time, timedelta
 from zoneinfo import ZoneInfo
@@ -15,8 +16,12 @@ from accounting.reconciliation.store import (
     find_statements,
 )
 from accounting.safeguarding.store import find_currencies
-from banks.iso20022.calendars import BankDays
+from banks.iso20022.calendar_store import find_calendar
+from banks.iso20022.calendars import BankDays, StatementCalendar
+from banks.iso20022.continuity import is_gap_explained
 from infra.postgres.engine import lift_time_outs, read_now
+
+_DAY = timedelta(days=1)
 
 
 def reconcile_accounts(
@@ -29,8 +34,8 @@ def reconcile_accounts(
     """
     Reconcile accounts at the end of a day, by default each one's last closed day.
 
-    A business day without a statement is a result too. `whole` reads all cash postings, including those
-    settled on a recorded day. Lifts the transaction's statement time-out.
+    A business day whose statement is missing is a result too. `whole` reads all cash postings, including
+    those settled on a recorded day. Lifts the transaction's statement time-out.
     """
     # Without a recorded day, all of an account's cash postings are read.
     lift_time_outs(connection)
@@ -78,12 +83,13 @@ def describe_safeguarding_problems(one: Safeguarded) -> str:
 def _reconcile(
     connection: Connection, account: OperatingAccount, day: date | None, today: date, *, whole: bool
 ) -> Iterator[Reconciled]:
-    """Yield the account's result for the day, and each requested business day that has no statement."""
+    """Yield the account's result for the day, and each requested business day whose statement is missing."""
     statements = in_order(find_statements(connection, account))
+    calendar = find_calendar(connection, account.bank_id)
     if day is None:
-        missing = days_without_statement(account, statements, today=today)
+        missing = days_without_statement(account, statements, today=today, calendar=calendar)
     else:
-        missing = [day] if day in _uncovered_days(account, day - timedelta(days=1), day, statements) else []
+        missing = _missing_days(account, statements, calendar, after=day - _DAY, before=day + _DAY)
     for one in missing:
         yield Reconciled(account, one)
     at = day or max((one.last_day for one in statements), default=None)
@@ -93,28 +99,47 @@ def _reconcile(
 
 
 def days_without_statement(
-    account: OperatingAccount, statements: Sequence[Statement], *, today: date
+    account: OperatingAccount,
+    statements: Sequence[Statement],
+    *,
+    today: date,
+    calendar: StatementCalendar | None = None,
 ) -> list[date]:
     """
-    Return an account's past business days that no statement covers.
+    Return an account's past business days whose statement is missing; `statements` must be `in_order`.
 
     They count from its first statement or, if it has none, from the day after it was registered.
     """
     first = min((one.first_day for one in statements), default=account.added_at.astimezone(UTC).date())
     ended = account.ended_at.astimezone(UTC).date() if account.ended_at else today
-    return _uncovered_days(account, first, min(today, ended) - timedelta(days=1), statements)
+    return _missing_days(account, statements, calendar, after=first, before=min(today, ended))
 
 
-def _uncovered_days(
-    account: OperatingAccount, after: date, last: date, statements: Sequence[Statement]
+def _missing_days(
+    account: OperatingAccount,
+    statements: Sequence[Statement],
+    calendar: StatementCalendar | None,
+    *,
+    after: date,
+    before: date,
 ) -> list[date]:
-    """Return the business days that no statement covers, after one day and up to another, inclusive."""
-    days = BankDays(ZoneInfo("UTC"), time(), None if account.currency == "EUR" else ())
-    return [
-        day
-        for day in days.business_days(after, last + timedelta(days=1))
-        if not any(one.first_day <= day <= one.last_day for one in statements)
-    ]
+    """Return the business days strictly between two days for which the bank has a statement that we lack."""
+    calendar = calendar or StatementCalendar(
+        None if account.currency == "EUR" else frozenset(), every_business_day=True
+    )
+
+    def is_missing(day: date) -> bool:
+        earlier = bisect_left(statements, day, key=lambda one: one.last_day)
+        if any(one.first_day <= day for one in statements[earlier:]):
+            return False
+        if earlier in {0, len(statements)}:
+            return calendar.every_business_day
+        return not is_gap_explained(
+            statements[earlier - 1], statements[earlier], every_business_day=calendar.every_business_day
+        )
+
+    days = BankDays(ZoneInfo("UTC"), time(), calendar.holidays)
+    return [*filter(is_missing, days.business_days(after, before))]
 
 
 def _last_closed_day(connection: Connection, accounts: Sequence[OperatingAccount]) -> date:

@@ -289,9 +289,11 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         f"""bank_accounts AS a CROSS JOIN LATERAL (
                 SELECT max(last_day) AS day FROM bank_statements
                 WHERE (bank_id, account_key) = (a.bank_id, a.account_key)
-            ) AS newest
-            WHERE a.ended_at IS NULL AND a.purpose = 'clients'
-              AND coalesce(day, CAST(a.added_at AS date)) < current_date - {LONGEST_WEEKEND_DAYS}""",
+            ) AS newest LEFT JOIN connector.calendars AS c ON c.bank_id = a.bank_id
+            WHERE a.ended_at IS NULL AND a.purpose = 'clients' AND c.every_business_day IS NOT FALSE
+              AND current_date - coalesce(day, CAST(a.added_at AS date)) > {LONGEST_WEEKEND_DAYS} + (
+                  SELECT count(*) FROM unnest(c.holidays) AS holiday
+                  WHERE holiday > day AND holiday <= current_date)""",
         "coalesce(CAST(day + 1 AS timestamptz), a.added_at)",
         "a.bank_id || '/' || a.account_key",
         detail="""a.currency || ' account …' || right(a.account_key, 4) || ' at ' || a.bank_id

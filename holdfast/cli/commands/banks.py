@@ -1,5 +1,6 @@
 """`holdfast bank`: bank accounts, files and profiles, and the connectors' signing keys."""
 
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated
 
@@ -215,6 +216,7 @@ def check_profile(
     try:
         profile = read_profile(file)
         accounts, warnings = ", ".join(account.id for account in profile.accounts), [*profile.warnings()]
+        warnings += profile.bank.holiday_warnings(datetime.now(UTC).date())
     except BadProfile as error:
         mistakes = error.mistakes
     if json:

@@ -49,7 +49,7 @@ def reconcile(
     """
     Compare each bank account's closing balance on its statement with its balance in the ledger.
 
-    Exits 1 if they disagree, or if a past business day has no statement (`closing` is then null).
+    Exits 1 if they disagree, or if a past business day's statement is missing (`closing` is then null).
 
     `opening` and `closing` are the bank's balances. `ledger` is the registered opening balance plus all cash
     postings since. `in_transit` lists items that only the bank or only the ledger has booked, signed by their

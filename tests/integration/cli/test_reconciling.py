@@ -4,18 +4,23 @@ import json
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import closing
+from datetime import date
 from pathlib import Path
 from typing import Any
 
 import pytest
 from sqlalchemy import Engine
 
+from accounting.reconciliation.store import find_operating_accounts
 from banks.interface import Answer
+from banks.iso20022.calendar_store import save_calendar
+from banks.iso20022.calendars import StatementCalendar
 from banks.iso20022.feed import JournalFeed
 from banks.iso20022.profile import Profile, read_profile
 from banks.wire import TransferRequest
 from holdfast.sandbox.bank_accounts import find_commands
 from holdfast.sandbox.demo.mock_bank import MockBank
+from ledger.references import comparable
 from tests.integration.cli.command_runs import Holdfast, books_are_right
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.days import today, yesterday
@@ -36,6 +41,8 @@ from tests.workflow_support.iso_connector import PROFILE, Connector
 from tests.workflow_support.iso_files import OURS
 from workers.payout.bank import Bank
 from workers.payout.instructions import BankStatus, ReturnedTransfer, TransferAnswer, TransferInstruction
+from workers.query.day_close import reconcile_accounts
+from workers.query.tasks import Overdue, TaskKind, find_cases
 
 
 @pytest.fixture
@@ -143,6 +150,35 @@ def test_a_business_day_without_a_statement_is_a_no(set_up: Holdfast, harness: H
     assert (last["day"], last["ok"]) == ("2026-11-24", True)
     assert set_up("reconcile", "--account", "nobody's").exit_code == 1
     assert set_up("reconcile", "--day", "yesterday").exit_code == 2
+
+
+def test_a_gap_is_accepted_by_the_statements_numbers_or_the_connectors_calendar(set_up, harness):
+    bank, account = "quiet", fresh("ACC")
+    harness.execute("INSERT INTO banks (bank_id) VALUES (:bank)", bank=bank)
+    terms = ("--currency", "GBP", "--purpose", "clients")
+    assert set_up.approved("bank", "account", "add", bank, account, *terms).exit_code == 0
+    for day, number in ((16, {"sequence": 7}), (18, {"sequence": 8}), (20, {})):
+        data = statement_data(account, f"2020-11-{day}", 0) | {"currency": "GBP"} | number
+        harness.send_bank_events(an_event(f"/banks/{bank}", "bank.statement_closed", data))
+
+    def accepted_with(holidays, *, every_business_day):
+        with harness.engine.begin() as connection:
+            save_calendar(connection, bank, StatementCalendar(holidays, every_business_day))
+            todo = find_cases(connection, TaskKind.MISSING_STATEMENTS, Overdue(60, 60), None).items
+            accounts = find_operating_accounts(connection, comparable(account))
+            found = [
+                all(one.ok for one in reconcile_accounts(connection, accounts, day))
+                for day in (date(2020, 11, 17), date(2020, 11, 19))
+            ]
+        assert any(bank in case["detail"] for case in todo) == every_business_day
+        return found
+
+    assert accepted_with((), every_business_day=True) == [True, False]
+    assert accepted_with((), every_business_day=False) == [True, True]
+    assert reconciled(set_up, account)["ok"]
+    assert accepted_with([date(2020, 11, 19)], every_business_day=True) == [True, True]
+    # The next year's list does not turn a past holiday into a missing day.
+    assert accepted_with([date(2021, 1, 1)], every_business_day=True) == [True, True]
 
 
 def test_cash_from_before_an_account_was_registered_is_in_transit_to_it(

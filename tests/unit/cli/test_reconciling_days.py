@@ -7,6 +7,7 @@ import pytest
 
 from accounting.day_close.checks import in_order
 from accounting.reconciliation.store import OperatingAccount, Statement
+from banks.iso20022.calendars import StatementCalendar
 from workers.query.day_close import days_without_statement
 
 # A Friday; the Thursday and Friday after it are the holidays of Christmas.
@@ -19,8 +20,9 @@ def an_account(currency: str = "EUR", *, ended: date | None = None) -> Operating
     return OperatingAccount("first", "ACC", "acc", currency, None, None, added_at, ended_at)
 
 
-def closed(first: int, last: int | None = None, *, opening: int = 0, closing: int = 0) -> Statement:
-    return Statement(date(2026, 12, first), date(2026, 12, last or first), opening, closing, is_complete=True)
+def closed(first, last=None, *, opening=0, closing=0, number=None):
+    days = (date(2026, 12, first), date(2026, 12, last or first))
+    return Statement(*days, opening, closing, is_complete=True, sequence=number)
 
 
 @pytest.mark.parametrize(
@@ -39,6 +41,36 @@ def test_a_business_day_that_is_over_needs_a_statement(
 ) -> None:
     found = days_without_statement(an_account(), statements, today=date(2026, 12, today))
     assert [day.day for day in found] == missing
+
+
+@pytest.mark.parametrize(
+    ("opening", "number", "is_missing_if_daily", "is_missing_otherwise"),
+    [
+        (500, 42, False, False),
+        (500, 43, True, True),
+        (500, None, True, False),
+        (500, 1, True, False),
+        (500, 41, True, False),
+        (501, 42, True, True),
+        (501, None, True, True),
+    ],
+)
+def test_a_gap_needs_continuous_balances_and_either_consecutive_numbers_or_the_profile(
+    opening, number, is_missing_if_daily, is_missing_otherwise
+):
+    statements = [closed(18, closing=500, number=41), closed(22, opening=opening, number=number)]
+    for is_daily, is_missing in ((True, is_missing_if_daily), (False, is_missing_otherwise)):
+        calendar = StatementCalendar((), every_business_day=is_daily)
+        found = days_without_statement(an_account(), statements, today=date(2026, 12, 23), calendar=calendar)
+        assert found == [date(2026, 12, 21)] * is_missing
+
+
+@pytest.mark.parametrize(("is_daily", "missing"), [(True, [22]), (False, [])])
+def test_the_profile_decides_about_the_days_since_the_newest_statement(is_daily, missing):
+    calendar = StatementCalendar({date(2026, 12, 21)}, every_business_day=is_daily)
+    for statements in ([], [closed(18, number=41)]):
+        found = days_without_statement(an_account(), statements, today=date(2026, 12, 23), calendar=calendar)
+        assert [day.day for day in found] == missing
 
 
 def test_holidays_are_those_of_the_currencys_banks() -> None:

@@ -1,15 +1,19 @@
 """What a bank's answers mean for payments, and which days it works on."""
 
-from datetime import UTC, date, datetime, time
+import math
+from dataclasses import replace
+from datetime import UTC, date, datetime, time, timedelta
 from pathlib import Path
 from zoneinfo import ZoneInfo
 
 import pytest
+from prometheus_client import REGISTRY
 
 from banks.iso20022.answers import read_returns
 from banks.iso20022.calendars import BankDays, easter, is_target_holiday, last_due
 from banks.iso20022.continuity import Break, ReadStatement, find_problems
 from banks.iso20022.profile import BadProfile, read_profile
+from banks.iso20022.watch import report_holidays
 
 CHECKOUT = Path(__file__).parents[4]
 DAYS = BankDays(ZoneInfo("Europe/Berlin"), time(15))
@@ -65,6 +69,7 @@ def _statement(day: int, opening: int, closing: int, entries: int | None = None)
         ([_statement(14, 0, 5), _statement(15, 5, 9), _statement(16, 9, 9)], []),
         ([_statement(16, 9, 9), _statement(14, 0, 5), _statement(15, 5, 9)], []),
         ([_statement(14, 0, 5), _statement(16, 5, 9)], [Break.MISSING_DAY]),
+        ([_statement(14, 0, 5), replace(_statement(16, 5, 9), sequence=15)], []),
         ([_statement(14, 0, 5), _statement(15, 7, 9), _statement(16, 9, 9)], [Break.GAP]),
         ([_statement(15, 0, 5), _statement(15, 0, 5), _statement(16, 5, 5)], [Break.OVERLAP]),
         ([_statement(15, 0, 5, entries=4), _statement(16, 5, 5)], [Break.DOES_NOT_ADD_UP]),
@@ -76,6 +81,17 @@ def test_every_break_between_statements_is_named(
 ) -> None:
     problems = find_problems(statements, DAYS, every_business_day=True, until=date(2026, 12, 17))
     assert [problem.what for problem in problems] == breaks
+
+
+@pytest.mark.parametrize(("name", "days"), [("uk", 27), ("german", math.inf)])
+def test_the_connector_reports_how_long_its_holidays_last(name, days):
+    profile = read_profile(CHECKOUT / "examples" / "banks" / f"{name}.toml")
+    last = max(profile.days.holidays or [date(2027, 1, 1)])
+    report_holidays(profile, datetime.combine(last - timedelta(days=27), time(9), UTC))
+    labels = {"bank": profile.bank.id}
+    assert REGISTRY.get_sample_value("holdfast_bank_holidays_remaining_seconds", labels) == days * 86_400
+    warnings = [len([*profile.bank.holiday_warnings(last - timedelta(days=left))]) for left in (30, 29, -1)]
+    assert warnings == ([0, 1, 1] if name == "uk" else [0, 0, 0])
 
 
 @pytest.mark.parametrize("name", ["german", "plain", "sftp-pgp"])

@@ -85,6 +85,14 @@ groups:
           summary: 'The PGP key {{ $labels.fingerprint }} expires within 30 days, or has expired'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-pgp-key-expires'
 
+      - alert: HoldfastBankHolidaysRunOut
+        expr: min by (bank) (holdfast_bank_holidays_remaining_seconds) < 30 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The holidays in the profile of {{ $labels.bank }} end within 30 days, or have ended'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-banks-holidays-run-out'
+
       - alert: HoldfastBankRoundFails
         expr: max by (what) (holdfast_bank_round_fails) == 1
         for: 10m

@@ -268,6 +268,32 @@ tests:
         alertname: HoldfastBankRejectionUnmatched
         exp_alerts: []
 
+  - name: HoldfastBankHolidaysRunOut fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_bank_holidays_remaining_seconds{bank="haus"}'
+        values: '2505600x20'
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: HoldfastBankHolidaysRunOut
+        exp_alerts:
+          - exp_labels: {severity: warning, bank: haus}
+            exp_annotations:
+              summary: 'The holidays in the profile of haus end within 30 days, or have ended'
+              runbook_url: 'https://docs.example.com/runbook.html#the-banks-holidays-run-out'
+
+  - name: HoldfastBankHolidaysRunOut stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_bank_holidays_remaining_seconds{bank="haus"}'
+        values: '2678400x20'
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: HoldfastBankHolidaysRunOut
+        exp_alerts: []
+
   - name: HoldfastBankRoundFails fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
