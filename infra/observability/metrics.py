@@ -101,13 +101,14 @@ UNCLASSIFIED_DATABASE_ERRORS = Counter(
 )
 RELEASE_LAG_SECONDS = Histogram(
     "holdfast_release_lag_seconds",
-    "Time from a hold's release_at, or the end of an interruption's wait, to the commit of its release."
-    " Normal: 1 to 2.",
+    "Time from when a hold became releasable to its release. Waits for a credit, a dispute, an exposure limit"
+    " or an interruption do not count. Normal: 1 to 2.",
     buckets=(0.1, 0.5, 1, 2, 5, 10, 30, 60, 300, 3600),
 )
 HOLDS_AWAITING_CREDIT = Counter(
     "holdfast_holds_awaiting_credit_total",
-    "Release timers that found a due hold whose payment the bank has not confirmed. Normal: 0.",
+    "Release timers that found a due hold whose payment the bank has not confirmed. Normal: those of"
+    " late and abandoned orders.",
 )
 HOLDS_AWAITING_CLOCK = Counter(
     "holdfast_holds_awaiting_clock_total",

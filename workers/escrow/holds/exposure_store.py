@@ -118,7 +118,11 @@ def find_exposed(connection: Connection, shops: Iterable[str]) -> dict[ShopCurre
 
 
 def count_released_without_credit(connection: Connection, *, older_than_seconds: float, limit: int) -> int:
-    """Count the holds released over `older_than_seconds` ago that still lack a credit, up to `limit`."""
+    """
+    Count the holds released over `older_than_seconds` ago that still lack a credit, up to `limit`.
+
+    Those that operators have dealt with, by a clawback or by cancelling the order, are left out.
+    """
     return int(
         connection.execute(
             text("""
@@ -129,6 +133,10 @@ def count_released_without_credit(connection: Connection, *, older_than_seconds:
                     CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = h.payment_id LIMIT 1) AS p
                     WHERE h.is_unbacked AND p.funded_at IS NULL AND p.charged_back_at IS NULL
                       AND h.released_at < statement_timestamp() - make_interval(secs => :age)
+                      AND p.cancelled_at IS NULL AND NOT EXISTS (
+                          SELECT FROM claims AS c
+                          WHERE (c.shop_id, c.order_id, c.seller_id) = (h.shop_id, h.order_id, h.seller_id)
+                            AND c.cause = 'operator' AND c.returned_at IS NULL)
                     LIMIT :limit
                 ) AS old
             """),

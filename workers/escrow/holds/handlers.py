@@ -98,8 +98,9 @@ def release_hold(transactions: Transactions, commands: Sequence[ReleaseHold]) ->
 
 
 def _report(done: "_Released") -> None:
-    for due_at, holds in Counter([release.hold.due_at for release in done.releases]).items():
-        observe_repeated(RELEASE_LAG_SECONDS, (done.at - due_at).total_seconds(), times=holds)
+    # Waiting for a buyer's payment or for a dispute is no lag.
+    for since, holds in Counter([last_allowed_at(one.hold, now=done.at) for one in done.releases]).items():
+        observe_repeated(RELEASE_LAG_SECONDS, (done.at - since).total_seconds(), times=holds)
     if done.unfunded:
         HOLDS_AWAITING_CREDIT.inc(len(done.unfunded))
         log.warning("holds_await_credit", count=len(done.unfunded), first_hold_id=str(done.unfunded[0]))

@@ -3,7 +3,9 @@
 from typing import Any
 
 import pytest
+from prometheus_client import REGISTRY
 
+from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     bank_credited,
     bank_debited,
@@ -14,7 +16,8 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.races import side_by_side
-from workers.escrow.holds.exposure_store import ShopCurrency, find_exposed
+from workers.escrow.clawbacks.commands import AddClawback
+from workers.escrow.holds.exposure_store import ShopCurrency, count_released_without_credit, find_exposed
 from workers.relay.reconciler import sweep
 
 BOUND = 1_000
@@ -112,3 +115,28 @@ def test_releases_beside_each_other_keep_to_the_bound_together(harness: Harness,
     holds = [row.hold_id for row in harness.execute("SELECT hold_id FROM holds WHERE shop_id = :s", s=shop)]
     side_by_side(*[lambda id_=hold_id: harness.release(id_) for hold_id in holds])
     assert (released(harness, shop), exposed(harness, shop)) == ([600], 600)
+
+
+def test_a_clawback_ends_the_alert_on_a_release_without_a_credit(harness, shop):
+    def count():
+        with harness.engine.connect() as connection:
+            return count_released_without_credit(connection, older_than_seconds=0, limit=1_000)
+
+    [order] = due_orders(harness, shop, 600)
+    harness.fire_timers("release_hold")
+    before = count()
+    execute(
+        harness, AddClawback(shop=shop, seller="s-0", amount="5.40 CNY", order=order["order_id"], why="x")
+    )
+    assert count() == before - 1
+
+
+def test_waiting_for_a_credit_is_no_release_lag(harness, shop):
+    order = order_data(splits={"s-0": BOUND + 1})
+    harness.send_orders(order_paid(shop, order))
+    harness.pass_protection(shop, order["order_id"], but_for="-2 days")
+    harness.fire_timers("release_hold")
+    before = REGISTRY.get_sample_value("holdfast_release_lag_seconds_sum")
+    harness.send_bank_events(bank_credited(credit_data(order)))
+    assert released(harness, shop) == [BOUND + 1]
+    assert REGISTRY.get_sample_value("holdfast_release_lag_seconds_sum") - before < 86_400
