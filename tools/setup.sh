@@ -4,7 +4,7 @@
 #   tools/setup.sh runtime    what `make demo` and `make up` need
 #   tools/setup.sh dev        the same, and the tools of `make test`
 #   tools/setup.sh guides     what `make up` needs, and PHP, Java and Go with the libraries of the examples
-#   tools/setup.sh console    what `make up` needs, and Chromium, Playwright, axe-core and nginx
+#   tools/setup.sh console    what `make up` needs, and Chromium, Playwright, axe-core, nginx and Alertmanager
 #   tools/setup.sh cluster    what `make up` needs, the tests' Python packages, and Patroni and etcd
 #   tools/setup.sh bench      the same as dev, and what the benchmarks compare with
 #   tools/setup.sh checks     what `make check` needs: no RabbitMQ, no PostgreSQL
@@ -60,7 +60,7 @@ find_python() {
     return 1
 }
 
-has_alert_tests() { command -v promtool; } >/dev/null
+has_alert_tests() { command -v promtool && command -v prometheus; } >/dev/null
 has_pooler() { command -v pgbouncer; } >/dev/null
 has_gnupg() { command -v gpg && command -v gpg-agent; } >/dev/null
 has_node() { command -v node && command -v npm; } >/dev/null
@@ -312,7 +312,7 @@ fi
 look_for_servers() { servers=(); if [ ${#wanted[@]} -gt 0 ]; then mapfile -t servers < <(programs missing "${wanted[@]}"); fi; }
 look_for_servers
 unpack_root=$(programs unpack-root)
-wrapped=(bin/promtool sbin/pgbouncer bin/curl bin/gpg-agent bin/gpg)
+wrapped=(bin/promtool bin/prometheus sbin/pgbouncer bin/curl bin/gpg-agent bin/gpg)
 # A wrapper (see below) whose program was deleted must not count as there.
 for program in "${wrapped[@]}"; do
     if [ ! -x "$unpack_root/usr/$program" ]; then rm -f "$tools/${program#*/}"; fi
@@ -327,7 +327,7 @@ for one in "${servers[@]}"; do
     esac
 done
 # promtool tests the alerts; Node runs the example of a shop that is not written in Python.
-if { [ "$purpose" = dev ] || [ "$purpose" = checks ]; } && ! has_alert_tests; then packages+=(prometheus); fi
+if [[ $purpose =~ ^(dev|checks|console)$ ]] && ! has_alert_tests; then packages+=(prometheus); fi
 # External connection poolers are tested with the most common one.
 if [ "$purpose" = dev ] && ! has_pooler; then packages+=(pgbouncer); fi
 # The HTTP API is tested with curl.
@@ -350,6 +350,12 @@ system_nginx=''
 if [ "$purpose" = console ] && ! PATH=$PATH:/usr/sbin command -v nginx >/dev/null; then
     if ! can_install; then fail "nginx is missing; install it, as root: apt-get install nginx"; fi
     packages+=(nginx) system_nginx=nginx
+fi
+# Debian's Alertmanager reads its templates from a fixed path, so it cannot be unpacked elsewhere.
+system_alertmanager=''
+if [ "$purpose" = console ] && ! command -v prometheus-alertmanager >/dev/null; then
+    if ! can_install; then fail "Alertmanager is missing; install it, as root: apt-get install prometheus-alertmanager"; fi
+    packages+=(prometheus-alertmanager) system_alertmanager=prometheus-alertmanager
 fi
 
 if [ "$purpose" = guides ]; then
@@ -402,7 +408,7 @@ if [ ${#packages[@]} -gt 0 ]; then
     if can_install; then
         install_or_fail "${packages[@]}"
         # Debian would also start them at the next boot.
-        for one in "${cluster_packages[@]}" $system_nginx; do
+        for one in "${cluster_packages[@]}" $system_nginx $system_alertmanager; do
             if [ -e "/etc/init.d/${one%-server}" ]; then update-rc.d "${one%-server}" disable; fi
         done
     else

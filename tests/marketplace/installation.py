@@ -8,17 +8,19 @@ import os
 import sys
 import tempfile
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import redirect_stdout
+from contextlib import ExitStack, redirect_stdout
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from holdfast.cli.app import run_command
 from holdfast.cli.output import silence_logs
 from holdfast.sandbox.installation import LOCAL, Installation
+from holdfast.sandbox.ports import choose_ports, remembered_ports
 from holdfast.sandbox.private_bank import BANK_ID
+from holdfast.sandbox.process_states import process_states
 from holdfast.sandbox.services import services_in
 from tests.marketplace.clock import DAY_SECONDS
-from tests.workflow_support import outsider, shortcuts
+from tests.workflow_support import monitoring, outsider, shortcuts
 from tests.workflow_support.iso_files import OURS
 
 RUNS = LOCAL / "marketplace"
@@ -57,7 +59,6 @@ _SETTINGS = {
     "HOLDFAST_SWEEP_SECONDS": 2,
     # It would follow a run that passes midnight while a shop owes its deposit.
     "HOLDFAST_PAUSE_PAYOUTS_ON": "never",
-    "HOLDFAST_SCALE": "exporter=0,bank-accounts=0",
     # A minute here is weeks of trading.
     "HOLDFAST_QUESTIONS_PER_MINUTE": 60_000,
     "HOLDFAST_LOG_FORMAT": "json",
@@ -78,11 +79,13 @@ class Holdfast:
 
     bank_id = BANK_ID
 
-    def __init__(self, folder):
-        self.folder = folder
+    def __init__(self, folder, *, is_monitored=False):
+        self.folder, self.is_monitored = folder, is_monitored
+        self._monitoring = ExitStack()
         self.bank_folder = folder / "bank"
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("HOLDFAST_")}
         settings = {name: str(value) for name, value in _SETTINGS.items()}
+        settings["HOLDFAST_SCALE"] = f"exporter={is_monitored:d},bank-accounts=0"
         self._installation = Installation(folder, caller=inherited | settings)
         self._terminals = ProcessPoolExecutor(
             _TERMINALS, multiprocessing.get_context("forkserver"), shortcuts.cache_setup_work
@@ -93,6 +96,18 @@ class Holdfast:
         (self.bank_folder / "profile.toml").write_text(_PROFILE)
         self._installation.up(lambda _line: None)
         self.connect()
+        if self.is_monitored:
+            self.prometheus = self._monitoring.enter_context(self._prometheus())
+
+    def _prometheus(self):
+        self._installation.run_command("deploy", "write", str(self.folder / "deploy"))
+        folders = self._installation.folders
+        jobs = {
+            f"holdfast-{name.partition('.')[0]}": remembered_ports(folders.instance_port(name))["metrics"]
+            for name in process_states(folders)
+        }
+        port = choose_ports(self.folder / "deploy" / "ports.json", ["http"])["http"]
+        return monitoring.prometheus(self.folder / "deploy" / "monitoring", port, jobs, seconds=15)
 
     def connect(self):
         installation = self._installation
@@ -103,6 +118,7 @@ class Holdfast:
         self.console_login = {"login": login.username, "password": login.password}
 
     def stop(self):
+        self._monitoring.close()
         self._terminals.shutdown(cancel_futures=True)
         self._installation.down()
 

@@ -39,7 +39,7 @@ def simulate(options, say):
         raise LookupError(f"this seed has no order, seller or shop {options.story}")
     folder = RUNS / f"run-{os.getpid()}"
     link_into_memory(folder)
-    holdfast, world = Holdfast(folder.resolve()), None
+    holdfast, world = Holdfast(folder.resolve(), is_monitored=options.mix == "ordinary"), None
     try:
         holdfast.start()
         world = asyncio.run(run_world(holdfast, plan, options, say))

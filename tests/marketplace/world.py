@@ -6,7 +6,7 @@ import time
 
 import httpx
 
-from tests.marketplace import closing
+from tests.marketplace import alerts, closing
 from tests.marketplace.bank import Bank
 from tests.marketplace.clock import days
 from tests.marketplace.operators import Operators
@@ -111,6 +111,9 @@ class World:
                 self.check(stop.subject, lambda stop=stop, payment=payment: stop.check(payment))
         if not self.failures:
             await self.play(self.company.owner, closing.close_the_books(self))
+        if self.holdfast.is_monitored and not self.failures:
+            self._say("the alerts are checked")
+            await self.play(self.company.owner, alerts.expect_silence(self))
 
     async def _open_the_bank_account(self):
         account = (self.holdfast.bank_id, OURS)
