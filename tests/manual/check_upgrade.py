@@ -11,6 +11,7 @@ import json
 import shlex
 import subprocess
 import sys
+from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
@@ -21,6 +22,7 @@ from banks.iso20022.pain001 import read_payment_file
 from holdfast.deploy.verifiers import make_verifier
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.launcher.env_files import read_file
+from infra.crypto.bearer_keys import generate_bearer_key
 from tests.integration.deploy.plain_servers import PlainServers
 from tests.integration.deploy.test_install import PROFILE
 from tests.workflow_support import iso_files, outsider
@@ -268,11 +270,9 @@ def set_up(site):
 
 
 def add_api_key(site):
-    variables = site.variables() | {"HOLDFAST_DATABASE_URL": site.servers.database_url("ada")}
-    printed = site.holdfast(f"shop api-key add acme {SCOPES} --json", variables)
-    proposed, _ = json.JSONDecoder().raw_decode(printed[printed.index("{") :])
-    site.approve(proposed["proposal"])
-    return proposed["api_key"]
+    key = generate_bearer_key("acme")
+    site.approve(site.propose(f"shop api-key add acme {SCOPES} --ed25519 {b64encode(key.public).decode()}"))
+    return key.reveal()
 
 
 def leave_proposals_and_payments(site, shop):
