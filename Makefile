@@ -19,7 +19,7 @@ in_parallel = --numprocesses $(1) --dist loadfile --no-loadscope-reorder
 
 tests_of_dir = $(if $(DIR),$(wildcard tests/unit/$(DIR) tests/integration/$(DIR)))
 
-.PHONY: help demo demo-bank test test-system test-servers test-crashes test-guides test-install test-console test-lowest test-deploy test-image test-upgrade test-cluster one quick model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract schema diagrams dependencies
+.PHONY: help demo demo-bank test test-system test-servers test-crashes test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-upgrade test-cluster one quick model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract schema diagrams dependencies
 
 help: ## this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -73,6 +73,10 @@ test-lowest: ## manual: run the unit tests with the lowest allowed version of ea
 test-deploy: ## manual: check the Compose and Kubernetes files with docker-compose, etcd, kube-apiserver and kubectl
 	@$(set_up) pages
 	$(bin)/pytest tests/manual/check_deployment_files.py
+
+test-oauth2-proxy: ## manual: log in to the console through oauth2-proxy, configured as the docs say
+	@$(set_up) dev
+	$(bin)/pytest tests/manual/check_oauth2_proxy.py
 
 test-image: ## manual: build the image with buildah and run a worker from it (root)
 	@$(set_up) dev

@@ -386,6 +386,13 @@ class Settings(BaseSettings):
     """Path of the console's private key."""
     console_proxies: str | None = None
     """Comma-separated addresses or networks of the console's TLS proxy; only they may connect."""
+    console_identity_header: str | None = None
+    """
+    The header in which that proxy names whom it has [authenticated](console.md#add-a-second-factor), such
+    as `X-Forwarded-Email`.
+    """
+    console_identities: str | None = None
+    """The one database login that each such person may use: `ada@example.com=ada,ben@example.com=ben`."""
 
     api_address: str = "127.0.0.1"
     """

@@ -74,6 +74,12 @@ class Session:
     unconfirmed: dict[str, object] = field(default_factory=dict)
 
 
+def require_own_login(login: str, bound: str | None) -> None:
+    """Refuse any login but the one that the proxy's visitor is bound to, if there is such a proxy."""
+    if bound not in {None, login}:
+        raise LoginRefused(f"That login belongs to somebody else. Yours is {bound}.")
+
+
 def _explain(failure: str, login: str) -> str | None:
     """
     Return why a connection attempt was refused; None if the login is not the cause.
@@ -134,13 +140,18 @@ class Sessions:
         """
         self._authenticate(session.login, password, address)[0].dispose()
 
-    def resume(self, token: str) -> tuple[Session, SessionLogin] | None:
-        """Return a token's session and its operator's current record; None if expired or no longer valid."""
+    def resume(self, token: str, login: str | None = None) -> tuple[Session, SessionLogin] | None:
+        """
+        Return a token's session and its operator's current record; None if expired or no longer valid.
+
+        If the visitor may only use `login`, a session of any other login is ended.
+        """
         self.end_expired()
         session = self._sessions.get(token)
         if session is None:
             return None
         try:
+            require_own_login(session.login, login)
             operator = self._identify(session.engine, session.login)
         except LoginRefused as refusal:
             log.warning("console_session_revoked", login=session.login, because=str(refusal))

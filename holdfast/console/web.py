@@ -21,6 +21,7 @@ from starlette.routing import Route
 from accounting.actions.errors import CommandFailed, one_line
 from holdfast.approvals.api import Operator
 from holdfast.console import formats
+from holdfast.console.identities import UnknownIdentity, read_identities
 from holdfast.console.readings import Readings
 from holdfast.console.sessions import Session, Sessions
 from holdfast.web_protection import Exposure
@@ -62,6 +63,7 @@ class Console:
     def __init__(self, settings: Settings, exposure: Exposure, sessions: Sessions | None = None) -> None:
         self.settings = settings
         self.exposure = exposure
+        self.identities = read_identities(settings)
         self.sessions = sessions or Sessions(settings)
         self.readings = Readings(settings)
 
@@ -105,6 +107,15 @@ class Call:
     @property
     def address(self) -> str:
         return self.request.client.host if self.request.client else ""
+
+    def bound_login(self) -> str | None:
+        """Return the only login that the proxy's visitor may use; None if the proxy names no visitors."""
+        identities = self.console.identities
+        try:
+            return None if identities is None else identities.login_of(self.request.headers)
+        except UnknownIdentity as error:
+            log.warning("console_identity_refused", address=self.address)
+            raise PageError(str(error), HTTPStatus.FORBIDDEN) from None
 
     def cookie(self, name: str) -> str:
         return self.request.cookies.get(self.console.cookie_name(name), "")
@@ -180,7 +191,7 @@ def page(path: str, handle: Callable[[Visit], Response], method: str = "GET") ->
     """Route a page that needs a login, and a CSRF token if it is a form."""
 
     def authenticate(call: Call) -> Response:
-        resumed = call.console.sessions.resume(call.cookie("session"))
+        resumed = call.console.sessions.resume(call.cookie("session"), call.bound_login())
         if resumed is None:
             back = formats.url(call.request.url.path, **call.query) if method == "GET" else "/"
             return redirect(formats.url("/login", next=None if back == "/" else back))

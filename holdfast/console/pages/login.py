@@ -7,7 +7,7 @@ from typing import Final
 
 from starlette.responses import Response
 
-from holdfast.console.sessions import LoginRefused
+from holdfast.console.sessions import LoginRefused, require_own_login
 from holdfast.console.web import Call, Visit, page, public_page, redirect
 
 # A path on this host. Browsers read `//` and `/\` as the start of another host.
@@ -21,7 +21,7 @@ def show_login(call: Call, refusal: LoginRefused | None = None) -> Response:
         refusal.status if refusal else HTTPStatus.OK,
         csrf=token,
         problem=str(refusal or ""),
-        login=call.form.get("login", ""),
+        login=call.bound_login() or call.form.get("login", ""),
         next=call.query.get("next"),
     )
     call.console.set_cookie(response, "login", token)
@@ -32,6 +32,7 @@ def log_in(call: Call) -> Response:
     call.require_token(call.cookie("login"))
     login, password = call.form.get("login", "").strip(), call.form.get("password", "")
     try:
+        require_own_login(login, call.bound_login())
         session = call.console.sessions.begin(login, password, call.address)
     except LoginRefused as refusal:
         return show_login(call, refusal)

@@ -294,6 +294,37 @@ def test_behind_a_proxy_only_the_proxy_is_served_and_names_the_client(office):
         assert "max-age" in accepted.headers["strict-transport-security"]
 
 
+def test_a_login_works_only_for_the_person_whom_the_proxy_names(office):
+    ada, ben = office.ada, office.ben
+    settings = {
+        "console_url": "https://console.example.com",
+        "console_proxies": "127.0.0.1",
+        "console_identity_header": "X-Forwarded-Email",
+        "console_identities": f"ada@example.com={ada.login}, ben@example.com={ben.login}",
+    }
+    with office.another_console(**settings) as url, Browser(url) as browser:
+
+        def send(path, *people, session="none=", **form):
+            cookie = f"{session}; __Host-holdfast-login=t"
+            headers = [("Host", "console.example.com"), ("Cookie", cookie)]
+            headers += [("X-Forwarded-Email", f"{name}@example.com") for name in people]
+            method, data = ("POST", {"csrf": "t"} | form) if form else ("GET", None)
+            return browser.request(method, path, headers=headers, data=data, follow_redirects=False)
+
+        assert value_of(send("/login", "ada"), "login") == ada.login
+        for people in ((), ("ben",), ("sam",), ("ada", "ben")):
+            refused = send("/login", *people, login=ada.login, password=ada.password)
+            assert (refused.status_code, "holdfast-session" in str(refused.headers)) == (403, False), people
+        assert send("/login", "ada", login=ada.login, password="wrong").status_code == 403
+        session = send("/login", "Ada", login=ada.login, password=ada.password).headers["set-cookie"]
+        session = session.partition(";")[0]
+        statuses = [
+            send("/shops", *people, session=session).status_code
+            for people in (("ada",), (), ("ada",), ("ben",), ("ada",))
+        ]
+        assert statuses == [200, 403, 200, 303, 303], "in another person's hands the session ends"
+
+
 def test_the_command_serves_tls_without_any_credential_and_stops_on_sigterm(office, tmp_path):
     settings = a_certificate(tmp_path) | {"console_port": "0", "log_format": "json"}
     settings |= {

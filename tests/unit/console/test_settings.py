@@ -5,6 +5,7 @@ import os
 import pytest
 
 from holdfast.console.config import load_console_settings, read_exposure
+from holdfast.console.identities import read_identities
 from holdfast.console.server import main
 from infra.database_hosts import conninfo_of
 from infra.settings import SettingsError
@@ -54,6 +55,27 @@ def test_an_unsafe_or_incomplete_exposure_is_refused(configure, variables, named
 def test_tls_or_a_named_proxy_allows_another_address(configure, variables):
     exposure = read_exposure(configure(variables))
     assert (exposure.host, exposure.is_https) == ("console.example.com", True)
+
+
+PROXIED = PUBLIC | {"PROXIES": "192.0.2.7"}
+NAMED = {"IDENTITY_HEADER": "X-Forwarded-Email", "IDENTITIES": "ada@example.com=ada"}
+
+
+@pytest.mark.parametrize(
+    ("variables", "named"),
+    [
+        (PUBLIC | TLS | NAMED, "needs HOLDFAST_CONSOLE_PROXIES"),
+        (PROXIED | {"IDENTITIES": "ada@example.com=ada"}, "both or neither"),
+        (PROXIED | {"IDENTITY_HEADER": "X-Forwarded-Email"}, "both or neither"),
+        (PROXIED | NAMED | {"IDENTITY_HEADER": "X Email"}, "is no header name"),
+        (PROXIED | NAMED | {"IDENTITIES": "ada@example.com"}, "is not IDENTITY=LOGIN"),
+        (PROXIED | NAMED | {"IDENTITIES": "ada@example.com=ada, Ada@example.com=ben"}, "has two logins"),
+    ],
+)
+def test_identities_that_would_not_bind_a_login_are_refused(configure, variables, named):
+    with pytest.raises(SettingsError, match=named):
+        read_identities(configure(variables))
+    assert main() == 2
 
 
 def test_the_login_in_the_database_url_is_dropped(configure):
