@@ -15,7 +15,15 @@ from infra.postgres.engine import read_now
 from infra.rabbitmq.management import ManagementApi, ManagementUnavailable
 from infra.rabbitmq.topology import WORK_QUEUES
 from infra.settings import Settings
-from workers.query.overview import Daily, Delays, FlowReader, Flows, read_delays, read_due
+from workers.query.overview import (
+    Daily,
+    Delays,
+    FlowReader,
+    Flows,
+    read_awaited_elsewhere,
+    read_delays,
+    read_due,
+)
 
 log = structlog.get_logger(__name__)
 
@@ -34,6 +42,7 @@ class Reading:
     flows: Flows
     due: Daily
     delays: Delays
+    awaited_elsewhere: dict[str, int]
     queues: dict[str, int]
     queues_problem: str
 
@@ -74,11 +83,12 @@ class Readings:
         try:
             with engine.connect() as connection:
                 figures = (self._flows.read(connection), read_due(connection), read_delays(connection))
+                awaited = read_awaited_elsewhere(connection)
                 at = read_now(connection)
         except SQLAlchemyError as error:
             log.warning("console_reading_failed", error=type(error).__name__)
             return
-        self._last = Reading(at, *figures, *self._read_queues())
+        self._last = Reading(at, *figures, awaited, *self._read_queues())
         self._taken = time.monotonic()
 
     def _read_queues(self) -> tuple[dict[str, int], str]:

@@ -1,7 +1,7 @@
 """Figures of the whole installation: balances, daily totals, coming releases and processing delays."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, time, timedelta
 from typing import Final
@@ -37,14 +37,24 @@ class Totals:
     suspense: int
     incoming: int
     bank_cash: int
+    # The part of `held` whose orders are not funded yet. Nobody is owed it, and it is not at the bank.
+    unfunded: int
+
+    @property
+    def held_funded(self) -> int:
+        return self.held - self.unfunded
 
     @property
     def owed_to_sellers(self) -> int:
-        return self.held + self.available + self.in_payout
+        return self.held_funded + self.available + self.in_payout
 
 
-def read_totals(connection: Connection) -> list[Totals]:
-    """Return the current balances by currency, from the rollup and the postings since."""
+def read_totals(connection: Connection, awaited_elsewhere: Mapping[str, int]) -> list[Totals]:
+    """
+    Return the current balances by currency, from the rollup and the postings since.
+
+    `awaited_elsewhere` is a recent result of `read_awaited_elsewhere`, which is too slow for every page.
+    """
     balances: dict[str, Counter[str]] = defaultdict(Counter)
     for row in connection.execute(
         text("SELECT currency, account, sum(net_minor) AS net FROM balance_lines GROUP BY currency, account")
@@ -52,9 +62,31 @@ def read_totals(connection: Connection) -> list[Totals]:
         balances[row.currency][row.account] = int(-row.net if row.account in ASSET_KINDS else row.net)
     accounts = [name for name in Totals.__slots__ if name in set(AccountKind)]
     return [
-        Totals(currency, **{name: balances[currency][name] for name in accounts})
-        for currency in sorted(balances)
+        Totals(
+            currency,
+            **{name: of[name] for name in accounts},
+            unfunded=max(0, min(of["held"], of["incoming"] - awaited_elsewhere.get(currency, 0))),
+        )
+        for currency, of in sorted(balances.items())
     ]
+
+
+def read_awaited_elsewhere(connection: Connection) -> dict[str, int]:
+    """
+    Return, by currency, the awaited money that is in no open hold; minor units. This scans all open holds.
+
+    It was released before its credit, or is to be refunded. New orders and their credits do not change it.
+    """
+    query = """
+        SELECT currency, sum(minor) FROM (
+            SELECT currency, -net_minor AS minor FROM balance_lines WHERE account = 'incoming'
+            UNION ALL
+            SELECT h.currency, h.refunded_minor - h.amount_minor
+            FROM holds AS h JOIN payments AS p USING (payment_id)
+            WHERE h.state IN ('held', 'frozen') AND p.funded_at IS NULL
+        ) AS parts GROUP BY currency
+    """
+    return {currency: int(minor) for currency, minor in connection.execute(text(query))}
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,12 +99,16 @@ class BankCheck:
     # The last day up to which every client account is reconciled; None if one never was. Safeguarding fills
     # in an account without a statement from the ledger, so it alone does not show that the money is there.
     checked_until: date | None
+    # The last day up to which every client account has a statement. A day is checked only after its end.
+    read_until: date | None
 
 
 def find_bank_checks(connection: Connection, currencies: Iterable[str]) -> dict[str, BankCheck]:
     """Return whether the bank matches the ledger, by currency."""
     in_use = [one for one in find_operating_accounts(connection, None) if one.ended_at is None]
     newest = {(one.currency, one.subject): one for one in find_newest_records(connection)}
+    last_days = text("SELECT bank_id, account_key, max(last_day) FROM bank_statements GROUP BY 1, 2")
+    read = {(bank, key): day for bank, key, day in connection.execute(last_days)}
     checks = {}
     for currency in currencies:
         safeguarding = newest.get((currency, ""))
@@ -84,10 +120,14 @@ def find_bank_checks(connection: Connection, currencies: Iterable[str]) -> dict[
         needed = [safeguarding, *(record for purpose, record in accounts if purpose == "clients")]
         days = [one.day for one in needed if one is not None]
         found = [safeguarding, *(record for _, record in accounts)]
+        clients = [
+            (one.bank_id, one.key) for one in in_use if (one.currency, one.purpose) == (currency, "clients")
+        ]
         checks[currency] = BankCheck(
             next((one for one in found if one is not None and one.verdict is not Verdict.OK), None),
             safeguarding,
             min(days) if len(days) == len(needed) else None,
+            min(read[one] for one in clients) if clients and read.keys() >= {*clients} else None,
         )
     return checks
 

@@ -145,13 +145,13 @@ def _overdue(visit: Visit) -> Overdue:
 
 
 def show_overview(visit: Visit) -> Response:
+    reading = visit.console.readings.latest(visit.session.engine)
     with visit.reading() as connection:
-        totals = read_totals(connection)
+        totals = read_totals(connection, reading.awaited_elsewhere if reading else {})
         tasks = find_tasks(connection, _overdue(visit))
         stopped = find_cases(connection, TaskKind.STOPPED_PROCESSES, _overdue(visit), None).items
         checks = find_bank_checks(connection, [one.currency for one in totals])
-    reading = visit.console.readings.latest(visit.session.engine)
-    largest = max(totals, key=lambda one: one.owed_to_sellers, default=None)
+    largest = max(totals, key=lambda one: one.owed_to_sellers + one.unfunded, default=None)
     charted = next((one for one in totals if one.currency == visit.query.get("currency")), largest)
     return visit.render(
         "overview",

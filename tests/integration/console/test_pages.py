@@ -18,9 +18,17 @@ from tests.integration.console.books import ACCOUNT, SHOP, a_message, an_order
 from tests.integration.console.office import pages_of, text_of
 from tests.workflow_support import canaries
 from tests.workflow_support.cards import CardShop, line, parts_of, provider_settled
-from tests.workflow_support.events import bank_credited, credit_data, dispute_opened, order_paid
+from tests.workflow_support.events import (
+    bank_credited,
+    credit_data,
+    dispute_opened,
+    order_data,
+    order_paid,
+    statement_closed,
+    statement_data,
+)
 from workers.query import seller_profile
-from workers.query.overview import FlowReader
+from workers.query.overview import FlowReader, read_awaited_elsewhere, read_totals
 from workers.query.tasks import Overdue, TaskKind, find_cases
 
 HOSTILE = "<script>\"'&x=/../{{7*7}}"
@@ -57,8 +65,10 @@ def test_every_page_opens_for_every_role_and_shows_no_secret_or_account(office, 
 
 def test_the_overview_says_what_is_owed_whether_it_is_at_the_bank_and_what_to_do(office, ada):
     text = ada.read("/")
-    owed = """SELECT (SELECT sum(amount_minor - refunded_minor) FROM holds WHERE state IN ('held', 'frozen'))
-                   + (SELECT sum(available_minor) FROM available_balances) + 150000"""
+    held = """SELECT sum(h.amount_minor - refunded_minor) FROM holds AS h JOIN payments USING (payment_id)
+              WHERE h.state IN ('held', 'frozen') AND funded_at IS"""
+    owed = f"SELECT ({held} NOT NULL) + (SELECT sum(available_minor) FROM available_balances) + 150000"
+    assert f"Not included: {euros(office, f'{held} NULL')} of unpaid orders" in text
     assert f"Owed to sellers {euros(office, owed)}" in text
     assert "In payout 1,500.00" in text
     assert f"EUR: yes. Up to {office.books.day} the statements matched the ledger" in text
@@ -79,7 +89,12 @@ def test_the_bank_check_is_only_as_recent_as_its_oldest_client_account(office, a
         INSERT INTO day_records SELECT gen_random_uuid(), kind, 'sim/SECOND', currency, '2020-02-03', number,
                                        statements, verdict, difference_minor, paused_payouts, content
         FROM day_records WHERE kind = 'reconciliation'""")
-    assert "EUR: not checked since 2020-02-03." in ada.read("/")
+    assert "EUR: not checked since 2020-02-03. A client account has no statement after" in ada.read("/")
+    statement = statement_data("SECOND", str(office.books.day), 0, currency="EUR")
+    harness.send_bank_events(statement_closed(statement))
+    text = ada.read("/")
+    assert f"since 2020-02-03. The statements up to {office.books.day} have been read" in text
+    assert "Ask the bank for it" not in text
     harness.execute("""
         INSERT INTO day_records SELECT gen_random_uuid(), kind, subject, currency, '2020-02-04', number,
                                        statements, 'unexplained', -5, paused_payouts, content
@@ -330,3 +345,18 @@ def test_providers_settlements_are_listed_once_there_are_any(office, ada):
         file = {"file": "report.csv", "sha256": "1", "state": "read", "kind": "generic", "sentence": ""}
         write_file(connection, file | {"statements": 1, "entries": 1})
     assert f"{provider} po-4711 Not yet 1 123.45 EUR" in ada.read("/bank/file?id=report.csv")
+
+
+def test_money_released_before_its_credit_is_still_owed(office):
+    harness = office.harness
+    shop = harness.a_shop(funding="announced")
+    orders = [order_data(splits={"s-1": amount}, currency="NOK") for amount in (1_000, 7_000, 50_000)]
+    released, paid, _ = orders
+    harness.send_orders(*(order_paid(shop, order) for order in orders))
+    harness.pass_protection(shop, released["order_id"])
+    harness.fire_timers()
+    harness.send_bank_events(bank_credited(credit_data(paid)))
+    with harness.engine.connect() as connection:
+        totals = read_totals(connection, read_awaited_elsewhere(connection))
+    [nok] = [one for one in totals if one.currency == "NOK"]
+    assert (nok.incoming, nok.owed_to_sellers, nok.unfunded) == (51_000, 8_000, 50_000)

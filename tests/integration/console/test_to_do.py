@@ -57,7 +57,7 @@ def test_the_missing_deposit_is_exactly_what_funds_every_order(  # noqa: PLR0917
 def test_several_currencies_share_one_table(office, ada):
     CardShop(office.harness, currency="JPY").order(5_000)
     text = ada.read("/")
-    assert (text.count("Owed to sellers"), "JPY 5,000 5,000 0 0 0" in text) == (1, True)
+    assert (text.count("Owed to sellers"), "JPY 0 0 0 0 0 5,000" in text) == (1, True)
 
 
 def test_a_process_is_listed_until_it_runs_and_again_once_it_stops(office, ada):
