@@ -73,6 +73,13 @@ def find_bank_file(connection: Connection, file: str) -> dict[str, Any] | None:
     return {**found, name: [dict(row) for row in connection.execute(text(parts), {"file": file}).mappings()]}
 
 
+def find_missing_files(connection: Connection) -> list[str]:
+    """Return the payment files that are missing from the connector's archive, and not yet declared lost."""
+    query = """SELECT message_id FROM connector.payment_files
+               WHERE missing_since IS NOT NULL AND lost_at IS NULL ORDER BY message_id"""
+    return list(connection.scalars(text(query)))
+
+
 def retry_bank_file(connection: Connection, file: str) -> bool:
     """Queue a refused file to be read again; return whether there is such a file."""
     asked = connection.execute(

@@ -8,12 +8,12 @@ import getpass
 import json
 import os
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from hashlib import sha256
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from sqlalchemy import Connection, Engine
 
@@ -27,6 +27,7 @@ from accounting.actions.result import Result
 from holdfast.approvals import store
 from holdfast.approvals.catalogue import all_commands
 from holdfast.approvals.describe import describe_effect, describe_request
+from holdfast.approvals.effects import title_of
 from holdfast.approvals.request_files import encrypt_files
 from holdfast.approvals.store import Login, Proposal
 from holdfast.failures import command_failures, database_failures
@@ -36,6 +37,9 @@ from infra.postgres.deployment import is_production
 from infra.postgres.states import ProposalState
 from infra.settings import Settings
 from ledger.names import is_same_person
+
+if TYPE_CHECKING:
+    from workers.query.proposal_records import Record
 
 # How long a caller waits for the outcome of a request.
 WAIT_SECONDS: Final = 10.0
@@ -50,6 +54,12 @@ class Preview:
     """The stored fields, as `proposal show --json` prints them; `effect` has the actions of a dry run."""
     facts: Facts = field(default_factory=list)
     """The current state of what an open proposal is about; see `BaseCommand.facts`."""
+    records: Sequence["Record"] = ()
+    """The entries, orders and so on that an open proposal names. They are not part of the digest."""
+
+    @property
+    def title(self) -> str:
+        return title_of(self.proposal)
 
     @property
     def request(self) -> str:
@@ -208,6 +218,17 @@ class Operator:
             return Preview(found)
         command = kind.decode(found["content"], why=found["why"], source=Source(is_stored=True))
         return Preview(found, self.facts(command))
+
+    def review(self, number: int) -> Preview:
+        """Return a proposal's preview, and while it is open also the records that it names."""
+        # Imported late: it reads from every subject, and each command imports this module.
+        from workers.query.proposal_records import read_records  # noqa: PLC0415
+
+        preview = self.preview(number)
+        if preview.proposal["state"] != ProposalState.PROPOSED:
+            return preview
+        with self._connect() as connection:
+            return replace(preview, records=read_records(connection, preview.proposal))
 
     def facts(self, command: BaseCommand) -> Facts:
         """Return the current state of what a command is about, for an operator who is to agree to it."""

@@ -15,6 +15,7 @@ _AMOUNT_KEYS: Final = frozenset(
         "short",
         "netted",
         "surplus",
+        "cost",
         "per_day",
         "per_withdrawal",
         "minimum",
@@ -23,6 +24,11 @@ _AMOUNT_KEYS: Final = frozenset(
         "after",
     }
 )
+# Stored values that do not explain themselves, by their key.
+_MEANINGS: Final[Mapping[str, Mapping[str, str]]] = {
+    "verdict": {"made": "the bank paid it", "not_made": "the bank did not pay it"},
+    "borne_by": {"house": "your company"},
+}
 
 
 def describe_request(proposal: Mapping[str, Any]) -> str:
@@ -64,10 +70,21 @@ def format_amounts(details: Mapping[str, Any], currency: str | None = None) -> d
     return formatted
 
 
+def format_rates(details: Mapping[str, Any]) -> dict[str, Any]:
+    """Return an operator action's details with each value in basis points as a percentage."""
+    formatted: dict[str, Any] = {}
+    for key, value in details.items():
+        if key.endswith("_bps") and type(value) is int:
+            formatted["fee" if key == "fee_bps" else key.replace("_bps", "_share")] = f"{value / 100:g}%"
+        else:
+            formatted[key] = format_rates(value) if isinstance(value, Mapping) and key != "parts" else value
+    return formatted
+
+
 def describe_effect(effect: Iterable[Mapping[str, Any]] | None) -> list[str]:
     """Describe what a proposal would change, one line for each action, with formatted amounts."""
     return [
-        f"{action['action']} {action['subject']}: {_as_pairs(format_details(action))}".removesuffix(": ")
+        f"{action['action']} {action['subject']}: {_as_changes(format_details(action))}".removesuffix(": ")
         for action in effect or ()
     ]
 
@@ -76,7 +93,9 @@ def format_details(action: Mapping[str, Any]) -> dict[str, Any]:
     """Return the details of one action of a proposal's effect, with formatted amounts."""
     # An approval limit's currency is recorded in its subject.
     currency = action["subject"].rpartition(" ")[2] if action["action"] == "bound_changed" else None
-    details = format_amounts(action["details"], currency)
+    details = format_rates(format_amounts(action["details"], currency))
+    for key in _MEANINGS.keys() & details.keys():
+        details[key] = _MEANINGS[key].get(details[key], details[key])
     if isinstance(payouts := details.get("payouts"), Mapping):
         details["payouts"] = ", ".join(map(_format_payout, payouts.values()))
     # A dry run has only a placeholder for the approver.
@@ -88,6 +107,23 @@ def _format_payout(recorded: str) -> str:
     """Format a payout's recorded amount: `130.00 EUR`, or `13000 EUR` if an earlier release wrote it."""
     number, currency = recorded.split()
     return money(int(number), currency) if number.isdigit() else recorded
+
+
+def _as_changes(details: Mapping[str, Any]) -> str:
+    """Write the details as pairs; of old and new settings only those that differ, side by side."""
+    old, new = details.get("before"), details.get("after")
+    if not (isinstance(old, Mapping) and isinstance(new, Mapping)):
+        return _as_pairs(details)
+    sides = {
+        name: (old.get(name), new.get(name)) for name in {**new, **old} if old.get(name) != new.get(name)
+    }
+    changed = {
+        name: " -> ".join("not set" if one is None else str(one) for one in both)
+        for name, both in sides.items()
+    }
+    return _as_pairs(
+        changed | {name: value for name, value in details.items() if name not in {"before", "after"}}
+    )
 
 
 def _as_pairs(details: Mapping[str, Any]) -> str:

@@ -1,7 +1,7 @@
-"""What approving each command does, in the words of the approver's button."""
+"""What approving each command does, for a proposal's title and the approver's button."""
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Any, Final
 
 from holdfast.command_names import current_name
 
@@ -93,3 +93,13 @@ EFFECTS: Final[Mapping[str, str]] = {
 def effect_of(command: str) -> str:
     """Return what approving a command does; any other is a proposal only because its author lacks a role."""
     return EFFECTS.get(command) or f"run {current_name(command)}"
+
+
+def title_of(proposal: Mapping[str, Any]) -> str:
+    """Return what a request asks for. `shop add` both registers a shop and changes its terms."""
+    command = proposal["command"]
+    title = EFFECTS.get(command) or current_name(command)
+    if command == "shop add" and proposal["effect"]:
+        is_new = any(action["action"] == "shop_added" for action in proposal["effect"])
+        title = "register the shop" if is_new else "change the shop's terms"
+    return title[:1].upper() + title[1:]

@@ -13,10 +13,11 @@ _UNSET: Final = "not set"
 # Ids that only Holdfast reads, and the currency, which each amount shows.
 _LEFT_OUT: Final = frozenset(
     {"claim_id", "credit_id", "debit_id", "hold_id", "payment_id", "payout_id", "return_id", "freeze_id"}
-    | {"dispute_key", "line_key", "refund_key", "settlement_key", "currency"}
+    | {"dispute_key", "line_key", "refund_key", "settlement_key", "line_id", "currency"}
 )
 _LABELS: Final = {
     "fee_bps": "Fee (basis points)",
+    "first_name": "Proposed by",
     "line": "Entry",
     "statement_line": "Entry",
     "why": "Reason",

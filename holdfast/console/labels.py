@@ -36,6 +36,7 @@ LABELS: Final[Mapping[str, Mapping[str, str]]] = {
         "line_booked": "statement entry booked",
         "own_key_rotated": "Holdfast's key rotated",
         "payout_adopted": "payout imported",
+        "production_unguarded": "dual control for settings ended",
         "refund_adopted": "refund imported",
         "refund_ended": "refund resolved",
         "replay_asked_for": "replay requested",

@@ -1,15 +1,26 @@
 """`holdfast proposal`: review, approve and reject other operators' requests."""
 
+from dataclasses import replace
 from typing import Annotated
 
 import typer
 
+from accounting.actions.command import Facts
 from accounting.actions.errors import CommandFailed
+from holdfast.approvals.api import Preview
+from holdfast.approvals.commands import (
+    DIFFERENT_ACCOUNT,
+    REGISTER_AN_ACCOUNT,
+    ShowProposedAccount,
+    describe_whole_account,
+    is_same_number,
+)
 from holdfast.approvals.describe import describe_approval
 from holdfast.cli.options import JsonOption, LimitOption, WhyOption
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.cli.running import OperatorOption, connected, print_outcome
 from infra.postgres.states import ProposalState
+from workers.query.proposal_records import Record
 
 app = typer.Typer(
     help="Review, approve and reject actions that need a second operator.", no_args_is_help=True
@@ -53,25 +64,62 @@ def list_proposals(
 
 
 @app.command("show")
-def show(proposal: ProposalArgument, *, json: JsonOption = False) -> None:
+def show(
+    proposal: ProposalArgument,
+    *,
+    account: Annotated[
+        str | None,
+        typer.Option(
+            "--account",
+            metavar="NUMBER",
+            help="Compare the payout account that it registers with this IBAN or number, and show all of it."
+            " Exits 1 if they differ.",
+        ),
+    ] = None,
+    json: JsonOption = False,
+) -> None:
     """Show a proposal and what it would change: amounts, old and new values, and the current facts."""
     with connected() as me:
-        preview = me.preview(proposal)
-    found = preview.proposal
+        preview = me.review(proposal)
+        whole = None if account is None else me.disclose(ShowProposedAccount(proposal=proposal))
+    if whole is not None:
+        preview = replace(
+            preview, records=[Record("Account", describe_whole_account(whole)), *preview.records]
+        )
     if json:
-        print_json({**found, "facts": [{"label": label, "value": value} for label, value in preview.facts]})
-        return
-    print_line(f"proposal {proposal} is {found['state']}: {preview.request}")
+        records = [{"title": one.title, "facts": _as_json(one.facts)} for one in preview.records]
+        print_json({**preview.proposal, "facts": _as_json(preview.facts), "records": records})
+    else:
+        _print_preview(preview)
+    if account is not None and whole is not None:
+        if not is_same_number(whole, account):
+            raise CommandFailed(DIFFERENT_ACCOUNT)
+        if not json:
+            print_line("the account number is the one that you gave")
+
+
+def _as_json(facts: Facts) -> list[dict[str, str]]:
+    return [{"label": label, "value": value} for label, value in facts]
+
+
+def _print_preview(preview: Preview) -> None:
+    found = preview.proposal
+    print_line(f"proposal {found['proposal']} is {found['state']}: {preview.request}")
     print_line(
         f"proposed by {found['proposed_by']} (login {found['proposed_login']}):"
         f" {found['why'] or 'no reason given'}"
     )
+    print_line(f"{preview.title}:")
     for line in preview.changes:
         print_line(f"  {line}")
     if preview.facts:
         print_line("current facts:")
     for label, value in preview.facts:
         print_line(f"  {label}: {value}")
+    for record in preview.records:
+        print_line(f"{record.title}:")
+        for label, value in record.facts:
+            print_line(f"  {label}: {value}")
     if found["decided_by"]:
         print_line(
             f"decided by {found['decided_by']} (login {found['decided_login']}):"
@@ -80,6 +128,10 @@ def show(proposal: ProposalArgument, *, json: JsonOption = False) -> None:
     if found["complained"]:
         print_line(found["complained"])
     if found["state"] == ProposalState.PROPOSED:
+        if found["command"] in REGISTER_AN_ACCOUNT:
+            print_line(
+                f"check the whole account first: holdfast proposal show {found['proposal']} --account NUMBER"
+            )
         print_line(describe_approval(found))
 
 

@@ -201,6 +201,12 @@ FORMS: Final[Mapping[str, Form]] = {
         omit=_COLLECTION,
     ),
     "shop-limits": Form("shop limits", "Change a shop's withdrawal limits", _LIMITS),
+    "shop-payout": Form(
+        "shop payout propose",
+        "Pay out a shop's fees",
+        "Nothing moves until a second operator approves.",
+        labels={"reference": "Payout id", "source": "Pay from", "destination": "Account"},
+    ),
     "shop-suspend": Form(
         "shop suspend",
         "Suspend a shop",

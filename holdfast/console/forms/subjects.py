@@ -7,15 +7,21 @@ from typing import Final
 from sqlalchemy import Connection
 
 from accounting.journal.balances import read_seller_balances
+from accounting.journal.platform_balance import find_platform_balance
+from holdfast.approvals.describe import format_rates
 from holdfast.console.changes import Pairs, as_pairs
 from holdfast.console.formats import link_to, money, url
 from holdfast.console.forms.fields import Values
+from ledger.accounts import NO_SELLER
 from ledger.ids import SellerId, ShopId
+from workers.payout.sellers.store import list_destinations
+from workers.payout.transfers.decisions import Source
 from workers.payout.withdrawals.limit_store import LimitKey, find_limits
 from workers.payout.withdrawals.terms_commands import label_terms
 from workers.payout.withdrawals.terms_store import find_terms
 from workers.query import form_figures
 from workers.query.settlements import find_open_lines, find_settlements
+from workers.query.shops import read_shop_balances
 from workers.query.status import find_withdrawal_statuses
 from workers.query.suspense import SuspenseFilter, sum_suspense
 
@@ -32,6 +38,8 @@ class Subject:
     currency: str = ""
     # The sellers who can refund, each with a label.
     sellers: Pairs = field(default_factory=list)
+    # The accounts that a shop can be paid to, each with a label.
+    destinations: Pairs = field(default_factory=list)
 
 
 def read_subject(connection: Connection, command: str, values: Values) -> Subject:
@@ -52,11 +60,19 @@ def read_subject(connection: Connection, command: str, values: Values) -> Subjec
         bank, account = values.get("bank", ""), values.get("account", "")
         subject.currency = form_figures.find_account_currency(connection, bank, account) or ""
     if command == "shop add" and (terms := form_figures.find_terms(connection, shop)):
-        subject.facts.append(("Terms now", " · ".join(": ".join(pair) for pair in as_pairs(terms))))
+        subject.facts.append(
+            ("Terms now", " · ".join(": ".join(pair) for pair in as_pairs(format_rates(terms))))
+        )
     if command.endswith(" limits") and shop:
         subject.facts += _limits(connection, command, shop, SellerId(values.get("seller", "")))
     if command == "seller limits" and shop:
         subject.facts += _terms(connection, shop, SellerId(values.get("seller", "")))
+    if command == "shop payout propose":
+        subject.facts += _payable(connection, shop)
+        subject.destinations = [
+            (one["destination_id"], f"{one['destination_id']}: {one['destination']}")
+            for one in list_destinations(connection, shop, NO_SELLER)
+        ]
     subject.facts += _settlement(connection, values)
     return subject
 
@@ -112,6 +128,14 @@ def _terms(connection: Connection, shop: ShopId, seller: SellerId) -> Iterator[t
     if seller:
         for label, text in label_terms(find_terms(connection, shop, seller)):
             yield f"{label} for this seller", text
+
+
+def _payable(connection: Connection, shop: ShopId) -> Iterator[tuple[str, str]]:
+    for currency in read_shop_balances(connection, shop):
+        balance = find_platform_balance(connection, shop, currency)
+        yield "Payable fees", money(balance.payable_minor(Source.FEES), currency)
+        if recovered_minor := balance.payable_minor(Source.RECOVERED):
+            yield "Payable clawbacks", money(recovered_minor, currency)
 
 
 def _settlement(connection: Connection, values: Values) -> Iterator[tuple[str, str]]:

@@ -27,9 +27,11 @@ from infra.postgres.states import ProposalState
 
 _MAX_UNCONFIRMED: Final = 20
 _ALONE: Final = "It takes effect now, unless it needs an approver."
+_PROPOSAL: Final = "It becomes a proposal, which a second operator must approve."
+_EITHER_CALL: Final = "It needs two operators. If another has proposed the same, this approves it."
 _APPROVALS: Final = {
-    Approval.TWO: "It becomes a proposal, which a second operator must approve.",
-    Approval.TWO_CALLS: "It needs two operators. If another has proposed the same, this approves it.",
+    Approval.TWO: _PROPOSAL,
+    Approval.TWO_CALLS: _PROPOSAL,
     Approval.TWO_ABOVE_LIMIT: "It takes effect now, unless the amount or your role needs an approver.",
 }
 # Parameters that say which record a form is about. The form shows those that its link gives as plain text.
@@ -95,6 +97,9 @@ def _read_form(visit: Visit) -> _Filled:
     with visit.reading() as connection:
         subject = read_subject(connection, form.command, values)
     fields = [replace(one, choices=subject.sellers) if one.kind is Kind.PARTS else one for one in fields]
+    fields = [
+        replace(one, choices=subject.destinations) if one.name == "destination" else one for one in fields
+    ]
     values = {one: typed.get(one, "").strip() for field in fields for one in field.inputs} | values
     return _Filled(name, fields, fixed, values, subject.facts, values.get("currency", subject.currency))
 
@@ -122,7 +127,8 @@ def show_form(visit: Visit) -> Response:
 
 def _may_approve(command: BaseCommand) -> bool:
     """Whether running the command may count as the second operator's approval of a proposal."""
-    return command.policy.approval is Approval.TWO_CALLS
+    policy = command.policy
+    return policy.second_call is not None and policy.second_call.approve == policy.name
 
 
 def review(visit: Visit) -> Response:
@@ -149,7 +155,7 @@ def _ask(visit: Visit, reviewed: _Unconfirmed, problem: str = "") -> Response:
         token=token,
         facts=[*_implied(filled), *reviewed.shown],
         now=reviewed.facts or filled.facts,
-        approval=_APPROVALS.get(command.policy.approval, _ALONE),
+        approval=_EITHER_CALL if _may_approve(command) else _APPROVALS.get(command.policy.approval, _ALONE),
         needs_password=_may_approve(command),
         change=filled.link(draft=token),
     )

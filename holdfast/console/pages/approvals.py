@@ -5,10 +5,18 @@ from typing import Final
 
 from starlette.responses import Response
 
+from accounting.actions.command import Facts
 from accounting.actions.errors import CommandFailed
 from holdfast.approvals.api import Operator
 from holdfast.approvals.catalogue import all_commands
-from holdfast.approvals.effects import effect_of
+from holdfast.approvals.commands import (
+    DIFFERENT_ACCOUNT,
+    REGISTER_AN_ACCOUNT,
+    ShowProposedAccount,
+    describe_whole_account,
+    is_same_number,
+)
+from holdfast.approvals.effects import effect_of, title_of
 from holdfast.approvals.store import Proposal
 from holdfast.command_names import current_name
 from holdfast.console.changes import as_pairs, describe_action
@@ -28,26 +36,32 @@ def show_proposals(visit: Visit) -> Response:
     with visit.reading() as connection:
         proposals = find_proposals(connection, waiting=waiting, after=visit.query.get("after"))
     return visit.render(
-        "approvals", proposals=proposals, waiting=waiting, describe=describe_action, name_of=current_name
+        "approvals", proposals=proposals, waiting=waiting, describe=describe_action, title_of=title_of
     )
 
 
 def _number(visit: Visit) -> int:
     typed = visit.need("id")
-    if not (typed.isascii() and typed.isdigit() and len(typed) <= _MAX_DIGITS):
+    if not (typed.isascii() and typed.isdigit() and len(typed) <= _MAX_DIGITS and int(typed)):
         raise PageError.not_found("such proposal")
     return int(typed)
 
 
-def show_proposal(visit: Visit, problem: str = "", status: HTTPStatus = HTTPStatus.OK) -> Response:
-    preview = visit.act().preview(_number(visit))
+def show_proposal(
+    visit: Visit, problem: str = "", status: HTTPStatus = HTTPStatus.OK, account: Facts | None = None
+) -> Response:
+    preview = visit.act().review(_number(visit))
     proposal = preview.proposal
     return visit.render(
         "proposal",
         status,
         proposal=proposal,
         digest=preview.digest,
+        title=preview.title,
         facts=preview.facts,
+        records=preview.records,
+        has_account=proposal["command"] in REGISTER_AN_ACCOUNT,
+        account=account,
         effect=effect_of(proposal["command"]),
         is_rejection=proposal["command"].endswith(" reject"),
         command=current_name(proposal["command"]),
@@ -90,6 +104,19 @@ def approve(visit: Visit) -> Response:
     return redirect(link_to("proposal", None, str(number)))
 
 
+def check_account(visit: Visit) -> Response:
+    """Compare a proposal's account with the number that its approver has typed, and show all of it."""
+    visit.require_enforced_logins()
+    try:
+        account = visit.act().disclose(ShowProposedAccount(proposal=_number(visit)))
+    except CommandFailed as refusal:
+        return show_proposal(visit, str(refusal), HTTPStatus.CONFLICT)
+    whole = describe_whole_account(account)
+    if is_same_number(account, visit.form.get("account", "")):
+        return show_proposal(visit, account=whole)
+    return show_proposal(visit, DIFFERENT_ACCOUNT, HTTPStatus.CONFLICT, whole)
+
+
 def reject(visit: Visit) -> Response:
     number = _number(visit)
     visit.require_enforced_logins()
@@ -105,5 +132,6 @@ ROUTES: Final = (
     page("/approvals", show_proposals),
     page("/proposal", show_proposal),
     page("/proposal/approve", approve, "POST"),
+    page("/proposal/account", check_account, "POST"),
     page("/proposal/reject", reject, "POST"),
 )

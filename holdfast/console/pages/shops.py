@@ -8,9 +8,11 @@ from accounting.journal.platform_balance import find_platform_balance
 from holdfast.console.web import PageError, Visit, page
 from infra.keys.senders import list_sender_keys
 from infra.postgres.engine import read_now
+from ledger.accounts import NO_SELLER
 from ledger.ids import ShopId
 from workers.escrow.interruptions.store import find_interruptions
 from workers.payout.pauses.store import find_pauses
+from workers.payout.sellers.store import list_destinations
 from workers.payout.withdrawals.limit_store import LimitKey, find_limits
 from workers.payout.withdrawals.terms_commands import label_terms
 from workers.payout.withdrawals.terms_store import find_terms as find_withdrawal_terms
@@ -61,6 +63,7 @@ def show_shop(visit: Visit) -> Response:
             webhook=find_webhook(connection, shop),
             owned=find_ownership(connection, shop),
             providers=find_providers(connection, shop),
+            destinations=list_destinations(connection, shop, NO_SELLER),
             payouts=find_latest_payouts(connection, shop, limit=_SHOWN),
             actions=find_actions(connection, subject=shop, after=None).items[:_SHOWN],
         )

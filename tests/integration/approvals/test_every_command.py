@@ -19,6 +19,9 @@ WHY = ("--why", "ticket 1")
 # The action by which each command's effect is logged.
 EFFECT_ACTIONS = audit.ALWAYS | audit.IN_PRODUCTION | audit.CONDITIONAL
 EFFECT_ACTIONS |= {name: checker for name, (_, checker) in audit.TWO_CALLS.items()}
+# They name no existing record, so their dry run is all there is to check.
+SELF_EXPLANATORY = {"actions accept", "bound set", "keys rotate", "operator production", "provider add"}
+SELF_EXPLANATORY |= {"shop add"}
 
 
 @pytest.fixture(scope="module")
@@ -107,6 +110,8 @@ def test_only_a_standing_proposal_and_a_second_operator_execute_it(staff, name, 
     in_the_console, _ = staff.propose(ada, *case.maker, *WHY, stdin=case.stdin)
     page = html.unescape(staff.browser(ben).get(f"/proposal?id={in_the_console}").text)
     assert f" and {EFFECTS[name]}</button>" in page
+    review = staff.operator(ben).review(in_the_console)
+    assert review.facts or review.records or name in SELF_EXPLANATORY, "see workers/query/proposal_records.py"
     assert approves_in_the_console(staff, ben, in_the_console)
     assert_audited(staff, [in_a_shell, in_the_console], EFFECT_ACTIONS[name])
 

@@ -64,7 +64,7 @@ def test_a_refusal_returns_to_the_form(ada):
 
 def test_approval_needs_another_operator_the_role_the_password_and_the_preview(office, ada, ben, sam):
     number = proposed(ada.run(CLAWBACK, amount="1200", currency="EUR", why="fraud"))
-    assert "Clawback add #" in ben.read("/approvals")
+    assert "Claw back the money #" in ben.read("/approvals")
     assert "Amount 1,200.00 EUR" in ben.read(f"/proposal?id={number}")
     assert "You cannot approve your own proposal" in ada.read(f"/proposal?id={number}")
     refusals = {
@@ -93,7 +93,7 @@ def test_support_only_proposes_and_a_proposal_can_be_rejected(office, ben, sam):
     assert clawbacks(office, "by support") == []
 
 
-def test_a_preview_has_old_and_new_values_and_masks_accounts(office, ben):
+def test_a_preview_has_old_and_new_values_and_only_its_own_page_has_the_whole_account(office, ben):
     effect = """[{"action": "shop_added", "subject": "lantern",
                   "details": {"before": {"fee_bps": 250, "funding": "a"},
                               "after": {"fee_bps": 300, "funding": "a"}}},
@@ -109,9 +109,13 @@ def test_a_preview_has_old_and_new_values_and_masks_accounts(office, ben):
         effect=effect,
     )
     text = ben.read(f"/proposal?id={number}")
-    assert "Old value New value Fee (basis points) 250 300 Shop exposure changed" in text
+    assert "Old value New value Fee 2.5% 3% Shop exposure changed" in text
     assert "Value not set 5,000,000 JPY" in text
-    assert (text.count("NL91…4300"), "NL91ABNA" in text + ben.read("/approvals")) == (2, False)
+    assert "Whole number NL91ABNA0417164300" in text
+    assert "NL91ABNA" not in ben.read("/approvals")
+    ben.submit(f"/proposal/reject?id={number}")
+    text = ben.read(f"/proposal?id={number}")
+    assert (text.count("NL91…4300"), "NL91ABNA" in text) == (2, False)
 
 
 def test_a_seller_is_frozen_by_one_unfrozen_by_two_and_unlocked(office, ben, sam):

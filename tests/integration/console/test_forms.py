@@ -127,7 +127,7 @@ def test_a_shop_is_added_given_a_key_changed_suspended_and_resumed(office, ada, 
     finish("shop-add", shop="elm", protection_days="7", fee_bps="150", prefix="ELM")
     key = base64.b64encode(bytes.fromhex("58" + "66" * 31)).decode()
     finish("shop-key-add?shop=elm", ed25519=key, **{"scope.orders": "on"})
-    assert "Fee (basis points): 150" in ada.read("/actions/shop-terms?shop=elm")
+    assert "Fee: 1.5%" in ada.read("/actions/shop-terms?shop=elm")
     finish("shop-terms?shop=elm", fee_bps="0")
     finish("shop-suspend?shop=elm")
     assert terms() == [("suspended", 7, 0)]

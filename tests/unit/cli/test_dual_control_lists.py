@@ -14,7 +14,7 @@ _WITHOUT_A_FORM = {
     *("bank account add", "bank account end", "bank account payouts", "bank files lost", "bank key add"),
     *("bank account instructions", "order cancel", "seller destination add"),
     *("recover adopt payout", "recover adopt refund"),
-    *("seller payout approve", "seller payout propose", "shop payout approve", "shop payout propose"),
+    *("seller payout approve", "seller payout propose", "shop payout approve"),
     *("shop collection add", "shop collection end", "shop destination add", "shop onboard"),
 }
 
