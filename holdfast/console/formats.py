@@ -128,7 +128,9 @@ def labelled(rows: Markup, headings: Sequence[str]) -> Markup:
 
 
 def masked(account: object) -> str:
-    return mask_iban(str(account)) if account else ""
+    """Mask an account number. Masking one that is masked already would leave only `…000`."""
+    number = str(account or "")
+    return number if "…" in number or not number else mask_iban(number)
 
 
 def without_accounts(message: str) -> str:

@@ -42,7 +42,7 @@ LABELS: Final[Mapping[str, Mapping[str, str]]] = {
         "replay_asked_for": "replay requested",
         "replay_given_up": "replay abandoned",
         "shop_payout_ended": "shop payout resolved",
-        "shortage_accepted": "underpayment accepted",
+        "shortage_accepted": "different amount accepted",
         "withdrawal_ended": "withdrawal resolved",
     },
     "movement": {

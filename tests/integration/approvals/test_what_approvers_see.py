@@ -69,7 +69,8 @@ def test_an_approver_compares_the_whole_account(staff, name, monkeypatch):
     monkeypatch.delenv("HOLDFAST_ENCRYPTION_KEY")
     # The masked number is the same.
     other, typed = f"{IBAN[:8]}9{IBAN[9:]}", f"{IBAN[:4].lower()} {IBAN[4:]}"
-    assert IBAN not in ben.read(f"/proposal?id={number}")
+    unchecked = ben.read(f"/proposal?id={number}")
+    assert ("Account DE89…3000" in unchecked, IBAN in unchecked) == (True, False)
     for account, status, exit_code in ((other, 409, 1), (typed, 200, 0)):
         page = ben.submit(f"/proposal/account?id={number}", account=account)
         ran = staff.run(staff.ben, "proposal", "show", number, "--account", account)
