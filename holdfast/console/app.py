@@ -18,6 +18,7 @@ from holdfast.console.pages import (
     bank,
     lists,
     login,
+    names,
     overview,
     quarantine,
     records,
@@ -36,7 +37,7 @@ ROUTES: list[BaseRoute] = [
     for module in (login, overview, search, approvals, seller, suspense, bank, quarantine, activity, actions)
     for route in module.ROUTES
 ]
-ROUTES += [*lists.ROUTES, *shops.ROUTES, *reports.ROUTES, *records.ROUTES]
+ROUTES += [*lists.ROUTES, *shops.ROUTES, *reports.ROUTES, *records.ROUTES, *names.ROUTES]
 
 
 def create_app(console: Console) -> ASGIApp:

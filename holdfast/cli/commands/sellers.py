@@ -41,6 +41,7 @@ from workers.payout.sellers.commands import (
 from workers.payout.sellers.freeze_store import find_frozen_sellers
 from workers.payout.sellers.store import find_seller
 from workers.payout.verification.commands import UnverifySeller, VerifySeller
+from workers.payout.verification.name_commands import CompareNames
 from workers.payout.verification.store import find_verdict, find_verification
 from workers.payout.withdrawals.facts import describe_account, describe_verdict
 from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
@@ -209,6 +210,25 @@ def _print_balances(balances: list[SellerBalance]) -> None:
         ("seller", *(f"{part.replace('_', ' ')}#" for part in _PARTS)),
         [(one.seller_id, *(money(getattr(one, part), one.currency) for part in _PARTS)) for one in balances],
     )
+
+
+@app.command("names")
+def compare_names(shop: ShopArgument, seller: SellerArgument, *, json: JsonOption = False) -> None:
+    """
+    Show a seller's verified name beside the holders of the accounts that need review.
+
+    It needs the role finance, and no encryption key. Each look is logged, without the names.
+    """
+    with submitting(command := CompareNames(shop=shop, seller=seller)) as me:
+        names = me.disclose(command)
+    if json:
+        print_json(names)
+        return
+    print_line(
+        f"verified name: {names['verified_name'] or 'none; operators verified the seller without one'}"
+    )
+    for one in names["accounts"]:
+        print_line(f"holder of {one['destination_id']} ({one['account']}): {one['holder_name']}")
 
 
 @app.command("export")

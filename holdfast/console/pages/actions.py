@@ -153,6 +153,7 @@ def _ask(visit: Visit, reviewed: _Unconfirmed, problem: str = "") -> Response:
         problem=problem,
         form=filled.form,
         token=token,
+        about=filled.values,
         facts=[*_implied(filled), *reviewed.shown],
         now=reviewed.facts or filled.facts,
         approval=_EITHER_CALL if _may_approve(command) else _APPROVALS.get(command.policy.approval, _ALONE),

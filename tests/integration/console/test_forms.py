@@ -12,6 +12,7 @@ from holdfast.cli.app import main
 from holdfast.console.forms.catalogue import FORMS
 from tests.integration.console.chores import a_credit
 from tests.integration.console.office import open_office, text_of, value_of
+from tests.integration.workers.payout.verification.verification_support import require
 
 SELLER = "shop=lantern&seller=s-4"
 
@@ -166,3 +167,17 @@ def test_a_debt_is_repaid(office, ada, finish):
     assert "In suspense 20.00 EUR Withdrawable 0.00 EUR Debt 30.00 EUR" in ada.read(f"/actions/{path}")
     finish(path)
     assert "Debt 10.00 EUR" in ada.read(f"/actions/{path}")
+
+
+def test_a_reviewer_compares_names_from_the_confirmation(office, ada, sam):
+    harness = office.harness
+    platform = harness.platform(harness.a_shop())
+    seller = harness.a_seller(platform, available=10_000)
+    require(harness, platform)
+    harness.send_seller_requests(platform.verdict(seller, name="Eve <b>Stranger"))
+    harness.seller_withdraws(platform.withdraws(seller, 100, withdrawal_id="w"))
+    review = ada.submit(f"/actions/approve-withdrawal?shop={platform.shop}&withdrawal=w", why="checked")
+    assert "Stranger" not in review.text
+    button = html.unescape(re.search(r'action="(/names[^"]*)"', review.text)[1])
+    assert "Verified name Eve <b>Stranger Holder of" in text_of(ada.submit(button))
+    assert "needs the role finance" in text_of(sam.submit(button))

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterable
+from dataclasses import dataclass, field
 from typing import Any
 from uuid import UUID
 
@@ -12,6 +13,15 @@ from infra.crypto.encryption import Vault
 from workers.payout.sellers.store import DestinationKey
 from workers.payout.verification import store
 from workers.payout.verification.name_matching import is_same_name
+
+
+@dataclass(frozen=True, slots=True)
+class Mismatch:
+    """An account's holder, and the verdict whose name differs; `verified_name` is empty if it has none."""
+
+    verdict_id: UUID
+    verified_name: str = field(repr=False)
+    holder_name: str = field(repr=False)
 
 
 def encrypt_name(vault: Vault, verdict: store.Verdict, name: str) -> bytes:
@@ -38,26 +48,33 @@ def find_verified_name(connection: Connection, vault: Vault, shop_id: str, selle
 def find_mismatches(
     connection: Connection, vault: Vault, destinations: Iterable[DestinationKey]
 ) -> dict[DestinationKey, UUID]:
+    """Return the id of the verdict for each of `read_mismatches`."""
+    return {key: one.verdict_id for key, one in read_mismatches(connection, vault, destinations).items()}
+
+
+def read_mismatches(
+    connection: Connection, vault: Vault, destinations: Iterable[DestinationKey]
+) -> dict[DestinationKey, Mismatch]:
     """
-    Return the destinations that are not in their seller's verified name, each with the id of that verdict.
+    Return the destinations that are not in their seller's verified name.
 
     A verdict without a name matches no destination. A destination is left out once operators have approved a
     payout to it, for as long as the verified name stays the same.
     """
     keys = set(destinations)
-    mismatched: dict[DestinationKey, tuple[UUID, str]] = {}
+    mismatched: dict[DestinationKey, Mismatch] = {}
     for row in store.find_holders(connection, keys) if keys else ():
         key, name = (row.shop_id, row.seller_id, row.destination_id), decrypt_name(vault, row) or ""
         details = json.loads(vault.decrypt(row.details_encrypted, destination_context(*key)))
         if not is_same_name(name, details["holder_name"]):
-            mismatched[key] = row.verdict_id, name
+            mismatched[key] = Mismatch(row.verdict_id, name, details["holder_name"])
     approved: set[DestinationKey] = set()
     for row in store.find_approved_mismatches(connection, mismatched) if mismatched else ():
         key = (row.shop_id, row.seller_id, row.destination_id)
-        verdict_id, name = mismatched[key]
+        verdict_id, name = mismatched[key].verdict_id, mismatched[key].verified_name
         if row.verdict_id == verdict_id or is_same_name(name, decrypt_name(vault, row) or ""):
             approved.add(key)
-    return {key: verdict_id for key, (verdict_id, _) in mismatched.items() if key not in approved}
+    return {key: one for key, one in mismatched.items() if key not in approved}
 
 
 def export_verdicts(

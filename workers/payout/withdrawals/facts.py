@@ -7,6 +7,7 @@ from typing import Any
 from sqlalchemy import Connection
 
 from accounting.actions.command import Facts
+from accounting.actions.result import command_line
 from accounting.amounts import money
 from accounting.journal.balances import read_seller_balances
 from accounting.journal.postings import SellerCurrency
@@ -20,8 +21,6 @@ from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import ACCOUNT_REFUSED, NAME_MISMATCH, Limits
 from workers.payout.withdrawals.ids import end_to_end_id_of
 from workers.payout.withdrawals.limit_store import find_limits_of
-
-_OTHER_HOLDER = "not the verified name; an approval also allows later withdrawals to this account"
 
 
 def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> Facts:
@@ -49,13 +48,20 @@ def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id
     return [
         ("Amount", money(row.amount_minor, row.currency)),
         ("Withdrawal", state),
-        *([("Account holder", _OTHER_HOLDER)] if row.mismatched_verdict else []),
+        *([_describe_mismatch(shop_id, row.seller_id)] if row.mismatched_verdict else []),
         *([("Cooling-off ends", utc(row.pending_until))] if row.pending_until else []),
         *read_seller_facts(connection, shop_id, row.seller_id, row.destination_id),
         ("Seller's limits", _describe_limits(of_seller, row.currency)),
         ("Shop's limits", _describe_limits(of_shop, row.currency)),
         *(("Debt", money(one.owed, one.currency)) for one in owed),
     ]
+
+
+def _describe_mismatch(shop_id: ShopId, seller_id: SellerId) -> tuple[str, str]:
+    return "Account holder", (
+        "not the verified name; an approval also allows later withdrawals to this account."
+        f" `{command_line('seller names', shop_id, seller_id)}` shows both names"
+    )
 
 
 def read_seller_facts(

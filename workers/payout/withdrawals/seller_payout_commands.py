@@ -246,7 +246,9 @@ class ProposeSellerPayout(_SellerPayoutCommand):
             f" {moment(one.not_before)} UTC"
             for one in proposed.values()
         ]
-        lines += [f"the holder of {self.destination} is {_OTHER_HOLDER}"] if mismatch else []
+        if mismatch:
+            names = command_line("seller names", self.shop, self.seller)
+            lines.append(f"the holder of {self.destination} is {_OTHER_HOLDER}; `{names}` shows both names")
         not_before = max(one.not_before for one in proposed.values())
         return Result(self._as_data(proposed, SellerPayoutState.PROPOSED), lines, not_before=not_before)
 
