@@ -80,6 +80,7 @@ EFFECTS: Final[Mapping[str, str]] = {
     "suspense combine": "combine the credits",
     "suspense debit": "resolve the debit",
     "suspense end": "record the return's outcome",
+    "suspense match-return": "book the return",
     "suspense repay": "repay the seller's debt",
     "suspense return": "send the credit back",
     "suspense split": "split the credit",

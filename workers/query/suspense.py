@@ -35,6 +35,7 @@ from workers.query.filters import equal_to
 from workers.query.paging import follows
 from workers.query.quoted_orders import QuotedOrder, find_quoted_orders
 from workers.query.reference_hints import likeness
+from workers.query.returned_transfers import Credit, SentTransfer, find_returned_transfers
 
 _HINTS: Final = 5
 _ALWAYS: Final = datetime.fromtimestamp(0, UTC)
@@ -128,6 +129,7 @@ class SuspenseEntry:
     statement_line: str
     bank_reference: str
     text: str | None
+    end_to_end_id: str | None
     amount_minor: int
     currency: str
     booked_at: datetime
@@ -141,6 +143,8 @@ class SuspenseEntry:
     hints: list[Hint]
     # Every order whose whole reference is in the entry's reference or text, paid or not.
     quoted: list[QuotedOrder]
+    # Our transfers that the credit may return, because it quotes the start of their ids.
+    transfers: list[SentTransfer]
 
     @property
     def key(self) -> tuple[object, ...]:
@@ -163,7 +167,7 @@ def _open_lines(only: SuspenseFilter) -> Subquery:
     lines = union_all(
         select(
             literal("credit").label("kind"),
-            *(c.bank_id, c.statement_line, c.bank_reference, c.text),
+            *(c.bank_id, c.statement_line, c.bank_reference, c.text, c.end_to_end_id),
             case((c.payment_id.is_(None), c.amount_minor - c.taken_minor), else_=c.surplus_minor).label(
                 "amount_minor"
             ),
@@ -172,14 +176,14 @@ def _open_lines(only: SuspenseFilter) -> Subquery:
         ),
         select(
             literal("debit"),
-            *(d.bank_id, d.statement_line, d.bank_reference, d.text, d.amount_minor),
+            *(d.bank_id, d.statement_line, d.bank_reference, d.text, d.end_to_end_id, d.amount_minor),
             *(d.currency, d.booked_at, d.received_at, null(), null(), null()),
         ).where(text(IS_OPEN_DEBIT)),
         # Lines of providers' settlements, which `provider resolve` decides.
         select(
             literal("credit"),
             *(s.bank_id, func.concat_ws("/", s.provider, s.settlement_id, line.line_id)),
-            *(func.coalesce(line.order_reference, ""), literal("see `holdfast provider lines`")),
+            *(func.coalesce(line.order_reference, ""), literal("see `holdfast provider lines`"), null()),
             line.gross_minor - case((line.is_fee_open, line.fee_minor), else_=0),
             *(s.currency, s.booked_at, s.counted_at, null(), null(), providers.c.shop_id),
         ).where(
@@ -224,7 +228,16 @@ def find_suspense(
     rows = connection.execute(query, {"apart": _MAX_APART, "since": since}).mappings().all()
     texts = [(row["bank_reference"], row["text"] or "") if row["kind"] == "credit" else () for row in rows]
     quoted = find_quoted_orders(connection, texts)
-    return [_with_hints(orders, **row) for row, orders in zip(rows, quoted, strict=True)]
+    credits_ = [
+        Credit(its and (*its, row["end_to_end_id"] or ""), row["amount_minor"], row["currency"])
+        for row, its in zip(rows, texts, strict=True)
+    ]
+    return [
+        _with_hints(orders, transfers=transfers, **row)
+        for row, orders, transfers in zip(
+            rows, quoted, find_returned_transfers(connection, credits_), strict=True
+        )
+    ]
 
 
 def _with_hints(

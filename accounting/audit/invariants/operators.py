@@ -55,6 +55,7 @@ ALWAYS: Final = {
     "suspense combine": "credit_combined",
     "suspense debit": "debit_decided",
     "suspense end": "credit_return_ended",
+    "suspense match-return": "return_matched",
     "suspense repay": "debt_repaid",
     "suspense return": "credit_sent_back",
     "suspense split": "credit_split",

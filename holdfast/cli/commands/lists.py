@@ -14,6 +14,7 @@ from sqlalchemy import Connection
 
 from accounting.actions.errors import unknown
 from accounting.actions.policy import Resource
+from accounting.actions.result import command_line
 from accounting.amounts import money
 from holdfast.cli.options import (
     GivenShop,
@@ -286,6 +287,18 @@ def _print_suspense(rows: list[SuspenseEntry], total: int) -> None:
             print_line(
                 f"{row.statement_line} looks like {row.twin_of}: the bank may have reported one"
                 " entry under two ids"
+            )
+        for one in row.transfers:
+            name = f"{one.what} {one.shop}/{one.id}" if one.shop else f"a {one.what}"
+            match = command_line(
+                "suspense match-return",
+                row.bank_id,
+                row.statement_line,
+                transfer=one.end_to_end_id,
+                why="REASON",
+            )
+            print_line(
+                f"{row.statement_line} may return {name} of {money(one.amount, one.currency)}: `{match}`"
             )
     print_line(
         f"{len(rows)} of {total} entries; match a credit with `holdfast suspense assign`, or"

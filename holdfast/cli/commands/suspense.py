@@ -5,6 +5,7 @@ import typer
 from holdfast.cli.commands.lists import list_suspense
 from holdfast.cli.running import add_command
 from workers.payment.statement_entries import commands
+from workers.payment.statement_entries.return_commands import MatchReturn
 from workers.payout.refunds.commands import ResolveCreditReturn
 
 app = typer.Typer(
@@ -14,6 +15,7 @@ add_command(app, "assign", commands.AssignCredit)
 add_command(app, "accept", commands.AcceptCredit)
 add_command(app, "combine", commands.CombineCredits)
 add_command(app, "split", commands.SplitCredit)
+add_command(app, "match-return", MatchReturn)
 add_command(app, "repay", commands.RepayDebt)
 add_command(app, "return", commands.ReturnCredit)
 add_command(app, "undo", commands.UndoMatch)

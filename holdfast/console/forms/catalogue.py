@@ -132,6 +132,11 @@ FORMS: Final[Mapping[str, Form]] = {
     ),
     "suspense-combine": Form("suspense combine", "Combine credits for one order"),
     "suspense-split": Form("suspense split", "Split a credit between orders", labels={"order": "Orders"}),
+    "suspense-match-return": Form(
+        "suspense match-return",
+        "Book as a return",
+        "The payout or refund counts as returned. A seller can withdraw the money again.",
+    ),
     "suspense-repay": Form(
         "suspense repay",
         "Repay a seller's debt",

@@ -577,6 +577,15 @@ def a_return_without_a_status(world):
     return "sim", entry, *EVIDENCE
 
 
+@case("suspense match-return")
+def a_return_with_a_shortened_id(world):
+    with world.at_a_bank(SETTLED) as harness:
+        harness.seller_withdraws(world.platform.withdraws(world.seller(), 5_000))
+        sent = harness.bank.submitted[-1].end_to_end_id
+    entry = world.credit(5_000, bank_reference="", kind="other", end_to_end_id=sent[:18])
+    return "sim", entry, "--transfer", sent
+
+
 @case("suspense repay")
 def a_repayment(world):
     seller = world.seller()

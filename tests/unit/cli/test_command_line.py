@@ -145,6 +145,7 @@ _TWO_NAMES = {
     "withdrawal resolve": ("acme", "w-1", "--not-paid", "--evidence=letter"),
     "suspense accept": ("bank", "line-1", "--shop=acme", "--order=o-1"),
     "suspense split": ("bank", "line-1", "--shop=acme", "--order=o-1", "--order=o-2"),
+    "suspense match-return": ("bank", "line-1", "--transfer=0cc175b9"),
     "suspense repay": ("bank", "line-1", "--shop=acme", "--seller=s-1"),
     "suspense combine": ("bank", "line-1", "line-2", "--shop=acme", "--order=o-1"),
     "suspense undo": ("bank", "line-1"),

@@ -85,6 +85,15 @@ def find_instructions(connection: Connection, end_to_end_ids: Collection[str]) -
     return found | _find_refunds(connection, [id_ for id_ in end_to_end_ids if id_ not in found])
 
 
+def is_at_the_bank(connection: Connection, end_to_end_id: str) -> bool:
+    """Return whether the bank has accepted or paid the instruction with this id, and not returned it."""
+    sent = " UNION ALL ".join(
+        f"SELECT FROM {table} WHERE end_to_end_id = :id AND state IN ('submitted', 'settled')"
+        for table in ("transfers", "refunds", "credit_returns")
+    )
+    return bool(connection.execute(text(f"SELECT EXISTS ({sent})"), {"id": end_to_end_id}).scalar_one())
+
+
 def _find_refunds(connection: Connection, end_to_end_ids: Sequence[str]) -> dict[str, Instruction]:
     """
     Return refund attempts as submitted, including earlier ones.

@@ -1,0 +1,78 @@
+"""Operator action: match a credit in suspense to the transfer that it returns."""
+
+from typing import Annotated, Any
+
+from sqlalchemy import Connection, Row
+
+from accounting.actions import fields
+from accounting.actions.command import Command
+from accounting.actions.context import Context
+from accounting.actions.errors import CommandFailed
+from accounting.actions.fields import Option
+from accounting.actions.policy import Approval, Policy
+from accounting.actions.result import Result
+from accounting.amounts import money
+from infra.postgres.deployment import PROMISES
+from infra.rabbitmq.topology import PAYOUT_BANK
+from schemas.bank_line import CreditKind
+from workers.messages import BookLines
+from workers.payment.statement_entries import return_store
+from workers.payout.transfers import bank_report_store
+from workers.payout.transfers.decisions import Instruction, ReportedLine, matches_instruction
+
+
+class MatchReturn(Command):
+    """
+    Book an incoming transfer as the return of a payout or refund whose id the bank cut. Needs two operators.
+
+    `suspense list` shows the candidates. It is then booked like any return: a seller can withdraw the money
+    again, and the shop is informed.
+    """
+
+    policy = Policy("suspense match-return", Approval.TWO, "matching a return")
+
+    bank: fields.BankArgument
+    line: fields.LineArgument
+    transfer: Annotated[fields.ExternalId, Option(help="The whole end-to-end id of the returned transfer.")]
+    why: fields.RequiredWhyOption
+
+    def execute(self, context: Context) -> Result:
+        context.require_finalized(PROMISES, "may not book returns from statement entries")
+        credit = return_store.lock_credit(context.connection, self.bank, self.line)
+        if credit is None:
+            raise CommandFailed(f"bank {self.bank} has no credit {self.line}")
+        details = {"credit_id": credit.credit_id, "end_to_end_id": self.transfer}
+        details |= {"amount": credit.amount_minor, "currency": credit.currency}
+        again = (credit.kind, credit.end_to_end_id) == (CreditKind.TRANSFER_RETURN, self.transfer) and (
+            credit.booked_as == CreditKind.TRANSFER_RETURN
+            or (credit.booked_as, credit.judged_at) == (None, None)
+        )
+        if not again:
+            sent = self._require_fitting(context.connection, credit)
+            return_store.mark_as_return(context.connection, credit.credit_id, self.transfer)
+            context.work.command(PAYOUT_BANK, BookLines(line_ids=(credit.credit_id,)))
+            shortfall = {"short": sent.amount_minor - credit.amount_minor}
+            context.record("return_matched", f"{self.bank}/{self.line}", details | shortfall)
+        amount = money(credit.amount_minor, credit.currency)
+        text = f"{amount} of {self.line} is {'already ' * again}matched as the return of {self.transfer}"
+        return Result(details | {"again": again}, text)
+
+    def _require_fitting(self, connection: Connection, credit: Row[Any]) -> Instruction:
+        if credit.payment_id or credit.booked_as or credit.taken_back_at:
+            raise CommandFailed(f"{self.line} is not in suspense")
+        if credit.part_of or credit.match_id or credit.taken_minor:
+            raise CommandFailed(
+                f"{self.line} was split, matched or partly reversed, so it cannot be a return"
+            )
+        sent = bank_report_store.find_instructions(connection, [self.transfer]).get(self.transfer)
+        if sent is None or not bank_report_store.is_at_the_bank(connection, self.transfer):
+            raise CommandFailed(
+                f"--transfer: {self.transfer} is no transfer that the bank has accepted and not yet returned"
+            )
+        line = ReportedLine(credit.amount_minor, credit.currency, credit.cash_account, came_back=True)
+        if not matches_instruction(line, sent, is_only_bank=bank_report_store.count_banks(connection) <= 1):
+            raise CommandFailed(
+                f"{self.line} does not fit that transfer of {money(sent.amount_minor, sent.currency)}:"
+                " a return comes to the paying account, in its currency, and is not larger"
+            )
+        return sent
