@@ -1230,6 +1230,7 @@ CREATE TABLE public.credit_returns (
     sent_at timestamp with time zone,
     ended_at timestamp with time zone,
     touched_at timestamp with time zone NOT NULL,
+    rule_shop_id text,
     CONSTRAINT credit_returns_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint))),
     CONSTRAINT credit_returns_state_check CHECK ((state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text, 'settled'::text, 'failed'::text, 'returned'::text])))
 );
@@ -2313,6 +2314,7 @@ CREATE TABLE public.shop_cost_limits (
     currency text NOT NULL,
     refund_advance_minor bigint DEFAULT 0 NOT NULL,
     credit_limit_minor bigint DEFAULT 0 NOT NULL,
+    return_limit_minor bigint DEFAULT 0 NOT NULL,
     CONSTRAINT shop_cost_limits_amounts_check CHECK (((refund_advance_minor >= 0) AND (credit_limit_minor >= 0)))
 );
 
@@ -2339,6 +2341,9 @@ CREATE TABLE public.shops (
     page_name text,
     verification_since timestamp with time zone,
     scheduled_payouts boolean DEFAULT false NOT NULL,
+    accept_overpayments boolean DEFAULT false NOT NULL,
+    return_after_days smallint DEFAULT 0 NOT NULL,
+    unpaid_days smallint DEFAULT 0 NOT NULL,
     CONSTRAINT shops_delivery_days_check CHECK (((delivery_days >= 1) AND (delivery_days <= 90))),
     CONSTRAINT shops_fee_bps_check CHECK (((fee_bps >= 0) AND (fee_bps <= 10000))),
     CONSTRAINT shops_funding_check CHECK ((funding = ANY (ARRAY['confirmed'::text, 'announced'::text]))),
@@ -3443,6 +3448,8 @@ CREATE INDEX credit_returns_open_idx ON public.credit_returns USING btree (touch
 
 CREATE INDEX credit_returns_refund_key_idx ON public.credit_returns USING btree (refund_key);
 
+CREATE INDEX credit_returns_rule_idx ON public.credit_returns USING btree (rule_shop_id, created_at) WHERE (rule_shop_id IS NOT NULL);
+
 CREATE INDEX day_records_xact_idx ON public.day_records USING btree (xact);
 
 CREATE INDEX dispute_holds_hold_id_idx ON public.dispute_holds USING btree (hold_id);
@@ -3530,6 +3537,8 @@ CREATE INDEX payments_rejected_idx ON public.payments USING btree (shop_id) WHER
 CREATE INDEX payments_short_idx ON public.payments USING btree (shop_id) WHERE (short_minor <> 0);
 
 CREATE INDEX payments_unkeyed_reference_idx ON public.payments USING btree (translate(bank_reference, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text)) WHERE ((state = 'received'::text) AND (reference_key IS NULL));
+
+CREATE INDEX payments_unpaid_idx ON public.payments USING btree (shop_id, buyer_id) WHERE ((COALESCE(funded_at, cancelled_at) IS NULL) AND (provider IS NULL) AND (state = 'received'::text));
 
 CREATE UNIQUE INDEX payout_schedules_active_key ON public.payout_schedules USING btree (shop_id, seller_id, currency) WHERE (ended_at IS NULL);
 

@@ -529,13 +529,15 @@ class DeliveryRejected(OrderRejected):
 class OrderClosed(OutgoingData):
     """The order is cancelled, with its holds, open disputes and waiting refunds.
 
-    `holds` are the cancelled holds, each with the amount that it still held.
+    `holds` are the cancelled holds, each with the amount that it still held. `expired` is true if Holdfast
+    cancelled the order because it was not paid in time.
     """
 
     TYPE: ClassVar[str] = "order.closed"
     order_id: str
     event_id: str
     holds: tuple[HeldPart, ...] | None = None
+    expired: bool | None = None
     asked_again_by: str | None = None
     reply_only: bool | None = None
 

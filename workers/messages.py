@@ -91,6 +91,20 @@ class SendCreditBack(Command):
     return_ids: Ids
 
 
+class ReturnDueCredits(Command):
+    """Return those of the credits that their shops' standing rules send back."""
+
+    NAME: ClassVar[str] = "return_due_credits"
+    credit_ids: Ids
+
+
+class ExpireOrders(Command):
+    """Cancel those of the orders that were not paid within their shops' `unpaid_days`."""
+
+    NAME: ClassVar[str] = "expire_orders"
+    payment_ids: Ids
+
+
 class CheckCreditReturn(Command):
     """Query the bank for the status of credit returns; `tries` counts earlier queries, for the back-off."""
 
@@ -135,6 +149,8 @@ COMMANDS: dict[str, type[Command]] = {
         SubmitRefund,
         CheckRefund,
         SendCreditBack,
+        ReturnDueCredits,
+        ExpireOrders,
         CheckCreditReturn,
         CollectReturns,
         BookLines,

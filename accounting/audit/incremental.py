@@ -40,7 +40,7 @@ _TOUCHED: Final = frozenset(
         *("one_instruction_per_withdrawal", "payouts_follow_the_bank"),
         *("postings_have_their_rows", "refunds_return_their_orders", "card_payments_add_up"),
         "card_losses_count_once",
-        *("seller_credits_add_up", "seller_credits_were_requested"),
+        *("seller_credits_add_up", "seller_credits_were_requested", "standing_rules_were_agreed"),
     }
 )
 # Balances, read from the subtotals if those still match the checkpoint.

@@ -28,6 +28,7 @@ class AdvisoryLock(IntEnum):
     SWEEP = 5_120_883_641  # a relay, so that only one runs the overdue scan
     FILE_UPLOAD = 5_774_209_318  # exclusive: the bank connector, to start an upload; shared: to stop a payout
     PAYOUT_PAUSES = 6_338_102_957  # shared: to submit transfers to the bank; exclusive: to pause them
+    RETURN_LIMITS = 6_512_774_083  # a payout worker, so that no two use the same daily limit on returns
     CHAIN = 6_640_225_917  # a relay, to be the only one that writes the chain
     WHOSE_MONEY = 6_981_540_233  # a process that registers identifiers of a shop's money
     MIGRATION = 7_203_111_407  # a process that migrates the database

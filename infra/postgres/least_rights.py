@@ -64,7 +64,7 @@ _SCHEDULE_END: Final = ("ended_at", "end_reason")
 
 _RETURN_STATE: Final = _all_but(
     *("credit_returns", "return_id", "credit_id", "refund_key", "refund_attempt", "amount_minor", "currency"),
-    *("end_to_end_id", "created_at"),
+    *("end_to_end_id", "created_at", "rule_shop_id"),
 )
 
 _CARD_FUNDING: Final = ("funded_at", "charged_back_at", "missing_minor", "card_rest_minor")

@@ -244,6 +244,8 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "exposure_bounds": "r",
         "credit_owners": "r",
         "shop_cost_limits": "r",
+        # An unpaid order expires only after complete statements, and not during a recovery.
+        **dict.fromkeys(("bank_statements", "bank_accounts", "forgotten", "open_data_losses"), "r"),
         "seller_credits": "ri",
         # To compute whether a shop can return its fee on a refund after the release.
         "balance_lines": "r",
@@ -286,6 +288,8 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "bank_debits": "ru",
         "bank_accounts": "r",
         "bank_cursors": "riu",
+        # For shops' rules that return credits.
+        **dict.fromkeys(("credit_owners", "shop_cost_limits", "open_data_losses"), "r"),
         # To compute whether a shop's platform balance still covers its payout.
         "providers": "r",
         "settlements": "r",
@@ -392,6 +396,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "outages": "riu",
         "interruptions": "r",
         "forgotten": "riu",
+        "open_data_losses": "r",
         "operator_actions": "r",
         "safeguard_changes": "r",
     },

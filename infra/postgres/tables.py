@@ -210,6 +210,10 @@ shops = Table(
     _moment("verification_since", nullable=True),
     # Whether its sellers may set payout schedules, and whether those run.
     Column("scheduled_payouts", Boolean, nullable=False, server_default=text("false")),
+    # Standing rules for incoming transfers; 0 days turns a rule off.
+    Column("accept_overpayments", Boolean, nullable=False, server_default=text("false")),
+    Column("return_after_days", SmallInteger, nullable=False, server_default="0"),
+    Column("unpaid_days", SmallInteger, nullable=False, server_default="0"),
     CheckConstraint("period_starts IN ('payment', 'funding', 'delivery')", name="period_starts"),
     CheckConstraint("period_starts <> 'funding' OR funding = 'confirmed'", name="period_from_funding"),
     CheckConstraint("delivery_days BETWEEN 1 AND 90", name="delivery_days"),
@@ -251,6 +255,8 @@ shop_cost_limits = Table(
     Column("currency", Text, primary_key=True),
     _minor("refund_advance_minor"),
     _minor("credit_limit_minor"),
+    # The most that the shop's standing rule may return to payers in a UTC day.
+    _minor("return_limit_minor"),
     CheckConstraint("refund_advance_minor >= 0 AND credit_limit_minor >= 0", name="amounts"),
 )
 
@@ -914,6 +920,14 @@ payments = Table(
     Index("payments_short_idx", "shop_id", postgresql_where=text("short_minor <> 0")),
     # Payments received but not held: the overdue scan reads the recent end of the table.
     Index("payments_arrival_idx", "received_at"),
+    # For standing rules. The predicate is spelled so that no other query's conditions imply it.
+    Index(
+        "payments_unpaid_idx",
+        *("shop_id", "buyer_id"),
+        postgresql_where=text(
+            "coalesce(funded_at, cancelled_at) IS NULL AND provider IS NULL AND state = 'received'"
+        ),
+    ),
     Index("payments_cancelled_idx", "shop_id", postgresql_where=text("cancelled_at IS NOT NULL")),
     Index("payments_rejected_idx", "shop_id", postgresql_where=text("state = 'rejected'")),  # `order list`
     Index(
@@ -1239,6 +1253,13 @@ credit_returns = Table(
     UniqueConstraint("end_to_end_id"),  # the bank's id for the return
     Index(None, "credit_id"),
     Index(None, "refund_key"),
+    # The shop whose standing rule made the return; null for operators' returns and for refunds.
+    Column("rule_shop_id", Text, nullable=True),
+    Index(
+        "credit_returns_rule_idx",
+        *("rule_shop_id", "created_at"),
+        postgresql_where=text("rule_shop_id IS NOT NULL"),
+    ),
     Index(
         "credit_returns_open_idx",
         "touched_at",

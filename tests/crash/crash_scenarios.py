@@ -18,6 +18,7 @@ from tests.crash.credit_scenarios import (
     a_providers_settlement_funds_an_order,
     a_small_shortage_is_the_shops,
     an_order_that_two_credits_pay_is_refunded,
+    standing_rules_return_a_surplus_and_cancel_an_order,
 )
 from tests.crash.message_scenarios import (
     a_platform_sends_queries,
@@ -120,6 +121,7 @@ SCENARIOS = (
     Scenario(an_order_that_two_credits_pay_is_refunded, ("split_refund",), day_seconds=LONG_DAY_SECONDS),
     # A shop bears what its fees can cover, and has some where money was released.
     Scenario(a_small_shortage_is_the_shops, ("accept_shortages",)),
+    Scenario(standing_rules_return_a_surplus_and_cancel_an_order, ("return_due_credits", "expire_orders")),
     Scenario(a_providers_settlement_funds_an_order, ("apply_settlements",)),
     Scenario(
         a_cart_pays_its_fee_and_one_seller_bears_a_loss,

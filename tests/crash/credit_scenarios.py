@@ -6,7 +6,7 @@ from tests.crash.crash_sites import Begin, Site
 from tests.workflow_support.cards import line as report_line
 from tests.workflow_support.cards import parts_of
 from tests.workflow_support.child_processes import wait_until
-from tests.workflow_support.outsider import fresh, order_data
+from tests.workflow_support.outsider import fresh, now, order_data
 
 _TWO = ("--why", "the payer wrote", "--operator", "ada", "--second-operator", "grace")
 
@@ -65,6 +65,33 @@ def a_small_shortage_is_the_shops(site: Site, begin: Begin) -> None:
     site.wait_until_idle()
     borne = site.value("SELECT short_minor FROM payments WHERE order_id = :o", o=order["order_id"])
     assert borne == 2
+
+
+def standing_rules_return_a_surplus_and_cancel_an_order(site: Site, begin: Begin) -> None:
+    """In a currency of their own, so that the rules leave other scenarios' orders alone."""
+    shop = site.shop
+    overpaid, unpaid = (
+        order_data(splits={fresh("s"): amount}) | {"currency": "CHF"} for amount in (10_000, 7_000)
+    )
+    rules = ("--accept-overpayments", "--return-after-days=1", "--unpaid-days=1")
+    site.run("shop", "add", shop.id, *rules, "--return-limit=100.00 CHF", "--operator", "ada")
+    begin()
+    lines = _credited(site, overpaid, 10_500)
+    shop.send_event("order.paid", overpaid)
+    shop.send_event("order.paid", unpaid)
+    shop.wait_for_event("order.held", order_id=unpaid["order_id"])
+    past = "SELECT clock_timestamp() > received_at + interval '2 s' FROM payments WHERE order_id = :order_id"
+    wait_until(lambda: site.value(past, **unpaid), what="the order is overdue")
+    day = now()[:10]
+    totals = dict.fromkeys(("opening", "closing", "credits", "debits", "entries"), 0)
+    statement = {"account": "CH-1", "statement_id": fresh("st"), "from": day, "to": day, "currency": "CHF"}
+    site.send_bank_event("bank.statement_closed", statement | totals)
+    assert shop.wait_for_event("order.closed", order_id=unpaid["order_id"]).data["expired"]
+    _wait_for_returns(site, lines)
+    site.wait_until_idle()
+    _went_back_once(site, lines)
+    off = ("--no-accept-overpayments", "--return-after-days=0", "--unpaid-days=0")
+    site.run("shop", "add", shop.id, *off, "--operator", "ada")
 
 
 def a_providers_settlement_funds_an_order(site: Site, begin: Begin) -> None:

@@ -44,6 +44,7 @@ from tests.workflow_support.events import order_paid as order_paid_event
 from tests.workflow_support.worker_roles import begin_as_worker
 from workers.escrow.clawbacks import handlers as clawback_handlers
 from workers.escrow.disputes import handlers as dispute_handlers
+from workers.escrow.disputes.expiry import expire_orders
 from workers.escrow.holds import handlers as escrow
 from workers.messages import COMMANDS, CollectReturns, HoldFunds, ReleaseHold
 from workers.ordering.handlers import AWAITED_QUEUES
@@ -54,6 +55,7 @@ from workers.payout.bank import Bank
 from workers.payout.passwords import handlers as password_handlers
 from workers.payout.refunds import credit_returns as credit_return_handlers
 from workers.payout.refunds import handlers as refund_handlers
+from workers.payout.refunds.return_rule import return_due_credits
 from workers.payout.schedules.handlers import decide_runs
 from workers.payout.sellers import handlers as seller_handlers
 from workers.payout.transfers import bank_reports
@@ -139,6 +141,8 @@ class Harness:
             "hold_funds": lambda c: escrow.hold_funds(self.transactions, c, day_seconds=DAY_SECONDS),
             "release_hold": lambda c: escrow.release_hold(self.transactions, c),
             "settle_claims": lambda c: clawback_handlers.settle_clawbacks(self.transactions, c),
+            "expire_orders": lambda c: expire_orders(self.transactions, c),
+            "return_due_credits": lambda c: return_due_credits(self.transactions, c),
             "match_credits": lambda c: payment.match_credits(self.transactions, c),
             "apply_settlements": lambda c: apply_settlements(self.transactions, c),
             "check_password": lambda c: password_handlers.check_passwords(

@@ -3,6 +3,7 @@
 import sys
 
 from workers.escrow.clawbacks.handlers import settle_clawbacks
+from workers.escrow.disputes.expiry import expire_orders
 from workers.escrow.disputes.handlers import receive_recourse
 from workers.escrow.holds.handlers import hold_funds, release_hold
 from workers.runtime.process import WorkerProcess, run_worker
@@ -14,6 +15,7 @@ def declare_actors(process: WorkerProcess) -> None:
     process.declare(hold_funds, transactions, day_seconds=process.settings.protection_day_seconds)
     process.declare(release_hold, transactions)
     process.declare(settle_clawbacks, transactions)
+    process.declare(expire_orders, transactions)
     process.broker.gather_in_background(release_hold.queue)
 
 

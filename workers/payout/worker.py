@@ -16,6 +16,7 @@ from workers.payout.passwords.handlers import PasswordTools, check_passwords
 from workers.payout.passwords.repeats import Repeats
 from workers.payout.refunds.credit_returns import check_credit_returns, send_credits_back
 from workers.payout.refunds.handlers import check_refunds, submit_refunds
+from workers.payout.refunds.return_rule import return_due_credits
 from workers.payout.schedules.handlers import decide_runs
 from workers.payout.sellers.handlers import receive_seller_events
 from workers.payout.sellers.processing import SellerRequests
@@ -49,6 +50,7 @@ def declare_actors(process: WorkerProcess) -> None:
     process.declare(book_lines, transactions)
     process.declare(submit_refunds, transactions, tools=transfer_tools)
     process.declare(check_refunds, transactions, tools=transfer_tools)
+    process.declare(return_due_credits, transactions)
     process.declare(send_credits_back, transactions, tools=transfer_tools)
     process.declare(check_credit_returns, transactions, tools=transfer_tools)
     for queue in (check_passwords.queue, submit_transfers.queue):

@@ -12,7 +12,8 @@ from sqlalchemy import Connection, text
 from accounting.day_close.store import NEWEST_RECORDS
 from accounting.reconciliation.open_transfers import is_open_transfer_sql
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE, is_replaced_sql
-from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
+from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATORS
+from accounting.reconciliation.suspense import IS_OPEN_DEBIT
 from infra.postgres.references import comparable_sql
 from workers.escrow.holds.release_conditions_store import is_backed_sql, is_releasable_sql
 from workers.escrow.interruptions.store import due_at_sql
@@ -240,9 +241,9 @@ GAUGES = (
     ),
     Gauge(
         "holdfast_suspense_credits",
-        "Bank credits in suspense: not matched to an order and not reversed. Normal: 0.",
+        "Bank credits in suspense, except those that a shop's rule is about to return. Normal: 0.",
         (),
-        f"SELECT count(*) FROM bank_credits WHERE {IS_OPEN_CREDIT}",
+        f"SELECT count(*) FROM bank_credits WHERE {IS_CREDIT_FOR_OPERATORS}",
     ),
     Gauge(
         "holdfast_open_debits",

@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, Row, text
 
+from accounting.reconciliation.standing_rule_store import deadline_sql, lacks_timely_credit_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql
 from banks.iso20022.amounts import decimal_text
 from banks.iso20022.ibans import is_iban
@@ -71,6 +72,7 @@ def find_payment_instructions(
             CROSS JOIN LATERAL ({_ACCOUNT}) AS account
             WHERE p.state = 'received' AND p.funded_at IS NULL AND p.cancelled_at IS NULL
               AND p.provider IS NULL
+              AND NOT ({lacks_timely_credit_sql("p")} AND {deadline_sql("p")} < statement_timestamp())
         """),
         {"shops": [shop for shop, _ in orders], "orders": [order for _, order in orders]},
     )

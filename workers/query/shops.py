@@ -29,9 +29,10 @@ def find_tolerances(connection: Connection, shop_id: ShopId) -> dict[str, int]:
 
 
 def find_shop_cost_limits(connection: Connection, shop_id: ShopId) -> list[dict[str, Any]]:
-    """Return a shop's refund advance and credit limits by currency, with its outstanding advances."""
+    """Return a shop's limits on advances, credits and returns by currency, with its outstanding advances."""
     query = """
         SELECT currency, refund_advance_minor AS refund_advance, credit_limit_minor AS credit_limit,
+               return_limit_minor AS return_limit,
                (SELECT CAST(coalesce(sum(advanced_minor), 0) AS bigint) FROM receivables AS r
                 WHERE (r.shop_id, r.currency) = (l.shop_id, l.currency)) AS advanced
         FROM shop_cost_limits AS l WHERE shop_id = :shop ORDER BY currency

@@ -12,7 +12,8 @@ from sqlalchemy.types import NullType
 from accounting.day_close.store import NEWEST_RECORDS
 from accounting.reconciliation.open_transfers import is_sent_transfer_sql
 from accounting.reconciliation.settlement_store import is_replaced_sql
-from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
+from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATORS
+from accounting.reconciliation.suspense import IS_OPEN_DEBIT
 from banks.iso20022.gate_store import is_stopped_sql
 from banks.iso20022.upload_store import is_unknown_sql
 from workers.payout.gate.store import AWAITS_REVIEW
@@ -306,7 +307,7 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         "bank_id || '/' || statement_id",
         detail="'statement ' || statement_id || ' of ' || last_day || ' at ' || bank_id || ' lacks entries'",
     ),
-    TaskKind.SUSPENSE: _cases(f"bank_credits WHERE {IS_OPEN_CREDIT}", "received_at", "credit_id")
+    TaskKind.SUSPENSE: _cases(f"bank_credits WHERE {IS_CREDIT_FOR_OPERATORS}", "received_at", "credit_id")
     + " UNION ALL "
     + _cases(f"bank_debits WHERE {IS_OPEN_DEBIT}", "received_at", "debit_id"),
     TaskKind.BANK_FILES: _cases(

@@ -64,6 +64,7 @@ from workers.payout.transfers.store import TRANSFERS
 from workers.payout.withdrawals.store import count_in_review
 from workers.relay import store
 from workers.relay.deposits import request_deposits
+from workers.relay.standing_rules import apply_standing_rules
 
 log = structlog.get_logger(__name__)
 
@@ -136,6 +137,7 @@ def sweep(
             _ask_about_ended(work)
         _answer_again(work)
         close_statements(work.connection)
+        apply_standing_rules(work, quiet)
     for what, count in found.items():
         if count:
             SWEPT.labels(what=what).inc(count)

@@ -66,7 +66,7 @@ def find_shops(connection: Connection) -> list[dict[str, Any]]:
                        CASE WHEN (period_starts, delivery_days, refund_days) <> ('payment', 30, 0)
                             THEN json_build_object('period_starts', period_starts, 'delivery_days',
                                                    delivery_days, 'refund_days', refund_days) END AS optional,
-                       scheduled_payouts,
+                       scheduled_payouts, accept_overpayments, return_after_days, unpaid_days,
                        (SELECT coalesce(array_agg(prefix ORDER BY prefix), '{{}}') FROM reference_prefixes AS
                        own
                         WHERE own.shop_id = shops.shop_id AND ended_at IS NULL) AS reference_prefixes,
@@ -80,8 +80,9 @@ def find_shops(connection: Connection) -> list[dict[str, Any]]:
     for shop in found:
         shop.update(shop.pop("optional") or {})
         shop.update({"verification": "required"} if shop.pop("requires_verification") else {})
-        if not shop["scheduled_payouts"]:
-            del shop["scheduled_payouts"]
+        for term in ("scheduled_payouts", "accept_overpayments", "return_after_days", "unpaid_days"):
+            if not shop[term]:
+                del shop[term]
     return found
 
 

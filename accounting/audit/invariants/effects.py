@@ -4,6 +4,7 @@ from typing import Final
 
 from accounting.audit.invariants.check import Check, key_id
 from accounting.audit.invariants.signed_content import LOSSES_ARE_AUTHORIZED
+from accounting.audit.invariants.standing_rules import had_term_sql
 from accounting.retention.horizon_store import Kind, removed_before_sql
 
 # Before these times retention has deleted the signed messages, and the inbox rows of orders and credits.
@@ -47,6 +48,8 @@ _EFFECTS_COME_FROM_EVENTS = f"""
            i.content_hash IS DISTINCT FROM sha256(convert_to(
                'order.cancelled' || chr(10) || '{{"order_id"' || chr(58) || CAST(to_json(p.order_id) AS text)
                || '}}', 'UTF8'))
+           AND NOT (e.data ->> 'expired' IS NOT NULL AND p.provider IS NULL
+                    AND {had_term_sql("p.shop_id", "unpaid_days", "p.cancelled_at")})
     FROM payments AS p
     LEFT JOIN events AS e ON e.event_id = {key_id("order_closed", "p.shop_id", "p.order_id")}
     LEFT JOIN inbox AS i ON (i.source, i.event_id) = ('/shops/' || p.shop_id, e.data ->> 'event_id')

@@ -37,6 +37,9 @@ _LABELS: Final = {
     "lines": "Entries",
     "made": "The bank paid it",
     "parts": "Refund",
+    "return_after_days": "Return surpluses after (days)",
+    "return_limit": "Daily limit on returns",
+    "unpaid_days": "Cancel unpaid orders after (days)",
     "why": "Reason",
 }
 # Their types let them be absent, but their commands do not.

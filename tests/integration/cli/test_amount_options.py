@@ -33,7 +33,7 @@ def test_limits_take_major_units(set_up, harness):
 
 def test_shop_add_reports_a_changed_limit(house, harness):
     shop = harness.a_shop()
-    for option in ("tolerance", "exposure", "refund-advance", "credit-limit"):
+    for option in ("tolerance", "exposure", "refund-advance", "credit-limit", "return-limit"):
         first, again = (house.ada("shop", "add", shop, f"--{option}", "25.00 EUR").out for _ in range(2))
         assert "has new terms" in first
         assert f"{option} 25.00 EUR" in first

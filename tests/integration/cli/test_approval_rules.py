@@ -56,8 +56,13 @@ def test_in_production_one_operator_lowers_exposure_and_tolerance(house, harness
     assert change("--refund-advance", "0", "--credit-limit", "101") is not None
     assert change("--credit-limit", "0") is None
     assert harness.execute("SELECT * FROM shop_cost_limits WHERE shop_id = :s", s=shop) == [
-        (shop, "CNY", 500, 0)
+        (shop, "CNY", 500, 0, 0)
     ]
+    raised = change("--return-after-days", "3", "--return-limit", "200")
+    assert house.ben("proposal", "approve", str(raised)).exit_code == 0
+    assert change("--return-limit", "201") is not None
+    assert change("--return-limit", "0", "--accept-overpayments") is not None
+    assert change("--return-limit", "0") is None
     new_shop = house.ada("shop", "add", fresh("new"), "--exposure", "0", "--currency", "CNY", "--json")
     assert new_shop.exit_code or new_shop.json["state"] == "proposed"
 

@@ -12,6 +12,7 @@ AMOUNT_OPTIONS = [
     ("shop add", "--tolerance"),
     ("shop add", "--exposure"),
     ("shop add", "--refund-advance"),
+    ("shop add", "--return-limit"),
     ("shop add", "--credit-limit"),
     ("seller credit", "--amount"),
     ("shop payout propose", "--amount"),

@@ -88,7 +88,7 @@ def cancel(
         if refused is not None:
             reject(work, event, refused)
             return
-        holds = _close(work, working_set, order)
+        holds = close_order(work, working_set, order)
         closed = OrderClosed(order_id=order.order_id, event_id=event.envelope.id, holds=holds)
         work.emit(closed_id, order.shop_id, closed)
     # Also for a repeated cancellation: a refund that was paid may have come back since the first.
@@ -115,7 +115,7 @@ def _refuse_cancellation(
     return refused
 
 
-def _close(work: UnitOfWork, working_set: WorkingSet, order: store.Order) -> tuple[HeldPart, ...]:
+def close_order(work: UnitOfWork, working_set: WorkingSet, order: store.Order) -> tuple[HeldPart, ...]:
     """Cancel an order with its disputes, unsent refunds and unreleased holds; return those holds."""
     mark_cancelled(work.connection, order.payment_id, now=work.now)
     store.cancel_disputes(work.connection, order)

@@ -181,6 +181,27 @@ def decide_shortages(
     return matches
 
 
+def decide_sum(credits_: Iterable[OpenCredit], payment: UnfundedPayment, refunds_minor: int) -> list[Match]:
+    """
+    Fund a payment with as few of its credits as reach its amount, less its unsent refunds; else with none.
+
+    The largest credit carries the surplus or the shortage, and is the one reported to the shop.
+    """
+    needed: list[OpenCredit] = []
+    missing_minor = payment.amount_minor
+    for credit in sorted(credits_, key=lambda credit: (-credit.amount_minor, credit.credit_id)):
+        if missing_minor > 0:
+            needed.append(credit)
+            missing_minor -= credit.amount_minor
+    if not needed or missing_minor > refunds_minor:
+        return []
+    first, *others = needed
+    return [
+        Match(first, payment, max(missing_minor, 0), surplus_minor=max(-missing_minor, 0)),
+        *(Match(other, payment, reported_credit=first.cause_id) for other in others),
+    ]
+
+
 @dataclass(frozen=True, slots=True)
 class OpenDebit:
     """A bank debit; minor units. `takes_back` is the statement entry that it reverses, if it names one."""

@@ -28,8 +28,9 @@ from workers.ordering.store import find_credited_references, find_ordered_refere
 from workers.payment.settlements.handlers import receive_parts, resume_settlements
 from workers.payment.statement_entries import store
 from workers.payment.statement_entries.matching import (
-    accept_small_shortages,
+    accept_differences,
     debit_posting,
+    find_acceptable,
     match_references,
     match_reversals,
 )
@@ -112,24 +113,26 @@ def match_credits(transactions: Transactions, commands: Sequence[MatchCredits]) 
     """
     Retry matching for credits in suspense, and for debits that arrived before their credit.
 
-    A small underpayment is accepted if the shop covers the shortage.
+    Another amount than the order's is accepted if the shop's terms allow it.
     """
     credit_ids = [credit_id for command in commands for credit_id in command.credit_ids]
     with transactions.begin("match_credits") as work:
-        _rematch(work, credit_ids, shortages_follow=True)
-        tolerable = store.find_tolerable(work.connection, credit_ids)
+        _rematch(work, credit_ids, differences_follow=True)
+        acceptable = find_acceptable(work, credit_ids)
         resume_settlements(work)
-    if tolerable:
+    if acceptable:
         with transactions.begin("accept_shortages") as work:
-            accept_small_shortages(work, tolerable)
+            accept_differences(work, acceptable)
 
 
-def _rematch(work: UnitOfWork, credit_ids: Sequence[UUID], *, shortages_follow: bool = False) -> None:
+def _rematch(work: UnitOfWork, credit_ids: Sequence[UUID], *, differences_follow: bool = False) -> None:
     if not credit_ids:
         return
     references, lines = store.find_references(work.connection, credit_ids)
     match_reversals(work, references, lines=lines)
-    match_references(work, store.find_ordered(work.connection, references), shortages_follow=shortages_follow)
+    match_references(
+        work, store.find_ordered(work.connection, references), differences_follow=differences_follow
+    )
 
 
 def _of(events: Sequence[InboundEvent], kind: type[EventData]) -> list[InboundEvent]:

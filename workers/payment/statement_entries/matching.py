@@ -1,4 +1,4 @@
-"""Match credits to payments and debits to credits, and accept small underpayments."""
+"""Match credits to payments and debits to credits, and accept the differences that shops allow."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -15,16 +15,19 @@ from ledger.postings import Posting, PostingKind
 from schemas.outgoing import OrderFunded, OrderPaymentDiffers, OrderUnfunded
 from workers.escrow.holds.resume import wake
 from workers.messages import MatchCredits, SettleClawbacks
-from workers.payment.statement_entries import part_store, store
+from workers.payment.statement_entries import overpayment_store, part_store, store
 from workers.payment.statement_entries.decisions import (
     Credited,
     Match,
+    OpenCredit,
     OpenDebit,
     Reversal,
     ReversibleCredit,
+    UnfundedPayment,
     decide_matches,
     decide_reversals,
     decide_shortages,
+    decide_sum,
     leave_out_freed,
     left_after,
     remaining_after,
@@ -201,14 +204,14 @@ def match_references(
     references: set[str],
     *,
     arrived_now: Collection[UUID] = (),
-    shortages_follow: bool = False,
+    differences_follow: bool = False,
 ) -> set[UUID]:
     """
     Match credits with these normalized references to payments; return the matched credits.
 
-    Credits from earlier transactions are taken out of suspense. Shortages are decided after this transaction
-    commits, by the caller if `shortages_follow`. Locks credits before payments, each in id order, so that two
-    matchers cannot deadlock.
+    Credits from earlier transactions are taken out of suspense. Other amounts are decided after this
+    transaction commits, by the caller if `differences_follow`. Locks credits before payments, each in id
+    order, so that two matchers cannot deadlock.
     """
     open_credits = store.lock_open_credits(work.connection, references)
     if not open_credits:
@@ -218,11 +221,18 @@ def match_references(
     open_credits = leave_out_freed(open_credits, payments)
     matched = confirm_matches(work, decide_matches(open_credits, payments), arrived_now=arrived_now)
     differing = [c.credit_id for c in open_credits if c.credit_id not in matched]
-    tolerable = store.find_tolerable(work.connection, differing) if differing else []
-    if not shortages_follow:
-        work.command_for_each(PAYMENT_MATCH, tolerable, lambda ids: MatchCredits(credit_ids=ids))
-    emit_amount_mismatches(work, sorted(set(differing).difference(tolerable)))
+    acceptable = find_acceptable(work, differing) if differing else []
+    if not differences_follow:
+        work.command_for_each(PAYMENT_MATCH, acceptable, lambda ids: MatchCredits(credit_ids=ids))
+    emit_amount_mismatches(work, sorted(set(differing).difference(acceptable)))
     return matched
+
+
+def find_acceptable(work: UnitOfWork, credit_ids: Sequence[UUID]) -> list[UUID]:
+    """Return the credits whose amount differs from their order's in a way that its shop may accept."""
+    paid = overpayment_store.find_paid_in_full(work.connection, credit_ids)
+    tolerable = store.find_tolerable(work.connection, credit_ids)
+    return sorted({*tolerable, *(credit_id for ids in paid.values() for credit_id in ids)})
 
 
 def emit_amount_mismatches(work: UnitOfWork, credit_ids: Sequence[UUID]) -> None:
@@ -340,18 +350,55 @@ def lock_payable_fees(work: UnitOfWork, balances: Iterable[ShopCurrency]) -> dic
     return payable
 
 
-def accept_small_shortages(work: UnitOfWork, credit_ids: Sequence[UUID]) -> None:
+def accept_differences(work: UnitOfWork, credit_ids: Sequence[UUID]) -> None:
     """
-    Accept shortages that refunds cover, or the shop's tolerance and payable fees; report the other credits.
+    Accept the overpayments, payments in parts and shortages that shops allow; report the other credits.
 
     Call it in a unit of work of its own, because the platform balance must be committed before it is checked.
     """
     references, _ = store.find_references(work.connection, credit_ids)
     credits_ = store.lock_open_credits(work.connection, references)
     payments = store.lock_unfunded_payments(work.connection, references) if credits_ else []
-    tolerances = store.find_tolerances(work.connection, (payment.shop_id for payment in payments))
     credits_ = leave_out_freed(credits_, payments)
     refunds = store.find_unsent_refunds(work.connection, [one.payment_id for one in payments], now=work.now)
+    matches = _match_sums(work, credits_, payments, refunds)
+    used = {id_ for match in matches for id_ in (match.credit.credit_id, match.payment.payment_id)}
+    matches += _match_shortages(
+        work,
+        [credit for credit in credits_ if credit.credit_id not in used],
+        [payment for payment in payments if payment.payment_id not in used],
+        refunds,
+    )
+    overpayment_store.mark_combined(work.connection, matches)
+    accepted = confirm_matches(work, matches)
+    emit_amount_mismatches(work, [c.credit_id for c in credits_ if c.credit_id not in accepted])
+
+
+def _match_sums(
+    work: UnitOfWork,
+    credits_: Sequence[OpenCredit],
+    payments: Sequence[UnfundedPayment],
+    refunds: Mapping[UUID, int],
+) -> list[Match]:
+    """Match the orders that are paid in full, where their shops accept overpayments."""
+    locked = {credit.credit_id: credit for credit in credits_}
+    paid = overpayment_store.find_paid_in_full(work.connection, locked)
+    return [
+        match
+        for payment in payments
+        for own in [[locked[id_] for id_ in paid.get(payment.payment_id, ()) if id_ in locked]]
+        for match in decide_sum(own, payment, refunds.get(payment.payment_id, 0))
+    ]
+
+
+def _match_shortages(
+    work: UnitOfWork,
+    credits_: Sequence[OpenCredit],
+    payments: Sequence[UnfundedPayment],
+    refunds: Mapping[UUID, int],
+) -> list[Match]:
+    """Match the short credits that refunds cover, or the shop's tolerance and payable fees."""
+    tolerances = store.find_tolerances(work.connection, (payment.shop_id for payment in payments))
     borne: list[Match] = []
     tolerated: list[Match] = []
     for match in decide_shortages(credits_, payments, tolerances, refunds):
@@ -363,8 +410,7 @@ def accept_small_shortages(work: UnitOfWork, credit_ids: Sequence[UUID]) -> None
         if match.short_minor <= payable[_balance_key(match)]:
             payable[_balance_key(match)] -= match.short_minor
             borne.append(match)
-    accepted = confirm_matches(work, borne)
-    emit_amount_mismatches(work, [c.credit_id for c in credits_ if c.credit_id not in accepted])
+    return borne
 
 
 def _balance_key(match: Match) -> ShopCurrency:

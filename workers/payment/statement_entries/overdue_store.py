@@ -1,12 +1,13 @@
 """SQL for the relay's overdue scan: statement entries that are still to be matched or reconciled."""
 
-from typing import Final
+from typing import Any, Final
 from uuid import UUID
 
-from sqlalchemy import Connection, text
+from sqlalchemy import Connection, Row, text
 
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
 from accounting.reconciliation.settlement_store import is_from_provider_sql
+from accounting.reconciliation.standing_rule_store import lacks_timely_credit_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.postgres.deployment import HAS_ENTRY_KINDS
 from infra.postgres.lookups import FENCE
@@ -19,7 +20,7 @@ _REFERENCE: Final = comparable_sql("bank_reference")
 _PAYMENTS: Final = payments_by_reference_sql(
     "ARRAY(SELECT reference FROM scanned)",
     f"""coalesce(reference_key, {_REFERENCE}) AS reference, shop_id, received_at, currency,
-        CASE WHEN provider IS NOT NULL THEN 0
+        CASE WHEN provider IS NOT NULL OR {lacks_timely_credit_sql("payments")} THEN 0
              WHEN coalesce(funded_at, cancelled_at) IS NULL THEN amount_minor ELSE missing_minor END
             AS expected_minor""",
 )
@@ -29,6 +30,24 @@ def next_suspense_window(connection: Connection, *, rows: int) -> Window:
     """Return the next range of arrival times in which the overdue scan checks credits in suspense."""
     arrivals = f"SELECT received_at AS moment FROM bank_credits WHERE {_IN_SUSPENSE}"
     return next_window(connection, "suspense", arrivals, rows=rows)
+
+
+def find_standing_rules(connection: Connection) -> Row[Any]:
+    """Return whether any shop `accepts` overpayments, `returns` credits, or `expires` unpaid orders."""
+    query = """SELECT bool_or(accept_overpayments) AS accepts, bool_or(return_after_days > 0) AS returns,
+                      bool_or(unpaid_days > 0) AS expires FROM shops"""
+    return connection.execute(text(query)).one()
+
+
+def take_open_credits(connection: Connection, *, rows: int) -> list[UUID]:
+    """Return about the next `rows` credits and surpluses in suspense; start again after the last."""
+    open_ = " UNION ALL ".join(
+        f"SELECT credit_id, received_at AS moment FROM bank_credits WHERE {condition}"
+        for condition in (_IN_SUSPENSE, "surplus_minor > 0")
+    )
+    arrived = next_window(connection, "standing rules", open_, rows=rows)
+    query = text(f"SELECT credit_id FROM ({open_}) AS open_ WHERE moment > :after AND moment <= :until")
+    return list(connection.scalars(query, {"after": arrived.after, "until": arrived.until}))
 
 
 def find_matchable_credits(
@@ -90,6 +109,7 @@ def find_refunded_shortages(connection: Connection, *, limit: int) -> list[UUID]
         WHERE p.funded_at IS NULL AND p.provider IS NULL AND c.currency = p.currency
           AND {is_unmatched_credit_sql("c")} AND c.taken_minor = 0 AND p.payment_id <> ALL(c.freed_from)
           AND p.amount_minor - c.amount_minor BETWEEN 1 AND {unsent_refunds_sql("p")}
+          AND NOT {lacks_timely_credit_sql("p")}
         LIMIT :limit
     """)
     return list(connection.scalars(query, {"limit": limit}))

@@ -11,6 +11,7 @@ from sqlalchemy import Connection, Row, select, text, update
 from accounting.journal.postings import SellerCurrency
 from accounting.reconciliation.open_transfers import is_open_refund_sql
 from accounting.reconciliation.settlement_store import is_from_provider_sql
+from accounting.reconciliation.standing_rule_store import lacks_timely_credit_sql
 from accounting.reconciliation.statement_store import HAS_ALL_LINES
 from accounting.reconciliation.store import lines_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
@@ -81,6 +82,7 @@ _IS_OPEN_CREDIT: Final = filter_sql(f"""
 """)
 _AWAITS_CREDIT: Final = filter_sql(
     "(p.funded_at IS NULL OR p.missing_minor > 0) AND p.cancelled_at IS NULL AND p.provider IS NULL"
+    f" AND NOT {lacks_timely_credit_sql('p')}"
 )
 
 
@@ -364,7 +366,7 @@ def lock_open_credits(connection: Connection, references: Iterable[str]) -> list
 
 
 def lock_unfunded_payments(connection: Connection, references: Iterable[str]) -> list[UnfundedPayment]:
-    """Lock payments that await a bank credit, in id order, until the transaction ends."""
+    """Lock payments that await a bank credit, in id order. Those whose credits are all late are left out."""
     return [
         UnfundedPayment(
             row.payment_id,

@@ -388,9 +388,13 @@ class SentBack:
     again: bool = False
 
 
-def send_credit_back(work: UnitOfWork, *, bank_id: str, statement_line: str) -> SentBack:
+def send_credit_back(
+    work: UnitOfWork, *, bank_id: str, statement_line: str, rule_shop_id: ShopId | None = None
+) -> SentBack:
     """
     Return a credit's amount in suspense to its payer: its whole remainder, or its surplus.
+
+    `rule_shop_id` is the shop whose standing rule returns it, and against whose daily limit it counts.
 
     Raises:
         CommandFailed: there is no such credit in suspense, or an unmatched debit may reverse it.
@@ -424,9 +428,11 @@ def send_credit_back(work: UnitOfWork, *, bank_id: str, statement_line: str) -> 
             f"an unmatched debit may reverse credit {statement_line}: match that debit first with"
             " `holdfast suspense debit`"
         )
-    # Derived, so that a return lost in a restore is resent under the id that the bank knows.
-    return_id = derive_id(f"credit_return:{len(returns)}", credit.credit_id)
-    credit_return_store.insert_return(work.connection, return_id, credit, now=work.now)
+    # Derived, so that a return lost in a restore is resent under the id that the bank knows. The first one
+    # does not count refunds of the credit, which a replay may book before it.
+    number = len(returns) if any(one.refund_key is None for one in returns) else 0
+    return_id = derive_id(f"credit_return:{number}", credit.credit_id)
+    credit_return_store.insert_return(work.connection, return_id, credit, rule_shop_id, now=work.now)
     entry_store.set_aside(work.connection, [(credit.credit_id, credit.left_minor)])
     work.command(PAYOUT_BANK, SendCreditBack(return_ids=(return_id,)))
     return SentBack(credit.credit_id, return_id.hex, credit.left_minor, credit.currency)

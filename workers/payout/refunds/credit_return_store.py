@@ -146,10 +146,12 @@ def find_open_returns(
     ]
 
 
-def insert_return(connection: Connection, return_id: UUID, credit: Credit, *, now: datetime) -> None:
+def insert_return(
+    connection: Connection, return_id: UUID, credit: Credit, rule_shop_id: str | None, *, now: datetime
+) -> None:
     """Insert the unsent instruction that returns a locked credit from suspense."""
     row = _unsent(return_id, credit.credit_id, credit.left_minor, credit.currency, now)
-    insert_rows(connection, credit_returns, [row])
+    insert_rows(connection, credit_returns, [{**row, "rule_shop_id": rule_shop_id}])
 
 
 def insert_refund_returns(

@@ -41,6 +41,7 @@ _DEFAULT_TERMS: Final = Terms(MAX_PROTECTION_DAYS, Funding.CONFIRMED.value, 0)
 _MAX_FEE_BPS: Final = 10_000
 _MAX_DELIVERY_DAYS: Final = 90
 _MAX_REFUND_DAYS: Final = 3_650
+_MAX_RULE_DAYS: Final = 90
 # Any one operator may give these options, if they lower the limits.
 _LOWERING_OPTIONS: Final = frozenset(
     {
@@ -49,6 +50,7 @@ _LOWERING_OPTIONS: Final = frozenset(
         "tolerance",
         "refund_advance",
         "credit_limit",
+        "return_limit",
         "currency",
         "refund_days",
         "scheduled_payouts",
@@ -70,8 +72,9 @@ class AddShop(Command):
         Approval.TWO_IN_PRODUCTION,
         area=Area.SETTINGS,
         uses=Resource.DATABASE | Resource.BROKER,
-        remark="; one to lower `--exposure`, `--tolerance`, `--refund-advance`, `--credit-limit` or"
-        " `--refund-days`, or to stop scheduled payouts; always two for `--verification off`",
+        remark="; one to lower `--exposure`, `--tolerance`, `--refund-advance`, `--credit-limit`,"
+        " `--return-limit` or `--refund-days`, or to stop scheduled payouts; always two for"
+        " `--verification off`",
     )
 
     shop: fields.ShopArgument
@@ -155,18 +158,45 @@ class AddShop(Command):
             show_default="no",
         ),
     ] = None
+    accept_overpayments: Annotated[
+        bool | None,
+        Option(
+            "--accept-overpayments/--no-accept-overpayments",
+            help="Let a larger transfer, or several that add up, fund the order whose reference they have.",
+            show_default="no",
+        ),
+    ] = None
+    return_after_days: Annotated[
+        int | None,
+        Field(ge=0, le=_MAX_RULE_DAYS),
+        Option(
+            help="Days after which a surplus, a duplicate or a transfer for a cancelled order goes back to"
+            " its payer; 0 is never.",
+            show_default="0",
+        ),
+    ] = None
+    return_limit: Annotated[
+        fields.AmountOrZero | None,
+        fields.amount_option("The most that is returned to payers automatically in a UTC day."),
+    ] = None
+    unpaid_days: Annotated[
+        int | None,
+        Field(ge=0, le=_MAX_RULE_DAYS),
+        Option(help="Days after which an unpaid transfer order is cancelled; 0 is never.", show_default="0"),
+    ] = None
 
     @property
     def _limits(self) -> dict[str, int]:
         """The given limits in minor units, by option."""
         given = {"exposure": self.exposure, "tolerance": self.tolerance}
         given |= {"refund-advance": self.refund_advance, "credit-limit": self.credit_limit}
+        given |= {"return-limit": self.return_limit}
         return {name: amount.minor for name, amount in given.items() if amount is not None}
 
     @property
     def _currency(self) -> str:
         """The currency of the limits; empty only if none is given."""
-        amounts = (self.exposure, self.tolerance, self.refund_advance, self.credit_limit)
+        amounts = (self.exposure, self.tolerance, self.refund_advance, self.credit_limit, self.return_limit)
         return common_currency(self.currency, *amounts) or ""
 
     def _collection(self) -> AddCollection | None:
@@ -215,6 +245,7 @@ class AddShop(Command):
         before = {
             "refund-advance": costs.refund_advance_minor,
             "credit-limit": costs.credit_limit_minor,
+            "return-limit": store.find_return_limits(connection, self.shop).get(self._currency, 0),
             # An exposure limit that is not set may mean 0: see `exposure_store`.
             "exposure": store.lock_exposure_limit(connection, self.shop, self._currency) or 0,
             "tolerance": store.lock_tolerance(connection, self.shop, self._currency),
@@ -231,6 +262,7 @@ class AddShop(Command):
         if self.tolerance is not None:
             self._write_tolerance(context, self.tolerance.minor)
         self._write_cost_limits(context)
+        self._write_return_limit(context)
         warning = None
         if (collection := self._collection()) is not None:
             collection.register(context, is_new_shop=before is None)
@@ -245,15 +277,7 @@ class AddShop(Command):
             warning = no_key if warning is None else f"{warning}; {no_key}"
         changed = len(context.session.actions) > recorded
         what = "is registered" if before is None else "has new terms" if changed else "is unchanged"
-        described = [f"{terms.protection_days} days", f"funding {terms.funding}", f"fee {terms.fee_bps} bps"]
-        if terms.period_starts == PeriodStart.DELIVERY:
-            described.append(f"period from delivery, at the latest after {terms.delivery_days} days")
-        if terms.period_starts == PeriodStart.FUNDING:
-            described.append("period from funding")
-        if terms.refund_days:
-            described.append(f"refunds for {terms.refund_days} days after release")
-        if terms.scheduled_payouts:
-            described.append("scheduled payouts")
+        described = _describe(terms)
         described += [f"{name} {money(minor, self._currency)}" for name, minor in self._limits.items()]
         described += [as_text] if as_text else []
         queue = shop_queue(self.shop)[0].name
@@ -274,7 +298,12 @@ class AddShop(Command):
             known.delivery_days if self.delivery_days is None else self.delivery_days,
             known.refund_days if self.refund_days is None else self.refund_days,
             known.scheduled_payouts if self.scheduled_payouts is None else self.scheduled_payouts,
+            known.accept_overpayments if self.accept_overpayments is None else self.accept_overpayments,
+            known.return_after_days if self.return_after_days is None else self.return_after_days,
+            known.unpaid_days if self.unpaid_days is None else self.unpaid_days,
         )
+        if terms.standing_rules() and not known.standing_rules():
+            context.require_finalized(PROMISES, "know no standing rules")
         if terms.period_starts == PeriodStart.FUNDING:
             if terms.funding == Funding.ANNOUNCED:
                 raise CommandFailed(
@@ -340,6 +369,19 @@ class AddShop(Command):
             if old != new:
                 context.record(action, self.shop, {"currency": currency, "before": old, "after": new})
 
+    def _write_return_limit(self, context: Context) -> None:
+        limits, currency = store.find_return_limits(context.connection, self.shop), self._currency
+        before = limits.get(currency, 0)
+        after = self._limits.get("return-limit", before)
+        if after != before:
+            store.write_return_limit(context.connection, self.shop, currency, after)
+            details = {"currency": currency, "before": before, "after": after}
+            context.record("shop_return_limit_changed", self.shop, details)
+        if self.return_after_days and not any((limits | {currency: after}).values()):
+            raise CommandFailed(
+                "--return-after-days returns nothing without a daily limit: add --return-limit '200.00 EUR'"
+            )
+
     def _check_unidentified(self, context: Context) -> str | None:
         """Refuse a second shop with neither a prefix nor an account; outside production, return a warning."""
         try:
@@ -353,3 +395,22 @@ class AddShop(Command):
                 f" suspense; see `holdfast shop collection add {self.shop}`"
             )
         return None
+
+
+def _describe(terms: Terms) -> list[str]:
+    described = [f"{terms.protection_days} days", f"funding {terms.funding}", f"fee {terms.fee_bps} bps"]
+    if terms.period_starts == PeriodStart.DELIVERY:
+        described.append(f"period from delivery, at the latest after {terms.delivery_days} days")
+    if terms.period_starts == PeriodStart.FUNDING:
+        described.append("period from funding")
+    if terms.refund_days:
+        described.append(f"refunds for {terms.refund_days} days after release")
+    if terms.scheduled_payouts:
+        described.append("scheduled payouts")
+    if terms.accept_overpayments:
+        described.append("overpayments accepted")
+    if terms.return_after_days:
+        described.append(f"returns after {terms.return_after_days} days")
+    if terms.unpaid_days:
+        described.append(f"unpaid orders cancelled after {terms.unpaid_days} days")
+    return described

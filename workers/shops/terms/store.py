@@ -23,19 +23,26 @@ class Terms:
     delivery_days: int = 30
     refund_days: int = 0
     scheduled_payouts: bool = False
+    accept_overpayments: bool = False
+    return_after_days: int = 0
+    unpaid_days: int = 0
+
+    def standing_rules(self) -> dict[str, object]:
+        """Return the rules for incoming transfers that are on."""
+        names = ("accept_overpayments", "return_after_days", "unpaid_days")
+        return {name: getattr(self, name) for name in names if getattr(self, name)}
 
     def optional(self) -> dict[str, object]:
         """Return the delivery and refund-after-release terms; empty if all have their default values."""
-        if self == Terms(
-            self.protection_days, self.funding, self.fee_bps, scheduled_payouts=self.scheduled_payouts
-        ):
-            return {}
-        return {name: getattr(self, name) for name in ("period_starts", "delivery_days", "refund_days")}
+        defaults = Terms(self.protection_days, self.funding, self.fee_bps)
+        terms = {name: getattr(self, name) for name in ("period_starts", "delivery_days", "refund_days")}
+        return terms if any(value != getattr(defaults, name) for name, value in terms.items()) else {}
 
     def reported(self) -> dict[str, object]:
         """Return the terms as commands print and record them."""
         basic = {"protection_days": self.protection_days, "funding": self.funding, "fee_bps": self.fee_bps}
-        return basic | self.optional() | ({"scheduled_payouts": True} if self.scheduled_payouts else {})
+        schedules = {"scheduled_payouts": True} if self.scheduled_payouts else {}
+        return basic | self.optional() | schedules | self.standing_rules()
 
 
 def lock_terms(connection: Connection, shop_id: ShopId) -> Terms | None:
@@ -98,3 +105,16 @@ def write_cost_limits(connection: Connection, shop_id: ShopId, currency: str, li
     """Store the cost limits of a shop whose terms are locked."""
     new = insert(shop_cost_limits).values(shop_id=shop_id, currency=currency, **asdict(limits))
     connection.execute(new.on_conflict_do_update(index_elements=["shop_id", "currency"], set_=asdict(limits)))
+
+
+def find_return_limits(connection: Connection, shop_id: ShopId) -> dict[str, int]:
+    """Return the most that a shop's rule may return to payers in a day, in minor units by currency."""
+    limits = select(*shop_cost_limits.c["currency", "return_limit_minor"]).filter_by(shop_id=shop_id)
+    return dict(connection.execute(limits).all())
+
+
+def write_return_limit(connection: Connection, shop_id: ShopId, currency: str, limit_minor: int) -> None:
+    """Store the daily limit on returns of a shop whose terms are locked."""
+    limit = {"return_limit_minor": limit_minor}
+    new = insert(shop_cost_limits).values(shop_id=shop_id, currency=currency, **limit)
+    connection.execute(new.on_conflict_do_update(index_elements=["shop_id", "currency"], set_=limit))

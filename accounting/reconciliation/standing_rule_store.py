@@ -1,0 +1,165 @@
+"""
+SQL for shops' standing rules: which order a credit names, when an order is overdue, and what is returned.
+
+The overdue scan finds work with these conditions, and the handlers test them again under their locks.
+"""
+
+from typing import Final
+
+from accounting.reconciliation.reversal_store import awaits_debit_sql, could_reverse_sql, is_open_reversal_sql
+from accounting.reconciliation.settlement_store import is_from_provider_sql
+from accounting.reconciliation.suspense import IS_OPEN_CREDIT, is_unmatched_credit_sql
+from infra.postgres.lookups import FENCE, filter_sql
+from infra.postgres.references import comparable_sql
+
+_DAY_SECONDS: Final = "(SELECT coalesce(max(protection_day_seconds), 86400) FROM deployment)"
+
+# Lost events or operator actions may still change what a credit or an order is. Once they are back, rules
+# must run again: payouts resume only when the returns that the bank already has are known here.
+IS_RECOVERING: Final = """(
+    EXISTS (SELECT FROM replays WHERE state <> 'finished')
+    OR EXISTS (SELECT FROM open_data_losses WHERE state = 'unchecked')
+    OR EXISTS (SELECT FROM forgotten
+               WHERE state = 'open' OR state = 'replayed' AND actions IS DISTINCT FROM '[]'))"""
+
+# For a credit `c`: a buyer's whole payment, about which neither the bank nor operators have decided.
+IS_BUYERS_CREDIT: Final = f"""(
+    coalesce(c.kind, 'payment') = 'payment' AND c.part_of IS NULL AND c.booked_as IS NULL
+    AND c.taken_minor = 0 AND c.freed_from = '{{}}' AND NOT {is_from_provider_sql("c")})"""
+# For a credit `c` in suspense: its amount there.
+OPEN_MINOR: Final = "CASE WHEN c.payment_id IS NULL THEN c.amount_minor ELSE c.surplus_minor END"
+# For a credit `c`: the order that it funds, or else the only one that its reference and account allow.
+NAMED_PAYMENT: Final = f"""coalesce(c.payment_id, (
+    SELECT (array_agg(named.payment_id))[1]
+    FROM (SELECT * FROM payments
+          WHERE state = 'received' AND reference_key = {comparable_sql("c.bank_reference")} {FENCE}) AS named
+    JOIN shops AS its USING (shop_id)
+    CROSS JOIN LATERAL (SELECT * FROM credit_owners WHERE credit_id = c.credit_id LIMIT 1) AS owner
+    WHERE NOT owner.at_wrong_bank AND coalesce(
+        named.shop_id = owner.shop_id,
+        its.identified_since IS NULL OR named.received_at < greatest(its.identified_since, its.grace_until))
+    HAVING count(*) = 1))"""
+
+
+def any_shop_sql(condition: str) -> str:
+    """Some shop has a rule. It is evaluated once, so that a query costs nothing while no shop does."""
+    return f"(SELECT EXISTS (SELECT FROM shops WHERE {condition}))"
+
+
+def utc_day_sql(moment: str) -> str:
+    return f"CAST({moment} AT TIME ZONE 'UTC' AS date)"
+
+
+def is_unpaid_transfer_sql(p: str) -> str:
+    """The payment `p` awaits its whole amount by bank transfer; the predicate of `payments_unpaid_idx`."""
+    return (
+        f"(coalesce({p}.funded_at, {p}.cancelled_at) IS NULL AND {p}.provider IS NULL"
+        f" AND {p}.state = 'received')"
+    )
+
+
+def credits_like_sql(p: str) -> str:
+    """A subquery for all credits with the reference of the payment `p`."""
+    reference = f"coalesce({p}.reference_key, {comparable_sql(f'{p}.bank_reference')})"
+    return f"(SELECT * FROM bank_credits WHERE {comparable_sql('bank_reference')} = {reference} {FENCE})"
+
+
+def deadline_sql(p: str) -> str:
+    """The last moment of the last day on which the payment `p` may be paid; null without `unpaid_days`."""
+    days = f"(SELECT nullif(unpaid_days, 0) FROM shops WHERE shop_id = {p}.shop_id)"
+    return f"""(
+        to_timestamp((floor(extract(epoch FROM {p}.received_at) / {_DAY_SECONDS}) + {days} + 1)
+                     * {_DAY_SECONDS}) - interval '1 microsecond')"""
+
+
+def lacks_timely_credit_sql(p: str) -> str:
+    """
+    The payment `p` has a deadline, was never funded or released, and has no credit booked by then.
+
+    No credit funds such an order automatically. The bank's booking day decides, not the credit's arrival, so
+    a replay cannot fund an order that had expired.
+    """
+    return f"""CASE WHEN NOT {any_shop_sql("unpaid_days > 0")} THEN false
+        WHEN {p}.funded_at IS NOT NULL OR {p}.charged_back_at IS NOT NULL OR {deadline_sql(p)} IS NULL
+            THEN false
+        ELSE NOT EXISTS (
+                SELECT FROM {credits_like_sql(p)} AS timely
+                WHERE {is_unmatched_credit_sql("timely")}
+                  AND {utc_day_sql("timely.booked_at")} <= {utc_day_sql(deadline_sql(p))})
+             AND NOT EXISTS (
+                SELECT FROM bank_credits WHERE freed_from <> '{{}}' AND freed_from && ARRAY[{p}.payment_id])
+             AND NOT EXISTS (SELECT FROM holds WHERE payment_id = {p}.payment_id AND state = 'released')
+        END"""
+
+
+def other_orders_sql(p: str, *amounts_minor: str) -> str:
+    """A query for the other unpaid orders of `p`'s buyer that cost one of these amounts, each or together."""
+    amounts = ", ".join(amounts_minor)
+    return f"""
+        SELECT other.payment_id FROM (
+            SELECT o.payment_id, o.amount_minor, sum(o.amount_minor) OVER () AS total_minor FROM payments AS o
+            WHERE (o.shop_id, o.buyer_id) = ({p}.shop_id, {p}.buyer_id) AND {is_unpaid_transfer_sql("o")}
+              AND o.currency = {p}.currency AND o.payment_id <> {p}.payment_id
+        ) AS other
+        WHERE other.amount_minor IN ({amounts}) OR other.total_minor IN ({amounts})"""
+
+
+# A replay may fund the order with the other of two duplicates, and the bank would then return both.
+_WAS_RECOVERED: Final = f"""EXISTS (
+    SELECT FROM (
+        SELECT since, finished_at AS until FROM replays
+        UNION ALL SELECT coalesce(forgotten_from, found_at), ended_at FROM forgotten
+    ) AS recovery
+    CROSS JOIN (
+        SELECT p.received_at AS moment
+        UNION ALL SELECT unnest(ARRAY[c.received_at, c.matched_at])
+        UNION ALL SELECT unnest(ARRAY[received_at, matched_at]) FROM {credits_like_sql("p")} AS sibling
+    ) AS booked
+    WHERE moment > recovery.since AND moment <= coalesce(recovery.until, 'infinity'))"""
+# Of two equal entries only one is on a statement, so the bank may have reported one payment twice.
+_MAY_BE_REPORTED_TWICE: Final = f"""EXISTS (
+    SELECT FROM {credits_like_sql("p")} AS twin
+    WHERE (twin.bank_id, twin.amount_minor, {utc_day_sql("twin.booked_at")})
+        = (c.bank_id, c.amount_minor, {utc_day_sql("c.booked_at")})
+      AND (twin.statement_id IS NULL) <> (c.statement_id IS NULL))"""
+_HAS_BOUNCED: Final = """(
+    EXISTS (SELECT FROM credit_returns WHERE credit_id = c.credit_id AND refund_key IS NULL)
+    OR EXISTS (SELECT FROM credit_returns WHERE end_to_end_id = c.end_to_end_id)
+    OR EXISTS (SELECT FROM refunds WHERE end_to_end_id = c.end_to_end_id))"""
+# After a chargeback or a release without a credit, the money may be what the shop or a seller lacks.
+_NEEDS_NO_MONEY: Final = """(
+    p.provider IS NULL AND p.missing_minor = 0 AND p.charged_back_at IS NULL
+    AND (p.funded_at IS NOT NULL OR p.cancelled_at IS NOT NULL AND NOT EXISTS (
+        SELECT FROM holds WHERE payment_id = p.payment_id AND state = 'released')))"""
+
+
+def returnable_sql(credits_: str) -> str:
+    """A query for those rows of the subquery `credits_` that a shop's rule returns, each with `due_at`."""
+    is_returnable = f"""
+        {IS_BUYERS_CREDIT} AND c.currency = p.currency AND {_NEEDS_NO_MONEY}
+        AND {OPEN_MINOR} <= limits.return_limit_minor
+        AND NOT {_HAS_BOUNCED} AND NOT {_WAS_RECOVERED} AND NOT {_MAY_BE_REPORTED_TWICE}
+        AND NOT {awaits_debit_sql("p")}
+        AND NOT EXISTS (
+            SELECT FROM bank_debits AS d WHERE {is_open_reversal_sql("d")} AND {could_reverse_sql("d", "c")})
+        AND NOT EXISTS ({other_orders_sql("p", OPEN_MINOR, f"{OPEN_MINOR} - p.amount_minor")})"""
+    return f"""
+        SELECT c.credit_id, c.bank_id, c.statement_line, c.currency, {OPEN_MINOR} AS amount_minor,
+               p.shop_id, p.order_id, p.reference_key, limits.return_limit_minor,
+               greatest(c.received_at, c.matched_at)
+                   + make_interval(secs => shop.return_after_days * {_DAY_SECONDS}) AS due_at
+        FROM (SELECT * FROM {credits_} AS bank_credits WHERE {filter_sql(IS_OPEN_CREDIT)} {FENCE}) AS c
+        CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = {NAMED_PAYMENT} {FENCE}) AS p
+        JOIN shops AS shop ON shop.shop_id = p.shop_id
+        JOIN shop_cost_limits AS limits ON (limits.shop_id, limits.currency) = (p.shop_id, p.currency)
+        WHERE shop.return_after_days > 0 AND shop.state = 'active' AND {filter_sql(is_returnable)}"""
+
+
+_THIS_CREDIT: Final = "(SELECT * FROM bank_credits AS this WHERE this.credit_id = bank_credits.credit_id)"
+# For a row of `bank_credits`: it is in suspense, and no rule is about to return it. A return that is two days
+# late, for example behind the daily limit, needs operators after all.
+IS_CREDIT_FOR_OPERATORS: Final = f"""({IS_OPEN_CREDIT} AND CASE
+    WHEN {any_shop_sql("return_after_days > 0")} THEN NOT EXISTS (
+        SELECT FROM ({returnable_sql(_THIS_CREDIT)}) AS returnable
+        WHERE due_at > statement_timestamp() - interval '2 days')
+    ELSE true END)"""

@@ -1,0 +1,342 @@
+"""A shop's standing rules fund, return and cancel without operators, and leave doubtful cases to them."""
+
+import itertools
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from accounting.actions.errors import CommandFailed
+from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATORS
+from infra.postgres.deployment import ensure_day_length
+from infra.rabbitmq.topology import PAYMENT_BANK
+from ledger.ids import derive_id
+from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
+from tests.workflow_support.banks import REJECTED, ScriptedBank
+from tests.workflow_support.cards import audit_findings
+from tests.workflow_support.commands import execute
+from tests.workflow_support.events import (
+    bank_credited,
+    bank_debited,
+    credit_data,
+    debit_data,
+    fresh,
+    order_cancelled,
+    order_data,
+    order_paid,
+    refund_requested,
+    statement_closed,
+    statement_data,
+)
+from tests.workflow_support.harness import DAY_SECONDS, Harness, database_engine
+from tests.workflow_support.stepped_clock import stepped_clock
+from workers.escrow.disputes.expiry import expire_orders
+from workers.messages import ExpireOrders, ReturnDueCredits
+from workers.payment.statement_entries.commands import SplitCredit
+from workers.payout.pauses.commands import PausePayouts
+from workers.payout.refunds.return_rule import return_due_credits
+from workers.relay.reconciler import sweep
+from workers.shops.terms.commands import AddShop
+
+# Statements count by currency, so each shop has its own.
+_CURRENCIES = iter(sorted(CURRENCY_DIGITS.keys() - WITHDRAWN_CURRENCIES))
+RETURNS = {"return_after_days": 2, "return_limit": "20000"}
+ALL_RULES = {"accept_overpayments": True, **RETURNS, "unpaid_days": 5}
+
+
+@pytest.fixture(scope="module")
+def clock(database_url):
+    """It stands years ahead, so that the audit, which goes by the real time, finds nothing overdue."""
+    with stepped_clock(database_url) as clock:
+        clock.set(datetime.now(UTC).replace(hour=12, minute=0) + timedelta(days=3_000))
+        yield clock
+
+
+@pytest.fixture(scope="module")
+def engine(database_url, clock):
+    with database_engine(database_url) as engine:
+        with engine.begin() as connection:
+            ensure_day_length(connection, DAY_SECONDS)
+        yield engine
+        assert audit_findings(engine) == {}
+
+
+class Shop:
+    """A shop whose orders cost 10,000, with its buyers and its bank."""
+
+    def __init__(self, harness, clock, **terms):
+        self.harness, self.clock = harness, clock
+        self.id, self.currency, self.account = fresh("shop"), next(_CURRENCIES), fresh("ACC")
+        execute(harness, AddShop(shop=self.id, currency=self.currency, **terms))
+
+    @property
+    def now(self):
+        return self.harness.value("SELECT clock_timestamp()").astimezone(UTC)
+
+    def new_order(self, amount=10_000, **changes):
+        return order_data(splits={"s-1": amount}, currency=self.currency, buyer_id=fresh("b")) | changes
+
+    def report(self, order):
+        self.harness.send_orders(order_paid(self.id, order))
+        return order
+
+    def order(self, amount=10_000, **changes):
+        return self.report(self.new_order(amount, **changes))
+
+    def credit(self, order, amount=None, *, days_ago=0, **changes):
+        booked_at = (self.now - timedelta(days=days_ago)).isoformat()
+        line = credit_data(order, amount=amount or order["amount"], booked_at=booked_at, **changes)
+        self.harness.send_bank_events(bank_credited(line))
+        self.harness.fire_timers("match_credits")
+        return line["statement_line"]
+
+    def statement(self, *, days_ago=1, opening=0, lines=(), **changes):
+        day = (self.now - timedelta(days=days_ago)).date().isoformat()
+        data = statement_data(self.account, day, opening, *lines, currency=self.currency) | changes
+        self.harness.send_bank_events(statement_closed(data))
+
+    def wait(self, days=0):
+        self.clock.step(days * DAY_SECONDS)
+        found = sweep(self.harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)
+        self.harness.run()
+        assert not found["matchable_credits"]
+
+    def events(self, type_, order):
+        emitted = (one for one in self.harness.emitted if one.type == type_)
+        return [one.data for one in emitted if one.data["order_id"] == order["order_id"]]
+
+    def state(self, order):
+        return next((one for one in ("closed", "funded") if self.events(f"order.{one}", order)), "unpaid")
+
+    @property
+    def returned(self):
+        """The amounts that the bank was asked to send back."""
+        return sorted(
+            one.amount_minor for one in self.harness.bank.submitted if one.currency == self.currency
+        )
+
+    @property
+    def to_do(self):
+        query = f"SELECT count(*) FROM bank_credits WHERE currency = :currency AND {IS_CREDIT_FOR_OPERATORS}"
+        return self.harness.value(query, currency=self.currency)
+
+
+@pytest.fixture
+def shop(harness, clock):
+    return Shop(harness, clock, **ALL_RULES)
+
+
+@pytest.mark.parametrize(
+    "amounts", [(10_001,), (10_000, 10_000), (6_000, 4_000), (6_000, 6_000), (1_000, 12_000)], ids=str
+)
+def test_the_buyer_pays_exactly_the_price_in_any_order_of_events(shop, amounts):
+    execute(shop.harness, AddShop(shop=shop.id, return_limit="1000000", currency=shop.currency))
+    histories = sorted(set(itertools.permutations((0, *amounts))))
+    for history in histories:
+        order = shop.new_order()
+        for amount in history:
+            shop.credit(order, amount) if amount else shop.report(order)
+        assert len(shop.events("order.funded", order)) == 1, history
+    assert shop.to_do == 0
+    shop.wait(1)
+    assert shop.returned == []
+    shop.wait(1)
+    assert sum(shop.returned) == len(histories) * (sum(amounts) - 10_000)
+
+
+def test_parts_fund_an_order_together_with_its_refund(shop):
+    order = shop.order()
+    shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 2_000}))
+    shop.credit(order, 5_000)
+    shop.credit(order, 2_999)
+    assert (shop.state(order), shop.to_do) == ("unpaid", 2)
+    shop.credit(order, 1)
+    shop.wait(2)
+    assert (shop.state(order), shop.returned, shop.to_do) == ("funded", [], 0)
+    assert shop.events("refund.settled", order)
+
+
+def test_every_rule_is_off_by_default_and_then_covers_what_is_waiting(harness, clock):
+    shop = Shop(harness, clock)
+    overpaid, unpaid = shop.order(), shop.order()
+    shop.credit(overpaid, 10_500)
+    shop.wait(30)
+    shop.statement()
+    shop.wait()
+    assert (shop.state(overpaid), shop.state(unpaid), shop.to_do) == ("unpaid", "unpaid", 1)
+    with pytest.raises(CommandFailed, match="--return-limit"):
+        execute(harness, AddShop(shop=shop.id, return_after_days=2))
+    execute(harness, AddShop(shop=shop.id, currency=shop.currency, **ALL_RULES))
+    shop.wait()
+    shop.wait(2)
+    assert (shop.state(overpaid), shop.state(unpaid), shop.returned) == ("funded", "closed", [500])
+
+
+def test_returns_keep_to_the_daily_limit(shop):
+    order = shop.order()
+    for amount in (10_000, 9_000, 9_000, 9_000, 20_001):
+        shop.credit(order, amount)
+    shop.wait(2)
+    every = shop.harness.execute("SELECT credit_id FROM bank_credits WHERE currency = :c", c=shop.currency)
+    return_due_credits(shop.harness.transactions, [ReturnDueCredits(credit_ids=[id_ for (id_,) in every])])
+    shop.wait()
+    assert (shop.returned, shop.to_do) == ([9_000] * 2, 1)
+    shop.wait(1)
+    assert shop.returned == [9_000] * 3
+
+
+def test_only_a_buyers_credit_for_a_funded_or_cancelled_order_is_returned(shop):
+    funded, cancelled, unpaid, recalled = (shop.order() for _ in range(4))
+    shop.harness.send_buyer_requests(order_cancelled(shop.id, cancelled))
+    shop.credit(funded)
+    shop.credit(recalled)
+    shop.harness.send_bank_events(bank_debited(debit_data(recalled)))
+    shop.harness.send_buyer_requests(order_cancelled(shop.id, recalled))
+    shop.credit(cancelled, 700)
+    shop.credit(recalled, 701)
+    shop.credit(unpaid, 702)
+    shop.credit(funded, 703, bank_reference="Deposit")
+    shop.credit(funded, 704, kind="other")
+    # One payment, reported by a notification and by a statement.
+    shop.credit(funded, 705)
+    shop.credit(funded, 705, statement_id="st-1")
+    shop.wait(2)
+    assert (shop.returned, shop.to_do) == ([700], 6)
+
+
+def test_a_return_waits_for_a_debit_that_may_reverse_it_and_for_a_pause(shop):
+    debited, other = shop.order(), shop.order()
+    shop.credit(debited, 10_500)
+    shop.credit(other, 10_600)
+    shop.harness.send_bank_events(bank_debited(debit_data(debited, amount=300)))
+    with shop.harness.backlog(PAYMENT_BANK):
+        shop.wait(2)
+    assert shop.returned == []
+    shop.wait()
+    shop.credit(other, 700)
+    execute(shop.harness, PausePayouts(shop=shop.id, why="x"))
+    shop.wait(2)
+    assert shop.returned == [600]
+
+
+def test_a_return_that_bounced_is_left_to_operators(engine, clock):
+    harness = Harness(engine, bank=ScriptedBank(submit=[REJECTED], find=[REJECTED]))
+    shop = Shop(harness, clock, **ALL_RULES)
+    shop.credit(shop.order(), 10_500)
+    for _ in range(3):
+        shop.wait(2)
+        harness.fire_timers("check_credit_return")
+    states = harness.execute("SELECT state FROM credit_returns WHERE rule_shop_id = :shop", shop=shop.id)
+    assert (states, shop.to_do) == ([("failed",)], 1)
+    harness.close()
+
+
+def test_a_returns_id_does_not_depend_on_refunds_before_it(shop):
+    order = shop.order()
+    shop.credit(order, 7_000)
+    line = shop.credit(order, 8_000)
+    shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 10_000}))
+    shop.wait(2)
+    credit_id = shop.harness.value("SELECT credit_id FROM bank_credits WHERE statement_line = :l", l=line)
+    assert sum(shop.returned) == 15_000
+    assert shop.harness.bank.submitted[-1].end_to_end_id == derive_id("credit_return:0", credit_id).hex
+
+
+def test_no_duplicate_is_returned_if_a_replay_has_booked_or_matched_one(shop):
+    before, matched, booked = shop.order(), shop.new_order(), shop.order()
+    for order, amount in ((before, 10_300), (matched, 10_000), (matched, 10_000), (booked, 10_000)):
+        shop.credit(order, amount)
+    shop.wait(1)
+    shop.harness.execute(
+        "INSERT INTO replays (since, reached_at, asked_by, why)"
+        " SELECT since, since, 'ada', 'x' FROM (SELECT clock_timestamp() - interval '1 hour' AS since) AS one"
+    )
+    shop.report(matched)
+    shop.credit(booked)
+    shop.wait(2)
+    assert shop.returned == []
+    shop.harness.execute("UPDATE replays SET state = 'finished', finished_at = clock_timestamp()")
+    shop.wait(2)
+    assert (shop.returned, shop.to_do) == ([300], 2)
+
+
+@pytest.mark.parametrize("others", [(2_500,), (1_000, 1_500)], ids=str)
+def test_one_transfer_for_a_buyers_orders_is_left_to_operators(shop, others):
+    orders = [shop.order(amount, buyer_id="b-1") for amount in (10_000, *others)]
+    strangers = shop.order(2_500)
+    line = shop.credit(orders[0], 12_500)
+    shop.wait(6)
+    shop.statement()
+    shop.wait()
+    assert {shop.state(order) for order in orders} == {"unpaid"}
+    assert (shop.state(strangers), shop.returned, shop.to_do) == ("closed", [], 1)
+    named = [order["order_id"] for order in orders]
+    execute(shop.harness, SplitCredit(bank="sim", line=line, shop=shop.id, order=named, why="x"))
+    assert {shop.state(order) for order in orders} == {"funded"}
+
+
+def test_a_second_payment_that_fits_the_buyers_next_order_is_left_to_operators(shop):
+    first, second = shop.order(buyer_id="b-1"), shop.order(buyer_id="b-1")
+    shop.credit(first)
+    shop.credit(first)
+    shop.wait(6)
+    shop.statement()
+    shop.wait()
+    assert (shop.state(second), shop.returned, shop.to_do) == ("unpaid", [], 1)
+
+
+def test_an_order_expires_only_after_complete_statements_to_its_deadline(shop):
+    order, timely = shop.order(), shop.order()
+    unnamed = shop.order(7_000)
+    shop.credit(unnamed, 7_000, bank_reference="My order")
+    payment_id = shop.harness.value("SELECT payment_id FROM payments WHERE order_id = :order_id", **order)
+
+    def is_still_open():
+        shop.wait()
+        expire_orders(shop.harness.transactions, [ExpireOrders(payment_ids=[payment_id])])
+        return shop.state(order) == "unpaid"
+
+    shop.wait(5)
+    shop.statement(days_ago=0, sequence=1)
+    shop.wait(1)
+    assert is_still_open(), "more may have been booked on the last day"
+    shop.statement(opening=10_000, sequence=3)
+    assert is_still_open(), "a statement is missing"
+    shop.statement(lines=[10_000], sequence=2, statement_id="st-2")
+    assert is_still_open(), "an entry is missing"
+    shop.credit(timely, days_ago=1, account=shop.account, statement_id="st-2")
+    assert not is_still_open()
+    [closed] = shop.events("order.closed", order)
+    assert (closed["expired"], closed["holds"][0]["amount"]) == (True, 10_000)
+    assert (shop.state(timely), shop.state(unnamed)) == ("funded", "unpaid")
+
+
+@pytest.mark.parametrize("amount", [10_000, 10_500])
+@pytest.mark.parametrize("first", ["credit", "statement"])
+def test_a_late_payment_goes_back_whether_or_not_the_order_has_expired(shop, first, amount):
+    order = shop.order()
+    shop.wait(6)
+    steps = [lambda: shop.credit(order, amount), shop.statement]
+    for step in steps if first == "credit" else reversed(steps):
+        step()
+        shop.clock.step(1)
+        shop.wait()
+    shop.wait(2)
+    assert (shop.state(order), shop.returned) == ("closed", [amount])
+
+
+def test_an_order_that_has_had_money_or_a_release_never_expires(harness, clock):
+    shop = Shop(harness, clock, **ALL_RULES)
+    part, recalled = shop.order(), shop.order()
+    shop.credit(part, 6_000)
+    shop.credit(recalled)
+    harness.send_bank_events(bank_debited(debit_data(recalled)))
+    trusting = Shop(harness, clock, funding="announced", exposure="10000", protection_days=3, unpaid_days=5)
+    released = trusting.order()
+    shop.wait(6)
+    shop.statement()
+    trusting.statement()
+    shop.wait()
+    shop.credit(part, 4_000)
+    shop.credit(recalled)
+    trusting.credit(released)
+    assert [len(shop.events("order.funded", order)) for order in (part, recalled, released)] == [1, 2, 1]
