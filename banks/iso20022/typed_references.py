@@ -26,7 +26,7 @@ _DATE = re.compile(
 _CREDITOR_REFERENCE = re.compile(r"RF[0-9]{2}[A-Z0-9]{1,21}")
 _CREDITOR_START = re.compile(rf"(?<![^\W_])R{_SEPARATOR.pattern}*F")
 _AFTER_CHECK_DIGITS = re.compile(r"RF[0-9]{2}\Z")
-_PRINTED = re.compile(r"RF[0-9]{2}(?: [A-Z0-9]{4})* (?=[A-Z]*[0-9])[A-Z0-9]{1,4}")
+_PRINTED = re.compile(r"RF[0-9]{2}([ -])(?:[A-Z0-9]{4}\1)*(?=[A-Z]{0,3}[0-9])[A-Z0-9]{1,4}(?![^\W_])")
 # One element of a regular expression: an escape, a set, or a character.
 _ELEMENT = re.compile(r"\\.|\[\^?\]?(?:\\.|[^\]\\])*\]|.", re.DOTALL)
 _LITERAL_SEPARATORS = {"-": "-", r"\-": "-", "[-]": "-", r"\.": ".", "[.]": "."}
@@ -50,8 +50,14 @@ def find_creditor_references(text: str) -> set[str]:
     if _PRINTED.fullmatch(text):
         # It is one reference in groups of four, and one in 97 of its beginnings is valid by chance.
         return set(filter(is_creditor_reference, [without_separators(text)]))
-    starts = _CREDITOR_START.finditer(text)
-    return {one for start in starts for one in _readings(text, start.start()) if is_creditor_reference(one)}
+    found: set[str] = set()
+    for start in (match.start() for match in _CREDITOR_START.finditer(text)):
+        valid = set(filter(is_creditor_reference, _readings(text, start)))
+        # Among other words too, the beginnings of a valid reference in groups of four are no references.
+        if (printed := _PRINTED.match(text, start)) and (whole := without_separators(printed[0])) in valid:
+            valid = {one for one in valid if len(one) >= len(whole)}
+        found |= valid
+    return found
 
 
 def unwrap(lines: Sequence[str], full_lengths: frozenset[int]) -> str:

@@ -11,7 +11,7 @@ _ONE_CREDIT = (
     paying.pays_exactly,
     paying.pays_before_the_order_is_reported,
     paying.pays_late,
-    paying.damages_the_reference,
+    paying.leaves_out_the_reference,
 )
 
 

@@ -45,6 +45,7 @@ every_seconds = {DAY_SECONDS}
 [statements]
 every_business_day = false
 references = ["M[A-Z]{{4}}-[0-9]{{6}}"]
+ignore_separators = true
 
 [folders]
 settle_seconds = 0

@@ -8,6 +8,7 @@ from fractions import Fraction
 
 from tests.marketplace.clock import DAY_SECONDS, days, until
 from tests.marketplace.promises import Promise, Subject, money, require
+from tests.marketplace.references import as_typed, new_reference
 
 
 @dataclass(eq=False)
@@ -39,9 +40,12 @@ class Order(Subject):
         super().__init__(id_, parent.story if parent else id_, shop.world.rng(id_))
         self.items, self.is_card = items, is_card
         self.amount = sum(item.price for item in items)
-        self.reference = f"{shop.prefix}-{len(shop.orders) + 1:06d}"
+        self.reference = new_reference(shop, len(shop.orders) + 1)
+        self.typed_reference = as_typed(self.reference, shop.world.rng(f"{id_} typing"))
         self.card_reference = f"pi_{self.reference}"
         self.buyer = shop.world.bank.open_account("Buyer", self, shop)
+        self.payer = self.buyer
+        """The account from which it is paid; that of another order if one buyer pays both at once."""
         self.protection_days = self.rng.choice((shop.terms.protection_days,) * 4 + (3, 5))
         self.credit = None
         """The one bank entry that pays the order, if a single one does."""
@@ -70,7 +74,7 @@ class Order(Subject):
         self._reported_at = time.time()
         await self.send(
             "order.paid",
-            buyer_id="b-1",
+            buyer_id=f"b-{self.payer.iban[-10:]}",
             amount=self.amount,
             currency="EUR",
             paid_at=datetime.now(UTC).isoformat(),
@@ -88,7 +92,9 @@ class Order(Subject):
         await self.send("order.delivered", may=["already_resolved"])
 
     def transfer(self, amount, purpose=None, *related, text=None):
-        return self.shop.world.bank.credit(self.buyer, amount, text or self.reference, purpose, *related)
+        """Without a `purpose`, operators leave the credit alone, so Holdfast must handle it."""
+        text = text or self.typed_reference
+        return self.shop.world.bank.credit(self.buyer, amount, text, purpose, *related)
 
     def pay(self):
         """Pay the whole amount."""
@@ -151,7 +157,19 @@ class Order(Subject):
         await until(lambda: not self.buyers_error(), self.buyers_error)
         await until(has_ended, f"{self.id} to wait for nothing")
 
+    def check_funding(self):
+        """Check that only the buyer's own transfers have funded the order, apart from operators' mistakes."""
+        funded = self.events("order.funded")
+        if self.is_card or not funded or self.events("order.unfunded", reason="match_undone"):
+            return
+        entries = self.shop.world.bank.entries.values()
+        paid = sum(one.amount for one in entries if one.account is self.payer and one.amount > 0)
+        credited = sum(event.data.get("credited", event["amount"]) for event in funded)
+        message = f"{money(credited)} have funded the order, and its buyer has sent {money(paid)}"
+        require(credited <= paid, Promise.EVERYONE, message, self)
+
     def check(self):
+        self.check_funding()
         self.check_protection()
         require(not self.sellers_error(), Promise.SELLER, self.sellers_error(), self)
         require(not self.buyers_error(), Promise.EVERYONE, self.buyers_error(), self)

@@ -12,6 +12,14 @@ def is_confirmed(terms):
     return terms.funding == "confirmed"
 
 
+def _without_rules(order, purpose):
+    """Return why operators must handle a credit, or None if the shop's standing rules must."""
+    if not order.shop.terms.accept_overpayments:
+        return purpose
+    order.shop.world.operators.repaid_from_suspense.add(order.buyer)
+    return None
+
+
 @PAYMENTS.add(800)
 async def pays_exactly(order):
     await order.report()
@@ -43,15 +51,17 @@ async def pays_short(order):
 @PAYMENTS.add(8, method="transfer")
 async def pays_too_much(order):
     await order.report()
-    await _funded_by(order, order.transfer(order.amount + order.rng.choice((1, 10_00)), "overpayment"))
+    amount = order.amount + order.rng.choice((1, 10_00))
+    await _funded_by(order, order.transfer(amount, _without_rules(order, "overpayment")))
 
 
 @PAYMENTS.add(6, method="transfer")
 async def pays_twice(order):
     await order.report()
-    credits_ = [order.transfer(order.amount, "duplicate payment")]
+    purpose = _without_rules(order, "duplicate payment")
+    credits_ = [order.transfer(order.amount, purpose)]
     await days(order.rng.random())
-    credits_.append(order.transfer(order.amount, "duplicate payment"))
+    credits_.append(order.transfer(order.amount, purpose))
     order.fundings.append(lambda: min(credit.reported_at for credit in credits_))
 
 
@@ -60,19 +70,21 @@ async def pays_in_parts(order):
     await order.report()
     first = order.transfer(order.amount // 2)
     await days(order.rng.random())
-    await _funded_by(order, order.transfer(order.amount - first.amount, "payment in parts", first))
+    purpose = None if order.shop.terms.accept_overpayments else "payment in parts"
+    await _funded_by(order, order.transfer(order.amount - first.amount, purpose, first))
 
 
-@PAYMENTS.add(30, method="transfer")
-async def damages_the_reference(order):
+@PAYMENTS.add(3, method="transfer")
+async def leaves_out_the_reference(order):
     await order.report()
-    order.credit = order.transfer(order.amount, "damaged reference", text="My order, thank you")
+    order.credit = order.transfer(order.amount, "missing reference", text="My order, thank you")
     await _funded_by(order, order.credit)
 
 
 @PAYMENTS.add(3, method="transfer")
 async def pays_two_orders_at_once(order):
     other = Order(order, f"{order.id}-b", [Item(order.items[0].seller, 25_00)], is_card=False)
+    other.payer = order.buyer
     await order.report()
     await other.report()
     credit = order.transfer(order.amount + other.amount, "one transfer for two orders", other)
@@ -117,12 +129,15 @@ async def never_pays_a_trusting_shop(order):
 @PAYMENTS.add(3, method="transfer", needs=is_confirmed, is_final=True)
 async def pays_after_the_cancellation(order):
     await never_pays(order)
-    credit = order.transfer(order.amount, "payment of a cancelled order")
-    if order.rng.random() < 0.5:
+    credit = order.transfer(order.amount, _without_rules(order, "payment of a cancelled order"))
+    if order.rng.random() < (0.5 if order.shop.world.is_rough else 0.05):
         # The first return bounces, and the credit is in suspense again.
         order.buyer.fates.append(order.rng.choice(("rejected", "returned")))
-        await until(lambda: credit.is_booked and not order.buyer.fates, "the return in a payment file")
-        credit.is_booked = False
+        await until(
+            lambda: (credit.is_booked or not credit.purpose) and not order.buyer.fates,
+            "the return in a payment file",
+        )
+        credit.purpose, credit.is_booked = "bounced return", False
 
 
 @PAYMENTS.add(10, method="card")

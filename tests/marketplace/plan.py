@@ -2,7 +2,7 @@
 
 import random
 import string
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from tests.marketplace.after_sale import AFTER_SALE, keeps_everything
 from tests.marketplace.behaviours import Behaviour
@@ -44,17 +44,19 @@ class Plan:
     """
     In the rough mix every behaviour is dealt once, and then each shop draws evenly from its own subset.
 
-    In the ordinary mix all shops draw from all behaviours, at their assumed rates.
+    In the ordinary mix all shops draw from all behaviours, at their assumed rates, and have the standing
+    rules and a tolerance. In the rough mix two in five have the rules.
     """
 
     def __init__(self, seed, orders, mix="rough"):
-        self._rng, self._is_rough = random.Random(f"{seed} plan"), mix == "rough"
+        self._rng, self.is_rough = random.Random(f"{seed} plan"), mix == "rough"
         self._prefixes = set()
         self.shops = self._draw_shops(max(_FEWEST_SHOPS, orders // _ORDERS_PER_SHOP))
+        self._deal_terms(random.Random(f"{seed} rules"))
         self._draw_sellers(max(2 * len(self.shops), orders // _ORDERS_PER_SELLER))
         self._draw_orders(orders)
         self._draw_incidents()
-        if self._is_rough:
+        if self.is_rough:
             self.shops += [self._own_shop(play, terms) for play, terms in OWN_SHOPS.items()]
 
     def _own_shop(self, play, terms):
@@ -76,24 +78,31 @@ class Plan:
             for number, terms in enumerate(drawn, 1)
         ]
 
+    def _deal_terms(self, rng):
+        for number, shop in enumerate(self.shops):
+            shop.terms = replace(shop.terms, has_rf_references=number % 2 == 0)
+            if not self.is_rough:
+                shop.terms = replace(shop.terms, tolerance=2_00)
+            if not self.is_rough or number % 5 < 2:
+                shop.terms = shop.terms.with_standing_rules(rng)
+
     def _draw_subset(self, terms):
         return [
             one
             for one in BEHAVIOURS
-            if one.needs(terms)
-            and (one.play in _UNEVENTFUL or not self._is_rough or self._rng.random() < 0.5)
+            if one.needs(terms) and (one.play in _UNEVENTFUL or not self.is_rough or self._rng.random() < 0.5)
         ]
 
     def _deal(self, behaviours):
         """Yield each behaviour once, with a shop whose terms allow it."""
-        for behaviour in behaviours if self._is_rough else ():
+        for behaviour in behaviours if self.is_rough else ():
             yield self._rng.choice([shop for shop in self.shops if behaviour.needs(shop.terms)]), behaviour
 
     def _draw(self, shop, behaviours, fits=bool):
         candidates = [one for one in behaviours if one in shop.behaviours and fits(one)]
         rough = [len(candidates) / 3 if one.play in _UNEVENTFUL else 1 for one in candidates]
         return self._rng.choices(
-            candidates, rough if self._is_rough else [one.ordinary for one in candidates]
+            candidates, rough if self.is_rough else [one.ordinary for one in candidates]
         )[0]
 
     def _draw_sellers(self, count):
@@ -139,7 +148,7 @@ class Plan:
             shop.incidents.append(incident)
         for shop in self.shops:
             for one in INCIDENTS:
-                chance = 0.3 if self._is_rough else one.ordinary / 1000
+                chance = 0.3 if self.is_rough else one.ordinary / 1000
                 if one in shop.behaviours and one not in shop.incidents and self._rng.random() < chance:
                     shop.incidents.append(one)
 

@@ -154,10 +154,11 @@ def _step_for(entry):
         "company's funding": ("book funding",),
         "bank charge": ("book charge",),
         "payment of a cancelled order": ("suspense return",),
+        "bounced return": ("suspense return",),
         "duplicate payment": is_funded and ("suspense return",),
         "overpayment": ("suspense return",) if is_funded else ("suspense accept", shop, order),
         "short payment": ("suspense accept", shop, order),
-        "damaged reference": ("suspense assign", shop, order),
+        "missing reference": ("suspense assign", shop, order),
         "payment in parts": earlier and ("suspense combine", earlier, shop, order),
         "one transfer for two orders": isinstance(related, Order)
         and ("suspense split", shop, order, f"--order={related.id}"),

@@ -174,7 +174,7 @@ async def has_a_credit_assigned_to_the_wrong_order(shop):
         await operators.decide(unpaid, "mistake", "suspense", "undo", *entry)
     assigned_at = time.time()
     paid.fundings.append(lambda: assigned_at)
-    await operators.decide(paid, "damaged reference", *assign, f"--order={paid.id}")
+    await operators.decide(paid, "missing reference", *assign, f"--order={paid.id}")
     await unpaid.send("order.cancelled")
     unpaid.items[0].kept = 0
     await asyncio.gather(paid.ends(), unpaid.ends())
@@ -205,6 +205,20 @@ async def loses_the_dispute_queue(shop):
     await days(order.protection_days)
     await operators.decide(shop, "missing queue", "topology", "apply", run=operators.read)
     await dispute
+
+
+@in_own_shop(unpaid_days=1, return_after_days=1, return_limit=80_00)
+async def is_paid_after_an_order_has_expired(shop):
+    order = (await _new_seller(shop)).new_order(80_00)
+    await order.report()
+    await days(shop.terms.unpaid_days + 1)
+    # The bank sends statements only for days with entries.
+    shop.world.bank.credit(shop.account, 10_00, "Deposit", "first deposit")
+    await shop.event("order.closed", order_id=order.id, expired=True)
+    order.items[0].kept = 0
+    shop.world.operators.repaid_from_suspense.add(order.buyer)
+    order.transfer(order.amount)
+    await order.ends()
 
 
 # These would delay every shop, so they run after the trading, one at a time.

@@ -9,11 +9,23 @@ from dataclasses import dataclass
 from tests.marketplace.clock import DAY_SECONDS
 from tests.marketplace.installation import RUNS, Holdfast
 from tests.marketplace.plan import BEHAVIOURS, Plan
+from tests.marketplace.references import RETYPED_SHARE
 from tests.marketplace.shop_stories import INCIDENTS
 from tests.marketplace.world import World
 from tests.workflow_support.memory_folders import link_into_memory
 
 _ONCE_PER_SHOP = ("first deposit", "closing deposit", "closing", "repayment of a debt")
+_INCOMING_MONEY = (
+    *(
+        "overpayment",
+        "duplicate payment",
+        "payment in parts",
+        "payment of a cancelled order",
+        "bounced return",
+    ),
+    *("short payment", "missing reference", "one transfer for two orders", "recall", "unpaid order"),
+)
+_MOST_FOR_INCOMING_MONEY = 5
 _STORIES_SHOWN, _LINES_SHOWN = 5, 120
 
 
@@ -79,6 +91,9 @@ def describe_decisions(world, options):
     for cause, count in (*counted, ("in all", sum(count for _, count in counted))):
         yield f"{count * 1000 / max(orders, 1):8.1f}  {cause}"
     if options.mix == "ordinary":
+        incoming = sum(world.operators.decisions[cause] for cause in _INCOMING_MONEY) * 1000 / max(orders, 1)
+        yield f"{incoming:8.1f}  of these for buyers' transfers (target: at most {_MOST_FOR_INCOMING_MONEY})"
+        yield f"\nEvery shop has the standing rules, and {RETYPED_SHARE:.0%} of buyers retype the reference."
         yield "\nAssumed weights, per about 1,000 orders of the payment method, sellers or shops:"
         for one in BEHAVIOURS:
             whose = "shops" if one in INCIDENTS else one.method

@@ -1,8 +1,11 @@
 """A shop's terms, as the options of the commands that set them."""
 
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 
 from tests.marketplace.promises import money
+
+# The plan deals these in turn, after the draw.
+_DEALT = {"accept_overpayments", "return_after_days", "return_limit", "unpaid_days", "has_rf_references"}
 
 
 @dataclass(frozen=True)
@@ -22,6 +25,10 @@ class Terms:
     credit_limit: int = 0
     verification: str = "off"
     scheduled_payouts: bool = False
+    accept_overpayments: bool = False
+    return_after_days: int = 0
+    return_limit: int = 0
+    unpaid_days: int = 0
     # `holdfast seller limits`
     per_withdrawal: int = 0
     minimum: int = 0
@@ -32,6 +39,7 @@ class Terms:
     report_format: str = "generic"
     deposit: int = 0
     card_share: float = 0.5
+    has_rf_references: bool = False
 
     @classmethod
     def draw(cls, rng):
@@ -64,6 +72,11 @@ class Terms:
             card_share=rng.choice((0.2, 0.5, 0.8)),
         )
 
+    def with_standing_rules(self, rng):
+        """Orders get longer than a slow machine needs to pay them; a shop of its own lets one expire."""
+        returns = {"return_after_days": rng.choice((1, 2)), "return_limit": 50_000_00}
+        return replace(self, accept_overpayments=True, unpaid_days=90, **returns)
+
     def shop_options(self):
         return _options(
             protection_days=self.protection_days,
@@ -78,6 +91,10 @@ class Terms:
             credit_limit=euros(self.credit_limit),
             verification=self.verification,
             scheduled_payouts=self.scheduled_payouts,
+            accept_overpayments=self.accept_overpayments,
+            return_after_days=self.return_after_days,
+            return_limit=euros(self.return_limit),
+            unpaid_days=self.unpaid_days,
         )
 
     def seller_options(self):
@@ -91,8 +108,9 @@ class Terms:
 
 
 def are_varied(drawn):
-    """Whether these shops differ in every term, and have every channel and every start of the period."""
-    values = {field.name: {getattr(terms, field.name) for terms in drawn} for field in fields(Terms)}
+    """Whether these shops differ in every drawn term, and have every channel and start of the period."""
+    names = {field.name for field in fields(Terms)} - _DEALT
+    values = {name: {getattr(terms, name) for terms in drawn} for name in names}
     return min(map(len, values.values())) > 1 and len(values["channel"]) == len(values["period_starts"]) == 3
 
 

@@ -82,6 +82,7 @@ class World:
             await asyncio.wait(self._stories)
 
     async def run(self, plan):
+        self.is_rough = plan.is_rough
         async with self.http, asyncio.TaskGroup() as self._group:
             try:
                 await self._run(plan)

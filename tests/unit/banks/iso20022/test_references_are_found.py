@@ -1,6 +1,7 @@
 """A reference is found where the payer wrote it; where two could be meant, none is."""
 
 from dataclasses import replace
+from textwrap import wrap
 from types import SimpleNamespace
 
 import pytest
@@ -123,3 +124,14 @@ def test_a_repeated_entry_is_recognised_although_its_reference_was_respelled():
     entry = replace(ENTRY, details=(Detail(text=("acme 100.001",)),))
     booked = SimpleNamespace(bank_reference="ACME-100001", text="acme 100.001")
     assert _reads_alike(entry, booked)
+
+
+@pytest.mark.parametrize("separator", [" ", "-"])
+def test_every_reference_in_groups_of_four_is_found_among_words(separator):
+    """Some of them have a beginning with valid check digits."""
+    for number in range(1_000):
+        body = f"ACME{number:08d}"
+        digits = "".join(str(int(character, 36)) for character in f"{body}RF00")
+        reference = f"RF{98 - int(digits) % 97:02d}{body}"
+        text = f"Order {separator.join(wrap(reference, 4))}, thank you"
+        assert ReferenceFinder([]).find(ENTRY, Detail(text=(text,))) == reference
