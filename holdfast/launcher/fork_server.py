@@ -16,6 +16,7 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from importlib import import_module
@@ -39,7 +40,6 @@ _PADDING_BYTES: Final = 32_768
 _IMPORTED_LATE: Final = ("sqlalchemy.dialects.postgresql.psycopg",)
 # The addresses at which the arguments and the environment begin and end, in /proc/self/stat after the name.
 _ADDRESS_FIELDS: Final = slice(45, 49)
-_ANSWER_SECONDS: Final = 30
 _PR_SET_PDEATHSIG: Final = 1
 _PR_SET_CHILD_SUBREAPER: Final = 36
 _prctl: Final = ctypes.CDLL(None, use_errno=True).prctl
@@ -57,6 +57,11 @@ class ForkedProcess:
             pid, status = os.waitpid(self.pid, os.WNOHANG)
             if pid:
                 self.returncode = os.waitstatus_to_exitcode(status)
+        return self.returncode
+
+    def wait(self) -> int:
+        if self.returncode is None:
+            self.returncode = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
         return self.returncode
 
     def terminate(self) -> None:
@@ -86,15 +91,15 @@ def _start_up_variables(environment: Mapping[str, str]) -> dict[str, str]:
 class ForkServer:
     """A running fork server. It exits when it is closed or its owner dies."""
 
-    def __init__(self, modules: Collection[str]) -> None:
-        """Start importing these modules, without waiting for it."""
+    def __init__(self, modules: Collection[str], environment: Mapping[str, str] = os.environ) -> None:
+        """Start importing these modules, without waiting; of `environment` it gets only what Python needs."""
+        self._one_request = threading.Lock()
         self._control, theirs = socket.socketpair()
-        self._control.settimeout(_ANSWER_SECONDS)
         with theirs:
             self._process = subprocess.Popen(  # noqa: S603 - our own command, no shell is involved
                 [*python_command(__name__), *modules],
                 stdin=theirs.fileno(),
-                env=_start_up_variables(os.environ) | {_PADDING_VARIABLE: " " * _PADDING_BYTES},
+                env=_start_up_variables(environment) | {_PADDING_VARIABLE: " " * _PADDING_BYTES},
                 start_new_session=True,
             )
 
@@ -104,32 +109,41 @@ class ForkServer:
         return not select.select([self._control], [], [], 0)[0]
 
     def fork(
-        self, module: str, environment: Mapping[str, str], *, output: int | None, ends_with_parent: bool
+        self,
+        arguments: Sequence[str],
+        environment: Mapping[str, str],
+        *,
+        outputs: Sequence[int] = (),
+        ends_with_parent: bool,
     ) -> ForkedProcess:
         """
-        Run a module as `python -m` does, in a new session; `output` replaces its standard output and error.
+        Run `python -m ARGUMENTS` in a new session; `outputs` replace its standard output and standard error.
 
         Raises:
             OSError: the server has died or cannot fork; nothing was started.
         """
         ours, theirs = socket.socketpair()
-        ours.settimeout(_ANSWER_SECONDS)
         with ours:
-            with theirs:
-                self._adopt_child([theirs.fileno(), *([] if output is None else [output])])
+            with theirs, self._one_request:
+                self._adopt_child([theirs.fileno(), *outputs])
             if not (pid := ours.recv(32)):
                 raise ConnectionError("the fork server started no process")
-            parent = os.getpid() if ends_with_parent else None
-            request = {"module": module, "environment": dict(environment), "ends_with": parent}
+            request = {
+                "arguments": list(arguments),
+                "environment": dict(environment),
+                "folder": str(Path.cwd()),
+                "ends_with": os.getpid() if ends_with_parent else None,
+            }
             ours.sendall(json.dumps(request).encode())
         return ForkedProcess(int(pid))
 
     def _adopt_child(self, descriptors: list[int]) -> None:
         """Have the server fork twice; the kernel gives the orphaned grandchild to the nearest subreaper."""
+        # The server sends one byte whenever it is ready for a request.
+        self._control.recv(1, socket.MSG_PEEK)
         if _prctl(_PR_SET_CHILD_SUBREAPER, ctypes.c_ulong(1)):
             raise OSError(ctypes.get_errno(), "cannot become a subreaper")
         try:
-            # The server sends one byte whenever it is ready for a request.
             self._control.recv(1)
             socket.send_fds(self._control, [b"."], descriptors)
             if not self._control.recv(1, socket.MSG_PEEK):
@@ -144,13 +158,15 @@ class ForkServer:
         self._process.wait()
 
 
+def _program_of(module: str) -> str:
+    """Return the module that `python -m` runs for this name."""
+    return f"{module}.__main__" if hasattr(import_module(module), "__path__") else module
+
+
 def _import_all(modules: Iterable[str]) -> None:
     gc.disable()
     for name in modules:
-        program = f"{name}.__main__" if hasattr(import_module(name), "__path__") else name
-        import_module(program)
-        # A child runs it again, as `__main__`.
-        del sys.modules[program]
+        import_module(_program_of(name))
     for name in _IMPORTED_LATE:
         import_module(name)
     # A collection writes to each object that it visits, which would copy the shared pages into every child.
@@ -164,7 +180,7 @@ def _serve() -> list[int]:
         while True:
             try:
                 control.sendall(b".")
-                _, descriptors, _, _ = socket.recv_fds(control, 1, 2)
+                _, descriptors, _, _ = socket.recv_fds(control, 1, 3)
             except ConnectionError:
                 descriptors = []
             if not descriptors:
@@ -178,14 +194,13 @@ def _serve() -> list[int]:
                 os.close(descriptor)
 
 
-def _detach(line: int, output: int | None = None) -> dict[str, Any]:
+def _detach(line: int, *outputs: int) -> dict[str, Any]:
     """Give this child its own session and standard streams, and return its request."""
     os.setsid()
     with Path(os.devnull).open("rb") as nothing:
         os.dup2(nothing.fileno(), 0)
-    if output is not None:
-        os.dup2(output, 1)
-        os.dup2(output, 2)
+    for standard, output in enumerate(outputs, start=1):
+        os.dup2(output, standard)
         os.close(output)
     with socket.socket(fileno=line) as owner, owner.makefile("rb") as reader:
         owner.sendall(str(os.getpid()).encode())
@@ -210,18 +225,22 @@ def _show_in_proc(command: Sequence[str], environment: Mapping[str, str]) -> Non
 
 def main() -> None:
     """Serve requests on standard input, for the modules that the arguments name."""
-    # The children inherit this, until they install their own handlers.
-    exit_if_stopped()
-    given = set(os.environ)
     _import_all(sys.argv[1:])
-    defaults = {name: value for name, value in os.environ.items() if name not in given}
+    # Imports may have added some.
+    defaults = _start_up_variables(os.environ)
     request = _detach(*_serve())
     # After this, the C library no longer points into the memory that `_show_in_proc` overwrites.
     os.environ.clear()
     os.environ.update(defaults | request["environment"])
-    _show_in_proc(python_command(request["module"]), request["environment"])
-    del sys.argv[1:]
-    runpy.run_module(request["module"], run_name="__main__", alter_sys=True)
+    os.chdir(request["folder"])
+    module, *sys.argv[1:] = request["arguments"]
+    if not sys.argv[1:]:
+        # As `prepare_service_imports` does in a new interpreter.
+        exit_if_stopped()
+    _show_in_proc([*python_command(module), *sys.argv[1:]], request["environment"])
+    # It runs again, as `__main__`.
+    sys.modules.pop(_program_of(module), None)
+    runpy.run_module(module, run_name="__main__", alter_sys=True)
 
 
 if __name__ == "__main__":

@@ -291,8 +291,9 @@ class Supervisor:
         instance.awaits_fork = False
         if server is not None:
             try:
+                outputs = () if output is None else (output, output)
                 return server.fork(
-                    instance.command[-1], environment, output=output, ends_with_parent=self.foreground
+                    instance.command[-1:], environment, outputs=outputs, ends_with_parent=self.foreground
                 )
             except OSError as error:
                 # If one module cannot be imported, the others must still run.

@@ -10,7 +10,6 @@ import json
 import os
 import shlex
 import signal
-import subprocess
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
@@ -26,6 +25,7 @@ from holdfast.launcher.process_records import (
     stop_recorded,
 )
 from holdfast.launcher.supervisor import READY_FILE_VARIABLE, STOP_MARGIN_SECONDS, Folders, Plan, stop_seconds
+from holdfast.sandbox.command_runner import CommandRunner
 from holdfast.sandbox.day_length import remembered_day_length, settle_day_length
 from holdfast.sandbox.env_files import programs, write_env_file
 from holdfast.sandbox.errors import LocalServiceError
@@ -142,6 +142,7 @@ class Installation:
         self._secrets = self.folder / "secrets"
         self._bank = PrivateBank(self.bank_folder, self._secrets, self._caller)
         self._bank_is_known = True
+        self._commands = CommandRunner()
         broker, database = self._services.rabbitmq, self._services.postgres
         self._broker_logins = BrokerLogins(broker, self._secrets, BANK_ID) if broker else None
         self._database_logins = (
@@ -370,13 +371,8 @@ class Installation:
             LocalServiceError: it exited non-zero; exit code 1 is accepted with `may_say_no`.
         """
         environment = self.second_environment() if as_second else None
-        done = subprocess.run(  # noqa: S603 - our own command, no shell is involved
-            [*python_command("holdfast"), *arguments],
-            stdin=subprocess.DEVNULL,
-            check=False,
-            capture_output=True,
-            text=True,
-            env=self.owner_environment() if as_owner else environment or self.environment(),
+        done = self._commands.run(
+            arguments, self.owner_environment() if as_owner else environment or self.environment()
         )
         if done.returncode != 0 and not (may_say_no and done.returncode == 1):
             said = "\n".join(part for part in (done.stdout.strip(), done.stderr.strip()) if part)
@@ -495,6 +491,7 @@ class Installation:
         self.folders.state.unlink(missing_ok=True)
 
     def _stop(self) -> None:
+        self._commands.close()
         self._stop_supervisor()
         # Stop all private servers, including any that were started under a different environment.
         services_in(self.folder).stop()

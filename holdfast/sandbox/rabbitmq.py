@@ -33,6 +33,8 @@ DEFAULT_VHOST = "holdfast"
 _NODE_NAME = "holdfast@localhost"
 _VHOST_NAME = re.compile(r"[A-Za-z0-9._-]{1,200}")
 _POLL_SECONDS = 0.05
+# A node boots for seconds, and each attempt to connect takes processor time from it.
+_BOOT_POLL_SECONDS = 0.2
 _IMPORT_SECONDS = 30
 _MAX_REASON_CHARACTERS = 500
 _WRONG_COOKIE = "partitioned"
@@ -131,7 +133,7 @@ class PrivateRabbitMQ:
                     raise LocalServiceError(
                         f"RabbitMQ did not start, see {self.log}:\n{last_lines(self.log)}"
                     ) from error
-                time.sleep(_POLL_SECONDS)
+                time.sleep(_BOOT_POLL_SECONDS)
             else:
                 return
 

@@ -12,7 +12,6 @@ from holdfast.launcher.catalogue import BY_NAME, python_command
 from holdfast.launcher.fork_server import ForkServer, can_fork
 from holdfast.launcher.supervisor import Plan
 from tests.unit.sandbox.test_supervise import pid_of, supervise  # noqa: F401 - a fixture
-from tests.workflow_support.child_processes import wait_until
 
 LIBRARY = """
 import os
@@ -101,11 +100,10 @@ def test_a_variable_that_acts_at_start_up_needs_a_new_interpreter(name):
 def test_every_process_runs_from_one_server_as_far_as_its_missing_settings(tmp_path):
     modules = [process.module for process in BY_NAME.values()]
     with closing(ForkServer(modules)) as server:
-        wait_until(lambda: not server.is_importing, what="the imports")
         for module in modules:
             with (tmp_path / module).open("w") as log:
-                child = server.fork(module, {}, output=log.fileno(), ends_with_parent=True)
-            wait_until(lambda child=child: child.poll() is not None, what=f"{module} ends")
+                child = server.fork([module], {}, outputs=[log.fileno()] * 2, ends_with_parent=True)
+            child.wait()
             printed = (tmp_path / module).read_text()
             assert (child.returncode, "HOLDFAST_" in printed, "Traceback" in printed) == (2, True, False), (
                 printed

@@ -1,0 +1,59 @@
+"""Runs `holdfast` commands in processes of their own, without importing the code for each."""
+
+import threading
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from pkgutil import iter_modules
+from subprocess import CompletedProcess
+from tempfile import TemporaryFile
+from typing import Final
+
+from holdfast.launcher.fork_server import ForkServer
+from holdfast.sandbox.errors import LocalServiceError
+
+_COMMANDS: Final = "holdfast.cli.commands"
+
+
+class CommandRunner:
+    """A fork server for commands, which runs from the first command until `close`."""
+
+    def __init__(self) -> None:
+        self._server: ForkServer | None = None
+        self._starting = threading.Lock()
+
+    def run(self, arguments: Sequence[str], environment: Mapping[str, str]) -> CompletedProcess[str]:
+        """
+        Run one command to its end. Variables such as PYTHONPATH must be those of the first command.
+
+        Raises:
+            LocalServiceError: it could not be started.
+        """
+        with self._starting:
+            server = self._server = self._server or ForkServer(_modules(), environment)
+        with TemporaryFile("w+") as printed, TemporaryFile("w+") as errors:
+            outputs = (printed.fileno(), errors.fileno())
+            try:
+                child = server.fork(
+                    ["holdfast", *arguments], environment, outputs=outputs, ends_with_parent=True
+                )
+            except OSError as error:
+                self.close()
+                raise LocalServiceError(f"cannot start `holdfast {arguments[0]}`: {error}") from None
+            try:
+                exit_code = child.wait()
+            finally:
+                child.terminate()
+            printed.seek(0)
+            errors.seek(0)
+            return CompletedProcess(arguments, exit_code, printed.read(), errors.read())
+
+    def close(self) -> None:
+        with self._starting:
+            if self._server is not None:
+                self._server.close()
+                self._server = None
+
+
+def _modules() -> list[str]:
+    folder = Path(__file__).parents[1] / "cli" / "commands"
+    return ["holdfast", *(f"{_COMMANDS}.{module.name}" for module in iter_modules([str(folder)]))]
