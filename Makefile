@@ -17,9 +17,15 @@ set_up := ./tools/setup.sh
 # (tests/workflow_support/scheduling.py). tests/workflow_support/suites.py says which files each suite has.
 in_parallel = --numprocesses $(1) --dist loadfile --no-loadscope-reorder
 
+# Makes the targets $(2) while it makes $(1), and prints their output afterwards. It fails if either fails.
+side_by_side = log=$$(mktemp); trap 'rm -f "$$log"' EXIT; status=0; \
+	$(MAKE) --no-print-directory $(2) >"$$log" 2>&1 & \
+	$(MAKE) --no-print-directory $(1) || status=$$?; \
+	wait $$! || status=$$?; cat "$$log"; exit $$status
+
 tests_of_dir = $(if $(DIR),$(wildcard tests/unit/$(DIR) tests/integration/$(DIR)))
 
-.PHONY: help demo demo-bank test test-system test-servers test-crashes test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-upgrade test-cluster one quick model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract schema diagrams dependencies
+.PHONY: help demo demo-bank test test-system test-core audit-packages test-servers test-crashes test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-upgrade test-cluster one quick model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract schema diagrams dependencies
 
 help: ## this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -35,17 +41,18 @@ demo-bank: ## simulate two days of ISO 20022 files: credits, payouts and reconci
 
 test: ## set up, then run the static checks, the unit tests and the money rules on real services (< 10 minutes)
 	@$(set_up) dev
-	@$(MAKE) --no-print-directory static
-	@# 2 is an index that could not be asked, which is said loudly; `make dependencies` fails at it.
-	@$(bin)/python -m tools.dependencies || test $$? = 2
+	+@$(call side_by_side,test-core,static audit-packages)
+
+test-core:
 	$(bin)/pytest --suite core $(call in_parallel,3)
 
-# The last suites use about one core each, so two run at a time.
-test-system: test-servers test-crashes ## run all other tests, which are the next five (about 45 minutes)
-	@log=$$(mktemp); trap 'rm -f "$$log"' EXIT; status=0; \
-	$(MAKE) --no-print-directory test-install interpreters test-guides >"$$log" 2>&1 & \
-	$(MAKE) --no-print-directory test-console || status=$$?; \
-	wait $$! || status=$$?; cat "$$log"; exit $$status
+# 2 is an index that could not be asked, which is said loudly; `make dependencies` fails at it.
+audit-packages:
+	@$(bin)/python -m tools.dependencies || test $$? = 2
+
+# The crash tests spend much of their time waiting, so the small suites run beside them, one at a time.
+test-system: test-servers ## run all other tests, which are the next five (about 40 minutes)
+	+@$(call side_by_side,test-crashes,test-install interpreters test-guides test-console)
 
 test-servers: ## test commands, the broker, the database, bank files and whole installations
 	@$(set_up) dev
