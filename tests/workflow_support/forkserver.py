@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+import typer.main
 
 import banks.simulated.server  # noqa: F401 - as the next, for processes that are born later
 import holdfast.cli.app
@@ -120,15 +121,22 @@ def _say(*words: object) -> None:
     sys.stdout.flush()
 
 
-def serve() -> None:
+def _prepare() -> None:
+    """Do once what each child would repeat."""
     shortcuts.cache_setup_work()
     # The first client fills it for all children.
     httpx.Client().close()
     # A command imports its subject when it is given, and SQLAlchemy its dialect with the first engine.
-    holdfast.cli.app.build_app()
-    importlib.import_module("sqlalchemy.dialects.postgresql.psycopg")
+    for word in json.loads(holdfast.cli.app.SUMMARIES.read_bytes()):
+        typer.main.get_command(holdfast.cli.app.build_app(word))
+    for module in ("sqlalchemy.dialects.postgresql.psycopg", "rich.progress"):
+        importlib.import_module(module)
     # What is there by now stays; looking at it again would copy it into every child.
     gc.freeze()
+
+
+def serve() -> None:
+    _prepare()
     children: dict[int, str] = {}
     waking, waker = os.pipe()
     os.set_blocking(waking, False)

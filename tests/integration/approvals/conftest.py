@@ -27,7 +27,7 @@ def staff(database_url, environment, tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         for name, value in (shared | environment).items():
             patch.setenv(name, value)
-        patch.setattr(api, "_POLL_SECONDS", 0.01)
+        patch.setattr(api, "_POLL_SECONDS", 0.03)
         # A slow machine must not turn an outcome into "still queued".
         patch.setattr(api, "WAIT_SECONDS", 50.0)
         # Each test makes its own shop, so the books start empty.

@@ -1,6 +1,7 @@
 """Helpers to run the `holdfast` command and inspect its results."""
 
 import base64
+import functools
 import json
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -8,7 +9,14 @@ from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+from accounting.audit.archives import check_archives
+from accounting.audit.signed_checkpoints import prove_heads
+from infra.keys.opening import prove_encrypted
+from infra.keys.vault import open_vault
 from infra.messaging.outbox import CommandRow
+from infra.postgres.engine import create_database_engine
+from infra.settings import load_settings
+from tests.workflow_support.cached_plans import run_audit_with_cached_plans
 from tests.workflow_support.harness import Harness
 
 
@@ -33,15 +41,31 @@ def a_public_key() -> str:
     return base64.b64encode(Ed25519PrivateKey.generate().public_key().public_bytes_raw()).decode()
 
 
+@functools.lru_cache(maxsize=1)
+def _auditors_engine(database_url: str):
+    """One session for a module's audits; it ends when the module's database is dropped."""
+    return create_database_engine(load_settings(database_url=database_url), application_name="tests-audit")
+
+
 def books_are_right(holdfast: Holdfast) -> None:
     """
     Assert that the audit finds nothing.
 
+    A module's first audit is the command's. Later ones run the same checks on plans that are kept.
+
     Two checks are skipped: no relay chains postings here and the harness backdates some of them; and the
     events given to the harness are not signed.
     """
-    checks = holdfast("audit", "--json").json["checks"]
-    broken = {check["name"] for check in checks if not check["ok"]}
+    settings, misses = load_settings(), _auditors_engine.cache_info().misses
+    engine = _auditors_engine(settings.database_url)
+    if _auditors_engine.cache_info().misses > misses:
+        broken = {check["name"] for check in holdfast("audit", "--json").json["checks"] if not check["ok"]}
+    else:
+        with engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
+            findings = [*run_audit_with_cached_plans(connection), *check_archives(connection, None)]
+            assert not prove_heads(connection, None).broken
+            assert not prove_encrypted(connection, open_vault(settings)).broken
+        broken = {finding.check.name for finding in findings if not finding.ok}
     assert broken - {"postings_are_chained_in_time", "inbox_was_signed"} == set()
 
 

@@ -8,6 +8,7 @@ import pytest
 from sqlalchemy import Engine
 
 from holdfast.cli import app as cli
+from infra.rabbitmq import declaring
 from tests.integration.cli.command_runs import Holdfast, Ran
 from tests.integration.cli.forgotten_transfers import ListingBank
 from tests.integration.cli.terminal import Logins, Terminal
@@ -62,6 +63,12 @@ def set_up(
     else:
         holdfast.log_in(logins)
     return holdfast
+
+
+@pytest.fixture(scope="module")
+def topology(broker_url: str) -> None:
+    """Declare the queues once, for a module whose tests leave them alone."""
+    declaring.apply(broker_url, DAY_SECONDS)
 
 
 @pytest.fixture

@@ -71,8 +71,7 @@ class Shop:
 
 
 @pytest.fixture
-def shop(set_up: Holdfast, harness: Harness) -> Iterator[Shop]:
-    assert set_up("topology", "apply").exit_code == 0
+def shop(set_up: Holdfast, harness: Harness, topology: None) -> Iterator[Shop]:
     yield Shop(set_up, harness)
     assert find_violations(harness.engine) == {}
     books_are_right(set_up)

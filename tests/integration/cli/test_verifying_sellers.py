@@ -8,10 +8,7 @@ from tests.integration.workers.payout.verification.verification_support import a
 WHY = ("--why", "ticket 1")
 BOB = ("--second-operator", "bob")
 
-
-@pytest.fixture(autouse=True)
-def _topology(set_up):
-    assert set_up("topology", "apply").exit_code == 0
+pytestmark = pytest.mark.usefixtures("topology")
 
 
 def test_two_operators_verify_and_one_withdraws_it(set_up, harness, platform):
