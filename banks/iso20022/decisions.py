@@ -346,6 +346,7 @@ class _Explanation:
         reference = self.rules.references.find(source, detail)
         if detail.is_several and (detail.text or self.rules.references.is_reference(reference)):
             reference = ""
+        reason = reason_code(detail.return_reason) or entry.code or entry.own_code or "debited"
         return Line(
             is_credit=entry.is_credit,
             amount_minor=detail.amount_minor or 0,
@@ -356,9 +357,7 @@ class _Explanation:
             end_to_end_id=detail.end_to_end_id[:MAX_REFERENCE],
             transaction_id=(detail.transaction_id or detail.servicer_reference)[:MAX_REFERENCE],
             entry_reference=(entry.reference or entry.servicer_reference)[:MAX_REFERENCE],
-            reason=(reason_code(detail.return_reason) or entry.code or entry.own_code or "debited")[
-                :_MAX_REASON
-            ],
+            reason=reason[:_MAX_REASON],
         )
 
     def _credit(self, detail: Detail, line: Line, ours: OurTransfer | None) -> Line:

@@ -181,3 +181,5 @@ def test_a_reviewer_compares_names_from_the_confirmation(office, ada, sam):
     button = html.unescape(re.search(r'action="(/names[^"]*)"', review.text)[1])
     assert "Verified name Eve <b>Stranger Holder of" in text_of(ada.submit(button))
     assert "needs the role finance" in text_of(sam.submit(button))
+    proposal = ada.submit("/confirm", token=value_of(review, "token"), password=office.ada.password)
+    assert (proposal.url.path, html.escape(button) in proposal.text) == ("/proposal", True)
