@@ -585,6 +585,7 @@ CREATE TABLE connector.lines (
     file text NOT NULL,
     told_at timestamp with time zone,
     servicer_reference text,
+    payer_masked text,
     CONSTRAINT lines_amount_minor_check CHECK ((amount_minor > 0))
 );
 

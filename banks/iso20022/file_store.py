@@ -73,6 +73,14 @@ def find_bank_file(connection: Connection, file: str) -> dict[str, Any] | None:
     return {**found, name: [dict(row) for row in connection.execute(text(parts), {"file": file}).mappings()]}
 
 
+def find_origin(connection: Connection, bank_id: str, statement_line: str) -> tuple[str, str | None] | None:
+    """Return the file that reported an entry, and its payer's masked account if that is kept."""
+    query = """SELECT file, payer_masked FROM connector.lines WHERE statement_line = :line
+               AND NOT EXISTS (SELECT FROM connector.journal WHERE bank_id <> :bank)"""
+    row = connection.execute(text(query), {"bank": bank_id, "line": statement_line}).one_or_none()
+    return None if row is None else (row.file, row.payer_masked)
+
+
 def find_missing_files(connection: Connection) -> list[str]:
     """Return the payment files that are missing from the connector's archive, and not yet declared lost."""
     query = """SELECT message_id FROM connector.payment_files

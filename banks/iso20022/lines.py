@@ -24,6 +24,7 @@ from banks.iso20022.references import MAX_REFERENCE
 from banks.iso20022.schemes import is_within_sepa
 from banks.iso20022.surveys import Survey
 from banks.settlements.store import find_provider_accounts
+from infra.crypto.destinations import mask_iban
 from infra.crypto.encryption import DecryptionFailed, Vault
 from ledger.references import comparable
 from schemas.bank_line import CreditKind, DebitKind
@@ -354,6 +355,7 @@ class LineWriter:
             "servicer_reference": place.servicer_reference[:MAX_REFERENCE],
             "data": data,
             "payer": payer,
+            "payer_masked": mask_iban(line.payer.account) if payer else None,
             "file": self._file,
         }
 

@@ -46,8 +46,8 @@ def erase_payers(connection: Connection, bank_id: str, *, after: int, before: da
     """Erase the payers of the settled lines in a page that were published before a time; return how many."""
     return connection.execute(
         text(f"""
-            UPDATE connector.lines AS l SET payer = NULL
-            WHERE {_IN_PAGE} AND l.payer IS NOT NULL AND {_IS_SETTLED}
+            UPDATE connector.lines AS l SET payer = NULL, payer_masked = NULL
+            WHERE {_IN_PAGE} AND (l.payer IS NOT NULL OR l.payer_masked IS NOT NULL) AND {_IS_SETTLED}
         """),
         {"bank": bank_id, "after": after, "before": before, "now": now},
     ).rowcount

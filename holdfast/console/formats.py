@@ -26,6 +26,7 @@ _PRIVATE_MEMBER: Final = re.compile(
 _ACCOUNT_IN_MESSAGE: Final = re.compile(
     r"(?<!\S)([a-z0-9-]{1,64}/)(\S+)(?=: -?[0-9])|\b(?!RF)[A-Z]{2}[0-9]{2}[A-Z0-9]{11,30}\b"
 )
+_MASKED: Final = re.compile(r"(\w{0,4}…\w{0,4})?")
 _ROW_OR_CELL: Final = re.compile(r'<t([rdh])\b(?: scope="row")?(?: colspan="([0-9])")?')
 # Stored names that the documentation has replaced.
 _TERMS: Final = {"claim": "clawback", "claims": "clawbacks", "claimed": "clawed back", "bound": "limit"}
@@ -130,7 +131,7 @@ def labelled(rows: Markup, headings: Sequence[str]) -> Markup:
 def masked(account: object) -> str:
     """Mask an account number. Masking one that is masked already would leave only `…000`."""
     number = str(account or "")
-    return number if "…" in number or not number else mask_iban(number)
+    return number if _MASKED.fullmatch(number) else mask_iban(number)
 
 
 def without_accounts(message: str) -> str:

@@ -17,7 +17,7 @@ from accounting.actions.command import Facts
 from accounting.actions.store import find_actions
 from accounting.amounts import money
 from accounting.journal.balances import read_seller_balances
-from banks.iso20022.file_store import find_bank_file, find_missing_files
+from banks.iso20022.file_store import find_bank_file, find_missing_files, find_origin
 from infra.crypto.signatures import parse_ed25519_public
 from infra.keys.senders import SenderKind, key_fingerprint, list_sender_keys
 from infra.postgres import tables
@@ -108,6 +108,8 @@ def _entries(about: _Proposal) -> Iterator[Record]:
 def _entry(about: _Proposal, bank: str, line: str) -> Iterator[Record]:
     for kind, table in (("Credit", tables.bank_credits), ("Debit", tables.bank_debits)):
         for one in about.rows(table, bank_id=bank, statement_line=line):
+            # The connector keeps buyers' accounts out of its events.
+            file, payer = find_origin(about.connection, bank, one.part_of or line) or (None, None)
             yield _record(
                 f"{kind} {line} at {bank}",
                 ("Amount", money(one.amount_minor, one.currency)),
@@ -115,9 +117,10 @@ def _entry(about: _Proposal, bank: str, line: str) -> Iterator[Record]:
                 ("Text", one.text),
                 (
                     "Payer's account" if kind == "Credit" else "Payee's account",
-                    one.counter_account or "not reported by the bank",
+                    one.counter_account or payer or "not available",
                 ),
                 ("Booked", one.booked_at),
+                ("Bank's file", file),
                 ("Type", _words(one.kind)),
                 ("End-to-end id", one.end_to_end_id),
                 ("Surplus", kind == "Credit" and _nonzero(one.surplus_minor, one.currency)),

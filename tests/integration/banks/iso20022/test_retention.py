@@ -16,6 +16,7 @@ from tests.workflow_support.banks import NO_ANSWER, REJECTED, SETTLED, ScriptedB
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     an_event,
+    bank_credited,
     dispute_opened,
     fresh,
     order_data,
@@ -24,6 +25,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.statement_files import entry, statement, tx
 from workers.payment.statement_entries.commands import SplitCredit
+from workers.query.proposal_records import read_records
 
 __all__ = ["released"]
 
@@ -50,7 +52,20 @@ def debited(end_to_end_id, euros):
 def left(bank):
     """Return how many payers, texts and files are left."""
     [payers] = bank.query("SELECT count(payer) FROM connector.lines")
+    assert bank.query("SELECT count(payer_masked) FROM connector.lines") == [payers]
     return payers, sum("text" in line for line in bank.emitted()), len([*bank.profile.folders.done.iterdir()])
+
+
+def test_an_approver_sees_a_payers_masked_account(bank, harness):
+    bank.send(statement("0", "5", entry("5.00", tx("5.00", "rent", payer="AT611904300234573201"))))
+    [data], bank_id = bank.emitted(), bank.profile.bank.id
+    harness.send_bank_events(bank_credited(data, bank=bank_id))
+    options = {"bank": bank_id, "line": data["statement_line"]}
+    with harness.engine.connect() as connection:
+        [record] = read_records(
+            connection, {"command": "suspense return", "content": options, "proposed_at": None}
+        )
+    assert dict(record.facts)["Payer's account"] == "AT61…3201"
 
 
 def test_blanked_entries_are_recognised_in_any_later_file(bank):

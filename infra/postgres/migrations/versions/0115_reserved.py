@@ -1,8 +1,0 @@
-"""Reserved."""
-
-revision = "0115"
-down_revision = "0114"
-
-
-def upgrade() -> None:
-    pass
