@@ -5,6 +5,7 @@ from typing import Final
 from starlette.responses import Response
 
 from holdfast.console.web import PageError, Visit, page
+from ledger.ids import ShopId
 from workers.payout.verification.name_commands import CompareNames
 from workers.payout.withdrawals.store import find_withdrawal
 
@@ -15,7 +16,7 @@ def compare_names(visit: Visit) -> Response:
     shop, seller = visit.need("shop"), visit.query.get("seller")
     if not seller:
         with visit.reading() as connection:
-            withdrawal = find_withdrawal(connection, shop, visit.need("withdrawal"))
+            withdrawal = find_withdrawal(connection, ShopId(shop), visit.need("withdrawal"))
         if withdrawal is None:
             raise PageError.not_found("such withdrawal")
         seller = withdrawal.seller_id
