@@ -232,7 +232,9 @@ def main() -> None:
     # After this, the C library no longer points into the memory that `_show_in_proc` overwrites.
     os.environ.clear()
     os.environ.update(defaults | request["environment"])
-    os.chdir(request["folder"])
+    # Under `sudo -u`, a process may be in a folder that it cannot enter again.
+    if Path(request["folder"]) != Path.cwd():
+        os.chdir(request["folder"])
     module, *sys.argv[1:] = request["arguments"]
     if not sys.argv[1:]:
         # As `prepare_service_imports` does in a new interpreter.

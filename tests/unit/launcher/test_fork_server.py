@@ -3,6 +3,8 @@
 import json
 import os
 import signal
+import subprocess
+import sys
 from contextlib import closing
 from pathlib import Path
 
@@ -10,8 +12,10 @@ import pytest
 
 from holdfast.launcher.catalogue import BY_NAME, python_command
 from holdfast.launcher.fork_server import ForkServer, can_fork
+from holdfast.launcher.process_records import record_of
 from holdfast.launcher.supervisor import Plan
 from tests.unit.sandbox.test_supervise import pid_of, supervise  # noqa: F401 - a fixture
+from tests.workflow_support.child_processes import wait_until
 
 LIBRARY = """
 import os
@@ -36,6 +40,12 @@ if __name__ == "__main__":
     pathlib.Path(os.environ["HOLDFAST_READY_FILE"]).touch()
     while True:
         signal.pause()
+"""
+IN_THE_FOREGROUND = """
+import pathlib, sys
+from holdfast.launcher.supervisor import Folders, Plan, Supervisor
+folders = Folders(pathlib.Path(sys.argv[1]), pathlib.Path(sys.argv[1]))
+Supervisor(folders, Plan.load(folders.plan), lambda _: None, foreground=True).run()
 """
 
 
@@ -88,6 +98,20 @@ def test_a_module_that_cannot_be_imported_stops_no_other(plan, supervise, tmp_pa
     running.wait(lambda states: states and states["second.1"]["state"] == "ready")
     running.wait(lambda states: states["first.1"]["last_exit"] == 1)
     assert "missing_library" in running.folders.instance_log("first.1").read_text()
+
+
+def test_forked_processes_end_when_a_foreground_supervisor_is_killed(plan, tmp_path):
+    plan.save(tmp_path / "plan.json")
+    command = [sys.executable, "-c", IN_THE_FOREGROUND, tmp_path]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as supervisor:
+        events = map(json.loads, supervisor.stdout)
+        try:
+            pids = [next(events)["pid"] for _ in plan.commands]
+            assert [next(events)["event"] for _ in pids] == ["process_ready"] * 2
+        finally:
+            supervisor.kill()
+    assert report_of(plan, "first")["imported_by"] not in pids
+    wait_until(lambda: not any(map(record_of, pids)), what="both have ended")
 
 
 @pytest.mark.parametrize("name", ["PYTHONPATH", "LD_PRELOAD", "TZ", "HOLDFAST_CRASH_AT"])
