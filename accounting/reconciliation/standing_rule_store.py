@@ -145,7 +145,7 @@ def returnable_sql(credits_: str) -> str:
         AND NOT EXISTS ({other_orders_sql("p", OPEN_MINOR, f"{OPEN_MINOR} - p.amount_minor")})"""
     return f"""
         SELECT c.credit_id, c.bank_id, c.statement_line, c.currency, {OPEN_MINOR} AS amount_minor,
-               p.shop_id, p.order_id, p.reference_key, limits.return_limit_minor,
+               p.shop_id, p.order_id, limits.return_limit_minor,
                greatest(c.received_at, c.matched_at)
                    + make_interval(secs => shop.return_after_days * {_DAY_SECONDS}) AS due_at
         FROM (SELECT * FROM {credits_} AS bank_credits WHERE {filter_sql(IS_OPEN_CREDIT)} {FENCE}) AS c

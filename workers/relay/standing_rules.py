@@ -7,6 +7,7 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import ESCROW_RELEASE, PAYMENT_MATCH, PAYOUT_BANK
 from workers.escrow.disputes.expiry_store import find_expired
 from workers.messages import ExpireOrders, MatchCredits, ReturnDueCredits
+from workers.ordering.store import leave_out_deferred
 from workers.payment.statement_entries.overdue_store import find_standing_rules, take_open_credits
 from workers.payment.statement_entries.overpayment_store import find_paid_in_full
 from workers.payout.refunds.return_rule import find_due_returns
@@ -30,4 +31,5 @@ def apply_standing_rules(work: UnitOfWork, is_empty: Mapping[str, bool]) -> None
         work.command_for_each(PAYMENT_MATCH, paying, lambda ids: MatchCredits(credit_ids=ids))
     if credit_ids and rules.returns and is_empty[PAYOUT_BANK]:
         due = [one.credit_id for one in find_due_returns(work, credit_ids)[:_CHANGES_PER_SCAN]]
+        due = leave_out_deferred(work.connection, ReturnDueCredits.NAME, due)
         work.command_for_each(PAYOUT_BANK, due, lambda ids: ReturnDueCredits(credit_ids=ids))

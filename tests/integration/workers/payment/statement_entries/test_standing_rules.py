@@ -210,8 +210,11 @@ def test_a_return_waits_for_a_debit_that_may_reverse_it_and_for_a_pause(shop):
     shop.harness.send_bank_events(bank_debited(debit_data(debited, amount=300)))
     with shop.harness.backlog(PAYMENT_BANK):
         shop.wait(2)
-    assert shop.returned == []
-    shop.wait()
+        assert shop.returned == []
+        # Only deferred work makes the relay advance a queue's watermark.
+        deferred = "SELECT awaits FROM deferred_commands WHERE command = :name"
+        assert PAYMENT_BANK in shop.harness.value(deferred, name=ReturnDueCredits.NAME)
+    assert shop.returned == [600]
     shop.credit(other, 700)
     execute(shop.harness, PausePayouts(shop=shop.id, why="x"))
     shop.wait(2)
