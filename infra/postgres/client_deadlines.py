@@ -21,8 +21,10 @@ from typing import Any, Self, TypeVar
 import psycopg
 from psycopg import errors
 from psycopg.abc import PQGen
+from psycopg.conninfo import make_conninfo
 
 from infra.observability.log_lines import write_exit_message
+from infra.postgres.connection_parameters import parameters_of
 
 Result = TypeVar("Result")
 
@@ -132,7 +134,7 @@ class BoundedConnection(psycopg.Connection[Any]):
         try:
             # Any other error comes from the server, or from the kernel and then hits this session too.
             psycopg.connect(
-                info.dsn,
+                make_conninfo(**parameters_of(self)),
                 host=info.host,
                 hostaddr=info.hostaddr,
                 port=info.port,

@@ -5,7 +5,10 @@ import time
 from contextlib import closing
 
 import psycopg
+from psycopg.conninfo import make_conninfo
 from psycopg.pq import ExecStatus
+
+from infra.postgres.connection_parameters import parameters_of
 
 # Several poolers may share one address, so a single test connection may reach a different one.
 _WITNESSES = 3
@@ -39,7 +42,7 @@ def shares_its_backend(connection: psycopg.Connection) -> bool:
     for _ in range(_WITNESSES):
         with closing(
             psycopg.connect(
-                connection.info.dsn,
+                make_conninfo(**parameters_of(connection)),
                 host=connection.info.host,
                 port=connection.info.port,
                 password=connection.info.password,

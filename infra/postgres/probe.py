@@ -5,6 +5,7 @@ import os
 from sqlalchemy import Connection, text
 
 from infra.postgres.client_deadlines import PING_SECONDS, BoundedConnection
+from infra.postgres.connection_parameters import parameters_of
 
 # Larger than a row and incompressible: the write needs new pages, as a unit of work does, so a full disk is
 # detected.
@@ -46,7 +47,7 @@ def must_be_the_primary(connection: Connection) -> None:
         ReadOnlyServer: the server is read-only; the session is not used again.
     """
     driver = connection.connection.driver_connection
-    asked = driver.info.get_parameters().get("target_session_attrs") if driver is not None else None
+    asked = parameters_of(driver).get("target_session_attrs") if driver is not None else None
     if asked in _STANDBY_ATTRIBUTES:
         return
     if connection.execute(text("SHOW transaction_read_only")).scalar_one() == "on":
