@@ -11,6 +11,7 @@ import uvicorn
 from starlette.applications import Starlette
 
 from banks.startup_errors import CannotStart
+from infra.server_certificate import BadCertificate, context_factory
 
 log = structlog.get_logger(__name__)
 
@@ -67,7 +68,7 @@ class Service:
         Serve until told to stop; return the exit code.
 
         Raises:
-            CannotStart: the address is taken.
+            CannotStart: the address is taken, or the certificate is unusable.
         """
         self._server = server = self._build_server(app)
         threads = [
@@ -107,13 +108,16 @@ class Service:
 
     def _build_server(self, app: Starlette) -> _Server:
         address = self._address
+        try:
+            tls = context_factory("bank", address.certificate, address.certificate_key)
+        except BadCertificate as error:
+            raise CannotStart(f"interface.certificate: {error}") from None
         return _Server(
             uvicorn.Config(
                 app,
                 host=address.host,
                 port=address.port,
-                ssl_certfile=address.certificate,
-                ssl_keyfile=address.certificate_key,
+                ssl_context_factory=tls,
                 log_config=None,
                 access_log=False,
                 lifespan="off",

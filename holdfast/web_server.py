@@ -14,6 +14,7 @@ import uvicorn
 from starlette.types import ASGIApp
 
 from infra.production import is_loopback
+from infra.server_certificate import context_factory
 from infra.settings import SettingsError, variable_of
 
 Network = IPv4Network | IPv6Network
@@ -96,8 +97,7 @@ def listening(
     """
     config = uvicorn.Config(
         app,
-        ssl_certfile=listener.tls_certificate,
-        ssl_keyfile=listener.tls_key,
+        ssl_context_factory=context_factory(listener.name, listener.tls_certificate, listener.tls_key),
         # Only configured proxies are trusted, and the application checks them.
         proxy_headers=False,
         server_header=False,

@@ -33,7 +33,12 @@ _SET_BY = {
         metrics.SWEPT,
         metrics.WITHDRAWALS_IN_REVIEW,
     ),
-    "HTTP API": (metrics.API_REQUEST_SECONDS, metrics.API_REQUESTS, metrics.API_REQUESTS_IN_PROGRESS),
+    "HTTP API": (
+        metrics.API_REQUEST_SECONDS,
+        metrics.API_REQUESTS,
+        metrics.API_REQUESTS_IN_PROGRESS,
+        metrics.TLS_CERTIFICATE_REMAINING_SECONDS,
+    ),
     "Seller page": (
         metrics.SELLER_PAGE_REQUEST_SECONDS,
         metrics.SELLER_PAGE_REQUESTS,

@@ -29,7 +29,8 @@ from banks.keys import make_signing_key
 from holdfast.broker_failures import broker_failures
 from holdfast.deploy import database_store as store
 from holdfast.deploy.broker_admin import BrokerAdmin, require_listener
-from holdfast.deploy.processes import BANK, BANK_PORT, SET_UP
+from holdfast.deploy.processes import AUDIT, BANK, BANK_PORT, SET_UP
+from holdfast.deploy.public_addresses import add_public_addresses
 from holdfast.deploy.secret_files import CA_FILE, KUBERNETES_SECRETS, OPERATORS, SETTINGS, SecretFiles
 from holdfast.deploy.secret_plan import (
     Addresses,
@@ -74,6 +75,8 @@ from ledger.names import person
 # Where the Compose file and the Kubernetes manifests mount the certificate authority.
 CONTAINER_CA_FILE: Final = f"/etc/holdfast/{CA_FILE}"
 _PLATFORM_FILE: Final = "platform"
+# The folder may be inside a repository, as `deploy/secrets` often is.
+_IGNORED_BY_GIT: Final = f"*.env\n*.key\n{KUBERNETES_SECRETS}\n"
 _DEFAULT_VHOST: Final = "holdfast"
 _MAX_NAME_BYTES: Final = 63
 _FIRST_OPERATORS: Final = 2
@@ -109,6 +112,8 @@ class Request:
         hashes_passwords: whether new logins' passwords are sent to PostgreSQL as verifiers.
         operators: each operator's login, with its verifier if one was supplied.
         broker_streams: the value of HOLDFAST_BROKER_STREAMS; by default that of the first run.
+        public_urls: where each web server is reached, by process.
+        proxies: the addresses of the TLS proxy in front of them, if there is one.
     """
 
     folder: Path
@@ -125,6 +130,8 @@ class Request:
     broker_streams: str | None = None
     ca_for: Collection[Service] = ()
     hashes_passwords: bool = True
+    public_urls: Mapping[str, str] = field(default_factory=dict)
+    proxies: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,9 +185,12 @@ class Installation:
         self._refuse_unencrypted()
         self._profile = self._read_bank_profile()
         self._store_broker_streams()
+        is_host = self._platform is Platform.HOST
+        add_public_addresses(self._files, request.public_urls, request.proxies, is_host=is_host)
         self._processes = [
             SET_UP,
             *(one for one in PROCESSES.values() if one != BANK or self._profile is not None),
+            AUDIT,
         ]
         management_url = self._trusting(Service.BROKER, request.management_url, self._ca_file)
         self._api = BrokerAdmin(management_url, vhost_of(self._addresses.broker))
@@ -193,7 +203,7 @@ class Installation:
         add_missing_secrets(self._files, self._processes, self._addresses, in_use, self._bank_id)
         add_monitor(self._files, self._monitor_urls(), self.schema, in_use)
         for process in self._processes:
-            if self._platform is Platform.HOST and process != SET_UP:
+            if is_host and process.host_port:
                 self._files.add(process.name, "metrics_port", str(process.host_port))
         self._settings = {one: self._settings_of(one) for one in self._processes if one.role is not None}
         require_listener(str(self._settings[SET_UP].broker_url))
@@ -209,6 +219,12 @@ class Installation:
         """The connector's bank id and public key, after the steps have run."""
         profile = self._profile
         return None if profile is None else (profile.bank.id, make_signing_key(profile.bank.signing_key))
+
+    @property
+    def bank_accounts(self) -> list[tuple[str, str]]:
+        """The id and currency of each account in the bank's profile."""
+        profile = self._profile
+        return [(profile.registered_id(one), one.currency) for one in profile.accounts] if profile else []
 
     def find_warnings(self) -> list[str]:
         """Return what is wrong with the servers' own settings, after the steps have run."""
@@ -446,6 +462,8 @@ class Installation:
         files, folder = self._files, self._files.folder
         if not (marker := folder / _PLATFORM_FILE).exists():
             yield Step(f"write {marker}", partial(write_whole, marker, f"{self._platform}\n", durable=True))
+        if not (ignored := folder / ".gitignore").exists():
+            yield Step(f"write {ignored}", partial(write_whole, ignored, _IGNORED_BY_GIT))
         if self._request.ca_for and not (marker := folder / SERVICES_FILE).exists():
             services = " ".join(sorted(self._ca_for))
             yield Step(f"write {marker}", partial(write_whole, marker, f"{services}\n", durable=True))

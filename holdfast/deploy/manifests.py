@@ -1,7 +1,7 @@
 """`holdfast deploy write`: renders the files in `files/` for the processes in `processes.py`."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Mapping
 from importlib.metadata import version
 from pathlib import Path
 from typing import Final
@@ -9,8 +9,19 @@ from typing import Final
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from accounting.actions.errors import BadUsage, CommandFailed
-from holdfast.deploy.processes import BANK, BANK_PORT, SET_UP, optional_secrets_of, secret_key, secrets_of
-from holdfast.launcher.catalogue import PROCESSES
+from holdfast.deploy.host import Host
+from holdfast.deploy.processes import (
+    BANK,
+    BANK_PORT,
+    JOBS,
+    SET_UP,
+    Job,
+    memory_limit_mib,
+    optional_secrets_of,
+    secret_key,
+    secrets_of,
+)
+from holdfast.launcher.catalogue import PROCESSES, Process
 from infra.files import write_whole
 from infra.settings import variable_of
 
@@ -18,13 +29,13 @@ FILES: Final = Path(__file__).parent / "files"
 DEFAULT_IMAGE: Final = f"holdfast:{version('holdfast')}"
 _IMAGE: Final = re.compile(r"[a-z0-9][A-Za-z0-9._/:@-]*[A-Za-z0-9]")
 _TEMPLATE: Final = ".j2"
-# In a template's name, this stands for each process in turn.
-_EACH: Final = "PROCESS"
+# In a template's name, these stand for each process and each job in turn.
+_EACH: Final[Mapping[str, Collection[Process | Job]]] = {"PROCESS": PROCESSES.values(), "JOB": JOBS}
 # The image is built in a checkout, and a name with an underscore holds macros.
 _NOT_WRITTEN: Final = ("Dockerfile", "_", ".")
 
 
-def render_files(image: str = DEFAULT_IMAGE) -> dict[str, str]:
+def render_files(image: str = DEFAULT_IMAGE, host: Host | None = None) -> dict[str, str]:
     """Return each file's text by its relative path."""
     templates = Environment(
         loader=FileSystemLoader(FILES),
@@ -37,6 +48,9 @@ def render_files(image: str = DEFAULT_IMAGE) -> dict[str, str]:
     templates.globals |= {
         "image": image,
         "processes": PROCESSES,
+        "jobs": JOBS,
+        "host": host or Host(),
+        "memory_limit_mib": memory_limit_mib,
         "set_up": SET_UP,
         "bank_port": BANK_PORT,
         "bank_clients": [
@@ -61,15 +75,15 @@ def _render(templates: Environment, path: Path) -> Iterator[tuple[str, str]]:
         yield name, path.read_text("utf-8")
         return
     template, name = templates.get_template(name), name.removesuffix(_TEMPLATE)
-    if _EACH in name:
-        yield from (
-            (name.replace(_EACH, one.name), template.render(process=one)) for one in PROCESSES.values()
-        )
-    else:
+    each = next((word for word in _EACH if word in name), None)
+    if each is None:
         yield name, template.render()
+        return
+    for one in _EACH[each]:
+        yield name.replace(each, one.name), template.render({each.lower(): one})
 
 
-def write_files(folder: Path, *, image: str, overwrite: bool) -> list[str]:
+def write_files(folder: Path, *, image: str, overwrite: bool, host: Host | None = None) -> list[str]:
     """
     Write all files, and return their relative paths.
 
@@ -79,7 +93,7 @@ def write_files(folder: Path, *, image: str, overwrite: bool) -> list[str]:
     """
     if not _IMAGE.fullmatch(image):
         raise BadUsage("--image must be an image reference, such as registry.example.com/holdfast:1.0")
-    files = render_files(image)
+    files = render_files(image, host)
     differing = [
         name
         for name, text in files.items()

@@ -1,5 +1,6 @@
-"""What deployments add to `holdfast.launcher.catalogue`: the set-up job, and each process's secrets."""
+"""What deployments add to `holdfast.launcher.catalogue`: jobs, secrets and memory limits."""
 
+from dataclasses import dataclass
 from typing import Final
 
 from holdfast.launcher.catalogue import PROCESSES, Process
@@ -18,6 +19,54 @@ SET_UP: Final = Process(
     has_shared_key=True,
     has_bank_url=True,
 )
+
+# Not a process either: a login that reads what an operator reads, but is no operator and so proposes nothing.
+# The key lets it check encrypted rows, and sign checkpoints and evidence.
+AUDIT: Final = Process(
+    "audit", "holdfast", "runs scheduled checks", role="operator", host_port=0, has_shared_key=True
+)
+WEB_SERVERS: Final = ("api", "sellers", "console")
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """A `holdfast` command that runs each day, at `minute` past each of `hours`."""
+
+    name: str
+    purpose: str
+    arguments: tuple[str, ...]
+    login: Process
+    """Whose secrets it runs with."""
+    hours: str
+    minute: int
+    has_folder: bool = False
+    """Whether its last argument is a folder that must last."""
+
+    @property
+    def cron(self) -> str:
+        return f"{self.minute} {self.hours} * * *"
+
+
+JOBS: Final = (
+    Job("audit", "checks the whole ledger", ("audit", "--full"), AUDIT, "2", 30),
+    Job("reconcile", "compares the ledger with the bank", ("reconcile",), PROCESSES["exporter"], "9", 30),
+    # It writes the last recorded day, so one run a day would skip a day whose statement came late.
+    Job(
+        "evidence",
+        "writes signed safeguarding evidence",
+        ("safeguarding", "--evidence"),
+        AUDIT,
+        "3,9,15,21",
+        45,
+        has_folder=True,
+    ),
+)
+# The connector holds whole statements. The public servers hold up to 4,000 TLS connections.
+_MEMORY_LIMITS_MIB: Final = {"bank": 2048, "api": 2048, "sellers": 2048}
+
+
+def memory_limit_mib(process: Process | None) -> int:
+    return _MEMORY_LIMITS_MIB.get(process.name if process else "", 512)
 
 
 def secrets_of(process: Process) -> tuple[str, ...]:

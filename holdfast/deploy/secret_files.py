@@ -22,6 +22,7 @@ OPERATORS: Final = "operators"
 CA_FILE: Final = Path("tls") / "ca.pem"
 KUBERNETES_SECRETS: Final = "secrets.yaml"
 _OWNER_ONLY: Final = 0o600
+_SHARED_IN_KUBERNETES: Final = ("database_schema", "broker_streams", "sellers_url")
 
 
 class SecretFiles:
@@ -86,7 +87,7 @@ class SecretFiles:
             values = {secret_key(setting): self.get(process.name, setting) for setting in settings}
             data = {key: value for key, value in values.items() if value} | dict(more.get(process.name, {}))
             documents.append(_manifest("Secret", f"holdfast-{process.name}", "stringData", data))
-        shared = {name: self.get(SETTINGS, name) for name in ("database_schema", "broker_streams")}
+        shared = {name: self.get(SETTINGS, name) for name in _SHARED_IN_KUBERNETES}
         if data := {variable_of(name): value for name, value in shared.items() if value}:
             documents.append(_manifest("ConfigMap", "holdfast-schema", "data", data))
         if (self.folder / CA_FILE).exists():

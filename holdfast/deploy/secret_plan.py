@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from accounting.actions.errors import CommandFailed
-from holdfast.deploy.processes import APPROVALS, BANK, SELLERS, SET_UP, secrets_of
+from holdfast.deploy.processes import APPROVALS, AUDIT, BANK, SELLERS, SET_UP, secrets_of
 from holdfast.deploy.secret_files import OPERATORS, SecretFiles
 from holdfast.deploy.urls import Login, login_of, with_login
 from holdfast.launcher.catalogue import PROCESSES, Process
@@ -19,7 +19,9 @@ from infra.settings import ENCRYPTION_KEY_BYTES, PUBLIC_SCHEMA, variable_of
 
 # Every process needs a well-formed broker URL, even the exporter, which never connects.
 _NO_BROKER: Final = "amqps://unused:never-connects@unused.invalid/"
-_KEY_HOLDERS: Final = [process.name for process in (SET_UP, *PROCESSES.values()) if process.has_shared_key]
+_KEY_HOLDERS: Final = [
+    process.name for process in (SET_UP, *PROCESSES.values(), AUDIT) if process.has_shared_key
+]
 _BANK_CLIENTS: Final = [process.name for process in PROCESSES.values() if process.has_bank_url]
 
 

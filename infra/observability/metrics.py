@@ -274,6 +274,12 @@ BANK_HOLIDAYS_REMAINING_SECONDS = Gauge(
     " days.",
     ["bank"],
 )
+TLS_CERTIFICATE_REMAINING_SECONDS = Gauge(
+    "holdfast_tls_certificate_remaining_seconds",
+    "Time until the served certificate expires; also from `sellers`, `console` and `bank`."
+    " Normal: more than 10 days.",
+    ["server"],
+)
 PROVIDER_FETCH_AGE_SECONDS = Gauge(
     "holdfast_provider_fetch_age_seconds",
     "Time since `provider fetch` last got all of a provider's reports. Normal: below the timer's interval.",

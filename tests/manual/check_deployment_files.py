@@ -19,7 +19,7 @@ import yaml
 from cryptography.hazmat.primitives import serialization
 
 from holdfast.deploy.manifests import DEFAULT_IMAGE, write_files
-from holdfast.deploy.processes import SET_UP
+from holdfast.deploy.processes import AUDIT, JOBS, SET_UP
 from holdfast.deploy.secret_files import CA_FILE, KUBERNETES_SECRETS, SETTINGS, SecretFiles
 from holdfast.deploy.secret_plan import Addresses, InUse, add_missing_secrets
 from holdfast.launcher.catalogue import PROCESSES
@@ -48,12 +48,12 @@ def secret_files(tmp_path):
         "https://bank.invalid",
     )
     add_missing_secrets(
-        files, [SET_UP, *PROCESSES.values()], addresses, InUse((), (), has_schema=False), "hausbank"
+        files, [SET_UP, *PROCESSES.values(), AUDIT], addresses, InUse((), (), has_schema=False), "hausbank"
     )
     for name in files.added:
         files.write(name)
     write_whole(files.folder / CA_FILE, ThrowawayCa(tmp_path, "ca").file.read_text())
-    files.write_kubernetes_secrets([SET_UP, *PROCESSES.values()], more={})
+    files.write_kubernetes_secrets([SET_UP, *PROCESSES.values(), AUDIT], more={})
     return files
 
 
@@ -67,7 +67,7 @@ def compose_services(folder, *options, **variables):
 
 def test_compose_gives_each_process_its_file(secret_files, tmp_path):
     services = compose_services(tmp_path, "--profile", "*")
-    assert services.keys() == {*NAMES, "prometheus", "grafana"}
+    assert services.keys() == {*NAMES, *(job.name for job in JOBS), "fetch", "prometheus", "grafana"}
     for name in NAMES:
         assert secret_files.environment(name).items() <= services[name]["environment"].items()
 

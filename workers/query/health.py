@@ -84,6 +84,8 @@ def find_unregistered_logins(connection: Connection) -> list[str]:
                 SELECT DISTINCT database_login FROM operator_actions AS a
                 WHERE database_login IS NOT NULL AND proposal_id IS NULL
                   AND acted_at > clock_timestamp() - interval '90 days'
+                  -- The scheduled audit's login must not be an operator.
+                  AND action <> 'audited_in_full'
                   AND NOT EXISTS (SELECT FROM operators AS o WHERE o.login = a.database_login)
                 ORDER BY 1
             """)

@@ -13,6 +13,7 @@ import typer
 from accounting.actions.errors import BadUsage, CommandFailed
 from holdfast.cli.options import JsonOption, read_text_file
 from holdfast.cli.output import print_error, print_json, print_line
+from holdfast.deploy.host import read_host
 from holdfast.deploy.installation import Installation, Platform, Request, locked
 from holdfast.deploy.manifests import DEFAULT_IMAGE, write_files
 from holdfast.deploy.secret_files import OPERATORS, SETTINGS
@@ -88,6 +89,30 @@ BankProfileOption = Annotated[
         help="A bank's profile (TOML); also sets up the connector for that bank.",
     ),
 ]
+ApiUrlOption = Annotated[
+    str | None,
+    typer.Option(
+        "--api-url",
+        metavar="URL",
+        help="Serve the HTTP API at this https address, with api.crt and api.key from --out.",
+    ),
+]
+SellersUrlOption = Annotated[
+    str | None,
+    typer.Option("--sellers-url", metavar="URL", help="The same for the seller page, with sellers.crt."),
+]
+ConsoleUrlOption = Annotated[
+    str | None,
+    typer.Option("--console-url", metavar="URL", help="The same for the web console, with console.crt."),
+]
+ProxiesOption = Annotated[
+    str | None,
+    typer.Option(
+        "--proxies",
+        metavar="ADDRESSES",
+        help="The TLS proxy that serves those URLs, comma-separated; then no certificates are needed.",
+    ),
+]
 DevelopmentOption = Annotated[
     bool, typer.Option("--development", help="Turn off the production checks, for servers without TLS.")
 ]
@@ -104,6 +129,10 @@ def init(
     broker_url: BrokerUrlOption = None,
     bank_url: BankUrlOption = None,
     bank_profile: BankProfileOption = None,
+    api_url: ApiUrlOption = None,
+    sellers_url: SellersUrlOption = None,
+    console_url: ConsoleUrlOption = None,
+    proxies: ProxiesOption = None,
     plain_passwords: PlainPasswordsOption = False,
     development: DevelopmentOption = False,
     dry_run: DryRunOption = False,
@@ -130,6 +159,12 @@ def init(
         is_production=not development,
         ca_for=ca_for or (),
         hashes_passwords=not plain_passwords,
+        public_urls={
+            name: _checked_url(f"--{name}-url", url, "http", has_login=False)
+            for name, url in {"api": api_url, "sellers": sellers_url, "console": console_url}.items()
+            if url is not None
+        },
+        proxies=proxies,
     )
     if plain_passwords and any(request.operators.values()):
         raise BadUsage("with --plain-passwords, give --operator without a file: a verifier is a hash")
@@ -171,8 +206,12 @@ def _install(request: Request, *, dry_run: bool, json: bool) -> None:
         )
         if bank_key is not None:
             print_line(
-                "they register the connector with: holdfast bank key add {} --ed25519 {}".format(*bank_key)
+                "they register the bank with these (--purpose own for an account with your own money):"
             )
+            for account, currency in installation.bank_accounts:
+                options = f"--currency {currency} --purpose clients"
+                print_line(f"  holdfast bank account add {bank_key[0]} {account} {options}")
+            print_line("  holdfast bank key add {} --ed25519 {}".format(*bank_key))
     for problem in problems:
         print_error(f"warning: {problem}")
 
@@ -267,15 +306,26 @@ def write_deployment_files(
     folder: Annotated[Path, typer.Argument(metavar="DIR", help="The folder to write to.")],
     *,
     image: Annotated[str, typer.Option("--image", help="The container image to run.")] = DEFAULT_IMAGE,
+    env_dir: Annotated[
+        Path | None,
+        typer.Option(
+            "--env-dir",
+            metavar="DIR",
+            help="The folder that `init` wrote: the systemd units get its TLS files and the bank's folders.",
+        ),
+    ] = None,
     force: Annotated[bool, typer.Option("--force", help="Overwrite files that differ.")] = False,
     json: JsonOption = False,
 ) -> None:
     """Write the systemd, Compose, Kubernetes, alert and dashboard files. They hold no secrets."""
     try:
-        written = write_files(folder, image=image, overwrite=force)
+        host = None if env_dir is None else read_host(env_dir)
+        written = write_files(folder, image=image, overwrite=force, host=host)
     except OSError as error:
-        raise CommandFailed(f"cannot write {error.filename or folder}: {error.strerror}") from error
+        raise CommandFailed(f"cannot use {error.filename or folder}: {error.strerror}") from error
     if json:
         print_json({"files": written})
     else:
         print_line(f"wrote {len(written)} files to {folder}")
+        if host is not None and host.bank_folders:
+            print_line(f"the user holdfast-bank must own {' '.join(map(str, host.bank_folders))}")

@@ -29,7 +29,7 @@ RUN apt-get update && apt-get install --yes --no-install-recommends gpg gpg-agen
 RUN groupadd --gid 10001 holdfast \
     && useradd --uid 10001 --gid 10001 --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin holdfast
 # A new volume takes its owner from the folder that it is mounted on.
-RUN install -d -o 10001 -g 10001 /bank /bank/kept /var/lib/holdfast/chain
+RUN install -d -o 10001 -g 10001 /bank /bank/kept /var/lib/holdfast/chain /var/lib/holdfast/evidence
 COPY --from=build /opt/holdfast/src/LICENSE /opt/holdfast/LICENSE
 COPY --from=build /opt/holdfast/venv /opt/holdfast/venv
 # Output goes only to standard error, so the root file system may be read-only.

@@ -28,6 +28,7 @@ from banks.iso20022.pain001 import read_payment_file
 from holdfast.cli import app as cli
 from holdfast.deploy.installation import Installation, Platform, Request, locked
 from holdfast.deploy.manifests import render_files
+from holdfast.deploy.processes import JOBS, WEB_SERVERS
 from holdfast.deploy.urls import login_of, with_ca_file
 from holdfast.deploy.verifiers import make_verifier
 from holdfast.doctor.broker import check_topology
@@ -83,7 +84,7 @@ class Machine:
     def __init__(self, servers, folder, endpoint):
         self.servers, self.folder = servers, folder
         # Without root, curl is not in a system folder.
-        self.variables = {"PATH": f"{BIN}:{os.environ['PATH']}"}
+        self.variables = {"PATH": f"{BIN}:{os.environ['PATH']}", "CURL_CA_BUNDLE": str(servers.ca.file)}
         self._ours = {
             "/opt/holdfast/venv/bin": str(BIN),
             "/etc/holdfast": str(folder / "etc"),
@@ -96,13 +97,18 @@ class Machine:
                 for name, password in PASSWORDS.items()
             },
             "https://acme.example.com": endpoint,
-            "127.0.0.1:8470": f"127.0.0.1:{servers.ports['api']}",
+            "escrow.example.com:8470": f"{HOST}:{servers.ports['api']}",
+            **dict.fromkeys(("payouts.example.com:8490", "console.example.com:8480"), HOST),
             "https://admin:PASSWORD@mq.example.com:15671": servers.management_url,
             "amqps://mq.example.com:5671/holdfast": servers.broker_url,
             # With TLS, as if the connector were on another machine.
             "http://127.0.0.1:8700": f"https://{HOST}:{servers.ports['bank']}",
         }
         shutil.copy(servers.ca.file, folder / "ca.pem")
+        (folder / "etc").mkdir()
+        for name in WEB_SERVERS:
+            shutil.copy(servers.certificate, folder / "etc" / f"{name}.crt")
+            shutil.copy(servers.key, folder / "etc" / f"{name}.key")
         (folder / "bank").mkdir()
         interface = f'[interface]\ncertificate = "{servers.certificate}"\ncertificate_key = "{servers.key}"\n'
         (folder / "bank" / "profile.toml").write_text(PROFILE + interface)
@@ -132,11 +138,9 @@ class Machine:
         for process in PROCESSES.values():
             path = self.folder / "etc" / f"{process.name}.env"
             path.write_text(path.read_text().replace(f"'{process.host_port}'", str(ports[process.name])))
-        for name in ("console", "api", "sellers"):
+        for name in ("console", "sellers"):
             with (self.folder / "etc" / f"{name}.env").open("a") as file:
-                file.write(f"HOLDFAST_{name.upper()}_PORT={self.servers.ports.get(name, 0)}\n")
-        with (self.folder / "etc" / "settings.env").open("a") as file:
-            file.write("HOLDFAST_SELLERS_URL=http://127.0.0.1\n")
+                file.write(f"HOLDFAST_{name.upper()}_PORT=0\n")
         log = self.folder / "run.log"
         with log.open("w") as output:
             workers = self.start(f"exec {command}", stdout=output, stderr=output)
@@ -196,7 +200,10 @@ def test_the_install_page_leads_to_an_order_and_a_paid_withdrawal(
     assert (venv.split()[:3], pip.split()[1]) == (["python3", "-m", "venv"], "install")
     printed = machine.run(init, types=PASSWORDS.values())
     operator_url = re.search(r"HOLDFAST_DATABASE_URL='(.+)'", printed)[1]
-    assert read_file(tmp_path / "etc" / "settings.env") == {"HOLDFAST_ENVIRONMENT": "production"}
+    assert read_file(tmp_path / "etc" / "settings.env") == {
+        "HOLDFAST_ENVIRONMENT": "production",
+        "HOLDFAST_SELLERS_URL": f"https://{HOST}",
+    }
     monkeypatch.setenv("BANK_PUBLIC_KEY", printed.split()[-1])
 
     def run_as(operator, command):
@@ -214,9 +221,12 @@ def test_the_install_page_leads_to_an_order_and_a_paid_withdrawal(
         wait_until(lambda: endpoint.received, what="the shop's first webhook")
         secret = json.loads((tmp_path / "acme.holdfast.json").read_text())["webhook_secret"]
         assert Webhook(secret).verify(*endpoint.received[0])["type"] == "order.held"
+        run_the_jobs(machine, monkeypatch, capsys)
         for command in commands_under("Add the bank"):
             run_as("ben", f"holdfast proposal approve {run_as('ada', command)['proposal']}")
-        assert not_checked(run_as("ada", "holdfast doctor")) == {"bank", "broker", "encryption"}
+        report = run_as("ada", "holdfast doctor")
+        assert not_checked(report) == {"bank", "broker", "encryption"}
+        assert "holdfast_audit_login" not in json.dumps(report)
         check_as_an_operator(machine)
         key, out = outsider.Ed25519Key(), tmp_path / "bolt.json"
         onboard = f"holdfast shop onboard bolt --protection-days 5 --reference-prefix BOLT --out {out}"
@@ -234,6 +244,23 @@ def test_the_install_page_leads_to_an_order_and_a_paid_withdrawal(
     stored = [read_file(path).get("HOLDFAST_DATABASE_URL", "") for path in (tmp_path / "etc").glob("*.env")]
     passwords = {*PASSWORDS.values(), *(login_of(url).password for url in stored)} - {""}
     assert [password for password in passwords if password in server_log + printed] == []
+
+
+def run_the_jobs(machine, monkeypatch, capsys):
+    """Each scheduled job works with its own file, and the audit's login is no operator."""
+
+    def run(login, *arguments):
+        with monkeypatch.context() as patch:
+            for name, value in read_file(machine.folder / "etc" / f"{login}.env").items():
+                patch.setenv(name, value)
+            return cli.main(list(arguments)), "".join(capsys.readouterr())
+
+    for job in JOBS:
+        folder = [str(machine.folder / job.name)] * job.has_folder
+        exit_code, printed = run(job.login.name, *job.arguments, *folder)
+        assert exit_code == 0 or "no statement has been closed" in printed, printed
+    exit_code, printed = run("audit", "shop", "add", "mine", "--reference-prefix", "MINE")
+    assert (exit_code, "operator" in printed) == (1, True), printed
 
 
 def not_checked(report):
@@ -569,7 +596,7 @@ class TestInterruptedInstallation:
         }
         manifests = "".join(render_files().values())
         needed = set(re.findall(r"secretKeyRef: \{name: ([\w-]+), key: ([\w-]+)\}", manifests))
-        needed |= {("holdfast-bank", key) for key in re.findall(r"subPath: ([\w-]+)", manifests)}
+        needed |= {("holdfast-bank", key) for key in re.findall(r"subPath: ([\w-]+), readOnly", manifests)}
         assert "{name: holdfast-approvals, key: sellers-public-key, optional: true}" in manifests
         needed |= {("holdfast-approvals", "sellers-public-key"), ("holdfast-ca", "ca.pem")}
         assert needed == {(name, key) for name in made for key in made[name]}

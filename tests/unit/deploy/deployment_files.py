@@ -74,7 +74,7 @@ def of_kind(*kinds: str) -> list[Manifest]:
 
 
 def pod_of(manifest: Manifest) -> Document:
-    return dict(manifest.document["spec"]["template"]["spec"])
+    return dict(manifest.document["spec"].get("jobTemplate", manifest.document)["spec"]["template"]["spec"])
 
 
 def environment_of(container: Document) -> dict[str, object]:
@@ -111,7 +111,7 @@ class Unit:
 
 def units() -> dict[str, Unit]:
     """Return the units by process."""
-    named = {name: re.fullmatch(r"systemd/holdfast-(.+)@\.service", name) for name in WRITTEN}
+    named = {name: re.fullmatch(r"systemd/holdfast-(?!fetch)(.+)@\.service", name) for name in WRITTEN}
     return {found[1]: Unit(WRITTEN[name]) for name, found in named.items() if found}
 
 

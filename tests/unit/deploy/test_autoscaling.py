@@ -56,6 +56,7 @@ def test_every_pool_may_lose_one_process_at_a_time_and_scales_by_its_own_queues(
         assert spec["scaleTargetRef"] == {"kind": workloads()[pool].kind, "name": name}
         assert spec["maxReplicaCount"] > spec["minReplicaCount"]
         assert budgets[name]["selector"]["matchLabels"]["app.kubernetes.io/component"] == pool
+        assert all(one["metadata"]["threshold"].isdigit() for one in spec["triggers"]), "KEDA 2.7 needs that"
         queries = " ".join(trigger["metadata"]["query"] for trigger in spec["triggers"])
         assert names_in(queries) <= known_series()
         own = set(WORKER_QUEUES[pool][0]) & set(WORK_QUEUES) or {QUARANTINE_QUEUE}
@@ -93,7 +94,7 @@ _OLD_OUTBOX = {"holdfast_outbox_oldest_seconds": "40x20"}
     [
         ("payout payout-password", {}, 0),
         ("payout payout-password", {_PASSWORDS % "ready": "0x20", _PASSWORDS % "unacked": "90x20"}, 90),
-        ("payout password-time", {'holdfast_batch_seconds_sum{actor="check_password"}': "0+30x20"}, 2),
+        ("payout password-time", {'holdfast_batch_seconds_sum{actor="check_password"}': "0+30x20"}, 200),
         ("escrow age", {"holdfast_oldest_due_hold_seconds": "60x20"}, 60),
         ("relay age", _OLD_OUTBOX | {"holdfast_full_event_queues": "0x20"}, 40),
         pytest.param(

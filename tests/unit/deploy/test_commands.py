@@ -9,7 +9,7 @@ import yaml
 from accounting.actions.errors import BadUsage, CommandFailed
 from holdfast.cli import app as cli
 from holdfast.deploy.installation import locked
-from holdfast.deploy.processes import SET_UP
+from holdfast.deploy.processes import AUDIT, SET_UP
 from holdfast.deploy.secret_files import CA_FILE, KUBERNETES_SECRETS, SecretFiles
 from holdfast.deploy.secret_plan import Addresses, InUse, add_missing_secrets
 from holdfast.deploy.urls import Login, login_of, with_ca_file, with_login
@@ -57,6 +57,12 @@ def test_write_keeps_edited_files_unless_forced(tmp_path, capsys):
         ({}, "--operator ada=text", "does not hold a SCRAM-SHA-256 verifier"),
         ({}, "--operator =text", "must begin with a person's login"),
         ({}, "--ca-for broker", "--ca-for needs --ca-file"),
+        ({}, "--api-url https://a.invalid", "out/api.key: No such file"),
+        ({}, "--sellers-url http://a.invalid", "--sellers-url must have the form https://"),
+        ({}, "--console-url https://a.invalid/console", "--console-url must have the form https://"),
+        ({}, "--api-url https://a.invalid --proxies 0.0.0.0/0", "--proxies: must name the proxy's"),
+        ({}, "--proxies 10.0.0.7", "--proxies needs"),
+        ({}, "--for compose --api-url https://a.invalid", "give only --sellers-url"),
         ({}, "--bank-profile text", "the bank's profile"),
     ],
 )
@@ -124,7 +130,7 @@ def test_the_owner_can_reach_the_bank_and_any_user_the_authority_whatever_the_um
     files = SecretFiles(tmp_path / "etc")
     addresses = Addresses("postgresql://db.invalid/holdfast", "amqps://mq.invalid/", "https://bank.invalid")
     add_missing_secrets(
-        files, [SET_UP, *PROCESSES.values()], addresses, InUse((), (), has_schema=False), "bank"
+        files, [SET_UP, *PROCESSES.values(), AUDIT], addresses, InUse((), (), has_schema=False), "bank"
     )
     assert files.variables("set-up")["HOLDFAST_BANK_URL"] == files.variables("payout")["HOLDFAST_BANK_URL"]
     before = os.umask(0o077)
@@ -136,7 +142,7 @@ def test_the_owner_can_reach_the_bank_and_any_user_the_authority_whatever_the_um
         assert os.umask(before) == 0o077
     modes = {path.name: path.stat().st_mode & 0o777 for path in tmp_path.rglob("*")}
     assert modes == {"etc": 0o755, "tls": 0o755, "ca.pem": 0o644, "set-up.env": 0o600}
-    files.write_kubernetes_secrets([SET_UP, *PROCESSES.values()], more={})
+    files.write_kubernetes_secrets([SET_UP, *PROCESSES.values(), AUDIT], more={})
     written = yaml.safe_load_all((files.folder / KUBERNETES_SECRETS).read_text())
     keys = {(one["metadata"]["name"], key) for one in written for key in one.get("stringData", ())}
     needed = re.findall(r"secretKeyRef: \{name: ([\w-]+), key: ([\w-]+)\}", "".join(WRITTEN.values()))

@@ -29,7 +29,8 @@ KUBERNETES_VERSIONS = ("1.29", kubernetes_validate.latest_version())
 def containers() -> list[Any]:
     return [
         pytest.param(manifest, container, id=f"{manifest.kind} {manifest.name}")
-        for manifest in of_kind("Deployment", "StatefulSet", "Job")
+        for manifest in of_kind("Deployment", "StatefulSet", "Job", "CronJob")
+        if manifest.name != "holdfast-fetch"
         for container in pod_of(manifest)["containers"]
     ]
 

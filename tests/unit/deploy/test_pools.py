@@ -93,7 +93,7 @@ def test_each_process_gets_only_its_own_secrets() -> None:
 
 def test_compose_survives_a_reboot_builds_nothing_and_requires_no_variable() -> None:
     services = compose()["services"].values()
-    assert {service["restart"] for service in services} == {"unless-stopped"}
+    assert {one["restart"] for one in services if one.get("profiles") != ["jobs"]} == {"unless-stopped"}
     assert not any("build" in service for service in services)
     assert ":?" not in WRITTEN["compose.yaml"], "Compose interpolates the services of every profile"
 
@@ -101,10 +101,12 @@ def test_compose_survives_a_reboot_builds_nothing_and_requires_no_variable() -> 
 def test_named_volumes_are_writable_by_the_images_user() -> None:
     """A new volume takes its owner from the image's folder, and is root's if there is none."""
     services = compose()["services"]
-    mounts = [volume.split(":") for name in NAMES for volume in services[name]["volumes"]]
+    mounts = [volume.split(":") for name in (*NAMES, "evidence") for volume in services[name]["volumes"]]
     named = {target for source, target, *_ in mounts if source in compose()["volumes"]}
     [owned] = re.findall(r"install -d -o 10001 -g 10001 (.+)", (FILES / "Dockerfile").read_text())
-    assert named == {"/bank/kept", "/var/lib/holdfast/chain"} <= set(owned.split())
+    assert (
+        named == {"/bank/kept", "/var/lib/holdfast/chain", "/var/lib/holdfast/evidence"} <= set(owned.split())
+    )
 
 
 def test_the_hash_chain_is_exported_to_a_disk_that_lasts() -> None:
@@ -132,7 +134,11 @@ def test_one_connector_runs_and_keeps_its_payment_files() -> None:
 def test_a_process_may_end_in_its_own_time_before_it_is_killed(pool: str) -> None:
     deployment = workloads()[pool]
     compose_seconds = int(compose()["services"][pool]["stop_grace_period"].removesuffix("s"))
-    assert pod_of(deployment)["terminationGracePeriodSeconds"] > LONGEST_END_SECONDS
+    pause = pod_of(deployment)["containers"][0].get("lifecycle", {}).get("preStop")
+    pause_seconds = int(pause["exec"]["command"][1]) if pause else 0
+    if pool in {"api", "sellers"}:
+        assert (deployment.document["spec"]["replicas"], pause_seconds >= 5) == (2, True)
+    assert pod_of(deployment)["terminationGracePeriodSeconds"] > pause_seconds + LONGEST_END_SECONDS
     assert compose_seconds > LONGEST_END_SECONDS
     assert int(units()[pool].one("Service", "TimeoutStopSec")) > LONGEST_END_SECONDS
     given = environment_of(pod_of(deployment)["containers"][0])["HOLDFAST_DRAIN_SECONDS"]

@@ -235,3 +235,12 @@ groups:
         annotations:
           summary: 'The replay after data loss has made no progress for 30 minutes'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-replay-is-stuck'
+
+      # Automatic renewal happens with a third of the lifetime left, so this means that it has failed.
+      - alert: HoldfastCertificateExpires
+        expr: min by (server) (holdfast_tls_certificate_remaining_seconds) < 10 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The TLS certificate of {{ $labels.server }} expires within 10 days, or has expired'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-tls-certificate-expires'

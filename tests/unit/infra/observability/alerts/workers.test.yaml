@@ -740,3 +740,31 @@ tests:
       - eval_time: 50m
         alertname: HoldfastReplayStuck
         exp_alerts: []
+
+  - name: HoldfastCertificateExpires fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_tls_certificate_remaining_seconds{server="api",instance="renewed"}'
+        values: '7000000x40'
+      - series: 'holdfast_tls_certificate_remaining_seconds{server="api",instance="stale"}'
+        values: '860000x40'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: HoldfastCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, server: api}
+            exp_annotations:
+              summary: 'The TLS certificate of api expires within 10 days, or has expired'
+              runbook_url: 'https://docs.example.com/runbook.html#a-tls-certificate-expires'
+
+  - name: HoldfastCertificateExpires stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_tls_certificate_remaining_seconds{server="api"}'
+        values: '870000x40'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: HoldfastCertificateExpires
+        exp_alerts: []

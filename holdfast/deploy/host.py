@@ -1,0 +1,74 @@
+"""What the systemd units must know about one machine's installation: its TLS files and the bank's folders."""
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from accounting.actions.errors import BadUsage
+from banks.iso20022.profile import BadProfile, Folders, read_profile
+from holdfast.deploy.processes import BANK, WEB_SERVERS
+from holdfast.deploy.secret_files import SETTINGS, SecretFiles
+from infra.settings import variable_of
+
+BANK_STATE: Final = Path("/var/lib/holdfast-bank")
+# Unit files give a meaning to spaces, quotes, colons, `%` and `$`.
+_PLAIN_PATH: Final = re.compile(r"/[\w/.@+=,-]*")
+
+
+@dataclass(frozen=True, slots=True)
+class Host:
+    """The defaults are those of an installation without TLS files, whose bank folders are in `BANK_STATE`."""
+
+    folder: Path = Path("/etc/holdfast")
+    tls_files: Mapping[str, tuple[Path, Path]] = field(default_factory=dict)
+    """Each web server's certificate and key."""
+    bank_folders: Sequence[Path] = ()
+    """What the connector writes to outside `BANK_STATE`."""
+    bank_incoming: Path = BANK_STATE / "in"
+
+
+def read_host(folder: Path) -> Host:
+    """
+    Read the folder that `holdfast init` wrote, and the bank's profile that it names.
+
+    Raises:
+        BadUsage: it is another folder, the profile is invalid, or a unit file cannot name a path.
+    """
+    files = SecretFiles(_plain(folder.absolute(), "--env-dir"))
+    if not files.path(SETTINGS).exists():
+        raise BadUsage(f"--env-dir: there is no {files.path(SETTINGS)}; run `holdfast init` first")
+    tls_files = {}
+    for name in WEB_SERVERS:
+        settings = f"{name}_tls_certificate", f"{name}_tls_key"
+        paths = [_plain(Path(path), variable_of(one)) for one in settings if (path := files.get(name, one))]
+        if len(paths) == len(settings):
+            tls_files[name] = paths[0], paths[1]
+    profile = files.get(BANK.name, "bank_profile")
+    if profile is None:
+        return Host(files.folder, tls_files)
+    try:
+        folders = read_profile(Path(profile)).folders
+    except BadProfile as error:
+        raise BadUsage(f"the bank's profile {profile}: {error}") from None
+    writable = [_plain(one, f"{profile}: folders") for one in _find_writable(folders)]
+    return Host(files.folder, tls_files, writable, _plain(folders.incoming, f"{profile}: folders.in"))
+
+
+def _find_writable(folders: Folders) -> list[Path]:
+    """Return the fewest folders that cover the connector's."""
+    # Each writable folder is a mount of its own, and a file cannot be renamed from one mount to another.
+    renamed_between = (folders.incoming, folders.done, folders.refused)
+    common = Path(os.path.commonpath([one.resolve() for one in renamed_between]))
+    if common == common.parent:
+        raise BadUsage("the bank's folders `in`, `done` and `refused` must be inside one folder other than /")
+    wanted = {BANK_STATE, common, folders.out.resolve(), folders.kept.resolve()}
+    return sorted(one for one in wanted - {BANK_STATE} if wanted.isdisjoint(one.parents))
+
+
+def _plain(path: Path, source: str) -> Path:
+    if not _PLAIN_PATH.fullmatch(str(path)):
+        raise BadUsage(f"{source}: {path} must be an absolute path of letters, digits and /._@+=,-")
+    return path
