@@ -25,7 +25,7 @@ side_by_side = log=$$(mktemp); trap 'rm -f "$$log"' EXIT; status=0; \
 
 tests_of_dir = $(if $(DIR),$(wildcard tests/unit/$(DIR) tests/integration/$(DIR)))
 
-.PHONY: help demo demo-bank test test-system test-core audit-packages test-servers test-crashes test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-upgrade test-cluster one quick model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract schema diagrams dependencies
+.PHONY: help demo demo-bank test test-system test-core audit-packages test-servers test-crashes test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-systemd test-compose test-upgrade test-cluster one quick model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract schema diagrams dependencies
 
 help: ## this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -88,6 +88,16 @@ test-oauth2-proxy: ## manual: log in to the console through oauth2-proxy, config
 test-image: ## manual: build the image with buildah and run a worker from it (root)
 	@$(set_up) dev
 	$(bin)/pytest tests/manual/check_image.py
+
+test-systemd: ## manual: follow the deploy guide to a payout under systemd, reboot, and pay again (root, debootstrap, systemd-nspawn)
+	@$(set_up) dev
+	tools/test_machine.sh .local/machine
+	$(bin)/pytest tests/manual/check_systemd.py
+
+test-compose: ## manual: the same with Docker and the Compose file, on images built locally (also needs docker-compose)
+	@$(set_up) dev
+	tools/test_machine.sh .local/machine
+	$(bin)/pytest tests/manual/check_compose.py
 
 test-upgrade: ## manual: upgrade an installation of 0.4.0 with unfinished work by the upgrade page
 	@$(set_up) dev

@@ -1,0 +1,184 @@
+"""A Debian machine in systemd-nspawn with no network but its own, and PostgreSQL and RabbitMQ with TLS."""
+
+import os
+import secrets
+import shlex
+import signal
+import subprocess
+import sys
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.workflow_support.child_processes import wait_until
+
+CHECKOUT = Path(__file__).parents[2]
+# Made by tools/test_machine.sh, and never changed: each test writes to an overlay.
+ROOT = Path(os.environ.get("MACHINE_ROOT", CHECKOUT / ".local" / "machine")).absolute()
+# On the machine's loopback device, for containers on it, which cannot use 127.0.0.1.
+ADDRESS = "192.0.2.1"
+PATIENCE_SECONDS = 600
+_REBOOTED = 133
+_VARIABLES = {
+    "PATH": "/opt/holdfast/venv/bin:/usr/local/bin:/usr/sbin:/usr/bin",
+    "HOME": "/root",
+    "LANG": "C.UTF-8",
+    "CURL_CA_BUNDLE": "/root/ca.pem",
+    "PIP_NO_INDEX": "1",
+    "PIP_FIND_LINKS": "/wheels",
+}
+_SERVERS = """
+echo 127.0.0.1 localhost $HOSTNAME {{db,mq,escrow,payouts,console,acme}}.example.com > /etc/hosts
+: > /etc/resolv.conf
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=ca -days 90 \\
+    -addext keyUsage=critical,keyCertSign -keyout ca.key -out ca.pem
+{issue}
+install -m 600 -o postgres -t /etc/postgresql/15/main servers.crt servers.key
+install -m 600 -o rabbitmq -t /etc/rabbitmq servers.crt servers.key
+cat > /etc/postgresql/15/main/conf.d/tls.conf <<END
+listen_addresses = '*'
+max_connections = 200
+ssl_cert_file = '/etc/postgresql/15/main/servers.crt'
+ssl_key_file = '/etc/postgresql/15/main/servers.key'
+END
+printf 'local all postgres peer\\nhostssl all all all scram-sha-256\\n' > /etc/postgresql/15/main/pg_hba.conf
+cat > /etc/rabbitmq/rabbitmq.conf <<END
+default_user = admin
+default_pass = {password}
+max_message_size = 4194304
+listeners.tcp = none
+listeners.ssl.1 = 5671
+ssl_options.certfile = /etc/rabbitmq/servers.crt
+ssl_options.keyfile = /etc/rabbitmq/servers.key
+management.ssl.port = 15671
+management.ssl.certfile = /etc/rabbitmq/servers.crt
+management.ssl.keyfile = /etc/rabbitmq/servers.key
+END
+echo '[rabbitmq_management,rabbitmq_prometheus].' > /etc/rabbitmq/enabled_plugins
+systemctl enable --now postgresql rabbitmq-server
+runuser -u postgres -- psql -c "CREATE ROLE admin LOGIN CREATEROLE CREATEDB PASSWORD '{password}'"
+"""
+
+
+def issuing(name, *hosts, days=60):
+    """Return the command that writes NAME.crt and NAME.key, signed by the machine's authority."""
+    names = ",".join(f"IP:{host}" if host == ADDRESS else f"DNS:{host}" for host in hosts)
+    return (
+        f"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN={hosts[0]}"
+        f" -days {days} -CA /root/ca.pem -CAkey /root/ca.key -addext basicConstraints=CA:FALSE"
+        f" -addext subjectAltName={names} -keyout {name}.key -out {name}.crt"
+    )
+
+
+class Machine:
+    """The machine, and a root shell on it."""
+
+    def __init__(self, folder, options):
+        self.password = secrets.token_hex(12)
+        self._folder, self._options = folder, options
+        self._nspawn = self._init = None
+
+    def boot(self):
+        for name in ("changes", "work", "root"):
+            (self._folder / name).mkdir(exist_ok=True)
+        nspawn = [
+            "systemd-nspawn",
+            "--boot",
+            "--directory=root",
+            f"--machine=holdfast-{os.getpid()}",
+            "--private-network",
+        ]
+        nspawn += ["--register=no", "--keep-unit", "--link-journal=no", "--resolv-conf=off", *self._options]
+        overlay = f"mount -t overlay -o lowerdir={ROOT},upperdir=changes,workdir=work overlay root"
+        console = self._folder / "console.log"
+        with console.open("a") as output:
+            self._nspawn = subprocess.Popen(
+                ["unshare", "--mount", "sh", "-c", f"{overlay} && exec {shlex.join(nspawn)}"],
+                cwd=self._folder,
+                env=os.environ | {"SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"},
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+            )
+        wait_until(self._find_init, what="systemd starts", log=console.read_text)
+        self.wait_for("test -S /run/systemd/private")
+        self.run(f"ip address add {ADDRESS} dev lo; systemctl is-system-running --wait || true")
+
+    def _find_init(self):
+        assert self._nspawn.poll() is None, (self._folder / "console.log").read_text()
+        found = subprocess.run(
+            ["pgrep", "-P", str(self._nspawn.pid), "-x", "systemd"],
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        self._init = found.stdout.strip()
+        return bool(self._init)
+
+    def reboot(self):
+        self.attempt("systemctl reboot")
+        assert self._nspawn.wait(PATIENCE_SECONDS) == _REBOOTED
+        self.boot()
+
+    def power_off(self):
+        if self._nspawn is not None:
+            self._nspawn.send_signal(signal.SIGTERM)
+            self._nspawn.wait(PATIENCE_SECONDS)
+
+    def attempt(self, script, given=b""):
+        assert self._nspawn.poll() is None, "the machine has stopped"
+        entering = [
+            "nsenter",
+            f"--target={self._init}",
+            "--mount",
+            "--uts",
+            "--ipc",
+            "--net",
+            "--pid",
+            "--root",
+        ]
+        variables = [f"{name}={value}" for name, value in _VARIABLES.items()]
+        return subprocess.run(
+            [*entering, "env", "-i", "-C", "/root", *variables, "bash", "-euo", "pipefail", "-c", script],
+            input=given,
+            capture_output=True,
+            # Without a terminal, passwords are read from standard input.
+            start_new_session=True,
+            timeout=2 * PATIENCE_SECONDS,
+            check=False,
+        )
+
+    def run(self, script, given=b""):
+        sys.stdout.write(f"$ {script.strip()[:200]}\n")
+        done = self.attempt(script, given)
+        assert done.returncode == 0, f"{script}\n{(done.stdout + done.stderr).decode()}\n{self.read_log()}"
+        return done.stdout.decode()
+
+    def wait_for(self, script):
+        sys.stdout.write(f"waiting for: {script[:200]}\n")
+        wait_until(
+            lambda: self.attempt(script).returncode == 0,
+            what=script,
+            log=self.read_log,
+            patience=PATIENCE_SECONDS,
+            pause=1,
+        )
+
+    def read_log(self):
+        return self.attempt("journalctl --lines=40 --no-pager").stdout.decode()
+
+    def sql(self, statement):
+        return self.run("runuser -u postgres -- psql -qAt -v ON_ERROR_STOP=1 holdfast", statement.encode())
+
+
+@contextmanager
+def running_machine(folder, *options):
+    """Boot a new machine, with further options of systemd-nspawn, and start its servers."""
+    assert (ROOT / "wheels" / "production.lock").exists(), f"run tools/test_machine.sh {ROOT}"
+    machine = Machine(folder, options)
+    try:
+        machine.boot()
+        issue = issuing("servers", "db.example.com", "mq.example.com", ADDRESS)
+        machine.run(_SERVERS.format(issue=issue, password=machine.password))
+        yield machine
+    finally:
+        machine.power_off()

@@ -1,0 +1,48 @@
+#!/usr/bin/env bash
+# Makes the Debian 12 root that `make test-systemd` and `make test-compose` boot: tools/test_machine.sh FOLDER
+#
+# It has systemd, PostgreSQL, RabbitMQ, Docker and Prometheus, and the wheels of Holdfast's dependencies in /wheels,
+# because the booted machine has no network. Nothing of Holdfast is installed. Needs root and debootstrap.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+root=$(realpath -m "${1:?usage: tools/test_machine.sh FOLDER}")
+
+fail() { printf 'test machine: %s\n' "$*" >&2; exit 1; }
+[ "$(id -u)" = 0 ] || fail "needs root"
+command -v debootstrap >/dev/null || fail "needs debootstrap (Debian package debootstrap)"
+command -v systemd-nspawn >/dev/null || fail "needs systemd-nspawn (Debian package systemd-container)"
+
+inside() {
+    unshare --mount --pid --fork --mount-proc="$root/proc" chroot "$root" env -i LANG=C.UTF-8 \
+        PATH=/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive PIP_CERT=/etc/ssl/certs/ca-certificates.crt \
+        sh -ec "$1"
+}
+
+if [ ! -e "$root/bootstrapped" ]; then
+    mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' | awk '/\/debian\/?$/ && !found++')
+    [ -n "$mirror" ] || fail "this machine's apt names no mirror of Debian"
+    mkdir -p "$root"
+    debootstrap --variant=minbase --include=ca-certificates bookworm "$root" "$mirror"
+    # Reuse this machine's package index configuration.
+    for file in /etc/resolv.conf /etc/pip.conf /etc/apt/apt.conf.d/99* /usr/local/share/ca-certificates/*.crt; do
+        if [ -f "$file" ]; then install -D -m 644 "$file" "$root$file"; fi
+    done
+    inside update-ca-certificates
+    # Packages must not start their services outside the booted machine.
+    printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$root/usr/sbin/policy-rc.d"
+    touch "$root/bootstrapped"
+fi
+
+if ! cmp -s requirements/production.lock "$root/wheels/production.lock"; then
+    install -m 644 requirements/production.lock "$root/tmp/"
+    inside '
+        apt-get update -qq
+        apt-get install -y -qq --no-install-recommends systemd systemd-sysv dbus python3-venv python-is-python3 \
+            postgresql rabbitmq-server docker.io iptables prometheus gpg gpg-agent curl iproute2 procps
+        apt-get clean
+        systemctl disable docker.service docker.socket containerd prometheus rabbitmq-server postgresql
+        python3 -m venv /tmp/venv
+        /tmp/venv/bin/pip download --quiet --require-hashes --no-deps -r /tmp/production.lock --dest /wheels
+        rm -r /tmp/venv
+        mv /tmp/production.lock /wheels/'
+fi
