@@ -229,19 +229,28 @@ def _clawbacks(about: _Proposal) -> Iterator[Record]:
 
 
 def _payouts(about: _Proposal) -> Iterator[Record]:
-    """The payouts whose outcome is to be recorded; the commands that review one have facts of their own."""
+    """The payouts that the bank has been sent; the commands that review one have facts of their own."""
+    rows = []
     if about.command == "withdrawal end":
         rows = about.rows(tables.withdrawals, shop_id=about.shop, withdrawal_id=about.options["withdrawal"])
-    elif about.command == "shop payout end":
+    if about.command == "shop payout end":
         rows = about.rows(tables.shop_payouts, shop_id=about.shop, reference=about.options["reference"])
-    else:
-        return
+    for sent in about.values("transfer"):
+        for transfer in about.rows(tables.transfers, end_to_end_id=sent):
+            for table in (tables.withdrawals, tables.shop_payouts):
+                rows += about.rows(table, payout_id=transfer.payout_id)
+        for table in (tables.refunds, tables.credit_returns):
+            for refund in about.rows(table, end_to_end_id=sent):
+                amount = ("Amount", money(refund.amount_minor, refund.currency))
+                yield _record(
+                    "Refund", amount, ("Order", getattr(refund, "order_id", "")), *_instruction(refund)
+                )
     for one in rows:
         seller = getattr(one, "seller_id", NO_SELLER)
-        payee = {"shop_id": about.shop, "seller_id": seller, "destination_id": one.destination_id}
+        payee = {"shop_id": one.shop_id, "seller_id": seller, "destination_id": one.destination_id}
         for transfer in about.rows(tables.transfers, payout_id=one.payout_id):
             yield _record(
-                f"Transfer to {seller or about.shop}",
+                f"Transfer to {seller or one.shop_id}",
                 ("Amount", money(one.amount_minor, one.currency)),
                 *(("Account", account.masked) for account in about.rows(tables.destinations, **payee)),
                 *_instruction(transfer),

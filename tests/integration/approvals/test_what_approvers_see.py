@@ -46,6 +46,7 @@ def test_a_return_shows_its_payer_and_reference(staff):
         ("loss withdraw", [("Borne by", "s-1: 60.00 CNY")]),
         ("provider resolve", [("Reference", "typo"), ("Funded", "not yet")]),
         ("withdrawal end", [("Account", "DE89…3000"), ("State", "unknown")]),
+        ("suspense match-return", [("Account", "DE89…3000"), ("State", "settled")]),
         ("bank files cancel", [("Their total", "50.00 EUR")]),
         ("payouts resume", [("By", "sam")]),
         ("releases resume", [("By", "sam")]),
