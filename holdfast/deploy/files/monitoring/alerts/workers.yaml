@@ -131,10 +131,12 @@ groups:
           summary: '{{ $value | humanize }} messages of {{ $labels.queue }} became dead letters within 10 minutes'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#many-dead-letters-at-once'
 
+      # In a quiet queue, a single retry can be more than 10%.
       - alert: HoldfastMessagesRetried
         expr: |-
           sum by (queue) (rate(holdfast_messages_total{becomes="retried"}[15m]))
             > 0.1 * sum by (queue) (rate(holdfast_messages_total[15m]))
+          and sum by (queue) (increase(holdfast_messages_total{becomes="retried"}[15m])) > 5
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -475,6 +475,19 @@ tests:
               summary: 'More than 10% of the messages in payout.bank fail and are retried'
               runbook_url: 'https://docs.example.com/runbook.html#many-messages-are-retried'
 
+  - name: HoldfastMessagesRetried stays quiet for a few retries in a quiet queue
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_messages_total{queue="escrow.dispute",becomes="retried"}'
+        values: '0x4 1x9 2x9 3x9'
+      - series: 'holdfast_messages_total{queue="escrow.dispute",becomes="done"}'
+        values: '0x4 1x9 2x9 3x9'
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: HoldfastMessagesRetried
+        exp_alerts: []
+
   - name: HoldfastMessagesRetried stays quiet
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
