@@ -34,7 +34,9 @@ from workers.messages import ExpireOrders, ReturnDueCredits
 from workers.payment.statement_entries.commands import SplitCredit
 from workers.payout.pauses.commands import PausePayouts
 from workers.payout.refunds.return_rule import return_due_credits
+from workers.query.payment_instructions import find_payment_instructions
 from workers.relay.reconciler import sweep
+from workers.shops.store import ensure_bank
 from workers.shops.terms.commands import AddShop
 
 # Statements count by currency, so each shop has its own.
@@ -325,6 +327,17 @@ def test_a_late_payment_goes_back_whether_or_not_the_order_has_expired(shop, fir
         shop.wait()
     shop.wait(2)
     assert (shop.state(order), shop.returned) == ("closed", [amount])
+
+
+def test_buyers_are_not_asked_to_pay_after_the_deadline(harness, clock):
+    shop = Shop(harness, clock, unpaid_days=5)
+    order = (shop.id, shop.report(shop.new_order(currency="EUR"))["order_id"])
+    with harness.engine.begin() as connection:
+        ensure_bank(connection, "sim")
+    for days, is_asked in ((5, True), (1, False)):
+        clock.step(days * DAY_SECONDS)
+        with harness.engine.connect() as connection:
+            assert bool(find_payment_instructions(connection, [order])) is is_asked
 
 
 def test_an_order_that_has_had_money_or_a_release_never_expires(harness, clock):
