@@ -12,11 +12,12 @@ from dramatiq import Worker
 from infra.observability.health import Check
 from infra.observability.metrics import WORKER_THREADS
 from infra.rabbitmq.broker import HoldfastBroker
+from infra.rabbitmq.work_queue import WorkQueue
 from infra.stop_signals import on_stop_signal
 
 log = structlog.get_logger(__name__)
 
-# How soon an idle thread notices that it is to stop.
+# How soon a consumer that is not merely waiting for deliveries notices that it is to stop.
 WORKER_IDLE_MS = 200
 # How often the consumer of an empty queue checks its lease and the queue's leader. A delivery wakes it.
 EMPTY_WAIT_SECONDS = 1.0
@@ -56,12 +57,14 @@ def run(broker: HoldfastBroker, *, threads: int, drain_seconds: float, live: Che
             sys.setswitchinterval(_SWITCH_SECONDS)
         broker.await_recovery()
         worker = Worker(broker, worker_threads=threads, worker_timeout=WORKER_IDLE_MS)
+        work_queue = worker.work_queue = WorkQueue()
         if not asked_to_stop.is_set():
             worker.start()
             WORKER_THREADS.set_function(lambda: sum(thread.is_alive() for thread in worker.workers))
             log.info("worker_started", queues=sorted(broker.queues), threads=threads)
         trouble = _watch(broker, worker, asked_to_stop, live)
         broker.stop()
+        work_queue.stop()
         _drain(worker, drain_seconds)
     finally:
         for number, handler in previous.items():
