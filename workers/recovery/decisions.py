@@ -37,6 +37,8 @@ class Decision:
 GIVEN_UP = "given_up"
 ABANDONED = "abandoned"
 SETTLED_BY_HAND = "settled_by_hand"
+# Operators matched its return, so the connector has not recognised it.
+RETURN_MATCHED = "return_matched"
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +75,7 @@ _NOTHING_LEFT = frozenset({BankStatus.REJECTED, BankStatus.RETURNED})
 _CONSISTENT_STATUSES: Mapping[str, frozenset[BankStatus]] = {
     "settled": frozenset({BankStatus.SETTLED, BankStatus.RETURNED}),
     "returned": frozenset({BankStatus.RETURNED}),
+    RETURN_MATCHED: frozenset({BankStatus.PENDING, BankStatus.SETTLED, BankStatus.RETURNED}),
     "failed": frozenset({BankStatus.REJECTED}),
     GIVEN_UP: _NOTHING_LEFT,
     ABANDONED: _NOTHING_LEFT,

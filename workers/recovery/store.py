@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime
 from typing import Any
 from uuid import UUID
@@ -14,11 +15,25 @@ from infra.postgres.lookups import lookup_sql
 from infra.postgres.tables import refunds, withdrawals
 from ledger.ids import derive_id, refund_attempt_id, refund_part_id
 from ledger.postings import PostingKind
-from workers.recovery.decisions import ABANDONED, GIVEN_UP, SETTLED_BY_HAND, KnownTransfer, OpenCredit
+from workers.recovery.decisions import (
+    ABANDONED,
+    GIVEN_UP,
+    RETURN_MATCHED,
+    SETTLED_BY_HAND,
+    KnownTransfer,
+    OpenCredit,
+)
+
+_MATCHED_RETURNS = """
+    SELECT c.end_to_end_id FROM operator_actions AS a
+    JOIN bank_credits AS c ON c.end_to_end_id = a.details ->> 'end_to_end_id'
+    WHERE a.action = 'return_matched' AND c.booked_as = 'transfer_return'
+"""
 
 
 def find_known_transfers(connection: Connection) -> list[KnownTransfer]:
-    return [
+    matched = set(connection.scalars(text(_MATCHED_RETURNS)))
+    known = [
         KnownTransfer(row.end_to_end_id, row.state, row.amount_minor, row.currency)
         for row in connection.execute(
             text("""
@@ -41,6 +56,7 @@ def find_known_transfers(connection: Connection) -> list[KnownTransfer]:
             """)
         )
     ] + _find_refund_attempts(connection)
+    return [replace(one, state=RETURN_MATCHED) if one.end_to_end_id in matched else one for one in known]
 
 
 _REFUNDS = f"""
