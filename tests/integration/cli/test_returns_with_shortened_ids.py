@@ -8,6 +8,10 @@ from tests.integration.workers.payout.transfers.test_entries_confirm_transfers i
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.books import balance, find_violations
 from tests.workflow_support.events import bank_credited
+from workers.payout.instructions import BankStatus, ListedTransfer
+from workers.query.proposal_records import read_records
+from workers.recovery.decisions import compare_transfers
+from workers.recovery.store import find_known_transfers
 
 
 class Payout:
@@ -37,6 +41,18 @@ class Payout:
     def match(self, entry):
         return self.holdfast("suspense", "match-return", "sim", entry, "--transfer", self.id, *BY_TWO)
 
+    def shown_to_approver(self):
+        proposal = {"command": "suspense match-return", "content": {"transfer": self.id}, "proposed_at": None}
+        with self.harness.engine.connect() as connection:
+            [record] = read_records(connection, proposal)
+        return record.title, dict(record.facts)["Amount"]
+
+    def is_reported_after_a_restore(self, status):
+        with self.harness.engine.connect() as connection:
+            known = find_known_transfers(connection)
+        found = compare_transfers(known, [ListedTransfer(1, self.id, status, 5_000, "CNY")])
+        return self.id in {one.subject for one in found}
+
     def available(self):
         self.harness.relay()
         return balance(self.harness.engine, self.platform.shop, self.seller)["available"]
@@ -64,12 +80,16 @@ def test_a_shortened_id_suggests_the_payout_and_it_returns_once(payout):
     assert f"may return withdrawal {payout.platform.shop}/w-1" in payout.holdfast("suspense", "list").out
     assert "does not fit that transfer of 50.00 CNY" in payout.match(too_much).err
     assert payout.available() == 5_000
+    assert payout.shown_to_approver() == (f"Transfer to {payout.seller}", "50.00 CNY")
 
     assert [payout.match(first).json["again"] for _ in range(2)] == [False, True]
     assert payout.available() == 10_000
     assert payout.match(first).json["again"] is True
     assert [payout.match(other).exit_code for other in others] == [1, 1]
     assert (payout.available(), payout.suggested()) == (10_000, set())
+    # The connector has not recognised the return.
+    assert not payout.is_reported_after_a_restore(BankStatus.SETTLED)
+    assert payout.is_reported_after_a_restore(BankStatus.REJECTED)
 
 
 def test_two_credits_matched_before_the_worker_runs_return_it_once(payout):

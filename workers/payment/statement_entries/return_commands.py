@@ -16,6 +16,7 @@ from infra.postgres.deployment import PROMISES
 from infra.rabbitmq.topology import PAYOUT_BANK
 from schemas.bank_line import CreditKind
 from workers.messages import BookLines
+from workers.payment.settlements.store import find_paying_provider
 from workers.payment.statement_entries import return_store
 from workers.payout.transfers import bank_report_store
 from workers.payout.transfers.decisions import Instruction, ReportedLine, matches_instruction
@@ -63,6 +64,10 @@ class MatchReturn(Command):
         if credit.part_of or credit.match_id or credit.taken_minor:
             raise CommandFailed(
                 f"{self.line} was split, matched or partly reversed, so it cannot be a return"
+            )
+        if provider := find_paying_provider(connection, credit.credit_id):
+            raise CommandFailed(
+                f"credit {self.line} is from provider {provider}: see `holdfast provider match`"
             )
         sent = bank_report_store.find_instructions(connection, [self.transfer]).get(self.transfer)
         if sent is None or not bank_report_store.is_at_the_bank(connection, self.transfer):

@@ -30,6 +30,7 @@ from tests.workflow_support.harness import Harness, database_engine
 from workers.payment.settlements import store as settlement_store
 from workers.payment.settlements.commands import BookDeposit, MatchSettlement, ResolveLine
 from workers.payment.statement_entries.commands import AssignCredit, ResolveDebit, ReturnCredit
+from workers.payment.statement_entries.return_commands import MatchReturn
 from workers.payout.refunds.commands import SettleRefund
 from workers.query.order_history import trace_order
 from workers.query.settlements import find_open_lines, find_settlements
@@ -175,6 +176,7 @@ def test_the_payer_account_identifies_a_credit_unless_two_settlements_fit(new_sh
     shop.harness.send_orders(order_paid(shop.id, by_transfer))
     for refused in (
         ReturnCredit(bank="sim", line=entry, why="x"),
+        MatchReturn(bank="sim", line=entry, transfer="0cc175b9", why="x"),
         BookDeposit(bank="sim", line=entry, shop=shop.id),
         AssignCredit(bank="sim", line=entry, shop=shop.id, order=by_transfer["order_id"], why="x"),
     ):
