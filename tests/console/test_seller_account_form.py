@@ -49,6 +49,8 @@ def open_form(open_tab, url, market, tmp_path):
 NUMBERS = [
     ("readAccountNumber", ["checking", "US"], "account.only_digits"),
     ("readAccountNumber", ["checking", "KE"], "account.bad_number"),
+    ("readAccountNumber", ["z12-345678", "US"], "Z12345678"),
+    ("readAccountNumber", ["0123CC000456", "IN"], "0123CC000456"),
     ("readAccountNumber", ["1234567", "GB"], "account.digits"),
     ("readAccountNumber", ["123", "US"], "account.digits_between"),
     ("readAccountNumber", ["DE89 3704 0044 0532 0130 01", "DE"], "account.is_iban"),
@@ -97,6 +99,11 @@ def test_each_country_has_its_fields_and_the_number_is_confirmed(open_form):
     phone.field("account.branch.JP").fill("002")
     phone.control("common.continue").click()
     expect(phone.tab.locator("dd").nth(2)).to_have_text("0005002")
+    phone.control("account.change").click()
+    phone.field("account.code.JP").fill("BOTKJPJT")
+    phone.control("account.number", "textbox").fill("002-0123456")
+    phone.control("common.continue").click()
+    expect(phone.tab.locator("dd")).to_have_text(["山田 太郎", "Japan", "BOTKJPJT", "0020 1234 56"])
 
 
 def test_the_form_asks_for_what_the_bank_needs(open_form):

@@ -102,7 +102,7 @@ function nationalFields(rules, countries, home) {
       : t(format ? "account.ifsc_help" : otherHelp);
     branch.element.hidden = !format?.branch || isBic(bank_code.control.value, code);
     if (format?.branch) branch.element.querySelector("label").textContent = t(`account.branch.${code}`);
-    account_number.control.inputMode = format ? "numeric" : "text";
+    account_number.control.inputMode = format && !format.hasLetters ? "numeric" : "text";
     account_type.element.hidden = !format?.hasType;
   }
   const element = h(
@@ -115,10 +115,12 @@ function nationalFields(rules, countries, home) {
   function readNumbers() {
     const code = required(country);
     const bank = required(bank_code, (text) => readBankCode(text, code, takesNational(code)));
+    // A BIC names no branch, so the number beside it may begin with the branch's code.
+    const national = isBic(bank, code) ? undefined : code;
     return {
       country: code,
       bank_code: branch.element.hidden ? bank : required(branch, (text) => joinBranch(bank, text, code)),
-      account_number: required(account_number, (text) => readAccountNumber(text, code, rules.iban_lengths)),
+      account_number: required(account_number, (text) => readAccountNumber(text, national, rules.iban_lengths)),
       account_type: account_type.element.hidden ? undefined : textOf(account_type),
     };
   }

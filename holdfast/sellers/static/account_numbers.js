@@ -4,16 +4,17 @@
 import { compact, parseIban } from "./parsing.js";
 
 // `code` and `branch` are counts of digits, and `number` the least and most digits of an account number.
+// With `hasLetters`, some banks put a few letters in it.
 export const FORMATS = {
-  AU: { code: 6, number: [5, 10] },
-  CA: { code: 3, branch: 5, prefix: "0", number: [5, 12] },
+  AU: { code: 6, number: [4, 10] },
+  CA: { code: 3, branch: 5, prefix: "0", number: [3, 12] },
   CN: { code: 12, number: [8, 32] },
   GB: { code: 6, number: [8, 8] },
   HK: { code: 3, number: [6, 15] },
-  IN: { pattern: /^[A-Z]{4}0[A-Z\d]{6}$/, number: [9, 18] },
+  IN: { pattern: /^[A-Z]{4}0[A-Z\d]{6}$/, number: [5, 34], hasLetters: true },
   JP: { code: 4, branch: 3, number: [7, 7] },
-  NZ: { code: 6, number: [9, 10] },
-  US: { code: 9, number: [4, 17], hasType: true },
+  NZ: { code: 6, number: [9, 12] },
+  US: { code: 9, number: [4, 17], hasLetters: true, hasType: true },
 };
 const BIC = /^[A-Z]{6}[A-Z2-9][A-NP-Z\d](?:[A-Z\d]{3})?$/;
 const IBAN_START = /^[A-Z]{2}\d{2}/;
@@ -78,11 +79,14 @@ export function joinBranch(code, typed, country) {
   return prefix + code + requireDigits(bare(typed), branch);
 }
 
+/** Without a `country`, any national form is accepted. */
 export function readAccountNumber(typed, country, ibanLengths) {
   const text = bare(typed).replace(/^IBAN:?/, "");
   if (IBAN_START.test(text) && ibanLengths[text.slice(0, 2)] && text.length >= MIN_IBAN_LENGTH)
     throw new Mistake("account.is_iban");
-  if (FORMATS[country]) return requireDigits(text, ...FORMATS[country].number);
+  const format = FORMATS[country];
+  const isMixed = format?.hasLetters && /^\d*(?:[A-Z]\d*){1,4}$/.test(text) && text.length <= format.number[1];
+  if (format && !isMixed) return requireDigits(text, ...format.number);
   if (!/^(?=(?:\D*\d){4})[A-Z\d]{4,34}$/.test(text)) throw new Mistake("account.bad_number");
   return text;
 }
