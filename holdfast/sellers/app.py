@@ -59,12 +59,17 @@ def read_catalogues() -> dict[str, dict[str, str]]:
     return {file.stem: json.loads(file.read_bytes()) for file in files}
 
 
+def list_scripts() -> list[Path]:
+    """Return the page's own scripts. A vendored one is loaded only by a browser that needs it."""
+    return sorted(file for file in STATIC.rglob("*.js") if file.parent.name != "vendor")
+
+
 def create_app(page: SellerPage, exposure: Exposure) -> ASGIApp:
     templates = Environment(loader=PackageLoader(__package__), autoescape=True, undefined=StrictUndefined)
     document = templates.get_template("index.html").render(
         catalogues=read_catalogues(),
         countries=sorted(COUNTRIES),
-        modules=sorted(file.relative_to(STATIC).as_posix() for file in STATIC.rglob("*.js")),
+        modules=[file.relative_to(STATIC).as_posix() for file in list_scripts()],
     )
 
     async def get_document(_request: Request) -> Response:

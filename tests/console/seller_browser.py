@@ -15,12 +15,22 @@ PHONE = {"width": 390, "height": 844}
 NARROW = {"width": 320, "height": 640}
 # The colours do not depend on the language, so one language is checked in both schemes.
 SCHEMES = {"en": ("dark", "light"), "de": ("light",), "zh": ("dark",)}
+# WebCrypto as in Safari before 17 and Chromium before 133.
+WITHOUT_X25519 = """
+    for (const method of ["generateKey", "importKey", "deriveBits"]) {
+        const native = SubtleCrypto.prototype[method];
+        SubtleCrypto.prototype[method] = function (...given) {
+            if (!given.some(one => (one?.name ?? one) === "X25519")) return native.apply(this, given);
+            return Promise.reject(new DOMException("Unrecognized name", "NotSupportedError"));
+        };
+    }
+"""
 
 
 class Phone:
     """A tab on the seller page, driven by the words of one catalogue."""
 
-    def __init__(self, open_tab, url, token, language="en", **options):
+    def __init__(self, open_tab, url, token, language="en", *, has_x25519=True, **options):
         self.language = language
         self.requests, self.errors = [], []
         options = {"timezone_id": "Europe/Berlin", "locale": "en-US", **options}
@@ -28,6 +38,8 @@ class Phone:
         self.tab = open_tab(url, path=None, viewport=PHONE, has_touch=True, **options)
         self.tab.on("request", lambda one: self.requests.append(one))  # noqa: PLW0108 - takes no built-in
         self.tab.on("pageerror", lambda error: self.errors.append(error.stack))
+        if not has_x25519:
+            self.tab.add_init_script(WITHOUT_X25519)
         self.tab.goto(f"/#{token}")
 
     def words(self, key):

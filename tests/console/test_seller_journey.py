@@ -252,11 +252,13 @@ def test_what_is_sealed_for_one_seller_does_nothing_with_the_link_of_another(sys
     assert [one for one in withdrawals_of(system, victim) if one not in before] == [(100, "rejected")]
 
 
-def test_another_jose_library_opens_what_the_browser_seals(open_tab, page):
+@pytest.mark.parametrize("has_x25519", [True, False])
+def test_another_jose_library_opens_what_the_browser_seals(open_tab, page, has_x25519):
     key, content = generate_own_key(KeyUse.SEAL), {"password": SECRET, "amount": 10**15}
-    tab = Phone(open_tab, page.url, "none").tab
+    phone = Phone(open_tab, page.url, "none", has_x25519=has_x25519)
     seal = "async ([content, key]) => (await import('/static/seal.js')).seal(content, key)"
-    first, second = (tab.evaluate(seal, [content, key.public_jwk]) for _ in range(2))
+    first, second = (phone.tab.evaluate(seal, [content, key.public_jwk]) for _ in range(2))
+    assert any("/vendor/" in one.url for one in phone.requests) != has_x25519
     # A new ephemeral key and initialisation vector each time.
     assert set(first.split(".")) & set(second.split(".")) == {""}
     script = """

@@ -224,7 +224,7 @@ def test_without_its_script_the_page_has_nowhere_to_type_a_password(open_tab, ur
 def test_a_browser_that_cannot_seal_is_told_so_and_gets_no_form(open_tab, url, market):
     phone = Phone(open_tab, url, market.link("ada"))
     phone.sees("balance.available")
-    phone.tab.evaluate("() => { crypto.subtle.generateKey = () => Promise.reject(new Error()) }")
+    phone.tab.evaluate("() => { delete Crypto.prototype.subtle }")
     phone.open("/password", "password.change")
     phone.sees("failure.old_browser")
     expect(phone.tab.locator("input")).to_have_count(0)

@@ -12,15 +12,35 @@ function base64url(bytes) {
   return encoded.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 }
 
-const generatePair = () => crypto.subtle.generateKey(CURVE, true, ["deriveBits"]);
+const fromBase64url = (text) =>
+  Uint8Array.from(atob(text.replaceAll("-", "+").replaceAll("_", "/")), (one) => one.charCodeAt(0));
 
-/** Whether this browser has X25519. */
+const generatePair = () => crypto.subtle.generateKey(CURVE, true, ["deriveBits"]);
+// For Safari before 17 and Chromium before 133. Other browsers never load it.
+const loadLibrary = () => import("./vendor/x25519.js");
+
+/** Whether this browser has WebCrypto, and X25519 from there or from the library. */
 export async function canSeal() {
   try {
-    return Boolean(await generatePair());
+    return Boolean(await generatePair().catch(loadLibrary));
   } catch {
     return false;
   }
+}
+
+async function agreeNatively(recipient) {
+  const theirs = await crypto.subtle.importKey("raw", recipient, CURVE, false, []);
+  const own = await generatePair();
+  return {
+    secret: await crypto.subtle.deriveBits({ ...CURVE, public: theirs }, own.privateKey, 256),
+    publicKey: await crypto.subtle.exportKey("raw", own.publicKey),
+  };
+}
+
+async function agreeWithLibrary(recipient) {
+  const { x25519 } = await loadLibrary();
+  const { secretKey, publicKey } = x25519.keygen();
+  return { secret: x25519.getSharedSecret(secretKey, recipient), publicKey };
 }
 
 /** The Concat KDF of RFC 7518, section 4.6.2: one round, without party information. */
@@ -39,12 +59,10 @@ async function deriveKey(secret) {
 }
 
 export async function seal(content, { kty, crv, x, kid }) {
-  const recipient = await crypto.subtle.importKey("jwk", { kty, crv, x }, CURVE, false, []);
-  const own = await generatePair();
-  const key = await deriveKey(
-    await crypto.subtle.deriveBits({ ...CURVE, public: recipient }, own.privateKey, 256),
-  );
-  const epk = { kty, crv, x: base64url(await crypto.subtle.exportKey("raw", own.publicKey)) };
+  const recipient = fromBase64url(x);
+  const { secret, publicKey } = await agreeNatively(recipient).catch(() => agreeWithLibrary(recipient));
+  const key = await deriveKey(secret);
+  const epk = { kty, crv, x: base64url(publicKey) };
   const header = base64url(utf8(JSON.stringify({ alg: "ECDH-ES", enc: ENCRYPTION, kid, epk })));
   const iv = crypto.getRandomValues(new Uint8Array(12));
   const cipher = { name: "AES-GCM", iv, additionalData: utf8(header) };

@@ -5,7 +5,7 @@ from typing import get_args
 
 import pytest
 
-from holdfast.sellers.app import STATIC, read_catalogues
+from holdfast.sellers.app import STATIC, list_scripts, read_catalogues
 from holdfast.sellers.requests import FIELDS, disclosed
 from holdfast.sellers.views import BANK_PROBLEMS, HOLD_WAITS, PAYOUT_STATES
 from ledger.movements import MovementKind
@@ -17,7 +17,7 @@ from schemas.reasons import Reason
 
 CATALOGUES = read_catalogues()
 ENGLISH = CATALOGUES["en"]
-SOURCES = "\n".join(file.read_text() for file in [*STATIC.rglob("*.js"), *STATIC.parent.glob("templates/*")])
+SOURCES = "\n".join(file.read_text() for file in [*list_scripts(), *STATIC.parent.glob("templates/*")])
 # Answers to a shop's own requests. Every other reason, also a new one, needs words for sellers.
 NEVER_FOR_SELLERS = {
     *(Reason.UNKNOWN_ORDER, Reason.NOT_REFUNDABLE, Reason.ALREADY_RESOLVED),
