@@ -1810,6 +1810,7 @@ CREATE TABLE public.password_resets (
     decided_at timestamp with time zone,
     valid_until timestamp with time zone,
     cancelled_at timestamp with time zone,
+    identity_check text,
     CONSTRAINT password_resets_decided_check CHECK ((((decided_by IS NULL) = (decided_at IS NULL)) AND ((valid_until IS NULL) = (decided_at IS NULL)))),
     CONSTRAINT password_resets_two_names_check CHECK ((lower(TRIM(BOTH FROM decided_by)) <> lower(TRIM(BOTH FROM proposed_by))))
 );
@@ -2109,6 +2110,15 @@ ALTER TABLE public.replays ALTER COLUMN replay_id ADD GENERATED ALWAYS AS IDENTI
     NO MINVALUE
     NO MAXVALUE
     CACHE 1
+);
+
+CREATE TABLE public.reset_requests (
+    shop_id text NOT NULL,
+    event_id text NOT NULL,
+    seller_id text NOT NULL,
+    requested_at timestamp with time zone NOT NULL,
+    ended_at timestamp with time zone,
+    is_declined boolean DEFAULT false NOT NULL
 );
 
 CREATE TABLE public.safeguard_changes (
@@ -3221,6 +3231,9 @@ ALTER TABLE ONLY public.release_pauses
 ALTER TABLE ONLY public.replays
     ADD CONSTRAINT replays_pkey PRIMARY KEY (replay_id);
 
+ALTER TABLE ONLY public.reset_requests
+    ADD CONSTRAINT reset_requests_pkey PRIMARY KEY (shop_id, event_id);
+
 ALTER TABLE ONLY public.safeguard_changes
     ADD CONSTRAINT safeguard_changes_pkey PRIMARY KEY (change_id);
 
@@ -3578,6 +3591,10 @@ CREATE UNIQUE INDEX release_pauses_open_key ON public.release_pauses USING btree
 CREATE INDEX release_pauses_waits_until_idx ON public.release_pauses USING btree (COALESCE(waits_until, 'infinity'::timestamp with time zone));
 
 CREATE UNIQUE INDEX replays_open_key ON public.replays USING btree ((true)) WHERE (state <> 'finished'::text);
+
+CREATE INDEX reset_requests_of_seller_idx ON public.reset_requests USING btree (shop_id, seller_id, requested_at);
+
+CREATE INDEX reset_requests_recent_idx ON public.reset_requests USING btree (requested_at);
 
 CREATE INDEX safeguard_changes_xact_idx ON public.safeguard_changes USING btree (xact);
 

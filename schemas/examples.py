@@ -85,6 +85,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     "seller.verification_changed": {**_VERDICT, "sealed": _SEALED},
     "seller.schedule_set": {**_SCHEDULE, "sealed": _SEALED},
     "seller.schedule_cancelled": _OF_SCHEDULE,
+    "seller.reset_requested": {"seller_id": "s-1"},
     "withdrawal.requested": {
         "withdrawal_id": "w-1",
         "seller_id": "s-1",
@@ -312,6 +313,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     },
     "seller.frozen": {"seller_id": "s-1", "reason": "review"},
     "seller.unfrozen": {"seller_id": "s-1", "reason": "review"},
+    "seller.reset_pending": {"seller_id": "s-1", "event_id": "e-11", "expires_at": "2026-11-30T08:00:00Z"},
     "seller.erased": {"seller_id": "s-1"},
     "seller.payout_proposed": {
         "seller_id": "s-1",

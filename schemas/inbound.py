@@ -36,6 +36,7 @@ from schemas.seller_destination_removed import SellerDestinationRemoved
 from schemas.seller_enrolled import SellerEnrolled
 from schemas.seller_link_requested import SellerLinkRequested
 from schemas.seller_password_changed import SellerPasswordChanged
+from schemas.seller_reset_requested import SellerResetRequested
 from schemas.seller_schedules import SellerScheduleCancelled, SellerScheduleSet
 from schemas.seller_verification_changed import SellerVerificationChanged
 from schemas.withdrawal_requested import WithdrawalRequested
@@ -69,6 +70,7 @@ INBOUND = by_type(
     SellerVerificationChanged,
     SellerScheduleSet,
     SellerScheduleCancelled,
+    SellerResetRequested,
     WithdrawalRequested,
     DisputeOpened,
     DisputeResolved,

@@ -81,6 +81,10 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
         "`currency` is an ISO 4217 code of a currency that has a minor unit.",
     ),
     "seller.schedule_cancelled": (),
+    "seller.reset_requested": (
+        "The seller is enrolled, and has no request that still waits for operators.",
+        "A seller may send 3 in 30 days, and all of a shop's sellers 50 in a day.",
+    ),
     "withdrawal.requested": (
         "`sealed` is required. Only the runs that Holdfast sends for a schedule have `schedule_id` instead.",
         _SEALED,

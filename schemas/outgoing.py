@@ -244,6 +244,18 @@ class SellerLinkCreated(OutgoingData):
     expires_at: Moment
 
 
+class SellerResetPending(OutgoingData):
+    """A seller asks for a password reset, which operators can approve until `expires_at`.
+
+    Confirm the seller's identity, and not by their login with you. Then give the operators the result.
+    """
+
+    TYPE: ClassVar[str] = "seller.reset_pending"
+    seller_id: str
+    event_id: str
+    expires_at: Moment
+
+
 class FreezeReason(StrEnum):
     """The reason for a seller's freeze, as disclosed to the shop."""
 
@@ -604,6 +616,7 @@ OUTGOING: dict[str, type[OutgoingData]] = {
         SellerAccepted,
         SellerRejected,
         SellerLinkCreated,
+        SellerResetPending,
         SellerDebited,
         SellerDebitReversed,
         SellerDebtPaid,

@@ -1,9 +1,11 @@
-"""`seller.password_changed`: the seller replaces the withdrawal password, knowing the old one."""
+"""`seller.password_changed`: the seller replaces the password, with the old one or after a reset."""
 
-from typing import ClassVar
+from typing import Annotated, ClassVar
+
+from pydantic import BeforeValidator
 
 from schemas.event_data import EventData, Strict
-from schemas.fields import ExternalId, OwnerId, Password, SealedToken
+from schemas.fields import ExternalId, OwnerId, Password, SealedToken, given
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
 
 
@@ -26,10 +28,10 @@ class SellerPasswordChanged(EventData):
 
 
 class SealedPasswordChange(Strict):
-    """Inside `sealed`; fields that also appear outside must be equal."""
+    """Inside `sealed`; fields that also appear outside must be equal. After a reset, omit `old_password`."""
 
     shop_id: OwnerId
     event_id: ExternalId
     seller_id: ExternalId
-    old_password: Password
+    old_password: Annotated[Password | None, BeforeValidator(given)] = None
     new_password: Password

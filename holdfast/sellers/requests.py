@@ -40,6 +40,7 @@ FIELDS: Final[Mapping[str, Fields]] = {
     "withdrawal.requested": _fields("amount currency destination_id sealed", "withdrawal_id"),
     "seller.schedule_set": _fields("destination_id currency interval day sealed", "schedule_id"),
     "seller.schedule_cancelled": _fields("schedule_id"),
+    "seller.reset_requested": _fields(""),
 }
 
 

@@ -60,6 +60,7 @@ _REFUND_STATE: Final = _all_but(
 )
 
 _PART_STATE: Final = ("open_minor",)
+_REQUEST_END: Final = ("ended_at", "is_declined")
 _SCHEDULE_END: Final = ("ended_at", "end_reason")
 
 _RETURN_STATE: Final = _all_but(
@@ -152,6 +153,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         },
         "destinations": {"u": ("removed_at", "refused_payout_id", "closed_at")},
         "payout_schedules": {"u": ("next_due", "last_payout_id", *_SCHEDULE_END)},
+        "reset_requests": {"u": _REQUEST_END},
         "password_attempts": {
             "u": ("state", "counted_at", "decided_at", "sealed", "fingerprint", "mismatches")
         },
@@ -192,6 +194,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "settlements": {"u": _SETTLEMENT_MATCH},
         "settlement_lines": {"u": ("order_reference", "is_for_shop", "kind")},
         "payout_schedules": {"u": _SCHEDULE_END},
+        "reset_requests": {"u": _REQUEST_END},
         "holdfast_keys": {"r": _PUBLIC_KEYS, "u": ("not_after",)},
         "seller_links": {"u": ("ended_at",)},
         "release_pauses": {"u": ("resumed_at", "waits_until")},

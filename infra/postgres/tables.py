@@ -1608,12 +1608,28 @@ password_resets = Table(
     *_dual_control_columns(),
     _moment("valid_until", nullable=True),
     _moment("cancelled_at", nullable=True),
+    # How the shop confirmed the seller's identity. With it, accounts that were not paid before need review.
+    Column("identity_check", Text, nullable=True),
     CheckConstraint(
         "(decided_by IS NULL) = (decided_at IS NULL) AND (valid_until IS NULL) = (decided_at IS NULL)",
         name="decided",
     ),
     CheckConstraint(_DUAL_CONTROL, name="two_names"),
     UniqueConstraint("shop_id", "event_id"),  # one reset per event of the platform
+)
+
+# Sellers' requests for a password reset. One that has not ended waits for operators until it is too old.
+reset_requests = Table(
+    "reset_requests",
+    metadata,
+    Column("shop_id", Text, primary_key=True),
+    Column("event_id", Text, primary_key=True),
+    Column("seller_id", Text, nullable=False),
+    _moment("requested_at"),
+    _moment("ended_at", nullable=True),
+    Column("is_declined", Boolean, nullable=False, server_default=text("false")),
+    Index("reset_requests_of_seller_idx", "shop_id", "seller_id", "requested_at"),
+    Index("reset_requests_recent_idx", "requested_at"),
 )
 
 destinations = Table(

@@ -165,6 +165,7 @@ class Operators:
 
     async def reset_password(self, seller, event_id):
         command = ("seller", "reset-password", seller.shop.id, seller.id, f"--event={event_id}")
+        command += ("--identity-check=the shop called the number on file",)
         await self.decide(seller, "forgotten or stolen password", *command, run=self.each)
 
     async def cancel_the_rest(self, order):

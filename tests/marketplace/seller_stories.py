@@ -52,8 +52,10 @@ async def mistypes_and_changes_the_password(seller):
 async def forgets_the_password(seller):
     await seller.join()
     withdrawal = await seller.sell_and_withdraw()
-    await _reset_password(seller)
-    await seller.enrol()
+    pending = await seller.request("seller.reset_requested", {})
+    seller.password = "pass phrase after the reset"
+    await seller.shop.world.operators.reset_password(seller, pending["event_id"])
+    await seller.request("seller.password_changed", {}, {"new_password": seller.password})
     await seller.outcome(withdrawal)
 
 

@@ -43,7 +43,7 @@ OWNERS = {
     "workers/payment/settlements/": "card_adjustments card_movements providers settlement_lines settlements",
     "workers/payment/statement_entries/": "bank_credits bank_debits bank_statements",
     "workers/payout/links/": "seller_links",
-    "workers/payout/passwords/": "password_attempts password_resets sellers",
+    "workers/payout/passwords/": "password_attempts password_resets reset_requests sellers",
     "workers/payout/pauses/": "payout_pauses",
     "workers/payout/refunds/": "credit_returns refund_parts refunds",
     "workers/payout/schedules/": "payout_schedules",

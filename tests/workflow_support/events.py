@@ -261,6 +261,12 @@ class SellersPlatform:
         data = {"schedule_id": schedule_id, "seller_id": seller}
         return an_event(f"/shops/{self.shop}", "seller.schedule_cancelled", data, **event)
 
+    def requests_reset(self, seller, **event):
+        return an_event(f"/shops/{self.shop}", "seller.reset_requested", {"seller_id": seller}, **event)
+
+    def sets_password(self, seller, new, **event):
+        return self._asks("seller.password_changed", {"seller_id": seller}, {"new_password": new}, **event)
+
     def withdraws(
         self,
         seller: str,

@@ -49,7 +49,8 @@ SECTIONS: Final[Mapping[str, Section]] = {
     "password_attempts": Section(
         "password_attempts", "requested_at, attempt_id", secret=("sealed", "sealed_id", "fingerprint")
     ),
-    "password_resets": Section("password_resets", "proposed_at", internal=_OPERATORS),
+    "password_resets": Section("password_resets", "proposed_at", internal=(*_OPERATORS, "identity_check")),
+    "reset_requests": Section("reset_requests", "requested_at"),
     "freezes": Section("seller_freezes", "frozen_at", internal=("is_silent",), disclosed="NOT is_silent"),
     "limits": Section("withdrawal_limits", "currency"),
     "terms": Section("withdrawal_terms", "currency"),

@@ -17,6 +17,7 @@ from accounting.reconciliation.suspense import IS_OPEN_DEBIT
 from banks.iso20022.gate_store import is_stopped_sql
 from banks.iso20022.upload_store import is_unknown_sql
 from workers.payout.gate.store import AWAITS_REVIEW
+from workers.payout.passwords.reset_request_store import is_open_sql
 from workers.query.deposits import MissingDeposit, find_missing_deposits
 from workers.query.paging import Page, read_page
 
@@ -49,6 +50,7 @@ class TaskKind(StrEnum):
     BANK_FILES = "bank_files"
     DISPUTES = "disputes"
     QUARANTINE = "quarantine"
+    PASSWORD_RESETS = "password_resets"  # noqa: S105 - a kind of work, not a secret
     LOCKED_SELLERS = "locked_sellers"
     FULL_QUEUES = "full_queues"
     WEBHOOKS = "webhooks"
@@ -206,7 +208,8 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         what="'withdrawal'",
         id="withdrawal_id",
         detail="""'seller ' || seller_id
-                  || CASE WHEN over_limit IN ('password_changed', 'name_mismatch', 'account_refused')
+                  || CASE WHEN over_limit IN ('password_changed', 'name_mismatch', 'account_refused',
+                                              'new_after_reset')
                           THEN ': ' ELSE ': limit ' END
                   || replace(over_limit, '_', ' ')
                   || CASE WHEN mismatched_verdict IS NOT NULL AND over_limit <> 'name_mismatch'
@@ -370,6 +373,16 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         target=_object(shop="shop_id", dispute="dispute_id"),
     ),
     TaskKind.QUARANTINE: _cases("recorded_messages WHERE state = 'open'", "first_seen_at", "record_id"),
+    TaskKind.PASSWORD_RESETS: _cases(
+        f"reset_requests AS r WHERE {is_open_sql('r')}",
+        "requested_at",
+        "shop_id || '/' || event_id",
+        what="'seller'",
+        shop="shop_id",
+        id="seller_id",
+        detail="'request ' || event_id",
+        target=_object(shop="shop_id", seller="seller_id", event="event_id"),
+    ),
     TaskKind.LOCKED_SELLERS: _cases(
         "sellers WHERE locked_by_failures",
         "coalesce(locked_until, password_changed_at)",

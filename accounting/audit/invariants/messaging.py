@@ -14,7 +14,7 @@ _QUESTIONS: Final = listed([type_ for type_, model in INBOUND.items() if issubcl
 # The reason for waiting that the shop of a withdrawal `w` receives.
 _REPORTED_REASON = (
     "CASE WHEN w.pending_reason = 'over_limit'"
-    " AND w.over_limit IN ('password_changed', 'name_mismatch', 'account_refused')"
+    " AND w.over_limit IN ('password_changed', 'name_mismatch', 'account_refused', 'new_after_reset')"
     " THEN 'under_review' ELSE w.pending_reason END"
 )
 _WITHDRAWAL_ANSWER: Final = key_id("withdrawal_answer", "shop_id", "withdrawal_id")

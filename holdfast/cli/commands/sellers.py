@@ -30,6 +30,7 @@ from workers.escrow.clawbacks.store import find_clawbacks, find_owed
 from workers.escrow.credits.commands import CreditSeller
 from workers.payout.erasure.commands import EraseSeller
 from workers.payout.passwords.commands import ResetPassword, UnlockSeller
+from workers.payout.passwords.reset_request_store import find_latest
 from workers.payout.passwords.reset_store import find_proposals
 from workers.payout.schedules.decisions import Schedule
 from workers.payout.schedules.store import list_schedules
@@ -140,6 +141,9 @@ def show_seller(shop: ShopArgument, seller: SellerArgument, *, json: JsonOption 
         balances = read_seller_balances(connection, shop, {seller})
         found["balances"] = {one.currency: {part: getattr(one, part) for part in _PARTS} for one in balances}
         found["password_resets_proposed"] = find_proposals(connection, shop, seller)
+        request = find_latest(connection, shop, seller)
+        if request is not None and request.is_open(read_now(connection)):
+            found["password_reset_requested"] = request.event_id
         found["owed"] = find_owed(connection, shop, seller)
         found["frozen"] = next(iter(find_frozen_sellers(connection, shop, seller)), None)
         found["verification"] = find_verification(connection, shop, seller)
@@ -196,6 +200,8 @@ def _print_resets(found: dict[str, Any]) -> None:
         print_line(f"may enrol a new password until {found['password_reset_until']:%Y-%m-%d %H:%M:%S} UTC")
     if found["password_reset_lapsed"]:
         print_line("a password reset was not used in time; no password works until a new one")
+    if "password_reset_requested" in found:
+        print_line(f"requests a password reset, with event {found['password_reset_requested']}")
     for proposal in found["password_resets_proposed"]:
         print_line(f"{proposal['proposed_by']} proposed a password reset, for event {proposal['event_id']}")
 

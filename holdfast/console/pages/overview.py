@@ -123,6 +123,12 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     TaskKind.QUARANTINE: _Wording(
         "Replay or discard messages", "They could not be processed.", "/quarantine"
     ),
+    TaskKind.PASSWORD_RESETS: _Wording(
+        "Decide on password resets",
+        "Ask the shop to confirm the seller's identity, and not by their login there. To decline, open the"
+        " seller, choose Reset password and cancel the reset.",
+        forms={None: {"seller-reset-password": "Reset password"}},
+    ),
     TaskKind.LOCKED_SELLERS: _Wording(
         "Check locked sellers",
         "Unlock them once their shop has verified them.",

@@ -138,6 +138,7 @@ def _live_through_every_type(shop, clock):
         platform.withdraws("s-1", 1_000, withdrawal_id="w-refused", password=WRONG_PASSWORD),
         platform.sets_schedule("s-1"),
         platform.cancels_schedule("s-1"),
+        platform.requests_reset("s-1"),
         platform.removes_destination("s-1", "d-2"),
         platform.verdict("s-1"),
         platform.changes_password("s-1", old=PASSWORD, new="another long password"),

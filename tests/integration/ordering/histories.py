@@ -205,6 +205,8 @@ class History:
         elif self.chance(0.3):
             self.passwords[seller] = password + "!"
             self.add(self.platform.changes_password(seller, old=password, new=password + "!"))
+            # A request waits for nothing, so only that of a seller who never enrols has one possible answer.
+            self.add(self.platform.requests_reset("never-enrolled"))
         elif self.chance(0.3):
             self.add(self.platform.removes_destination(seller, "d-1", password=password))
         elif seller in self.schedules:

@@ -304,6 +304,7 @@ TABLE: dict[str, dict[str, Kind]] = {
         "sealed": SEALED_TEXT,
     },
     "seller.schedule_cancelled": {"schedule_id": ID, "seller_id": ID},
+    "seller.reset_requested": {"seller_id": ID},
     "withdrawal.requested": {
         "withdrawal_id": ID,
         "seller_id": ID,

@@ -107,6 +107,7 @@ VALID_DATA: dict[str, dict[str, Any]] = {
         "sealed": SEALED,
     },
     "seller.schedule_cancelled": {"schedule_id": "sch-1", "seller_id": "s-1"},
+    "seller.reset_requested": {"seller_id": "s-1"},
     "withdrawal.requested": {
         "withdrawal_id": "w-1",
         "seller_id": "s-1",

@@ -12,20 +12,27 @@ from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy, SecondCall
 from accounting.actions.result import Result
+from accounting.amounts import money
+from accounting.journal.balances import read_seller_balances
+from infra.postgres.deployment import PROMISES
 from infra.postgres.engine import read_now
 from ledger.ids import SellerId
 from ledger.names import is_same_person
 from ledger.states import ScheduleEnd
+from schemas.event_data import AGENT_ID_PREFIXES
 from schemas.reasons import Reason
 from schemas.seller_enrolled import SellerEnrolled
 from schemas.seller_password_changed import SellerPasswordChanged
+from schemas.seller_reset_requested import SellerResetRequested
 from workers.payout.gate.reports import with_stop_report
 from workers.payout.gate.store import find_open_transfers
 from workers.payout.passwords import reset_store as store
+from workers.payout.passwords.decisions import REQUEST_MAX_AGE
+from workers.payout.passwords.reset_request_store import find_latest
 from workers.payout.schedules.ending import end_schedules
 from workers.payout.sellers.store import find_seller
 from workers.payout.transfers.handlers import lock_payouts_of_seller
-from workers.payout.withdrawals.facts import read_seller_facts
+from workers.payout.withdrawals.facts import read_seller_facts, utc
 from workers.payout.withdrawals.processing import send_to_review
 
 _REQUEST_TYPES: Final = {SellerEnrolled.TYPE, SellerPasswordChanged.TYPE}
@@ -64,13 +71,16 @@ class ResetPassword(Command):
     """
     Let a seller who forgot their withdrawal password set a new one. Two operators must each run this.
 
-    First verify the seller's identity outside Holdfast. The shop requests the reset by sending
-    seller.enrolled with the new password; that event is rejected, and its id goes into --event.
+    First have the shop confirm the seller's identity, and not by their login there. --event is the id of the
+    seller's request, from the to-do list or `holdfast seller show`.
 
     After the second operator's approval the old password is invalid, payout schedules end, and all unsent
-    withdrawals go to manual review. The shop then sends seller.enrolled again, which sets the password and
-    starts a cooling-off period for withdrawals. If that does not happen within 72 hours, no password works
-    until a new reset. An erased seller comes back the same way.
+    withdrawals go to manual review. The seller then sets a new password, which starts a cooling-off period
+    for withdrawals. If that does not happen within 72 hours, no password works until a new reset. An erased
+    seller comes back the same way.
+
+    After a reset with --identity-check, payouts to an account that was not paid before it go to manual
+    review, until operators approve one.
     """
 
     policy = Policy(
@@ -88,11 +98,21 @@ class ResetPassword(Command):
         fields.ExternalId | None,
         Option(
             metavar="ID",
-            help="The id of the shop's request: a seller.enrolled event with the new password, which was"
-            " rejected.",
+            help="The id of the request: a seller.reset_requested event, or a seller.enrolled event with the"
+            " new password that was rejected.",
         ),
     ] = None
-    cancel: Annotated[bool, Option(help="Cancel an unfinished reset. Needs no second operator.")] = False
+    identity_check: Annotated[
+        fields.Text | None,
+        Option(
+            metavar="TEXT",
+            help="How the shop confirmed the seller's identity, without personal data. The first operator"
+            " must give it for seller.reset_requested and for any event from the seller page.",
+        ),
+    ] = None
+    cancel: Annotated[
+        bool, Option(help="Decline a request, or cancel an unfinished reset. Needs one operator.")
+    ] = False
     why: fields.RequiredReasonOption
 
     def check(self) -> None:
@@ -100,7 +120,14 @@ class ResetPassword(Command):
             raise BadUsage("give either --event ID or --cancel")
 
     def facts(self, connection: Connection) -> Facts:
-        return read_seller_facts(connection, self.shop, self.seller)
+        request = find_latest(connection, self.shop, self.seller)
+        balances = read_seller_balances(connection, self.shop, {self.seller})
+        available = ", ".join(money(one.available, one.currency) for one in balances if one.available)
+        return [
+            *read_seller_facts(connection, self.shop, self.seller),
+            *([("Last request for a reset", utc(request.requested_at))] if request else []),
+            ("Available", available or "nothing"),
+        ]
 
     def execute(self, context: Context) -> Result:
         connection, by = context.work.connection, context.operator
@@ -108,32 +135,62 @@ class ResetPassword(Command):
         lockout = store.lock_lockout(connection, self.shop, self.seller)
         if lockout is None:
             raise CommandFailed(f"shop {self.shop} has no seller {self.seller}")
-        now, subject = read_now(connection), f"{self.shop}/{self.seller}"
+        now = read_now(connection)
         if self.event is None:
-            if not (ended := store.cancel_resets(connection, self.shop, self.seller, now=now)):
-                return self._result("none", "no reset is proposed or open; nothing is changed")
-            context.record("password_reset_cancelled", subject, {"ended": ended})
-            seller = find_seller(connection, self.shop, self.seller)
-            is_valid = seller is not None and not seller["password_reset_lapsed"]
-            old = "is valid" if is_valid else "stays invalid, because an earlier reset has lapsed"
-            return self._result("cancelled", f"the reset is cancelled; the old password {old}")
+            return self._cancel(context, now)
         reset = self._find_proposal(connection, self.event, lockout, now)
         maker = None if reset is None else context.first_approver(reset.proposed_by)
+        if self.identity_check is not None:
+            context.require_finalized(PROMISES, "would pay a new account without a review")
         if reset is None or maker is None:
-            store.propose_reset(connection, self.shop, self.seller, self.event, by=by, why=self.why, now=now)
-            context.record("password_reset_proposed", subject, {"event_id": self.event})
-            return self._result(
-                "proposed", f"{by} proposed to reset the password; it needs a second operator"
-            )
+            return self._propose(context, self.event, now)
         if is_same_person(maker, by):
             return self._result(
                 "proposed", f"{by} has already proposed the reset; it needs a second operator"
             )
+        check = self.identity_check or reset.identity_check
         until = store.open_reset(
-            connection, self.shop, self.seller, reset.reset_id, by=by, why=self.why, now=now
+            *(connection, self.shop, self.seller, reset.reset_id),
+            by=by,
+            why=self.why,
+            identity_check=check,
+            now=now,
         )
-        details = {"event_id": self.event, "first_name": maker, "valid_until": until}
-        context.record("password_reset_opened", subject, {**details, "was": lockout.as_details()})
+        details = {"event_id": self.event, "first_name": maker, "valid_until": until, **_as_details(check)}
+        context.record("password_reset_opened", self._subject, {**details, "was": lockout.as_details()})
+        return self._stop_payouts(context, until)
+
+    @property
+    def _subject(self) -> str:
+        return f"{self.shop}/{self.seller}"
+
+    def _cancel(self, context: Context, now: datetime) -> Result:
+        if not (ended := store.cancel_resets(context.connection, self.shop, self.seller, now=now)):
+            return self._result("none", "no reset is proposed or open; nothing is changed")
+        context.record("password_reset_cancelled", self._subject, {"ended": ended})
+        seller = find_seller(context.connection, self.shop, self.seller)
+        is_valid = seller is not None and not seller["password_reset_lapsed"]
+        old = "is valid" if is_valid else "stays invalid, because an earlier reset has lapsed"
+        return self._result("cancelled", f"the reset is cancelled; the old password {old}")
+
+    def _propose(self, context: Context, event: str, now: datetime) -> Result:
+        connection, by, check = context.connection, context.operator, self.identity_check
+        request = store.find_request(connection, self.shop, event)
+        is_by_seller = request is not None and request.type == SellerResetRequested.TYPE
+        if check is None and (is_by_seller or event.startswith(AGENT_ID_PREFIXES)):
+            raise CommandFailed(
+                f"event {event}: anybody with the seller's login at the shop can send it. Ask the shop to"
+                " confirm the seller's identity in another way, and record how with --identity-check"
+            )
+        store.propose_reset(
+            connection, self.shop, self.seller, event, by=by, why=self.why, identity_check=check, now=now
+        )
+        context.record("password_reset_proposed", self._subject, {"event_id": event, **_as_details(check)})
+        return self._result("proposed", f"{by} proposed to reset the password; it needs a second operator")
+
+    def _stop_payouts(self, context: Context, until: datetime) -> Result:
+        """Stop what the old password has started, and report the reset."""
+        connection = context.connection
         text = "the old password is invalid, and the shop can enrol a new one"
         text += f" until {until:%Y-%m-%d %H:%M:%S} UTC"
         if waiting := send_to_review(context.work, (self.shop, self.seller)):
@@ -155,6 +212,10 @@ class ResetPassword(Command):
         reset = store.find_reset(connection, self.shop, event)
         if reset is not None and (reset.cancelled or reset.valid_until is not None):
             problem = f"that event has already been decided: {_ASK_AGAIN}"
+        if problem is None and request is not None and request.type == SellerResetRequested.TYPE:
+            latest = find_latest(connection, self.shop, self.seller)
+            if latest is None or latest.event_id != event or not latest.is_open(now):
+                problem = "it is not this seller's open request; `holdfast seller show` names that"
         if problem is not None:
             raise CommandFailed(f"event {event}: {problem}")
         return reset
@@ -164,13 +225,17 @@ class ResetPassword(Command):
         return Result(data, f"seller {self.seller} of {self.shop}: {text}")
 
 
+def _as_details(identity_check: str | None) -> dict[str, str]:
+    return {} if identity_check is None else {"identity_check": identity_check}
+
+
 def _validate_request(
     request: store.ResetRequest | None, *, seller: SellerId, lockout: store.Lockout, now: datetime
 ) -> str | None:
     """Return why an event is not a valid reset request of the shop; None if it is one."""
     if request is None:
         return "the shop has sent no such event"
-    if (
+    if request.type != SellerResetRequested.TYPE and (
         request.type not in _REQUEST_TYPES
         or request.seller_id != seller
         or request.reason not in _REQUEST_REASONS
@@ -181,6 +246,6 @@ def _validate_request(
         )
     if request.received_at <= lockout.password_changed_at:
         return f"the password was changed after that event: {_ASK_AGAIN}"
-    if request.received_at < now - store.REQUEST_MAX_AGE:
-        return f"that event is more than {store.REQUEST_MAX_AGE.days} days old: {_ASK_AGAIN}"
+    if request.received_at < now - REQUEST_MAX_AGE:
+        return f"that event is more than {REQUEST_MAX_AGE.days} days old: {_ASK_AGAIN}"
     return None

@@ -1,4 +1,4 @@
-"""How password attempts are counted and when a seller is locked: pure rules."""
+"""How password attempts are counted, when a seller is locked, and who may request a reset: pure rules."""
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -12,6 +12,8 @@ LOCKED_FOR_GOOD_AT = 15
 _LOCK_NAMES = {5: "15_minutes", 10: "24_hours"}
 _LOCK_FOR_GOOD = "operator"
 LOCK_NAMES = (*_LOCK_NAMES.values(), _LOCK_FOR_GOOD)
+# An older request for a reset is stale, and must be sent again.
+REQUEST_MAX_AGE = timedelta(days=7)
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,3 +92,42 @@ def may_enrol_again(*, password_reset_until: datetime | None, now: datetime) -> 
     The old password stays disabled if that time passes unused, since it may have been stolen.
     """
     return password_reset_until is not None and now < password_reset_until
+
+
+@dataclass(frozen=True, slots=True)
+class RequestLimit:
+    """At most `count` requests for a reset within any `period`."""
+
+    count: int
+    period: timedelta
+
+
+# Each request takes two operators' time, and anybody with a seller's login at the shop can send one.
+SELLER_REQUESTS = RequestLimit(3, timedelta(days=30))
+SHOP_REQUESTS = RequestLimit(50, timedelta(days=1))
+
+
+@dataclass(frozen=True, slots=True)
+class RecentRequests:
+    """Whether a seller's request waits for operators, and the requests that count towards each limit."""
+
+    has_open: bool
+    of_seller: int
+    of_shop: int
+
+
+def refuse_reset_request(recent: RecentRequests, *, shop_active: bool, seller_known: bool) -> Refused | None:
+    """Return why a request for a reset does not reach operators, or None if it does."""
+    if not shop_active:
+        return Refused(Reason.SHOP_SUSPENDED, "the shop is suspended")
+    if not seller_known:
+        return UNKNOWN_SELLER
+    if recent.has_open:
+        return Refused(Reason.TOO_MANY, "the seller's earlier request still waits for operators")
+    if recent.of_seller >= SELLER_REQUESTS.count:
+        limit = f"{SELLER_REQUESTS.count} resets in {SELLER_REQUESTS.period.days} days"
+        return Refused(Reason.TOO_MANY, f"the seller has already requested {limit}")
+    if recent.of_shop >= SHOP_REQUESTS.count:
+        limit = f"{SHOP_REQUESTS.count} resets in a day"
+        return Refused(Reason.TOO_MANY, f"the shop's sellers have already requested {limit}")
+    return None

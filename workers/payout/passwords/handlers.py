@@ -211,6 +211,8 @@ def _verify(turn: Turn, content: SealedContent, tools: PasswordTools) -> Checked
         case SealedEnrolment() | SealedWithdrawal() | SealedDestinationRemoval() | SealedSchedule():
             password = content.password.get_secret_value()
         case SealedPasswordChange():
+            if content.old_password is None:
+                return _set_after_reset(turn, content, tools.passwords)
             password = content.old_password.get_secret_value()
     if turn.sets_password:
         return Checked(turn, ok=True, content=content, new_hash=tools.passwords.hash(password))
@@ -233,6 +235,15 @@ def _verify(turn: Turn, content: SealedContent, tools: PasswordTools) -> Checked
     return Checked(turn, ok=check.ok, content=content, new_hash=new_hash)
 
 
+def _set_after_reset(turn: Turn, content: SealedPasswordChange, passwords: Passwords) -> Checked:
+    """Accept a change without the old password only while a reset is open. It is not a guess."""
+    if not turn.is_reset_open:
+        problem = "sealed.old_password: Field required, unless operators have just reset the password"
+        return Checked(turn, ok=False, content=None, problem=problem)
+    new_hash = passwords.hash(content.new_password.get_secret_value())
+    return Checked(turn, ok=True, content=content, new_hash=new_hash)
+
+
 def _decide(transactions: Transactions, checked: Sequence[Checked], tools: PasswordTools) -> set[UUID]:
     """Act on the check results; return the attempts that are decided."""
     if not checked:
@@ -248,7 +259,7 @@ def _decide(transactions: Transactions, checked: Sequence[Checked], tools: Passw
         if right:
             store.clear_failures(work.connection, [result.turn.attempt.seller_key for result in right])
             _rehash(work, right, tools.vault)
-        # The payload decrypted at intake, so our key has expired since. This was not a guess.
+        # Our key has expired since the intake, or the payload has no password. This was not a guess.
         unread = [r.turn.attempt.seller_key for r in results if r.content is None and r.turn.seller_known]
         if unread:
             store.take_back_count(work.connection, unread)

@@ -12,9 +12,8 @@ from sqlalchemy.dialects.postgresql import insert
 from accounting.actions.store import is_agreed_sql
 from infra.postgres.tables import password_resets, sellers
 from ledger.ids import SellerId, ShopId, new_id
+from workers.payout.passwords.reset_request_store import end_requests
 
-# An older request is stale; the platform must send a new one.
-REQUEST_MAX_AGE = timedelta(days=7)
 # Long enough for a seller to choose a password, short enough not to be forgotten.
 OPEN_FOR = timedelta(hours=72)
 _UNLOCKED: Final = {"failed_attempts": 0, "locked_until": None, "locked_by_failures": False}
@@ -76,6 +75,7 @@ class Reset:
     proposed_by: str
     valid_until: datetime | None
     cancelled: bool
+    identity_check: str | None
 
 
 def find_request(connection: Connection, shop_id: ShopId, event_id: str) -> ResetRequest | None:
@@ -103,9 +103,8 @@ def find_reset(connection: Connection, shop_id: ShopId, event_id: str) -> Reset 
     ).one_or_none()
     if row is None:
         return None
-    return Reset(
-        row.reset_id, row.seller_id, row.proposed_by, row.valid_until, cancelled=row.cancelled_at is not None
-    )
+    cancelled = row.cancelled_at is not None
+    return Reset(row.reset_id, row.seller_id, row.proposed_by, row.valid_until, cancelled, row.identity_check)
 
 
 def propose_reset(
@@ -116,10 +115,11 @@ def propose_reset(
     *,
     by: str,
     why: str,
+    identity_check: str | None,
     now: datetime,
 ) -> None:
     """Store a proposed reset; it replaces an undecided one for the same event."""
-    proposed = {"proposed_by": by, "proposed_why": why, "proposed_at": now}
+    proposed = {"proposed_by": by, "proposed_why": why, "proposed_at": now, "identity_check": identity_check}
     connection.execute(
         insert(password_resets)
         .values(reset_id=new_id(), shop_id=shop_id, seller_id=seller_id, event_id=event_id, **proposed)
@@ -135,6 +135,7 @@ def open_reset(
     *,
     by: str,
     why: str,
+    identity_check: str | None,
     now: datetime,
 ) -> datetime:
     """Let a seller (row locked) enrol again and clear the password lockout; return the deadline."""
@@ -142,15 +143,18 @@ def open_reset(
     connection.execute(
         update(password_resets)
         .filter_by(reset_id=reset_id)
-        .values(decided_by=by, decided_why=why, decided_at=now, valid_until=until)
+        .values(
+            decided_by=by, decided_why=why, decided_at=now, valid_until=until, identity_check=identity_check
+        )
     )
     _update_seller(connection, shop_id, seller_id, password_reset_until=until, **_UNLOCKED)
+    end_requests(connection, shop_id, seller_id, now=now)
     return until
 
 
 def cancel_resets(connection: Connection, shop_id: ShopId, seller_id: SellerId, *, now: datetime) -> int:
     """
-    Cancel the proposed or open resets of a seller (row locked); return how many.
+    Cancel the requested, proposed or open resets of a seller (row locked); return how many.
 
     The old password is valid again, unless an earlier reset of it has lapsed.
     """
@@ -175,7 +179,29 @@ def cancel_resets(connection: Connection, shop_id: ShopId, seller_id: SellerId, 
         """),
         values,
     )
-    return cancelled
+    return max(cancelled, end_requests(connection, shop_id, seller_id, now=now, is_declined=True))
+
+
+def awaits_first_review_sql(destination: str) -> str:
+    """
+    Return the SQL condition that a payout to a destination needs review because of a password reset.
+
+    Whoever has taken over a seller's login at the shop can request a reset and may pass its identity check.
+    Only an account that was paid before the latest such reset, or approved since, counts as the seller's.
+    """
+    seller = f"({destination}.shop_id, {destination}.seller_id)"
+    return f"""(
+        SELECT CASE WHEN reset.at IS NULL THEN false ELSE NOT EXISTS (
+            SELECT FROM withdrawals AS earlier
+            LEFT JOIN transfers AS paid USING (payout_id)
+            LEFT JOIN withdrawal_reviews AS review USING (payout_id)
+            WHERE (earlier.shop_id, earlier.seller_id) = {seller} AND earlier.reserved_at IS NOT NULL
+              AND earlier.destination_id = {destination}.destination_id
+              AND (paid.state = 'settled' AND paid.ended_at < reset.at
+                   OR review.verdict = 'approve' AND review.decided_at > reset.at)) END
+        FROM (SELECT max(r.decided_at) AS at FROM password_resets AS r
+              WHERE (r.shop_id, r.seller_id) = {seller} AND r.identity_check IS NOT NULL
+                AND r.cancelled_at IS NULL) AS reset)"""
 
 
 def find_proposals(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> list[dict[str, Any]]:

@@ -18,6 +18,7 @@ from schemas.seller_destination_removed import SellerDestinationRemoved
 from schemas.seller_enrolled import SellerEnrolled
 from schemas.seller_link_requested import SellerLinkRequested
 from schemas.seller_password_changed import SellerPasswordChanged
+from schemas.seller_reset_requested import SellerResetRequested
 from schemas.seller_schedules import SellerScheduleCancelled, SellerScheduleSet
 from schemas.seller_verification_changed import SellerVerificationChanged
 from schemas.told import OutgoingData
@@ -27,6 +28,7 @@ from workers.payout.passwords import repeats
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.decisions import decide_request
 from workers.payout.passwords.requests import await_password, find_locked
+from workers.payout.passwords.reset_requests import book_reset_requests
 from workers.payout.passwords.sealed_requests import check_sealed
 from workers.payout.schedules import requests as schedules
 from workers.payout.schedules.decisions import ScheduleKey
@@ -38,7 +40,7 @@ from workers.runtime.intake import take_in
 from workers.runtime.rounds import in_rounds
 
 _SellerRequest = SellerEnrolled | SellerPasswordChanged | SellerDestinationRemoved | SellerScheduleSet
-_SellerEvent = _SellerRequest | SellerLinkRequested | SellerScheduleCancelled
+_SellerEvent = _SellerRequest | SellerLinkRequested | SellerScheduleCancelled | SellerResetRequested
 _PURPOSES = {
     SellerEnrolled.TYPE: Purpose.ENROLMENT,
     SellerPasswordChanged.TYPE: Purpose.PASSWORD_CHANGE,
@@ -68,6 +70,7 @@ def receive_seller_events(
                 answers_later=lambda duplicate: repeats.receive(work, duplicate, _seller_answer(duplicate)),
             )
             create_links(work, fresh, answer_id=_seller_answer, rejection=_seller_rejection)
+            book_reset_requests(work, fresh, answer_id=_seller_answer, rejection=_seller_rejection)
             _book_cancellations(work, fresh)
             _book_seller_requests(
                 work, [one for one in fresh if isinstance(one.data, _SellerRequest)], opener

@@ -22,6 +22,7 @@ from schemas.seller_schedules import SealedSchedule
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.checked import Checked
 from workers.payout.passwords.decisions import Proceed
+from workers.payout.passwords.reset_request_store import end_requests
 from workers.payout.schedules.ending import end_schedules
 from workers.payout.schedules.requests import set_schedule
 from workers.payout.sellers import store
@@ -114,6 +115,7 @@ class SellerRequests:
                 password_witness=witness,
                 now=work.now,
             )
+            end_requests(work.connection, *attempt.seller_key, now=work.now)
             self._on_password_change(work, attempt.seller_key)
             end_schedules(work, attempt.seller_key, ScheduleEnd.PASSWORD_CHANGED)
         if result.fingerprint is not None:

@@ -16,6 +16,8 @@ from workers.refusals import Refused
 NAME_MISMATCH: Final = "name_mismatch"
 # Why a withdrawal is in review: operators have rejected another payout to its account number.
 ACCOUNT_REFUSED: Final = "account_refused"
+# Why a withdrawal is in review: its account was not paid before a password reset that the seller requested.
+NEW_AFTER_RESET: Final = "new_after_reset"
 
 
 class Limit(StrEnum):
@@ -92,8 +94,8 @@ class Reserve:
 @dataclass(frozen=True, slots=True)
 class Pend:
     """
-    The funds are reserved and the withdrawal waits: for review (over a limit, account refused or in another
-    name, or seller frozen) or for its cooling-off.
+    The funds are reserved and the withdrawal waits: for review (over a limit, account refused, in another
+    name or new after a reset, or seller frozen) or for its cooling-off.
 
     If both apply, the review comes first, and `until` is kept for the remaining cooling-off.
     """
@@ -103,18 +105,21 @@ class Pend:
     freeze: Freeze | None = None
     mismatched_verdict: UUID | None = None
     is_account_refused: bool = False
+    is_new_after_reset: bool = False
 
     @property
     def review_cause(self) -> str | None:
         """Why operators must approve it; None if it continues by itself after the freeze or cooling-off."""
         if self.over_limit or self.mismatched_verdict:
             return self.over_limit or NAME_MISMATCH
-        return ACCOUNT_REFUSED if self.is_account_refused else None
+        if self.is_account_refused:
+            return ACCOUNT_REFUSED
+        return NEW_AFTER_RESET if self.is_new_after_reset else None
 
     @property
     def reason(self) -> Reason:
         """The reason given to the shop; a silent freeze is reported as over the limit."""
-        if self.review_cause in {NAME_MISMATCH, ACCOUNT_REFUSED}:
+        if self.review_cause in {NAME_MISMATCH, ACCOUNT_REFUSED, NEW_AFTER_RESET}:
             return Reason.UNDER_REVIEW
         if self.over_limit is not None or self.freeze is Freeze.SILENT:
             return Reason.OVER_LIMIT
@@ -134,6 +139,7 @@ def decide_withdrawal(
     is_unverified: bool = False,
     mismatched_verdict: UUID | None = None,
     is_account_refused: bool = False,
+    is_new_after_reset: bool = False,
 ) -> Reserve | Pend | Refused:
     """Decide a withdrawal whose password was checked."""
     if not password_ok:
@@ -149,7 +155,7 @@ def decide_withdrawal(
     if amount_minor < conditions.minimum_minor:
         return Refused(Reason.BELOW_MINIMUM, f"amount: must be at least {conditions.minimum_minor}")
     until = cooling_until if cooling_until is not None and now < cooling_until else None
-    pend = Pend(over_limit, until, freeze, mismatched_verdict, is_account_refused)
+    pend = Pend(over_limit, until, freeze, mismatched_verdict, is_account_refused, is_new_after_reset)
     return pend if pend.review_cause or until or freeze else Reserve()
 
 

@@ -18,9 +18,11 @@ from workers.payout.sellers.freeze_store import find_freeze
 from workers.payout.sellers.store import find_seller
 from workers.payout.verification.store import find_verdict, find_verification
 from workers.payout.withdrawals import store
-from workers.payout.withdrawals.decisions import ACCOUNT_REFUSED, NAME_MISMATCH, Limits
+from workers.payout.withdrawals.decisions import ACCOUNT_REFUSED, NAME_MISMATCH, NEW_AFTER_RESET, Limits
 from workers.payout.withdrawals.ids import end_to_end_id_of
 from workers.payout.withdrawals.limit_store import find_limits_of
+
+_NEW_AFTER_RESET = "not paid before the password reset; an approval also allows later withdrawals to it"
 
 
 def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> Facts:
@@ -41,6 +43,8 @@ def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id
         state = "in review, because of the account's holder"
     elif row.over_limit == ACCOUNT_REFUSED and row.pending_reason == "over_limit":
         state = "in review, because operators rejected another payout to this account"
+    elif row.over_limit == NEW_AFTER_RESET and row.pending_reason == "over_limit":
+        state = "in review, because the seller's password was reset"
     elif row.over_limit is not None and row.pending_reason == "over_limit":
         state = f"in review, because it is over the limit {row.over_limit.replace('_', ' ')}"
     else:
@@ -49,6 +53,7 @@ def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id
         ("Amount", money(row.amount_minor, row.currency)),
         ("Withdrawal", state),
         *([_describe_mismatch(shop_id, row.seller_id)] if row.mismatched_verdict else []),
+        *([("Account", _NEW_AFTER_RESET)] if store.is_new_after_reset(connection, row.payout_id) else []),
         *([("Cooling-off ends", utc(row.pending_until))] if row.pending_until else []),
         *read_seller_facts(connection, shop_id, row.seller_id, row.destination_id),
         ("Seller's limits", _describe_limits(of_seller, row.currency)),

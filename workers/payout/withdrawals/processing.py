@@ -42,6 +42,7 @@ from workers.payout.withdrawals import limit_store, store
 from workers.payout.withdrawals.decisions import (
     ACCOUNT_REFUSED,
     NAME_MISMATCH,
+    NEW_AFTER_RESET,
     Limit,
     Limits,
     Pend,
@@ -70,6 +71,7 @@ _REVIEW_DETAILS: Final = {
 _CAUSE_DETAILS: Final = {
     NAME_MISMATCH: "the account is not in the seller's verified name; awaiting manual review",
     ACCOUNT_REFUSED: "operators rejected another payout to this account; awaiting manual review",
+    NEW_AFTER_RESET: "the account was not paid before the password reset; awaiting manual review",
     store.PASSWORD_CHANGED: "the password was changed; awaiting manual review",
 }
 
@@ -220,6 +222,7 @@ def decide_withdrawals(
             is_unverified=withdrawal.seller in unverified,
             mismatched_verdict=mismatched.get(withdrawal.destination),
             is_account_refused=withdrawal.destination in refused,
+            is_new_after_reset=changed.is_new_after_reset,
         )
         if shop in spending.of_shops and not (
             isinstance(decision, Refused) or (isinstance(decision, Pend) and decision.review_cause)

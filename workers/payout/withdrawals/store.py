@@ -24,10 +24,12 @@ from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.payout.gate.decisions import OpenTransfer
 from workers.payout.gate.store import AWAITS_REVIEW
+from workers.payout.passwords.reset_store import awaits_first_review_sql
 from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING
 from workers.payout.withdrawals.decisions import (
     ACCOUNT_REFUSED,
     NAME_MISMATCH,
+    NEW_AFTER_RESET,
     Pend,
     Proposal,
     Proposed,
@@ -43,7 +45,8 @@ PASSWORD_CHANGED: Final = "password_changed"  # noqa: S105 - a cause, not a secr
 # For a withdrawal `w`: the reason for waiting that its shop receives.
 REPORTED_REASON: Final = (
     "CASE WHEN w.pending_reason = 'over_limit'"
-    f" AND w.over_limit IN ('{PASSWORD_CHANGED}', '{NAME_MISMATCH}', '{ACCOUNT_REFUSED}')"
+    f" AND w.over_limit IN ('{PASSWORD_CHANGED}', '{NAME_MISMATCH}',"
+    f" '{ACCOUNT_REFUSED}', '{NEW_AFTER_RESET}')"
     " THEN 'under_review' ELSE w.pending_reason END"
 )
 
@@ -200,6 +203,7 @@ class Changes:
     destination_added_at: datetime
     money_waited: bool
     has_refusals: bool
+    is_new_after_reset: bool
 
     def cooling_until(self, cooling_off: timedelta) -> datetime | None:
         return cooling_off_until(
@@ -218,14 +222,16 @@ def find_changes(
     keys = sorted({(w.shop_id, w.seller_id, w.destination_id) for w in withdrawals})
     return {
         (row.shop_id, row.seller_id, row.destination_id): Changes(
-            row.enrolled_at, row.password_changed_at, row.added_at, row.money_waited, row.has_refusals
+            *(row.enrolled_at, row.password_changed_at, row.added_at, row.money_waited),
+            *(row.has_refusals, row.is_new_after_reset),
         )
         for row in connection.execute(
-            text("""
+            text(f"""
                 SELECT d.shop_id, d.seller_id, d.destination_id, d.added_at, s.enrolled_at,
                        s.password_changed_at, s.money_waited,
                        (SELECT bool_or(refused_payout_id IS NOT NULL) FROM destinations
-                        WHERE (shop_id, seller_id) = (d.shop_id, d.seller_id)) AS has_refusals
+                        WHERE (shop_id, seller_id) = (d.shop_id, d.seller_id)) AS has_refusals,
+                       {awaits_first_review_sql("d")} AS is_new_after_reset
                 FROM destinations AS d JOIN sellers AS s USING (shop_id, seller_id)
                 WHERE d.removed_at IS NULL AND NOT d.is_by_operators
                   AND (d.shop_id, d.seller_id, d.destination_id) IN (
@@ -241,6 +247,12 @@ def find_changes(
             },
         )
     }
+
+
+def is_new_after_reset(connection: Connection, payout_id: UUID) -> bool:
+    """Return whether a withdrawal's account needs its first review since a password reset."""
+    query = f"SELECT {awaits_first_review_sql('w')} FROM withdrawals AS w WHERE payout_id = :id"
+    return bool(connection.scalar(text(query), {"id": payout_id}))
 
 
 def mark_accepted(connection: Connection, payout_ids: Sequence[UUID], *, now: datetime) -> None:

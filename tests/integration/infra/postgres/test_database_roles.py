@@ -103,7 +103,6 @@ def test_every_table_has_a_line_and_every_line_a_table() -> None:
     only_operators = {
         *(
             "operator_actions",
-            "password_resets",
             "release_pauses",
             "shop_payouts",
             "seller_payouts",

@@ -1,0 +1,60 @@
+"""Book `seller.reset_requested`: it only notifies the shop and lists the seller for operators."""
+
+from collections.abc import Callable, Sequence
+from typing import Final
+from uuid import UUID
+
+from accounting.journal.unit_of_work import UnitOfWork
+from infra.messaging.ingress import InboundEvent
+from infra.postgres.deployment import PROMISES, is_contracted
+from ledger.ids import SellerId
+from schemas.outgoing import SellerResetPending
+from schemas.reasons import Reason
+from schemas.seller_reset_requested import SellerResetRequested
+from workers.payout.passwords import reset_request_store as store
+from workers.payout.passwords.decisions import REQUEST_MAX_AGE, refuse_reset_request
+from workers.payout.passwords.store import find_sellers
+from workers.payout.sellers.store import find_active_shops
+from workers.refusals import Refused
+from workers.runtime.intake import Rejection, refuse
+
+# An older worker would pay a new account without a review after the reset.
+_NOT_FINALIZED: Final = Refused(
+    Reason.INVALID_DATA, "a reset cannot be requested until Holdfast's upgrade is finalized"
+)
+
+
+def book_reset_requests(
+    work: UnitOfWork,
+    events: Sequence[InboundEvent],
+    *,
+    answer_id: Callable[[InboundEvent], UUID],
+    rejection: Rejection,
+) -> None:
+    """Book and answer the `seller.reset_requested` events among these new, valid ones."""
+    requests = [
+        (event, (event.shop_id, SellerId(event.data.seller_id)))
+        for event in events
+        if isinstance(event.data, SellerResetRequested)
+    ]
+    if not requests:
+        return
+    connection, shops = work.connection, sorted({event.shop_id for event, _ in requests})
+    store.lock_shops(connection, shops)
+    active = find_active_shops(connection, shops)
+    sellers = find_sellers(connection, (key for _, key in requests))
+    is_finalized = is_contracted(connection, PROMISES)
+    for event, key in requests:
+        refused = refuse_reset_request(
+            store.count_recent(connection, *key, now=work.now),
+            shop_active=event.shop_id in active,
+            seller_known=key in sellers,
+        ) or (None if is_finalized else _NOT_FINALIZED)
+        if refused is not None:
+            refuse(work, event, answer_id(event), refused.reason, refused.detail, rejection=rejection)
+            continue
+        store.insert_request(connection, *key, event.envelope.id, now=work.now)
+        answer = SellerResetPending(
+            seller_id=key[1], event_id=event.envelope.id, expires_at=work.now + REQUEST_MAX_AGE
+        )
+        work.emit(answer_id(event), event.shop_id, answer)
