@@ -19,6 +19,7 @@ from holdfast.gateway.routing import Endpoint, RouteFactory
 from holdfast.sellers import views
 from holdfast.sellers.account_rules import show_account_rules
 from holdfast.sellers.endpoints import SellerPage
+from holdfast.sellers.notices import show_notices
 from holdfast.web_protection import ISOLATING_HEADERS, Exposure, Protection, Site
 from infra.observability.metrics import SELLER_PAGE_REQUEST_SECONDS, SELLER_PAGE_REQUESTS, begin_at_zero
 from schemas.countries import COUNTRIES
@@ -36,6 +37,7 @@ SITE: Final = Site("sellers", "the seller page", {"Content-Security-Policy": _PO
 VIEWS: Final = {
     "/api/overview": views.show_overview,
     "/api/account-rules": show_account_rules,
+    "/api/notices": show_notices,
     "/api/holds": views.show_holds,
     "/api/payouts": views.show_payouts,
     "/api/payout": views.show_payout,

@@ -1,18 +1,21 @@
 """The page's own SQL. It only reads, and each query is limited to one seller."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from sqlalchemy import Connection, Engine, Row, RowMapping, Select, and_, select, text
+from sqlalchemy import Connection, Engine, Row, RowMapping, Select, and_, case, func, or_, select, text
 
 from infra.postgres.tables import destinations, holds, sellers, transfers, withdrawals
+from ledger.postings import RELEASES
 from ledger.states import TransferState, WithdrawalState
 from workers.payout.links.store import LiveLink
 from workers.query.paging import Page, plan_for_pages, read_page
 
 _PAGE_SIZE: Final = 20
+# Notices are looked for among this many of a seller's latest payouts.
+_RECENT_PAYOUTS: Final = 100
 _UNDONE: Final = (TransferState.FAILED.value, TransferState.RETURNED.value)
 
 
@@ -103,3 +106,77 @@ def find_previous_payout(connection: Connection, link: LiveLink, payout: RowMapp
         ~came_back,
     )
     return connection.execute(query.order_by(w.reserved_at.desc()).limit(1)).mappings().one_or_none()
+
+
+def find_unpaid_payouts(connection: Connection, link: LiveLink) -> Sequence[RowMapping]:
+    """
+    Return the payouts that may be waiting, and those whose money came back, the latest first.
+
+    One that came back, at `undone_at`, is left out once the seller has withdrawn that currency again.
+    """
+    w, t = withdrawals.c, transfers.c
+    undone_at = case(
+        (w.state == WithdrawalState.REJECTED.value, w.decided_at), (t.state.in_(_UNDONE), t.ended_at)
+    )
+    recent = (
+        _select_withdrawals(link)
+        .outerjoin(transfers, t.payout_id == w.payout_id)
+        .add_columns(w.state, undone_at.label("undone_at"))
+        .where(w.reserved_at.is_not(None))
+        .order_by(w.reserved_at.desc())
+        .limit(_RECENT_PAYOUTS)
+        .subquery()
+    )
+    last_at = func.max(recent.c.reserved_at).over(partition_by=recent.c.currency)
+    last = select(recent, last_at.label("last_at")).subquery()
+    unpaid = or_(last.c.state == WithdrawalState.PENDING.value, last.c.undone_at >= last.c.last_at)
+    query = select(last).where(unpaid).order_by(last.c.reserved_at.desc(), last.c.payout_id)
+    return connection.execute(query).mappings().all()
+
+
+def find_last_paid_account(connection: Connection, link: LiveLink, currency: str) -> str | None:
+    """Return the destination of the latest payout in a currency that the bank made and did not return."""
+    w, t = withdrawals.c, transfers.c
+    query = (
+        select(w.destination_id)
+        .join(transfers, t.payout_id == w.payout_id)
+        .where(w.shop_id == link.shop_id, w.seller_id == link.seller_id, w.currency == currency)
+        .where(w.reserved_at.is_not(None), t.state == TransferState.SETTLED.value)
+    )
+    return connection.scalar(query.order_by(w.reserved_at.desc()).limit(1))
+
+
+def find_announced_stops(connection: Connection, link: LiveLink) -> Row[Any]:
+    """Return `is_paused`, and `is_frozen` unless the freeze is silent."""
+    return connection.execute(
+        text("""
+            SELECT EXISTS (SELECT FROM stopped_payouts WHERE shop_id IN ('*', :shop)) AS is_paused,
+                   EXISTS (SELECT FROM seller_freezes WHERE (shop_id, seller_id) = (:shop, :seller)
+                           AND ended_at IS NULL AND NOT is_silent) AS is_frozen
+        """),
+        {"shop": link.shop_id, "seller": link.seller_id},
+    ).one()
+
+
+def find_share_ends(
+    connection: Connection, link: LiveLink, currency: str, *, days: int, now: datetime
+) -> Row[Any]:
+    """Return when the `first` and the `last` of the recent releases stop counting towards the holdback."""
+    return connection.execute(
+        text("""
+            SELECT min(booked_at + period) AS first, max(booked_at + period) AS last
+            FROM make_interval(
+                secs => :days * coalesce((SELECT protection_day_seconds FROM deployment), 86400)
+            ) AS period, postings
+            WHERE (shop_id, seller_id, currency) = (:shop, :seller, :currency) AND credit = 'available'
+              AND kind = ANY(CAST(:kinds AS text[])) AND booked_at > CAST(:now AS timestamptz) - period
+        """),
+        {
+            "shop": link.shop_id,
+            "seller": link.seller_id,
+            "currency": currency,
+            "kinds": [kind.value for kind in RELEASES],
+            "days": days,
+            "now": now,
+        },
+    ).one()

@@ -2,7 +2,7 @@
 What the page shows a seller, as JSON; amounts are minor units.
 
 Statuses are read as shops get them, never as operators do, and then narrowed to what concerns a seller. No
-response depends on a freeze, and none has text that an operator or a bank wrote.
+response depends on a silent freeze, and none has text that an operator or a bank wrote.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -24,6 +24,7 @@ from holdfast.sellers.requests import disclosed
 from infra.crypto.own_keys import KeyUse
 from infra.documents import as_csv_text
 from infra.keys.own import find_own_public_keys
+from infra.postgres.deployment import PROMISES, is_contracted
 from ledger.money import fee_minor, hold_rate_bps
 from ledger.waiting import Why
 from schemas.currencies import CURRENCY_DIGITS
@@ -31,17 +32,22 @@ from schemas.fields import parse_rfc3339
 from schemas.reasons import Reason
 from workers.payout.links.store import LiveLink
 from workers.payout.passwords.decisions import is_locked, may_enrol_again, name_lock
+from workers.payout.passwords.reset_request_store import find_latest
+from workers.payout.schedules.decisions import Schedule
+from workers.payout.schedules.outlook import RunWait, find_wait
 from workers.payout.schedules.store import find_scheduling_shops, list_schedules
 from workers.payout.sellers.decisions import CLOSED_ACCOUNT_CODES
 from workers.payout.sellers.store import list_destinations
 from workers.payout.verification.store import find_verification
 from workers.payout.withdrawals.decisions import cooling_off_until
-from workers.payout.withdrawals.terms_store import find_conditions
+from workers.payout.withdrawals.limit_store import read_available
+from workers.payout.withdrawals.terms import Conditions, Terms
+from workers.payout.withdrawals.terms_store import find_conditions, find_terms
 from workers.query.paging import PAGE_SIZE
-from workers.query.seller_profile import Span, export_statement, read_statement_page
+from workers.query.seller_profile import Span, export_statement, find_sales, read_statement_page
 from workers.query.status import WithdrawalStatus, find_order_statuses, find_withdrawal_statuses
 
-Document = dict[str, object]
+Document = dict[str, Any]
 
 MAX_CSV_LINES: Final = 50_000
 _BEGINNING: Final = datetime(2000, 1, 1, tzinfo=UTC)
@@ -126,17 +132,18 @@ def show_overview(visit: Visit) -> Response:
             "locale": link.locale,
             "seconds_left": (link.expires_at - visit.now).total_seconds(),
             "sealing_key": next(key for key in keys if key["use"] == KeyUse.SEAL),
-            "password": None if enrolment is None else _describe_password(enrolment, visit.now),
+            "password": None if enrolment is None else _describe_password(visit, enrolment),
             "accounts": [] if enrolment is None else list(_describe_accounts(visit, enrolment)),
             "verification": find_verification(visit.connection, link.shop_id, link.seller_id),
-            "balances": list(_describe_balances(visit)),
+            "balances": list(describe_balances(visit)),
             "may_schedule": bool(find_scheduling_shops(visit.connection, [link.shop_id])),
-            "schedules": list(_describe_schedules(visit)),
+            "schedules": list(describe_schedules(visit)),
         }
     )
 
 
-def _describe_password(enrolment: Row[Any], now: datetime) -> Document:
+def _describe_password(visit: Visit, enrolment: Row[Any]) -> Document:
+    now, request = visit.now, find_latest(visit.connection, visit.link.shop_id, visit.link.seller_id)
     for_good, failures = enrolment.locked_by_failures, enrolment.failed_attempts
     locked = is_locked(locked_until=enrolment.locked_until, locked_by_failures=for_good, now=now)
     is_reset = may_enrol_again(password_reset_until=enrolment.password_reset_until, now=now)
@@ -147,6 +154,8 @@ def _describe_password(enrolment: Row[Any], now: datetime) -> Document:
         "is_erased": enrolment.erased_at is not None,
         "is_reset": is_reset,
         "is_reset_lapsed": enrolment.password_reset_until is not None and not is_reset,
+        "is_reset_requested": request is not None and request.is_open(now),
+        "may_request_reset": is_contracted(visit.connection, PROMISES),
     }
 
 
@@ -171,7 +180,7 @@ def _describe_accounts(visit: Visit, enrolment: Row[Any]) -> Iterator[Document]:
         }
 
 
-def _describe_balances(visit: Visit) -> Iterator[Document]:
+def describe_balances(visit: Visit) -> Iterator[Document]:
     shop, seller = visit.link.shop_id, visit.link.seller_id
     balances = {
         SellerCurrency(shop, seller, one.currency): one
@@ -188,22 +197,53 @@ def _describe_balances(visit: Visit) -> Iterator[Document]:
             "held": one.held,
             "in_payout": one.in_payout,
             "owed": one.owed,
+            "holdback": _describe_holdback(visit, one.currency, conditions[key]),
+            "last_account_id": store.find_last_paid_account(visit.connection, visit.link, one.currency),
         }
 
 
-def _describe_schedules(visit: Visit) -> Iterator[Document]:
+def _describe_holdback(visit: Visit, currency: str, conditions: Conditions) -> Document | None:
+    """Return the rule that decides the holdback now: a fixed amount, or a share and when it ends."""
+    if not conditions.holdback_minor:
+        return None
+    shop, seller = visit.link.shop_id, visit.link.seller_id
+    own = find_terms(visit.connection, shop, seller).get(currency, Terms())
+    terms = own.over(find_terms(visit.connection, shop).get(currency, Terms()))
+    fixed: Document = {"fixed": terms.holdback_minor or 0}
+    if terms.share is None or conditions.holdback_minor == terms.holdback_minor:
+        return fixed
+    ends = store.find_share_ends(visit.connection, visit.link, currency, days=terms.share.days, now=visit.now)
+    return fixed | {
+        "bps": terms.share.bps,
+        "days": terms.share.days,
+        "falls_at": ends.first,
+        "ends_at": ends.last,
+    }
+
+
+def describe_schedules(visit: Visit) -> Iterator[Document]:
     """Yield each currency's active schedule, or else its latest."""
     schedules = list_schedules(visit.connection, visit.link.shop_id, visit.link.seller_id)
     for one in {one.currency: one for one in reversed(schedules)}.values():
+        wait = None if one.end_reason else _find_run_wait(visit, one)
         yield {
             "id": one.schedule_id,
             "currency": one.currency,
             "destination_id": one.destination_id,
             "interval": one.recurrence.interval,
             "day": one.recurrence.day,
-            "next_payday": one.next_payday(visit.now.date()),
+            "next_payday": None if wait or one.end_reason else one.next_payday(visit.now.date()),
+            "waits_for": wait,
             "end_reason": one.end_reason,
+            "ended_at": one.ended_at,
         }
+
+
+def _find_run_wait(visit: Visit, schedule: Schedule) -> RunWait | None:
+    key = SellerCurrency(schedule.shop_id, schedule.seller_id, schedule.currency)
+    conditions = find_conditions(visit.connection, [key], now=visit.now)[key]
+    available_minor = read_available(visit.connection, [key]).get(key, 0)
+    return find_wait(visit.connection, schedule, conditions, available_minor, now=visit.now)
 
 
 def show_holds(visit: Visit) -> Response:
@@ -235,7 +275,7 @@ def show_holds(visit: Visit) -> Response:
 
 def show_payouts(visit: Visit) -> Response:
     page = store.find_payouts(visit.connection, visit.link, visit.query.get("after"))
-    return json_response({"items": _describe_payouts(visit, page.items), "next": page.next})
+    return json_response({"items": describe_payouts(visit, page.items), "next": page.next})
 
 
 def show_payout(visit: Visit) -> Response:
@@ -243,7 +283,7 @@ def show_payout(visit: Visit) -> Response:
     row = store.find_withdrawal(visit.connection, visit.link, visit.query.get("id", ""))
     if row is None:
         raise Problem(HTTPStatus.NOT_FOUND, "the seller has no such withdrawal")
-    [payout] = _describe_payouts(visit, [row])
+    [payout] = describe_payouts(visit, [row])
     if row["reserved_at"] is None:
         return json_response({"payout": payout, "sources": None})
     previous = store.find_previous_payout(visit.connection, visit.link, row)
@@ -254,7 +294,7 @@ def show_payout(visit: Visit) -> Response:
     )
 
 
-def _describe_payouts(visit: Visit, rows: Sequence[RowMapping]) -> list[Document]:
+def describe_payouts(visit: Visit, rows: Sequence[RowMapping]) -> list[Document]:
     keys = [(visit.link.shop_id, row["withdrawal_id"]) for row in rows]
     statuses = find_withdrawal_statuses(visit.connection, keys)
     return [_describe_payout(row, statuses[key]) for row, key in zip(rows, keys, strict=True)]
@@ -288,6 +328,7 @@ def _describe_movements(visit: Visit, currency: str, *, start: datetime, end: da
     page = read_statement_page(
         visit.connection, *whose, start=start, end=end, after=visit.query.get("after"), size=PAGE_SIZE
     )
+    sales = find_sales(visit.connection, [one for one, _ in page.lines])
     return {
         "opening": page.period.opening_minor,
         "closing": page.period.closing_minor,
@@ -298,6 +339,9 @@ def _describe_movements(visit: Visit, currency: str, *, start: datetime, end: da
                 "amount": one.amount_minor,
                 "order_id": one.order_id,
                 "withdrawal_id": one.withdrawal_id,
+                "sale": {"gross": sale.gross_minor, "fee": sale.fee_minor}
+                if (sale := sales.get(one))
+                else None,
             }
             for one, _ in page.lines
         ],

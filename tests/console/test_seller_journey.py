@@ -11,7 +11,7 @@ from playwright.sync_api import expect
 
 from infra.crypto.own_keys import KeyUse, generate_own_key
 from tests.console.browser import AXE
-from tests.console.seller_browser import Phone
+from tests.console.seller_browser import CATALOGUES, Phone
 from tests.workflow_support import canaries
 from tests.workflow_support.outsider import PASSWORD, fresh, order_data
 from tests.workflow_support.seller_page import RETURN_URL, running_page, visitor
@@ -20,6 +20,7 @@ from tests.workflow_support.seller_page import RETURN_URL, running_page, visitor
 SECRET = canaries.plant("cafe\u0301 au lait 提现")
 SECRET_COMPOSED = canaries.plant("caf\u00e9 au lait 提现")
 WRONG = "incorrect horse"
+CLOSED = "d-closed"
 IBAN = "DE89370400440532013000"
 
 
@@ -44,9 +45,9 @@ def sell(shop, seller, amount):
 @pytest.fixture(scope="module")
 def rich(system, shop):
     """Enrolled sellers with 100.00 EUR each, who share one protection period."""
-    sellers = [fresh("s") for _ in range(4)]
-    for seller in sellers:
-        shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller))
+    sellers = [fresh("s") for _ in range(6)]
+    for seller, account in zip(sellers, [*["d-1"] * 5, CLOSED], strict=True):
+        shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller, destination_id=account))
     system.buyers_pay(*(sell(shop, seller, 10_000) for seller in sellers))
     for seller in sellers:
         shop.wait_for_event("hold.released", seller_id=seller)
@@ -231,6 +232,72 @@ def test_wrong_passwords_lock_in_german_and_leaving_closes_the_page(open_tab, pa
     link.click()
     phone.tab.reload()
     phone.sees("expired.title")
+
+
+def test_a_locked_seller_with_an_old_browser_recovers_and_is_paid(open_tab, system, page, shop, rich):
+    seller = rich[4]
+    shop.withdraws(seller, 1_000, currency="EUR")
+    shop.wait_for_event("payout.settled", seller_id=seller)
+    for _ in range(5):
+        shop.withdraws(seller, 1_000, currency="EUR", password=WRONG)
+    shop.wait_for_events(5, "withdrawal.rejected", seller_id=seller)
+    phone = Phone(open_tab, page.url, page.a_link(shop, seller), has_x25519=False)
+    phone.sees("notice.locked")
+    phone.check("50-locked")
+    phone.follow("forgot.title")
+    phone.control("forgot.submit").click()
+    phone.sees("notice.reset_requested")
+    phone.check("51-reset-requested")
+
+    event_id = system.holdfast_json("seller", "show", shop.id, seller)["password_reset_requested"]
+    shop.wait_for_event("seller.reset_pending", seller_id=seller, event_id=event_id)
+    reset = ("seller", "reset-password", shop.id, seller, "--event", event_id, "--why", "forgotten")
+    system.holdfast(*reset, "--by", "ben", "--identity-check", "video call")
+    system.holdfast(*reset, "--by", "cy")
+    phone.tab.reload()
+    phone.sees("notice.reset_open")
+    phone.follow("reset.title")
+    phone.field("password.new").fill(SECRET)
+    phone.field("password.again").fill(SECRET)
+    phone.check("52-new-password")
+    phone.control("reset.submit").click()
+    phone.sees("password.changed")
+    withdraw_and_be_paid(phone, "90", SECRET)
+    paid = shop.wait_for_event("payout.settled", seller_id=seller, amount=9_000)
+    assert system.accepted_by_bank(paid.data["end_to_end_id"]) == 1
+
+
+def withdraw_and_be_paid(phone, typed, password):
+    phone.follow("withdraw.title")
+    review(phone, typed)
+    confirm(phone, password)
+    phone.sees("state.paid")
+    phone.open("/", "balance.title")
+    expect(phone.tab.locator(".hero .amount")).to_have_text("€0.00")
+    expect(phone.tab.locator(".problem")).to_have_count(0)
+
+
+def test_a_seller_whose_account_was_closed_sees_why_replaces_it_and_is_paid(
+    open_tab, system, page, shop, rich
+):
+    seller = rich[5]
+    system.bank_behaves("return_after_settling", destination=CLOSED, reason="AC04", delay_seconds=0.1)
+    shop.withdraws(seller, 10_000, currency="EUR", destination_id=CLOSED)
+    shop.wait_for_event("payout.returned", seller_id=seller)
+    phone = Phone(open_tab, page.url, page.a_link(shop, seller))
+    expect(phone.tab.locator(".problem")).to_contain_text(CATALOGUES["en"]["bank.closed"])
+    phone.check("53-account-closed")
+    phone.follow("accounts.add")
+    phone.enter_iban("Ada Seller", "NL91 ABNA 0417 1643 00")
+    phone.field("password.label").fill(PASSWORD)
+    phone.control("accounts.add").click()
+    phone.sees("accounts.was_added")
+    phone.follow("common.back")
+    phone.follow("balance.title")
+    phone.sees("notice.payout_to_repeat")
+    phone.check("54-account-replaced")
+    withdraw_and_be_paid(phone, "100", PASSWORD)
+    assert withdrawals_of(system, seller) == [(10_000, "accepted")] * 2
 
 
 def test_what_is_sealed_for_one_seller_does_nothing_with_the_link_of_another(system, page, shop, rich):

@@ -80,12 +80,13 @@ SCREENS = {
     "03-payout-paid": (f"/payout?id={PAID}", "payout.title", "payout.carried"),
     "04-payout-failed": ("/payout?id=failed", "payout.title", "state.failed"),
     "05-payout-waiting": ("/payout?id=cooling", "payout.title", "state.cooling_off_help"),
-    "06-statement": ("/statement", "statement.title", "statement.closing"),
+    "06-statement": ("/statement", "statement.title", "statement.sale"),
     "07-settings": ("/settings", "settings.title", "settings.link"),
     "08-accounts": ("/accounts", "accounts.title", "accounts.cooling"),
     "09-account-add": ("/accounts/add", "accounts.add", "account.holder_help"),
     "10-account-remove": ("/accounts/remove?id=d-2", "accounts.remove_title", "accounts.remove_effects"),
-    "11-password": ("/password", "password.change", "password.forgotten"),
+    "11-password": ("/password", "password.change", "forgot.title"),
+    "11-forgot": ("/forgot", "forgot.title", "forgot.identity"),
     "12-schedule": ("/schedule", "schedule.title", "schedule.every_week"),
     "13-schedule-edit": ("/schedule/edit", "schedule.title", "schedule.password_help"),
     "14-withdraw": ("/withdraw", "withdraw.title", "withdraw.range"),
@@ -112,6 +113,8 @@ def test_every_screen_is_accessible_and_fits_a_phone(open_tab, url, market, lang
         phone.sees(refusal)
     phone.check("15-below-minimum")
     phone.field("withdraw.amount").fill("1234,5")
+    expect(phone.tab.get_by_role("radio", name="DE89")).to_be_checked()
+    phone.tab.get_by_role("radio", name="NL91").check()
     phone.control("common.continue").click()
     phone.sees("withdraw.cooling_off")
     assert phone.tab.locator(".summary .amount").text_content() == AMOUNTS[language]
@@ -137,7 +140,8 @@ def check_other_sellers(phone, market, language):
     phone.sees("schedule.ended.destination_removed")
     phone.check("17-schedule-ended")
     phone.open(market.link("closed", locale=language), "balance.title")
-    phone.sees("enrol.reset_lapsed")
+    phone.sees("notice.reset_lapsed")
+    phone.check("27-several-problems")
     for path, title, text in (
         ("/schedule", "schedule.title", "schedule.ended.destination_closed"),
         ("/withdraw", "withdraw.title", "accounts.needed"),
@@ -152,16 +156,16 @@ def check_other_sellers(phone, market, language):
         "UPDATE shops SET verification_since = now() WHERE shop_id = :shop", shop=strict.shop
     )
     phone.open(strict.link("ada", locale=language), "balance.title")
-    phone.sees("refusal.not_verified")
+    phone.sees("notice.not_verified")
     phone.check("18-not-verified")
     phone.open(market.link("erased", locale=language), "balance.title")
-    phone.sees("refusal.seller_erased")
+    phone.sees("notice.erased")
     phone.check("19-erased")
     phone.open(market.link("nobody", locale=language), "balance.title")
     phone.sees("balance.none")
     phone.check("23-no-sales")
     phone.open(market.link("locked", locale=language), "balance.title")
-    phone.sees("refusal.locked")
+    phone.sees("notice.locked")
     expect(phone.tab.get_by_text("<b>WWW")).to_be_visible()
     phone.check("24-locked-and-large")
     market.harness.execute(
@@ -188,6 +192,21 @@ def test_the_link_chooses_the_language_and_otherwise_the_browser(
     phone = Phone(open_tab, url, market.link("new", **link), language, locale=browser)
     phone.sees("balance.available")
     expect(phone.tab.locator(".hero dd").first).to_have_text(amount)
+
+
+def test_a_delayed_release_and_a_holdback_show_their_dates(open_tab, url, market):
+    delayed = Market(market.harness)
+    delayed.sell(delayed.enrol("ada"), 500_000)
+    delayed.hold("ada", 18_900, "A-20001", left="1 hour")
+    for statement in (
+        "INSERT INTO outages VALUES (:shop, now() - interval '2 hours', now(), now() + interval '2 hours')",
+        "INSERT INTO withdrawal_terms VALUES (:shop, '', 'EUR', NULL, NULL, 1000, 30)",
+    ):
+        market.harness.execute(statement, shop=delayed.shop)
+    phone = Phone(open_tab, url, delayed.link("ada"))
+    phone.sees("hold.from_after_interruption")
+    expect(phone.tab.get_by_text("keeps 10% of each sale for 30 days")).to_be_visible()
+    phone.check("28-delayed-release")
 
 
 def test_the_page_is_accessible_on_a_desktop(open_tab, url, market):

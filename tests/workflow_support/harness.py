@@ -170,7 +170,7 @@ class Harness:
             "check_credit_return": lambda c: credit_return_handlers.check_credit_returns(
                 self.transactions, c, tools=self.transfer_tools
             ),
-            "book_lines": lambda c: bank_reports.book_lines(self.transactions, c),
+            "book_lines": lambda c: bank_reports.book_lines(self.transactions, c, tools=self.transfer_tools),
             "collect_returns": lambda c: bank_reports.collect_returns(
                 self.transactions, c, tools=self.transfer_tools
             ),

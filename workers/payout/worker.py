@@ -47,7 +47,7 @@ def declare_actors(process: WorkerProcess) -> None:
     process.declare(submit_transfers, transactions, tools=transfer_tools)
     process.declare(check_transfers, transactions, tools=transfer_tools)
     process.declare(collect_returns, transactions, tools=transfer_tools)
-    process.declare(book_lines, transactions)
+    process.declare(book_lines, transactions, tools=transfer_tools)
     process.declare(submit_refunds, transactions, tools=transfer_tools)
     process.declare(check_refunds, transactions, tools=transfer_tools)
     process.declare(return_due_credits, transactions)

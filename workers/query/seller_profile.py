@@ -1,6 +1,6 @@
 """One seller: their open holds as operators see them, and their statement."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
@@ -9,8 +9,11 @@ from uuid import UUID
 
 from sqlalchemy import Connection, select, text, union_all
 
+from infra.postgres.arrays import uuid_array
 from infra.postgres.tables import holds
-from ledger.ids import SellerId, ShopId
+from ledger.ids import SellerId, ShopId, derive_id
+from ledger.movements import MovementKind
+from ledger.postings import RELEASES, PostingKind
 from ledger.states import HoldState
 from ledger.waiting import Why
 from workers.query.exports import Export, Record
@@ -22,8 +25,10 @@ _HOLDS_A_PAGE: Final = 15
 _CSV_BATCH: Final = 10_000
 _CSV_COLUMNS: Final = (
     *("booked_at", "kind", "order_id", "withdrawal_id", "amount", "balance", "currency"),
-    *("shop", "seller"),
+    *("shop", "seller", "gross", "fee"),
 )
+_CSV_AMOUNTS: Final = ("amount", "balance", "gross", "fee")
+_FEES: Final = (PostingKind.FEE_TAKEN, PostingKind.PART_FEE_TAKEN)
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +131,33 @@ def read_statement_page(
     return StatementPage(period, lines, None)
 
 
+@dataclass(frozen=True, slots=True)
+class Sale:
+    """What a buyer paid a seller and kept, and the shop's commission on it; minor units."""
+
+    gross_minor: int
+    fee_minor: int
+
+
+def find_sales(connection: Connection, movements: Iterable[SellerMovement]) -> dict[SellerMovement, Sale]:
+    """Return the price and the commission of the releases among these movements."""
+    releases = [one for one in movements if one.kind is MovementKind.RELEASED]
+    ids = {(one, kind): derive_id(kind, one.cause_id) for one in releases for kind in (*RELEASES, *_FEES)}
+    rows = connection.execute(
+        text("""
+            SELECT posting_id, amount_minor
+            FROM unnest(CAST(:ids AS uuid[])) AS given(posting_id) JOIN postings USING (posting_id)
+        """),
+        {"ids": uuid_array(ids.values())},
+    )
+    booked = {row.posting_id: row.amount_minor for row in rows}
+
+    def total(release: SellerMovement, kinds: Iterable[PostingKind]) -> int:
+        return sum(booked.get(ids[release, kind], 0) for kind in kinds)
+
+    return {one: Sale(total(one, (*RELEASES, *_FEES)), total(one, _FEES)) for one in releases}
+
+
 def export_statement(
     connection: Connection,
     shop_id: ShopId,
@@ -142,8 +174,15 @@ def export_statement(
         part = read(after=None, size=_CSV_BATCH)
         yield {"kind": "opening", "balance": part.period.opening_minor}
         while True:
+            sales = find_sales(connection, [one for one, _ in part.lines])
             for one, balance in part.lines:
-                about = {"booked_at": one.at, "order_id": one.order_id, "withdrawal_id": one.withdrawal_id}
+                about: Record = {
+                    "booked_at": one.at,
+                    "order_id": one.order_id,
+                    "withdrawal_id": one.withdrawal_id,
+                }
+                if sale := sales.get(one):
+                    about |= {"gross": sale.gross_minor, "fee": sale.fee_minor}
                 yield about | {"kind": one.kind.value, "amount": one.amount_minor, "balance": balance}
             if part.next is None:
                 break
@@ -151,4 +190,4 @@ def export_statement(
         yield {"kind": "closing", "balance": part.period.closing_minor}
 
     blank = dict.fromkeys(_CSV_COLUMNS) | {"shop": shop_id, "seller": seller_id, "currency": currency}
-    return Export(_CSV_COLUMNS, ("amount", "balance"), (blank | one for one in lines()))
+    return Export(_CSV_COLUMNS, _CSV_AMOUNTS, (blank | one for one in lines()))

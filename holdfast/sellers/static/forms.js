@@ -111,16 +111,22 @@ export function radios(legend, kind, choices, chosen) {
   return { element, read: () => element.querySelector(":checked").value };
 }
 
-/** A choice among the seller's accounts; by default the one added last. */
-export function accountChoice(overview, wanted) {
+/**
+ * A choice among the seller's accounts; by default the one last paid in the balance's currency.
+ *
+ * Otherwise only a sole account is preselected, because any other may be meant for another currency.
+ */
+export function accountChoice(overview, balance, wanted) {
   const accounts = usableAccounts(overview);
-  const chosen = accounts.find((one) => one.id === wanted) ?? accounts.at(-1);
-  return radios(
-    t("withdraw.to"),
-    "options",
-    accounts.map((one) => [one.id, accountName(one.masked)]),
-    chosen.id,
-  );
+  const named = (id) => accounts.find((one) => one.id === id);
+  const chosen = named(wanted) ?? named(balance.last_account_id) ?? (accounts.length === 1 && accounts[0]);
+  const choices = accounts.map((one) => [one.id, accountName(one.masked)]);
+  const choice = radios(t("withdraw.to"), "options", choices, chosen.id);
+  function read() {
+    if (!choice.element.querySelector(":checked")) throw new Refusal(t("withdraw.choose"));
+    return choice.read();
+  }
+  return { element: choice.element, read };
 }
 
 export const usableAccounts = ({ accounts }) =>

@@ -5,9 +5,10 @@
 
 import { describeFailure } from "./forms.js";
 import { go, href, takeMessage } from "./navigation.js";
-import { emblem, h, hint, icon } from "./parts.js";
+import { emblem, h, hint, icon, returnLink } from "./parts.js";
 import { addAccount, enrol, removeAccount, showAccounts } from "./screens/accounts.js";
 import { showBalance } from "./screens/balance.js";
+import { requestReset } from "./screens/forgot.js";
 import { showPayout, showPayouts } from "./screens/payouts.js";
 import { editSchedule, showSchedule } from "./screens/schedule.js";
 import { changePassword, showSettings } from "./screens/settings.js";
@@ -29,6 +30,7 @@ const SCREENS = new Map([
   ["/accounts/add", addAccount],
   ["/accounts/remove", removeAccount],
   ["/password", changePassword],
+  ["/forgot", requestReset],
   ["/schedule", showSchedule],
   ["/schedule/edit", editSchedule],
 ]);
@@ -42,15 +44,6 @@ const TABS = [
 let turn = 0;
 let message = null;
 let refreshTimer, expiryTimer;
-
-function returnLink(selector, shop, label) {
-  // The next person at this device must not find the seller's page behind the Back button.
-  const onclick = () => keep("token", null);
-  return (
-    /^https?:\/\//i.test(shop.return_url) &&
-    h(selector, { href: shop.return_url, rel: "noreferrer", onclick }, label)
-  );
-}
 
 function header(shop) {
   const name = h(

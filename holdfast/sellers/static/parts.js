@@ -63,6 +63,16 @@ export const list = (...rows) => h("ul.card.rows", {}, rows);
 export const empty = (name, title, text) =>
   h("div.card.empty", {}, emblem(name), h("p.strong", {}, title), hint(text));
 
+/** A link back to the shop, which closes the page in this tab. */
+export function returnLink(selector, shop, label) {
+  // The next person at this device must not find the seller's page behind the Back button.
+  const onclick = () => keep("token", null);
+  return (
+    /^https?:\/\//i.test(shop.return_url) &&
+    h(selector, { href: shop.return_url, rel: "noreferrer", onclick }, label)
+  );
+}
+
 /** A list's row: a title and its detail on the left, a value and its note on the right. */
 export function row({ lead, title, detail, value, note, address, isTotal }) {
   const content = [

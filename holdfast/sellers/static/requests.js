@@ -26,11 +26,9 @@ export async function send({ type, id, data = {}, secret }, overview) {
   return answer;
 }
 
-function describeLock({ password, shop }) {
+function describeLock({ password }) {
   const until = password.locked_until;
-  return until
-    ? t("refusal.locked", { until: moment(until) })
-    : t("refusal.locked_for_good", { shop: shop.name });
+  return until ? t("refusal.locked", { until: moment(until) }) : t("notice.locked_for_good");
 }
 
 /** Explain a reason with the seller's present figures; `currency` is that of the request, if it has one. */
@@ -39,7 +37,7 @@ export function describeRefusal(reason, overview, currency) {
   if (password?.is_locked && ["locked", "wrong_password"].includes(reason)) return describeLock(overview);
   if (reason === "locked") return t("refusal.lock_ended");
   if (reason === "wrong_password" && password?.attempts_left <= WARN_FROM_ATTEMPTS) {
-    return t("refusal.wrong_password_again", { attempts: password.attempts_left, shop: shop.name });
+    return t("refusal.wrong_password_again", { attempts: password.attempts_left });
   }
   const balance = overview.balances.find((one) => one.currency === currency);
   const figures = balance && {
@@ -63,16 +61,19 @@ export async function requireAccepted(answer, overview, { fields = {}, currency 
   throw new Refusal(describeRefusal(answer.reason, latest, currency), password);
 }
 
-export const mustEnrol = ({ password }) => !password || password.is_reset;
+export const mustEnrol = ({ password }) => !password || (password.is_reset && password.is_erased);
+export const forgotLink = () => button(t("forgot.title"), href("/forgot"), "plain");
 
 /** Return a notice if no request with a password can succeed now. */
 export async function findObstacle(overview) {
   const { password } = overview;
   if (password?.is_erased && !password.is_reset)
     return notice("bad", describeRefusal("seller_erased", overview));
-  if (password?.is_locked && !password.is_reset) return notice("bad", describeLock(overview));
-  return (await canSeal()) ? null : notice("bad", t("failure.old_browser"));
+  if (password?.is_locked && !password.is_reset) return [notice("bad", describeLock(overview)), forgotLink()];
+  return oldBrowserNotice();
 }
+
+export const oldBrowserNotice = async () => ((await canSeal()) ? null : notice("bad", t("failure.old_browser")));
 
 /** Return what to show in place of a form that needs the password, and perhaps an account. */
 export async function findMissingStep(overview, { needsAccount = false } = {}) {
@@ -80,11 +81,13 @@ export async function findMissingStep(overview, { needsAccount = false } = {}) {
   if (obstacle) return [obstacle];
   if (mustEnrol(overview))
     return [notice("info", t("enrol.needed")), button(t("enrol.title"), href("/enrol"))];
+  if (overview.password.is_reset)
+    return [notice("info", t("reset.needed")), button(t("reset.title"), href("/password"))];
   if (!needsAccount || usableAccounts(overview).length) return null;
   return [notice("info", t("accounts.needed")), button(t("accounts.add"), href("/accounts/add"))];
 }
 
 export function verificationNotice({ verification, shop }) {
-  if (verification === "unverified") return notice("wait", t("refusal.not_verified", { shop: shop.name }));
-  return verification === "expired" && notice("wait", t("balance.verification_expired", { shop: shop.name }));
+  if (verification === "unverified") return notice("wait", t("notice.not_verified", { shop: shop.name }));
+  return verification === "expired" && notice("wait", t("notice.verification_expired", { shop: shop.name }));
 }

@@ -18,8 +18,12 @@ from tests.workflow_support.banks import REJECTED
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import WRONG_PASSWORD, dispute_opened, fresh
 from tests.workflow_support.seller_page import serving_page, visitor
+from workers.escrow.clawbacks.commands import AddClawback
 from workers.payout.instructions import BankStatus, TransferAnswer
+from workers.payout.passwords.commands import ResetPassword
+from workers.payout.pauses.commands import PausePayouts
 from workers.payout.sellers.commands import FreezeSeller
+from workers.payout.withdrawals.limit_commands import ChangeShopLimits
 
 ALL_TIME = {"currency": "EUR", "from": "2020-01-01T00:00:00Z", "to": "2100-01-01T00:00:00Z"}
 ID = f"page-{uuid4().hex}"
@@ -258,6 +262,119 @@ def test_a_closed_account_and_a_lapsed_reset_are_shown(market, ada):
         market.harness.execute(reset, left=left, shop=market.shop)
         password = read(ada, "overview")["password"]
         assert (password["is_reset"], password["is_reset_lapsed"]) == shown
+
+
+def test_a_sale_shows_its_price_and_fee_also_in_the_csv(market, ada):
+    market.sell("ada", 500_000)
+    market.withdraw("ada", 100)
+    sales = [one["sale"] for one in read(ada, "statement", **ALL_TIME)["items"]]
+    assert sales == [{"gross": 500_000, "fee": 25_000}, None]
+    _, sale, payout, _ = csv.DictReader(ada.get("/api/statement.csv", params=ALL_TIME).text.splitlines())
+    assert [sale[name] for name in ("gross", "fee", "amount")] == ["5000.00", "250.00", "4750.00"]
+    assert payout["gross"] == payout["fee"] == ""
+
+
+def test_a_holdback_shows_the_rule_that_applies_and_when_it_ends(market, ada):
+    market.sell("ada", 10_000)
+    market.set_terms("ada", minimum=None, holdback=2_000)
+    share = "UPDATE withdrawal_terms SET holdback_bps = :bps, holdback_days = 30 WHERE shop_id = :shop"
+    market.harness.execute(share, bps=1_000, shop=market.shop)
+    assert read(ada, "overview")["balances"][0]["holdback"] == {"fixed": 2_000}
+    market.harness.execute(share, bps=5_000, shop=market.shop)
+    holdback = read(ada, "overview")["balances"][0]["holdback"]
+    [sale] = read(ada, "statement", **ALL_TIME)["items"]
+    assert (holdback["bps"], holdback["days"], holdback["falls_at"]) == (5_000, 30, holdback["ends_at"])
+    assert datetime.fromisoformat(holdback["ends_at"]) - datetime.fromisoformat(sale["at"]) == timedelta(30)
+
+
+def test_the_account_last_paid_in_a_currency_is_offered(market, ada):
+    market.sell("ada", 10_000)
+    market.sell("ada", 10_000, currency="USD")
+    market.withdraw("ada", 100)
+    market.enrol("ada", destination_id="d-2", destination=SECOND_ACCOUNT)
+    market.withdraw("ada", 100, destination_id="d-2")
+    offered = {one["currency"]: one["last_account_id"] for one in read(ada, "overview")["balances"]}
+    assert offered == {"EUR": "d-1", "USD": None}
+
+
+def notices(client):
+    return [(one["cause"], one["step"]) for one in read(client, "notices")["items"]]
+
+
+def test_a_payout_that_is_not_paid_has_a_notice_until_the_seller_withdraws_again(market, ada):
+    market.sell("ada", 10_000)
+    market.withdraw("ada", 100)
+    assert notices(ada) == []
+    market.withdraw("ada", 100, bank=TransferAnswer(BankStatus.REJECTED, "FRAD Ada Seller"))
+    assert notices(ada) == [("payout_failed", "shop")]
+    assert read(ada, "notices")["items"][0]["detail"] == "bank.other"
+    market.withdraw("ada", 100, bank=TransferAnswer(BankStatus.RETURNED, "AC04"))
+    assert notices(ada) == [("payout_returned", "add_account")]
+    market.enrol("ada", destination_id="d-2", destination=SECOND_ACCOUNT)
+    assert notices(ada) == [("payout_to_repeat", "withdraw")]
+    market.withdraw("ada", 100, destination_id="d-2")
+    market.limit("ada", 100)
+    market.withdraw("ada", 200, destination_id="d-2")
+    assert notices(ada) == [("payout_in_review", "payout"), ("payout_cooling_off", "payout")]
+    market.harness.send_seller_requests(market.platform.removes_destination("ada", "d-2"))
+    assert notices(ada) == [("payout_rejected", "payout"), ("account_closed", "add_account")]
+
+
+def test_a_forgotten_password_has_a_notice_at_each_stage(market, ada):
+    harness = market.harness
+    finalize(harness)
+    harness.execute("UPDATE sellers SET locked_by_failures = true WHERE shop_id = :shop", shop=market.shop)
+    locked = ("locked_for_good", "forgot")
+    assert notices(ada) == [locked]
+    harness.send_seller_requests(market.platform.requests_reset("ada"))
+    assert notices(ada) == [("reset_requested", "shop")]
+    execute(harness, ResetPassword(shop=market.shop, seller="ada", cancel=True, why="no answer"))
+    assert notices(ada) == [("reset_declined", "shop"), locked]
+    harness.send_seller_requests(request := market.platform.requests_reset("ada"))
+    reset = ResetPassword(
+        shop=market.shop, seller="ada", event=request.envelope.id, identity_check="call", why="asked"
+    )
+    for operator in ("ben", "cy"):
+        execute(harness, reset, operator=operator)
+    assert notices(ada) == [("reset_open", "set_password")]
+    harness.send_seller_requests(market.platform.sets_password("ada", "an entirely new one"))
+    assert notices(ada) == []
+
+
+def test_stops_and_balances_that_allow_no_payout_have_notices(market, ada):
+    harness = market.harness
+    finalize(harness)
+    market.sell("ada", 10_000)
+    execute(harness, FreezeSeller(shop=market.shop, seller="ada", reason=FreezeReason.REVIEW))
+    execute(harness, PausePayouts(shop=market.shop, why="incident"))
+    market.set_terms("ada", minimum=10_000, holdback=None)
+    assert notices(ada) == [("frozen", "shop"), ("paused", "shop"), ("below_minimum", "statement")]
+    harness.execute("UPDATE withdrawal_terms SET holdback_minor = 9500 WHERE shop_id = :s", s=market.shop)
+    assert notices(ada)[2:] == [("held_back", "statement")]
+    execute(harness, AddClawback(shop=market.shop, seller="ada", amount="100.00 EUR", why="fraud"))
+    assert notices(ada)[2:] == [("debt", "statement")]
+
+
+def test_a_schedule_has_a_date_only_if_it_can_run(market, ada):
+    harness = market.harness
+
+    def after(change):
+        harness.execute(f"UPDATE {change} WHERE shop_id = :shop", shop=market.shop)
+        [schedule] = read(ada, "overview")["schedules"]
+        assert (schedule["next_payday"] is None) == (schedule["waits_for"] is not None)
+        return schedule["waits_for"], [cause for cause, _ in notices(ada)]
+
+    market.sell("ada", 10_000)
+    market.set_terms("ada", minimum=1_000, holdback=None)
+    harness.execute("UPDATE shops SET scheduled_payouts = true WHERE shop_id = :shop", shop=market.shop)
+    harness.send_seller_requests(market.platform.sets_schedule("ada", currency="EUR"))
+    assert after("shops SET scheduled_payouts = false") == ("disabled", ["schedule_disabled"])
+    assert after("shops SET scheduled_payouts = true") == (None, [])
+    lowered = execute(harness, ChangeShopLimits(shop=market.shop, per_day="100.00 EUR"))
+    assert after("withdrawal_terms SET minimum_minor = 9501") == ("below_minimum", ["below_minimum"])
+    too_low = execute(harness, ChangeShopLimits(shop=market.shop, per_day="9.99 EUR"))
+    assert (lowered.warning, "no scheduled payout in EUR can run" in too_low.warning) == (None, True)
+    assert after("withdrawal_terms SET minimum_minor = 1000") == ("limited", ["schedule_limited"])
 
 
 def test_nothing_reveals_a_silent_freeze_or_a_reason_in_words(market, ada):

@@ -5,7 +5,9 @@ from typing import get_args
 
 import pytest
 
+from holdfast.gateway.resources import Obstacle
 from holdfast.sellers.app import STATIC, list_scripts, read_catalogues
+from holdfast.sellers.notices import Cause, Step
 from holdfast.sellers.requests import FIELDS, disclosed
 from holdfast.sellers.views import BANK_PROBLEMS, HOLD_WAITS, PAYOUT_STATES
 from ledger.movements import MovementKind
@@ -14,6 +16,7 @@ from ledger.waiting import Why
 from schemas.answers import WithdrawalStatusReported
 from schemas.inbound import INBOUND
 from schemas.reasons import Reason
+from workers.payout.schedules.outlook import RunWait
 
 CATALOGUES = read_catalogues()
 ENGLISH = CATALOGUES["en"]
@@ -64,6 +67,7 @@ def test_every_state_and_movement_has_words():
         *(f"hold.{one}" for one in HOLD_WAITS.values() if one),
         *(f"state.{one}{ending}" for one in states for ending in ("", "_help")),
         *(f"bank.{one}" for one in BANK_PROBLEMS.values()),
+        *(f"schedule.waits.{one}" for one in RunWait),
         *(f"movement.{one}" for one in MovementKind),
         *(
             f"schedule.ended.{one}"
@@ -73,6 +77,32 @@ def test_every_state_and_movement_has_words():
     assert wanted - ENGLISH.keys() == set()
     tones = re.search(r"const TONES = \{(.*?)\}", SOURCES, re.DOTALL)[1]
     assert set(re.findall(r"(\w+):", tones)) == states
+
+
+@pytest.mark.parametrize("language", CATALOGUES)
+def test_the_first_screen_has_one_text_for_each_reason_why_a_seller_is_not_paid(language):
+    texts = {key.removeprefix("notice.") for key in CATALOGUES[language] if key.startswith("notice.")}
+    assert texts == set(Cause)
+
+
+def test_every_next_step_has_a_label_and_leads_to_a_screen():
+    table = re.search(r"const STEPS = \{(.*?)\}", SOURCES, re.DOTALL)[1]
+    steps = re.findall(r'(\w+): \["(.+?)"(?:, "(.+?)")?\]', table)
+    assert {step for step, _, _ in steps} == set(Step)
+    assert {label for _, label, _ in steps} <= ENGLISH.keys()
+    assert {path for _, _, path in steps if path} <= set(
+        re.findall(r'^  \["(/\S*)", \w+\]', SOURCES, re.MULTILINE)
+    )
+
+
+def test_whatever_blocks_a_seller_according_to_the_shops_api_has_a_notice():
+    notices = {
+        "password_reset": Cause.RESET_OPEN,
+        "cooling_off": Cause.PAYOUT_COOLING_OFF,
+        # The page does not open.
+        "shop_suspended": None,
+    }
+    assert set(get_args(Obstacle)) - set(Cause) == notices.keys()
 
 
 def test_the_scripts_and_the_catalogue_have_the_same_keys():

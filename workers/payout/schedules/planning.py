@@ -114,6 +114,14 @@ def _find_due(connection: Connection, shop_ids: Collection[str], today: date) ->
     }
 
 
+def is_late(connection: Connection, candidate: store.Candidate, *, now: datetime) -> bool:
+    """Return whether a schedule missed its run on an earlier day, and will still make it."""
+    on = candidate.schedule.open_due_date(utc_date(now))
+    if on is None or on == utc_date(now):
+        return False
+    return not _find_skipped(connection, {run_id(candidate.schedule.key, on): _Due(candidate, on)}, now)
+
+
 def _find_skipped(connection: Connection, due: Mapping[str, _Due], now: datetime) -> set[str]:
     """
     Return the runs whose day is over, and which could not have been made on that day.

@@ -179,7 +179,9 @@ class Candidate:
     previous_decided_at: datetime | None
 
 
-def find_candidates(connection: Connection, shop_ids: Collection[str], *, today: date) -> list[Candidate]:
+def find_candidates(
+    connection: Connection, shop_ids: Collection[str], *, today: date, seller_id: SellerId | None = None
+) -> list[Candidate]:
     """Return these shops' active schedules that are due, those that have waited longest first."""
     rows = connection.execute(
         text(f"""
@@ -190,9 +192,10 @@ def find_candidates(connection: Connection, shop_ids: Collection[str], *, today:
                 SELECT state, decided_at FROM withdrawals WHERE payout_id = s.last_payout_id LIMIT 1
             ) AS previous ON true
             WHERE s.ended_at IS NULL AND s.next_due <= :today AND s.shop_id = ANY(CAST(:shops AS text[]))
+              {"" if seller_id is None else "AND s.seller_id = :seller"}
             ORDER BY s.next_due, s.set_at, s.seller_id
         """),
-        {"shops": sorted(shop_ids), "today": today},
+        {"shops": sorted(shop_ids), "today": today, "seller": seller_id},
     )
     return [Candidate(_schedule(row), row.may_run, row.decided_at) for row in rows]
 

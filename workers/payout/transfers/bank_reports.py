@@ -27,6 +27,7 @@ from workers.payout.bank import BankUnavailable
 from workers.payout.instructions import BankStatus, ReturnedTransfer, TransferAnswer
 from workers.payout.refunds.credit_returns import CREDIT_RETURN
 from workers.payout.refunds.handlers import REFUND
+from workers.payout.sellers.accounts import close_accounts
 from workers.payout.transfers import bank_report_store as store
 from workers.payout.transfers.decisions import Instruction, matches_instruction
 from workers.payout.transfers.handlers import PAYOUT
@@ -38,6 +39,7 @@ from workers.payout.transfers.life_cycle import (
     TransferTools,
     book,
 )
+from workers.payout.transfers.store import add_return_reasons
 from workers.runtime.actors import batch_actor
 
 log = structlog.get_logger(__name__)
@@ -50,8 +52,13 @@ _CAME_BACK = frozenset({TransferState.RETURNED})
 
 
 @batch_actor(queue=PAYOUT_BANK, message=BookLines)
-def book_lines(transactions: Transactions, commands: Sequence[BookLines]) -> None:
-    """Book the outcomes that entries confirm, if not yet booked, and take the entries out of suspense."""
+def book_lines(transactions: Transactions, commands: Sequence[BookLines], *, tools: TransferTools) -> None:
+    """
+    Book the outcomes that entries confirm, if not yet booked, and take the entries out of suspense.
+
+    An entry does not say why a transfer was returned. The bank's feed does, so it is read first.
+    """
+    _read_returns(transactions, tools)
     line_ids = {line_id for command in commands for line_id in command.line_ids}
     with transactions.begin("book_lines") as work:
         lines = store.lock_lines(work.connection, line_ids)
@@ -171,6 +178,11 @@ def _name_account(line: store.Line) -> Sequence[Posting]:
 def collect_returns(
     transactions: Transactions, _commands: Sequence[CollectReturns], *, tools: TransferTools
 ) -> None:
+    """Book the returns that the bank has listed since the last time."""
+    _read_returns(transactions, tools)
+
+
+def _read_returns(transactions: Transactions, tools: TransferTools) -> None:
     """
     Read the bank's returns from the saved cursor, and book each page in its own unit of work.
 
@@ -206,6 +218,13 @@ def _book_returns(transactions: Transactions, vault: Vault, page: Sequence[Retur
     with transactions.begin("book_returns") as work:
         known = _find_keys(work, list(answers))
         outcomes = [book(work, life, keys.values(), answers, asked_at=work.now) for life, keys in known]
+        # An entry may have booked the return already, without its reason.
+        close_accounts(
+            work,
+            add_return_reasons(
+                work.connection, {id_: one.reason for id_, one in answers.items() if one.reason}
+            ),
+        )
         store.advance_cursor(work.connection, vault, max(entry.position for entry in page))
     for outcome in outcomes:
         outcome.report()

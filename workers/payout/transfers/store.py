@@ -1,6 +1,6 @@
 """SQL for transfers, the one bank instruction of each payout, and for platform balance payouts."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
 from typing import Any, Final
@@ -126,6 +126,30 @@ def mark_cancelled(connection: Connection, payout_ids: Sequence[UUID], reason: G
     connection.execute(
         update(transfers).where(transfers.c.payout_id.in_(payout_ids)).values(cancel_reason=reason.value)
     )
+
+
+def add_return_reasons(
+    connection: Connection, reasons: Mapping[str, str]
+) -> list[tuple[tuple[str, str, str], str]]:
+    """
+    Give locked, returned transfers that have no reason the one listed for their end-to-end id.
+
+    Return the (shop, seller, destination) and the reason of those that are withdrawals.
+    """
+    rows = connection.execute(
+        text("""
+            WITH explained AS (
+                UPDATE transfers AS t SET reason = given.reason
+                FROM unnest(CAST(:ids AS text[]), CAST(:reasons AS text[])) AS given(end_to_end_id, reason)
+                WHERE t.end_to_end_id = given.end_to_end_id AND t.state = 'returned' AND t.reason IS NULL
+                RETURNING t.payout_id, t.reason
+            )
+            SELECT w.shop_id, w.seller_id, w.destination_id, explained.reason
+            FROM explained JOIN withdrawals AS w USING (payout_id)
+        """),
+        {"ids": list(reasons), "reasons": list(reasons.values())},
+    )
+    return [((row.shop_id, row.seller_id, row.destination_id), row.reason) for row in rows]
 
 
 def is_cancelled(connection: Connection, payout_id: UUID) -> bool:

@@ -1,5 +1,6 @@
 """Decisions on a withdrawal after its password check: pure rules."""
 
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import StrEnum
@@ -66,6 +67,27 @@ def fit_within(limits: Limits, usage: Usage, amount_minor: int) -> int:
     if limits.per_day_minor is not None:
         amount_minor = min(amount_minor, limits.per_day_minor - usage.day_minor)
     return 0 if find_exceeded(limits, usage, amount_minor) else max(amount_minor, 0)
+
+
+def plan_amount(amount_minor: int, limited_by: Sequence[tuple[Limits, Usage]]) -> int:
+    """
+    Return how much of an amount a scheduled payout takes now; 0 if it should wait for a fresh day's limits.
+
+    A schedule has one run for each due date, so a run that is cut keeps the rest back until the next one. A
+    run that fits a fresh day is therefore never cut. A larger one must be, and takes what is left if that is
+    at least half of a day's limit: in a busy shop it might never find a whole day unused.
+    """
+    whole = fresh = now = amount_minor
+    for limits, usage in limited_by:
+        whole = fit_within(Limits(limits.per_withdrawal_minor), Usage(), whole)
+        fresh = fit_within(limits, Usage(), fresh)
+        now = fit_within(limits, usage, now)
+    return now if now == whole or (fresh < whole and 2 * now >= fresh) else 0
+
+
+def allows_minimum(limits: Iterable[Limits], minimum_minor: int) -> bool:
+    """Return whether the smallest withdrawal is within these limits while they are unused."""
+    return not any(find_exceeded(one, Usage(), max(minimum_minor, 1)) for one in limits)
 
 
 def cooling_off_until(

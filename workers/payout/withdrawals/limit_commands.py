@@ -15,10 +15,13 @@ from accounting.actions.fields import Argument, Option
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
 from accounting.amounts import Amount, common_currency, money
+from accounting.journal.postings import SellerCurrency
 from ledger.money import BASIS_POINTS
+from workers.payout.schedules.store import find_scheduling_shops
 from workers.payout.withdrawals import limit_store as store
-from workers.payout.withdrawals.decisions import Limits
+from workers.payout.withdrawals.decisions import Limits, allows_minimum
 from workers.payout.withdrawals.terms_commands import TermsChange, lock_change, show_terms
+from workers.payout.withdrawals.terms_store import find_conditions
 
 _NONE: Final = "none"
 _MAX_PER_HOUR: Final = 1_000_000
@@ -119,7 +122,19 @@ class _ChangeLimits(Command):
         return None if new == old else (currency, old, new)
 
     def _show(self, context: Context) -> Result:
-        return Result(*self._read_limits(context))
+        return Result(*self._read_limits(context), warning=self._warn_of_schedules(context))
+
+    def _warn_of_schedules(self, context: Context) -> str | None:
+        """Return a warning if the limits of the given currency allow no scheduled payout."""
+        connection, currency = context.connection, self._currency
+        if currency is None or not find_scheduling_shops(connection, [self.shop]):
+            return None
+        key = SellerCurrency(self.shop, self.key.seller_id, currency)
+        minimum_minor = find_conditions(connection, [key], now=context.now)[key].minimum_minor
+        if allows_minimum(store.find_limits_of(connection, key), minimum_minor):
+            return None
+        smallest = money(max(minimum_minor, 1), currency)
+        return f"no scheduled payout in {currency} can run: the smallest, {smallest}, is over a limit"
 
     def _read_limits(self, context: Context) -> tuple[Mapping[str, object], str | Table]:
         key = self.key
@@ -218,7 +233,9 @@ class ChangeSellerLimits(_ChangeLimits):
         if (change := self._lock_terms(context)) is None:
             return super().execute(context)
         change.execute(context, _whose(self.key))
-        return replace(super().execute(context), warning=change.find_warning(context.connection))
+        result = super().execute(context)
+        warnings = filter(None, [change.find_warning(context.connection), result.warning])
+        return replace(result, warning="; ".join(warnings) or None)
 
     def _lock_terms(self, context: Context) -> TermsChange | None:
         context.require_shop(self.shop)
@@ -231,7 +248,7 @@ class ChangeSellerLimits(_ChangeLimits):
     def _show(self, context: Context) -> Result:
         data, text = self._read_limits(context)
         terms, tables = show_terms(context.connection, self.shop, self.key.seller_id)
-        return Result({**data, "terms": terms}, [text, *tables])
+        return Result({**data, "terms": terms}, [text, *tables], warning=self._warn_of_schedules(context))
 
 
 def _shown(amount_minor: int | None, currency: str) -> str:

@@ -14,7 +14,7 @@ from infra.postgres.tables import withdrawal_limits
 from ledger.accounts import NO_SELLER
 from ledger.ids import SellerId, ShopId
 from ledger.postings import MAX_AMOUNT_MINOR
-from workers.payout.withdrawals.decisions import Limits, Usage, fit_within
+from workers.payout.withdrawals.decisions import Limits, Usage, plan_amount
 from workers.payout.withdrawals.terms_store import find_conditions
 
 ShopCurrency = tuple[str, str]
@@ -52,15 +52,15 @@ def plan_withdrawals(
     connection: Connection, keys: Iterable[SellerCurrency], *, now: datetime
 ) -> dict[SellerCurrency, int]:
     """
-    Return the most that can be withdrawn now from each balance without manual review, in minor units.
+    Return what a scheduled payout takes now from each balance without manual review, in minor units.
 
     That is the available balance less the holdback, within the seller's limits. A shop's own limits go to
-    its sellers in the order of `keys`. Balances that allow nothing, or less than the minimum, are omitted.
-    Nothing is locked, so the withdrawals must still be decided.
+    its sellers in the order of `keys`. Balances that allow less than the minimum, or that wait for a fresh
+    day's limits, are omitted. Nothing is locked, so the withdrawals must still be decided.
     """
     conditions = find_conditions(connection, keys, now=now)
     ordered = [*conditions]
-    available = _read_available(connection, ordered)
+    available = read_available(connection, ordered)
     spending = _read_spending(connection, ordered, _find_shop_limits(connection, ordered), now)
     used_by_shops = dict(spending.used_by_shops)
     planned: dict[SellerCurrency, int] = {}
@@ -68,15 +68,19 @@ def plan_withdrawals(
         shop = (key.shop_id, key.currency)
         of_seller, used_by_shop = spending.of_sellers.get(key, Limits()), used_by_shops.get(shop, Usage())
         amount_minor = min(its.withdrawable(available.get(key, 0)), MAX_AMOUNT_MINOR)
-        amount_minor = fit_within(of_seller, spending.used_by_sellers.get(key, Usage()), amount_minor)
-        amount_minor = fit_within(spending.of_shops.get(shop, Limits()), used_by_shop, amount_minor)
+        limited_by = [
+            (of_seller, spending.used_by_sellers.get(key, Usage())),
+            (spending.of_shops.get(shop, Limits()), used_by_shop),
+        ]
+        amount_minor = plan_amount(amount_minor, limited_by)
         if amount_minor >= max(its.minimum_minor, 1):
             planned[key] = amount_minor
             used_by_shops[shop] = used_by_shop.with_one_more(amount_minor)
     return planned
 
 
-def _read_available(connection: Connection, keys: Sequence[SellerCurrency]) -> dict[SellerCurrency, int]:
+def read_available(connection: Connection, keys: Sequence[SellerCurrency]) -> dict[SellerCurrency, int]:
+    """Return available balances in minor units, without locks."""
     return {
         SellerCurrency(row.shop_id, row.seller_id, row.currency): int(row.available_minor)
         for row in connection.execute(

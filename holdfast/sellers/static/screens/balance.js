@@ -1,6 +1,7 @@
 // The first screen: what can be withdrawn, what is held, and when it becomes free.
 
 import { href } from "../navigation.js";
+import { causeNotice } from "../notices.js";
 import {
   button,
   chooseBalance,
@@ -10,14 +11,13 @@ import {
   h,
   hint,
   list,
-  notice,
   pagedRows,
   row,
   section,
 } from "../parts.js";
-import { findObstacle, mustEnrol, verificationNotice } from "../requests.js";
+import { findObstacle, mustEnrol, oldBrowserNotice, verificationNotice } from "../requests.js";
 import { read } from "../session.js";
-import { moment, money, t } from "../words.js";
+import { day, locale, moment, money, t } from "../words.js";
 import { scheduleRow } from "./schedule.js";
 
 const SOON_MS = 60_000;
@@ -45,10 +45,11 @@ function holdRow(hold, balance) {
 
 function hero(overview, balance, canAct) {
   const withdraw =
-    balance.withdrawable > 0 &&
+    balance.withdrawable >= Math.max(balance.minimum, 1) &&
+    !mustEnrol(overview) &&
+    !overview.password.is_reset &&
     !verificationNotice(overview) &&
     button(t("withdraw.title"), href("/withdraw"), "inverse");
-  const action = mustEnrol(overview) ? button(t("enrol.title"), href("/enrol"), "inverse") : withdraw;
   const figure = (name, minor) => h("div", {}, h("dt", {}, name), h("dd", {}, money(minor, balance)));
   const available = money(balance.withdrawable, balance);
   return h(
@@ -57,22 +58,28 @@ function hero(overview, balance, canAct) {
     h("p", {}, t("balance.available")),
     h(available.length > 13 ? "p.amount.long" : "p.amount", {}, available),
     h("dl", {}, figure(t("balance.held"), balance.held), figure(t("balance.in_payout"), balance.in_payout)),
-    canAct && action,
+    canAct && withdraw,
   );
 }
 
+function describeHoldback({ holdback, ...unit }, shop) {
+  const fixed = money(holdback.fixed, unit);
+  if (!holdback.bps) return t("balance.held_back_fixed", { shop, fixed });
+  const percent = new Intl.NumberFormat(locale, { style: "percent", maximumFractionDigits: 2 });
+  const values = { shop, fixed, share: percent.format(holdback.bps / 10_000), days: holdback.days };
+  const first = t(holdback.fixed ? "balance.held_back_both" : "balance.held_back_share", values);
+  const second = t("balance.held_back_dates", { first: day(holdback.falls_at), last: day(holdback.ends_at) });
+  return t("common.sentences", { first, second });
+}
+
 function details(overview, balance) {
-  const amount = (key, name, minor) =>
-    minor > 0 &&
-    row({
-      lead: emblem(name),
-      title: t(`balance.${key}`),
-      detail: t(`balance.${key}_help`, { shop: overview.shop.name }),
-      value: money(minor, balance),
-    });
+  const shop = overview.shop.name;
+  const amount = (name, title, detail, minor) =>
+    row({ lead: emblem(name), title, detail, value: money(minor, balance) });
   const rows = [
-    amount("held_back", "lock", balance.held_back),
-    amount("owed", "alert", balance.owed),
+    balance.held_back > 0 &&
+      amount("lock", t("balance.held_back"), describeHoldback(balance, shop), balance.held_back),
+    balance.owed > 0 && amount("alert", t("balance.owed"), t("balance.owed_help", { shop }), balance.owed),
     scheduleRow(overview, balance),
   ];
   return rows.some((one) => one) && list(rows);
@@ -82,17 +89,9 @@ export async function showBalance(overview, parameters) {
   const balance = chooseBalance(overview, parameters);
   const obstacle = await findObstacle(overview);
   const screen = { title: t("balance.title"), tab: "/", refreshSeconds: 15 };
-  const notices = [
-    obstacle ?? verificationNotice(overview),
-    overview.password?.is_reset && notice("info", t("enrol.reset")),
-    !obstacle &&
-      overview.password?.is_reset_lapsed &&
-      notice("bad", t("enrol.reset_lapsed", { shop: overview.shop.name })),
-  ];
-  if (!balance) {
-    const setUp = !obstacle && mustEnrol(overview) && button(t("enrol.title"), href("/enrol"));
-    return { ...screen, body: [notices, empty("wallet", t("balance.none"), t("balance.none_help")), setUp] };
-  }
+  const { items } = await read("notices");
+  const notices = [await oldBrowserNotice(), items.map((one) => causeNotice(one, overview))];
+  if (!balance) return { ...screen, body: [notices, empty("wallet", t("balance.none"), t("balance.none_help"))] };
   const readHolds = (after) => read("holds", { currency: balance.currency, after });
   const holds = await readHolds();
   const isSoon = (hold) =>

@@ -66,10 +66,13 @@ function showActive(overview, balance, active) {
     go(href("/schedule"), notice("good", t("schedule.stopped")));
   }
   const account = overview.accounts.find((one) => one.id === active.destination_id);
+  const next = active.waits_for
+    ? t(`schedule.waits.${active.waits_for}`, { minimum: money(balance.minimum, balance) })
+    : payday(active.next_payday);
   return [
     verificationNotice(overview),
     h("div.summary", {}, emblem("repeat", "good"), h("p.headline", {}, describe(active))),
-    facts([t("schedule.next"), payday(active.next_payday)], [t("withdraw.to"), accountName(account?.masked)]),
+    facts([t("schedule.next"), next], [t("withdraw.to"), accountName(account?.masked)]),
     rules(balance),
     overview.may_schedule && button(t("schedule.change"), href("/schedule/edit"), "secondary"),
     form([], t("schedule.stop"), stop, "quiet"),
@@ -135,7 +138,7 @@ export async function editSchedule(overview, parameters) {
   if (missing) return { ...screen, body: missing };
   const active = activeOf(overview, balance);
   const recurrence = recurrenceFields(active);
-  const account = accountChoice(overview, active?.destination_id);
+  const account = accountChoice(overview, balance, active?.destination_id);
   const password = passwordField(t("password.label"), {
     help: t("schedule.password_help", { currency: balance.currency }),
   });

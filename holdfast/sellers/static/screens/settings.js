@@ -3,9 +3,10 @@
 import { form, newPasswordFields, passwordField, passwordOwner } from "../forms.js";
 import { go, href } from "../navigation.js";
 import { accountName, chooseBalance, emblem, h, list, notice, row } from "../parts.js";
-import { findMissingStep, mustEnrol, requireAccepted, send } from "../requests.js";
+import { findMissingStep, forgotLink, mustEnrol, requireAccepted, send } from "../requests.js";
 import { newId } from "../session.js";
 import { formatDate, t } from "../words.js";
+import { setPasswordAfterReset } from "./forgot.js";
 import { scheduleRow } from "./schedule.js";
 
 export async function showSettings(overview, parameters) {
@@ -18,6 +19,7 @@ export async function showSettings(overview, parameters) {
         entry("bank", t("accounts.title"), accounts, "/accounts"),
         scheduleRow(overview, chooseBalance(overview, parameters)),
         entry("lock", t("password.change"), t("password.purpose"), "/password"),
+        entry("info", t("forgot.title"), t("forgot.purpose"), "/forgot"),
       ];
   const time = formatDate(Date.now() + overview.seconds_left * 1000, { timeStyle: "short" });
   const footnote = h("p.hint.footnote", {}, t("settings.link", { seller: overview.seller_id, time }));
@@ -25,12 +27,11 @@ export async function showSettings(overview, parameters) {
 }
 
 export async function changePassword(overview) {
+  if (overview.password?.is_reset && !mustEnrol(overview)) return setPasswordAfterReset(overview);
   const screen = { title: t("password.change"), back: href("/settings") };
   const missing = await findMissingStep(overview);
   if (missing) return { ...screen, body: missing };
-  const password = passwordField(t("password.current"), {
-    help: t("password.forgotten", { shop: overview.shop.name }),
-  });
+  const password = passwordField(t("password.current"));
   const next = newPasswordFields();
   async function change() {
     const secret = { old_password: password.read(), new_password: next.read() };
@@ -40,12 +41,6 @@ export async function changePassword(overview) {
   }
   const hasSchedule = overview.schedules.some((one) => !one.end_reason);
   const effects = notice("info", t(hasSchedule ? "password.effects_on_schedule" : "password.effects"));
-  return {
-    ...screen,
-    body: form(
-      [passwordOwner(overview), password.element, next.elements, effects],
-      t("password.change"),
-      change,
-    ),
-  };
+  const content = [passwordOwner(overview), password.element, next.elements, effects];
+  return { ...screen, body: [form(content, t("password.change"), change), forgotLink()] };
 }

@@ -23,9 +23,14 @@ const YEARS = 10;
 export function movementRow(movement, unit) {
   const kind = t(`movement.${movement.kind}`);
   const order = movement.order_id && t("common.order", { id: movement.order_id });
+  const { sale } = movement;
+  const price = sale?.fee > 0 && { gross: money(sale.gross, unit), fee: money(sale.fee, unit) };
   return row({
     title: order || kind,
-    detail: order ? `${day(movement.at)} · ${kind}` : day(movement.at),
+    detail: [
+      order ? `${day(movement.at)} · ${kind}` : day(movement.at),
+      price && [h("br"), t("statement.sale", price)],
+    ],
     value: h(movement.amount > 0 ? "span.gain" : "span", {}, signedMoney(movement.amount, unit)),
     address: movement.withdrawal_id && href("/payout", { id: movement.withdrawal_id }),
   });

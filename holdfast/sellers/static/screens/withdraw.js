@@ -7,7 +7,14 @@ import { accountChoice, form, passwordField, passwordOwner, Refusal, textField }
 import { go, href } from "../navigation.js";
 import { parseAmount } from "../parsing.js";
 import { accountName, chooseBalance, facts, h, notice } from "../parts.js";
-import { describeRefusal, findMissingStep, requireAccepted, send, verificationNotice } from "../requests.js";
+import {
+  describeRefusal,
+  findMissingStep,
+  forgotLink,
+  requireAccepted,
+  send,
+  verificationNotice,
+} from "../requests.js";
 import { keep, kept, newId, read } from "../session.js";
 import { decimalMark, moment, money, plainAmount, t } from "../words.js";
 
@@ -59,7 +66,7 @@ export async function startWithdrawal(overview, parameters) {
   if (missing) return { ...screen, body: missing };
 
   const amount = amountField(balance, draft);
-  const account = accountChoice(overview, draft?.destination_id);
+  const account = accountChoice(overview, balance, draft?.currency === balance.currency && draft.destination_id);
   async function review() {
     const { currency } = balance;
     const minor = parseAmount(amount.control.value, balance, decimalMark());
@@ -129,6 +136,7 @@ export async function confirmWithdrawal(overview) {
     account.cooling_until &&
       notice("wait", t("withdraw.cooling_off", { until: moment(account.cooling_until) })),
     form([passwordOwner(overview), password.element], t("withdraw.confirm", { amount: shown }), withdraw),
+    forgotLink(),
     h("p.hint.footnote", {}, t("password.private", { shop: overview.shop.name })),
   ];
   return { title: t("withdraw.review"), back: href("/withdraw"), body };

@@ -176,6 +176,16 @@ def test_runs_stay_within_the_limits_and_those_that_a_limit_kept_back_follow(mar
     assert market.on(1).pay() == [("accepted", "0104", 600)]
 
 
+@pytest.mark.parametrize(("second_has", "is_paid"), [(100_000, 100_000), (300_000, 100_050)])
+def test_a_run_waits_for_a_fresh_day_rather_than_take_the_rest_of_a_limit(market, second_has, is_paid):
+    set_limits(market.harness, market.shop, scope="shop", per_day=100_050)
+    for hour, seller in enumerate([market.seller(100_000), market.seller(second_has)]):
+        market.on(hour / 24).schedule(seller, "monthly", 4)
+    assert market.pay() == [("accepted", "0104", 100_000)]
+    assert market.pay() == []
+    assert market.on(1).restart().pay() == [("accepted", "0104", is_paid)]
+
+
 @pytest.mark.parametrize(
     ("stop", "resume"),
     [

@@ -18,6 +18,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import EmittedEvent, Harness
 from workers.payout.refunds.commands import retry_refund
+from workers.payout.transfers.bank_reports import collect_returns
 
 HOUSE = "_house"
 
@@ -93,6 +94,29 @@ def test_payout_is_booked_once_whichever_source_reports_it_first(
     assert (back.type, back.data["amount"], back.data["sent"]) == ("payout.returned", 4_750, 5_000)
     assert balance(harness.engine, platform.shop, seller)["available"] == 9_750
     assert balance(harness.engine, HOUSE).get("suspense", 0) == house - 10_000
+
+
+@pytest.mark.parametrize("is_feed_away", [False, True])
+def test_a_return_on_a_statement_gets_its_reason_from_the_feed(make_harness, account, is_feed_away):
+    bank = ScriptedBank()
+    harness = make_harness(bank)
+    platform = harness.platform(harness.a_shop())
+    harness.seller_withdraws(platform.withdraws(harness.a_seller(platform, available=10_000), 5_000))
+    [instruction] = bank.submitted
+    bank.sends_back(instruction.end_to_end_id, "AC04")
+    bank.is_away = is_feed_away
+    [back] = came_back(harness, account, instruction.end_to_end_id, 5_000)
+    assert (back.type, back.data.get("reason")) == ("payout.returned", None if is_feed_away else "AC04")
+    bank.is_away = False
+    collect_returns(harness.transactions, [], tools=harness.transfer_tools)
+    stored = harness.execute(
+        """
+        SELECT t.reason, d.closed_at IS NOT NULL FROM transfers AS t JOIN withdrawals USING (payout_id)
+        JOIN destinations AS d USING (shop_id, seller_id, destination_id) WHERE shop_id = :shop
+        """,
+        shop=platform.shop,
+    )
+    assert list(map(tuple, stored)) == [("AC04", True)]
 
 
 def test_a_transfer_of_what_was_rejected_is_suspense(

@@ -1,0 +1,220 @@
+"""
+Why a seller is not paid, and what they can do next: the notices on the page's first screen.
+
+A held order has its own row there, with what it waits for. A silent freeze has no notice.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import timedelta
+from enum import StrEnum
+from typing import Any, Final
+
+from sqlalchemy import Row, RowMapping
+from starlette.responses import Response
+
+from holdfast.gateway.responses import json_response
+from holdfast.sellers import store
+from holdfast.sellers.views import Document, Visit, describe_balances, describe_payouts, describe_schedules
+from infra.postgres.deployment import PROMISES, is_contracted
+from ledger.states import ScheduleEnd, Verification
+from workers.payout.passwords.decisions import is_locked, may_enrol_again
+from workers.payout.passwords.reset_request_store import Request, find_latest
+from workers.payout.schedules.outlook import RunWait
+from workers.payout.sellers.store import list_destinations
+from workers.payout.verification.store import find_verification
+
+# How long the page reports something that has ended, if the seller does nothing about it.
+_REPORTED_FOR: Final = timedelta(days=30)
+
+
+class Cause(StrEnum):
+    """Why a seller is not paid. Each has the text `notice.VALUE` in every catalogue."""
+
+    NOT_ENROLLED = "not_enrolled"
+    ERASED = "erased"
+    LOCKED = "locked"
+    LOCKED_FOR_GOOD = "locked_for_good"
+    RESET_REQUESTED = "reset_requested"
+    RESET_DECLINED = "reset_declined"
+    RESET_UNANSWERED = "reset_unanswered"
+    RESET_OPEN = "reset_open"
+    RESET_AFTER_ERASURE = "reset_after_erasure"
+    RESET_LAPSED = "reset_lapsed"
+    NO_ACCOUNT = "no_account"
+    ACCOUNT_CLOSED = "account_closed"
+    NOT_VERIFIED = "not_verified"
+    VERIFICATION_EXPIRED = "verification_expired"
+    FROZEN = "frozen"
+    PAUSED = "paused"
+    PAYOUT_IN_REVIEW = "payout_in_review"
+    PAYOUT_COOLING_OFF = "payout_cooling_off"
+    PAYOUT_REJECTED = "payout_rejected"
+    PAYOUT_FAILED = "payout_failed"
+    PAYOUT_RETURNED = "payout_returned"
+    PAYOUT_TO_REPEAT = "payout_to_repeat"
+    DEBT = "debt"
+    HELD_BACK = "held_back"
+    BELOW_MINIMUM = "below_minimum"
+    SCHEDULE_ENDED = "schedule_ended"
+    SCHEDULE_DISABLED = "schedule_disabled"
+    SCHEDULE_LIMITED = "schedule_limited"
+    SCHEDULE_LATE = "schedule_late"
+
+
+class Step(StrEnum):
+    """Where a notice's button leads; `notices.js` has each one's label and address."""
+
+    ENROL = "enrol"
+    FORGOT = "forgot"
+    SET_PASSWORD = "set_password"  # noqa: S105 - a screen, not a secret
+    ADD_ACCOUNT = "add_account"
+    WITHDRAW = "withdraw"
+    PAYOUT = "payout"
+    STATEMENT = "statement"
+    SCHEDULE = "schedule"
+    SHOP = "shop"
+
+
+@dataclass(frozen=True, slots=True)
+class Notice:
+    """`values` fill in the text. `detail` is the key of a further sentence."""
+
+    cause: Cause
+    step: Step
+    values: Mapping[str, Any] = field(default_factory=dict)
+    detail: str | None = None
+
+
+_OF_VERIFICATION: Final = {
+    Verification.UNVERIFIED: Cause.NOT_VERIFIED,
+    Verification.EXPIRED: Cause.VERIFICATION_EXPIRED,
+}
+_OF_WAITING_PAYOUTS: Final = {"review": Cause.PAYOUT_IN_REVIEW, "cooling_off": Cause.PAYOUT_COOLING_OFF}
+_OF_UNDONE_PAYOUTS: Final = {
+    "rejected": Cause.PAYOUT_REJECTED,
+    "failed": Cause.PAYOUT_FAILED,
+    "returned": Cause.PAYOUT_RETURNED,
+}
+# Any other problem that the page names lies with the account.
+_STEPS_AFTER_FAILURE: Final = {None: Step.SHOP, "removed": Step.PAYOUT, "debt": Step.STATEMENT}
+# The other waits have a notice about the payout, the verification or the balance.
+_OF_RUN_WAITS: Final = {
+    RunWait.DISABLED: Cause.SCHEDULE_DISABLED,
+    RunWait.LIMITED: Cause.SCHEDULE_LIMITED,
+    RunWait.LATE: Cause.SCHEDULE_LATE,
+}
+
+
+def show_notices(visit: Visit) -> Response:
+    """Show the notices in all currencies, those that the seller must act on first."""
+    enrolment = store.find_enrolment(visit.connection, visit.link)
+    link = visit.link
+    accounts = list_destinations(
+        visit.connection, link.shop_id, link.seller_id, "closed_at", "is_by_operators"
+    )
+    usable = [one for one in accounts if one["closed_at"] is None and not one["is_by_operators"]]
+    of_payouts = list(_about_payouts(visit, usable))
+    notices = [*_about_password(visit, enrolment), *of_payouts]
+    needs_account = enrolment is not None and enrolment.erased_at is None and not usable
+    if needs_account and all(one.step is not Step.ADD_ACCOUNT for one in of_payouts):
+        is_closed = any(one["closed_at"] for one in accounts)
+        notices.append(Notice(Cause.ACCOUNT_CLOSED if is_closed else Cause.NO_ACCOUNT, Step.ADD_ACCOUNT))
+    notices += [*_about_stops(visit), *_about_balances(visit), *_about_schedules(visit)]
+    items = [{"cause": one.cause, "step": one.step, "detail": one.detail, **one.values} for one in notices]
+    return json_response({"items": items})
+
+
+def _about_password(visit: Visit, enrolment: Row[Any] | None) -> Iterator[Notice]:
+    if enrolment is None:
+        yield Notice(Cause.NOT_ENROLLED, Step.ENROL)
+        return
+    now, is_erased, until = visit.now, enrolment.erased_at is not None, enrolment.password_reset_until
+    if may_enrol_again(password_reset_until=until, now=now):
+        cause, step = (
+            (Cause.RESET_AFTER_ERASURE, Step.ENROL) if is_erased else (Cause.RESET_OPEN, Step.SET_PASSWORD)
+        )
+        yield Notice(cause, step, {"until": until})
+        return
+    request = find_latest(visit.connection, visit.link.shop_id, visit.link.seller_id)
+    if request is not None and request.is_open(now):
+        yield Notice(Cause.RESET_REQUESTED, Step.SHOP, {"until": request.expires_at})
+    elif is_erased:
+        yield Notice(Cause.ERASED, Step.SHOP)
+    else:
+        yield from _about_lost_access(visit, enrolment, request)
+
+
+def _about_lost_access(visit: Visit, enrolment: Row[Any], request: Request | None) -> Iterator[Notice]:
+    now = visit.now
+    reset = Step.FORGOT if is_contracted(visit.connection, PROMISES) else Step.SHOP
+    if request is not None and max(enrolment.password_changed_at, now - _REPORTED_FOR) < request.requested_at:
+        if request.is_declined:
+            yield Notice(Cause.RESET_DECLINED, Step.SHOP)
+        elif request.ended_at is None:
+            yield Notice(Cause.RESET_UNANSWERED, reset)
+    if enrolment.password_reset_until is not None:
+        yield Notice(Cause.RESET_LAPSED, reset)
+    elif enrolment.locked_by_failures:
+        yield Notice(Cause.LOCKED_FOR_GOOD, reset)
+    elif is_locked(locked_until=enrolment.locked_until, locked_by_failures=False, now=now):
+        yield Notice(Cause.LOCKED, reset, {"until": enrolment.locked_until})
+
+
+def _about_payouts(visit: Visit, usable: Sequence[Mapping[str, Any]]) -> Iterator[Notice]:
+    """Report the latest payout of each currency that came back, and of each kind of wait."""
+    rows = store.find_unpaid_payouts(visit.connection, visit.link)
+    notices: dict[tuple[object, object], Notice] = {}
+    for row, payout in zip(rows, describe_payouts(visit, rows), strict=True):
+        state, currency = payout["state"], payout["currency"]
+        values = {name: payout[name] for name in ("id", "amount", "currency", "digits", "until")}
+        if state in _OF_WAITING_PAYOUTS:
+            notices.setdefault((currency, state), Notice(_OF_WAITING_PAYOUTS[state], Step.PAYOUT, values))
+        elif state in _OF_UNDONE_PAYOUTS:
+            notices.setdefault((currency, None), _about_undone(payout, row, values, usable))
+    yield from notices.values()
+
+
+def _about_undone(
+    payout: Document, row: RowMapping, values: Document, usable: Sequence[Mapping[str, Any]]
+) -> Notice:
+    cause, problem = _OF_UNDONE_PAYOUTS[payout["state"]], payout["bank_problem"]
+    if cause is Cause.PAYOUT_REJECTED:
+        return Notice(cause, Step.PAYOUT, values)
+    step = _STEPS_AFTER_FAILURE.get(problem, Step.ADD_ACCOUNT)
+    if step is Step.ADD_ACCOUNT and any(one["added_at"] > row["undone_at"] for one in usable):
+        return Notice(Cause.PAYOUT_TO_REPEAT, Step.WITHDRAW, values)
+    return Notice(cause, step, values, f"bank.{problem or 'other'}")
+
+
+def _about_stops(visit: Visit) -> Iterator[Notice]:
+    verification = find_verification(visit.connection, visit.link.shop_id, visit.link.seller_id)
+    if verification in _OF_VERIFICATION:
+        yield Notice(_OF_VERIFICATION[verification], Step.SHOP)
+    stops = store.find_announced_stops(visit.connection, visit.link)
+    if stops.is_frozen:
+        yield Notice(Cause.FROZEN, Step.SHOP)
+    if stops.is_paused:
+        yield Notice(Cause.PAUSED, Step.SHOP)
+
+
+def _about_balances(visit: Visit) -> Iterator[Notice]:
+    for balance in describe_balances(visit):
+        unit = {name: balance[name] for name in ("currency", "digits")}
+        if 0 < balance["withdrawable"] < balance["minimum"]:
+            yield Notice(Cause.BELOW_MINIMUM, Step.STATEMENT, unit | {"amount": balance["minimum"]})
+        elif balance["withdrawable"] <= 0 and balance["owed"]:
+            yield Notice(Cause.DEBT, Step.STATEMENT, unit | {"amount": balance["owed"]})
+        elif balance["withdrawable"] <= 0 and balance["held_back"]:
+            yield Notice(Cause.HELD_BACK, Step.STATEMENT, unit | {"amount": balance["held_back"]})
+
+
+def _about_schedules(visit: Visit) -> Iterator[Notice]:
+    for schedule in describe_schedules(visit):
+        reason, values = schedule["end_reason"], {"currency": schedule["currency"]}
+        if schedule["waits_for"] in _OF_RUN_WAITS:
+            yield Notice(_OF_RUN_WAITS[schedule["waits_for"]], Step.WITHDRAW, values)
+        elif reason in {None, ScheduleEnd.CANCELLED, ScheduleEnd.REPLACED, ScheduleEnd.SELLER_ERASED}:
+            continue
+        elif visit.now < schedule["ended_at"] + _REPORTED_FOR:
+            yield Notice(Cause.SCHEDULE_ENDED, Step.SCHEDULE, values, f"schedule.ended.{reason}")

@@ -1,0 +1,37 @@
+// The first screen's notices: why the seller is not paid, each with a button for the next step.
+
+import { href } from "./navigation.js";
+import { button, h, notice, returnLink } from "./parts.js";
+import { moment, money, t } from "./words.js";
+
+// Each step's label and screen; `shop` leaves the page.
+const STEPS = {
+  enrol: ["enrol.title", "/enrol"],
+  forgot: ["forgot.title", "/forgot"],
+  set_password: ["reset.title", "/password"],
+  add_account: ["accounts.add", "/accounts/add"],
+  withdraw: ["withdraw.title", "/withdraw"],
+  payout: ["step.payout", "/payout"],
+  statement: ["step.statement", "/statement"],
+  schedule: ["schedule.set_up", "/schedule"],
+  shop: ["step.shop"],
+};
+const GOOD_NEWS = ["not_enrolled", "reset_open", "reset_after_erasure", "payout_to_repeat"];
+const BAD_NEWS = /^(erased|locked.*|reset_(declined|lapsed)|account_closed|payout_(rejected|failed|returned))$/;
+
+export function causeNotice({ cause, step, detail, id, ...given }, { shop }) {
+  const values = {
+    shop: shop.name,
+    currency: given.currency,
+    amount: given.amount && money(given.amount, given),
+    until: given.until && moment(given.until),
+  };
+  const first = t(`notice.${cause}`, values);
+  const text = detail ? t("common.sentences", { first, second: t(detail, values) }) : first;
+  const [key, path] = STEPS[step];
+  const next = path
+    ? button(t(key), href(path, step === "payout" ? { id } : { currency: given.currency }), "secondary")
+    : returnLink("a.button.secondary", shop, t(key, values));
+  const tone = GOOD_NEWS.includes(cause) ? "info" : BAD_NEWS.test(cause) ? "bad" : "wait";
+  return h(`div.problem.${tone}`, { "data-cause": cause }, notice(tone, text), next);
+}
