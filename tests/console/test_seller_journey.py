@@ -239,8 +239,8 @@ def test_a_locked_seller_with_an_old_browser_recovers_and_is_paid(open_tab, syst
     shop.withdraws(seller, 1_000, currency="EUR")
     shop.wait_for_event("payout.settled", seller_id=seller)
     for _ in range(5):
-        shop.withdraws(seller, 1_000, currency="EUR", password=WRONG)
-    shop.wait_for_events(5, "withdrawal.rejected", seller_id=seller)
+        guess = shop.withdraws(seller, 1_000, currency="EUR", password=WRONG)
+        shop.wait_for_event("withdrawal.rejected", withdrawal_id=guess)
     phone = Phone(open_tab, page.url, page.a_link(shop, seller), has_x25519=False)
     phone.sees("notice.locked")
     phone.check("50-locked")

@@ -247,14 +247,20 @@ class Shop:
         return self.send_event("seller.enrolled", data, event_id=event_id)
 
     def withdraws(
-        self, seller: str, amount: int, *, password: str = PASSWORD, destination_id: str = "d-1"
+        self,
+        seller: str,
+        amount: int,
+        *,
+        password: str = PASSWORD,
+        destination_id: str = "d-1",
+        currency: str = "CNY",
     ) -> str:
         """Ask for a withdrawal; return its id."""
         outside = {
             "withdrawal_id": fresh("w"),
             "seller_id": seller,
             "amount": amount,
-            "currency": "CNY",
+            "currency": currency,
             "destination_id": destination_id,
         }
         event_id, data = self.seals(outside, password=password)
