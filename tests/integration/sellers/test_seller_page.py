@@ -365,7 +365,7 @@ def test_a_schedule_has_a_date_only_if_it_can_run(market, ada):
         return schedule["waits_for"], [cause for cause, _ in notices(ada)]
 
     market.sell("ada", 10_000)
-    market.set_terms("ada", minimum=1_000, holdback=None)
+    market.set_terms("", minimum=1_000, holdback=None)
     harness.execute("UPDATE shops SET scheduled_payouts = true WHERE shop_id = :shop", shop=market.shop)
     harness.send_seller_requests(market.platform.sets_schedule("ada", currency="EUR"))
     assert after("shops SET scheduled_payouts = false") == ("disabled", ["schedule_disabled"])
