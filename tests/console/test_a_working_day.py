@@ -159,6 +159,7 @@ def clear_the_rest(team):
     ada = team.ada
     team.do(team.row("Follow up overdue disputes", "d-1"), "Resolve", {"Refund from s-2": "20"})
     team.do(team.row("Check locked sellers", "s-3"), "Unlock")
+    team.do(team.row("Decide on password resets", "s-forgot"), "Reset password", {"Identity check": "A call"})
     team.open("Replay or discard messages").get_by_role("link", name="Bad signature").click()
     team.do(ada, "Discard")
     team.do(team.open("Resume paused payouts"), "Resume")
@@ -190,6 +191,9 @@ def export_journal(tab):
 def test_two_operators_clear_every_kind_of_to_do_and_export_the_journal(office, open_tab):
     harness = office.harness
     shop = add_chores(office)
+    platform = harness.platform("lantern")
+    harness.send_seller_requests(platform.enrols("s-forgot"))
+    harness.send_seller_requests(platform.requests_reset("s-forgot"))
     a_credit(harness, "L-930", 312, text="Interest")
     harness.execute("INSERT INTO payout_pauses VALUES ('lantern', now(), 'sam', 'A buyer reported fraud')")
     harness.execute("INSERT INTO release_pauses VALUES ('lantern', now(), 'sam', 'Its site is down')")
