@@ -205,7 +205,7 @@ def test_a_delayed_release_and_a_holdback_show_their_dates(open_tab, url, market
         market.harness.execute(statement, shop=delayed.shop)
     phone = Phone(open_tab, url, delayed.link("ada"))
     phone.sees("hold.from_after_interruption")
-    expect(phone.tab.get_by_text("keeps 10% of each sale for 30 days")).to_be_visible()
+    expect(phone.tab.get_by_text("keeps 10% of your net sales for 30 days")).to_be_visible()
     phone.check("28-delayed-release")
 
 

@@ -68,7 +68,8 @@ function describeHoldback({ holdback, ...unit }, shop) {
   const percent = new Intl.NumberFormat(locale, { style: "percent", maximumFractionDigits: 2 });
   const values = { shop, fixed, share: percent.format(holdback.bps / 10_000), days: holdback.days };
   const first = t(holdback.fixed ? "balance.held_back_both" : "balance.held_back_share", values);
-  const second = t("balance.held_back_dates", { first: day(holdback.falls_at), last: day(holdback.ends_at) });
+  const dates = { first: day(holdback.falls_at), last: day(holdback.ends_at) };
+  const second = t(dates.first === dates.last ? "balance.held_back_date" : "balance.held_back_dates", dates);
   return t("common.sentences", { first, second });
 }
 
