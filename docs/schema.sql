@@ -2759,7 +2759,7 @@ CREATE VIEW public.transfer_gate AS
                 END AS "case",
             b.return_id,
             b.end_to_end_id,
-            COALESCE(r.shop_id, '_house'::text) AS "coalesce",
+            COALESCE(r.shop_id, b.rule_shop_id, '_house'::text) AS "coalesce",
             ''::text,
             COALESCE(r.refund_id, ( SELECT bank_credits.statement_line
                    FROM public.bank_credits
@@ -2802,7 +2802,7 @@ CREATE VIEW public.transfer_gate AS
                     CASE
                         WHEN (EXISTS ( SELECT
                            FROM public.payout_pauses
-                          WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, r.shop_id])))) THEN 'paused'::text
+                          WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, r.shop_id, b.rule_shop_id])))) THEN 'paused'::text
                         ELSE NULL::text
                     END)
                 END AS "coalesce"

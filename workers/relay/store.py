@@ -224,7 +224,8 @@ def find_stuck_returns(
                 SELECT return_id, state, {_tries_sql("credit_returns")} AS tries FROM credit_returns
                 WHERE {is_open_transfer_sql("credit_returns")}
                   AND {_is_late_sql("credit_returns")}
-                  AND NOT (state = 'ready' AND EXISTS (SELECT FROM stopped_payouts WHERE shop_id = '*'))
+                  AND NOT (state = 'ready' AND EXISTS (
+                        SELECT FROM stopped_payouts WHERE shop_id IN ('*', rule_shop_id)))
                 ORDER BY touched_at LIMIT :limit
             """),
             {"grace": grace_seconds, "submitted": submitted_grace_seconds, "limit": limit},

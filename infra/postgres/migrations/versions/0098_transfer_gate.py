@@ -154,17 +154,19 @@ _IS_REVERSED = f"""EXISTS (
 # The parts of a refund of an order with several credits, and credits sent back from suspense.
 _CREDIT_RETURNS = f"""
     SELECT CASE WHEN b.refund_key IS NULL THEN 'credit_return' ELSE 'refund' END, b.return_id,
-           b.end_to_end_id, coalesce(r.shop_id, '_house'), '',
+           b.end_to_end_id, coalesce(r.shop_id, b.rule_shop_id, '_house'), '',
            coalesce(r.refund_id, (SELECT statement_line FROM bank_credits WHERE credit_id = b.credit_id)),
            NULL, b.amount_minor, b.currency, b.created_at, b.state {_IS_OPEN}, place.stage, false,
            CASE WHEN place.data_loss THEN 'data_loss'
                 WHEN b.refund_key IS NULL AND {_IS_REVERSED} THEN 'charged_back'
                 ELSE coalesce((SELECT {_CHARGEBACK} FROM {_PAYMENT_OF_REFUND}),
-                              CASE WHEN {_is_paused("r.shop_id")} THEN 'paused' END) END
+                              CASE WHEN {_is_paused("r.shop_id, b.rule_shop_id")} THEN 'paused' END) END
     FROM credit_returns AS b LEFT JOIN refunds AS r ON r.refund_key = b.refund_key
     {_stage("b", "b.created_at")}"""
 
 _STATEMENTS = (
+    # The shop whose standing rule made a return, and whose pause stops it.
+    "ALTER TABLE credit_returns ADD COLUMN IF NOT EXISTS rule_shop_id text",
     # One row for each outgoing transfer; only those with `is_open` count. The first reason that applies wins.
     # A lookup by id tests `is_open` after its LIMIT. Otherwise statistics from a quiet hour would make each
     # lookup scan the index of all open transfers.

@@ -12,7 +12,6 @@ _STATEMENTS = (
     ADD COLUMN IF NOT EXISTS unpaid_days smallint NOT NULL DEFAULT 0
     """,
     "ALTER TABLE shop_cost_limits ADD COLUMN IF NOT EXISTS return_limit_minor bigint NOT NULL DEFAULT 0",
-    "ALTER TABLE credit_returns ADD COLUMN IF NOT EXISTS rule_shop_id text",
 )
 _INDEXES = {
     "credit_returns_rule_idx": "credit_returns (rule_shop_id, created_at) WHERE rule_shop_id IS NOT NULL",
