@@ -25,6 +25,10 @@ from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 
 _ACCOUNT: Final = "bank_id, account_key, currency"
 
+# A statement's number is skipped, and so is a weekday. Its entries may add up to 0, so balances do not tell.
+_FOLLOWS_A_LOST_DAY: Final = """(
+    sequence - lag(sequence) OVER in_order > 1 AND first_day - lag(last_day) OVER in_order
+        > CASE extract(isodow FROM lag(last_day) OVER in_order) WHEN 5 THEN 3 WHEN 6 THEN 2 ELSE 1 END)"""
 # `accounts` are those into which a buyer may have paid. `covered` tells how far their statements reach, with
 # `gap_day`, the last day on which a statement up to then lacks entries or its predecessor.
 _STATEMENTS: Final = f"""
@@ -37,7 +41,8 @@ _STATEMENTS: Final = f"""
         FROM (
             SELECT *, max(last_day) FILTER (WHERE has_gap) OVER in_order AS gap_day
             FROM (
-                SELECT *, NOT {HAS_ALL_LINES} OR opening_minor <> lag(closing_minor) OVER in_order AS has_gap
+                SELECT *, NOT {HAS_ALL_LINES} OR opening_minor <> lag(closing_minor) OVER in_order
+                          OR {_FOLLOWS_A_LOST_DAY} AS has_gap
                 FROM bank_statements AS s
                 WINDOW in_order AS (PARTITION BY {_ACCOUNT} ORDER BY last_day, sequence, received_at)
             ) AS checked

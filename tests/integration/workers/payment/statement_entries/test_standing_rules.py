@@ -32,7 +32,7 @@ from tests.workflow_support.stepped_clock import stepped_clock
 from workers.escrow.disputes.expiry import expire_orders
 from workers.messages import ExpireOrders, ReturnDueCredits
 from workers.payment.statement_entries.commands import SplitCredit
-from workers.payout.pauses.commands import PausePayouts
+from workers.payout.pauses.commands import PausePayouts, ResumePayouts
 from workers.payout.refunds.return_rule import return_due_credits
 from workers.query.payment_instructions import find_payment_instructions
 from workers.relay.reconciler import sweep
@@ -223,6 +223,21 @@ def test_a_return_waits_for_a_debit_that_may_reverse_it_and_for_a_pause(shop):
     assert shop.returned == [600]
 
 
+def test_a_shops_pause_stops_a_return_that_its_rule_has_already_created(shop):
+    line = shop.credit(shop.order(), 10_500)
+    credit_id = shop.harness.value("SELECT credit_id FROM bank_credits WHERE statement_line = :l", l=line)
+    shop.clock.step(2 * DAY_SECONDS)
+    return_due_credits(shop.harness.transactions, [ReturnDueCredits(credit_ids=[credit_id])])
+    execute(shop.harness, PausePayouts(shop=shop.id, why="x"))
+    shop.wait(1)
+    assert shop.returned == []
+    gate = shop.harness.execute("SELECT reason FROM transfer_gate WHERE shop_id = :shop", shop=shop.id)
+    assert gate == [("paused",)]
+    execute(shop.harness, ResumePayouts(shop=shop.id, why="x"))
+    shop.wait(1)
+    assert shop.returned == [500]
+
+
 def test_a_return_that_bounced_is_left_to_operators(engine, clock):
     harness = Harness(engine, bank=ScriptedBank(submit=[REJECTED], find=[REJECTED]))
     shop = Shop(harness, clock, **ALL_RULES)
@@ -313,6 +328,18 @@ def test_an_order_expires_only_after_complete_statements_to_its_deadline(shop):
     [closed] = shop.events("order.closed", order)
     assert (closed["expired"], closed["holds"][0]["amount"]) == (True, 10_000)
     assert (shop.state(timely), shop.state(unnamed)) == ("funded", "unpaid")
+
+
+def test_an_order_does_not_expire_while_a_statement_that_adds_up_to_0_is_missing(shop):
+    order = shop.order()
+    shop.wait(6)
+    shop.statement(days_ago=6, sequence=1)
+    shop.statement(sequence=3)
+    shop.wait()
+    assert shop.state(order) == "unpaid"
+    shop.statement(days_ago=3, sequence=2)
+    shop.wait()
+    assert shop.state(order) == "closed"
 
 
 @pytest.mark.parametrize("amount", [10_000, 10_500])
