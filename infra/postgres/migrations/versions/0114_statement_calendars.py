@@ -3,7 +3,7 @@
 from alembic import op
 
 revision = "0114"
-down_revision = "0113"
+down_revision = "0112"
 
 _TABLE = """
 CREATE TABLE connector.calendars (

@@ -1,8 +1,0 @@
-"""Reserved."""
-
-revision = "0113"
-down_revision = "0112"
-
-
-def upgrade() -> None:
-    pass
