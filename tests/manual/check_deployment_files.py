@@ -26,7 +26,7 @@ from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.ports import choose_ports
 from infra.files import write_whole
 from tests.integration.infra.tls.throwaway_ca import ThrowawayCa
-from tests.unit.deploy.deployment_files import NAMES, manifests, of_kind
+from tests.unit.deploy.deployment_files import NAMES, manifests, of_kind, pod_of
 from tests.workflow_support.child_processes import wait_until
 
 
@@ -194,8 +194,8 @@ def test_an_api_server_accepts_every_manifest_and_admits_every_pod(secret_files,
     # No controller runs, so create what they would: the service account, and a pod of each template.
     kubectl("create", "serviceaccount", "default", "--namespace=holdfast")
     pods = []
-    for manifest in of_kind("Deployment", "StatefulSet", "Job"):
-        spec = manifest.document["spec"]["template"]["spec"]
+    for manifest in of_kind("Deployment", "StatefulSet", "Job", "CronJob"):
+        spec = pod_of(manifest)
         for claim in manifest.document["spec"].get("volumeClaimTemplates", ()):
             name = claim["metadata"]["name"]
             spec["volumes"].append({"name": name, "persistentVolumeClaim": {"claimName": name}})
