@@ -108,12 +108,16 @@ def test_only_a_standing_proposal_and_a_second_operator_execute_it(staff, name, 
 
     case = a_case()
     in_the_console, _ = staff.propose(ada, *case.maker, *WHY, stdin=case.stdin)
-    page = html.unescape(staff.browser(ben).get(f"/proposal?id={in_the_console}").text)
-    assert f" and {EFFECTS[name]}</button>" in page
-    review = staff.operator(ben).review(in_the_console)
-    assert review.facts or review.records or name in SELF_EXPLANATORY, "see workers/query/proposal_records.py"
+    assert_reviewable(staff, name, in_the_console)
     assert approves_in_the_console(staff, ben, in_the_console)
     assert_audited(staff, [in_a_shell, in_the_console], EFFECT_ACTIONS[name])
+
+
+def assert_reviewable(staff, name, number):
+    page = html.unescape(staff.browser(staff.ben).get(f"/proposal?id={number}").text)
+    assert f" and {EFFECTS[name]}</button>" in page
+    review = staff.operator(staff.ben).review(number)
+    assert review.facts or review.records or name in SELF_EXPLANATORY, "see workers/query/proposal_records.py"
 
 
 def assert_audited(staff, numbers, action):

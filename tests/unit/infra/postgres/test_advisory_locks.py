@@ -24,6 +24,7 @@ def test_numbers_are_those_of_the_first_release() -> None:
         "SWEEP": 5_120_883_641,
         "FILE_UPLOAD": 5_774_209_318,
         "PAYOUT_PAUSES": 6_338_102_957,
+        "RETURN_LIMITS": 6_512_774_083,
         "CHAIN": 6_640_225_917,
         "WHOSE_MONEY": 6_981_540_233,
         "MIGRATION": 7_203_111_407,
