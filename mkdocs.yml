@@ -41,42 +41,47 @@ nav:
   - Get started:
       - Quick start: quick-start.md
       - Concepts: concepts.md
-  - Integrate:
+  - Shop developers:
       - Integrate a shop: guides/shops.md
-      - HTTP API: http.md
       - Webhooks: webhooks.md
-      - Card payments: guides/cards.md
       - Seller page: seller-page.md
-      - Scheduled payouts: scheduled-payouts.md
-      - Verify sellers: guides/verification.md
-      - Message contract: contract.md
-      - Connect a bank: guides/banks.md
-      - Bank file formats: bank-files.md
-      - Bank interface: bank.md
-  - Operate:
-      - Deploy: deploying.md
-      - Scale to a cluster: scaling.md
-      - Upgrade: upgrade.md
+      - Optional features:
+          - Card payments: guides/cards.md
+          - Scheduled payouts: scheduled-payouts.md
+          - Verify sellers: guides/verification.md
+      - Reference:
+          - HTTP API: http.md
+          - Message contract: contract.md
+          - Events: events.md
+  - Finance and support:
       - Web console: console.md
-      - Security and approvals: security.md
       - Stop payouts: stopping-payouts.md
-      - Personal data: personal-data.md
       - Ledger and reconciliation: ledger.md
-      - Backup and recovery: backup.md
-      - Retention: retention.md
+      - Reference:
+          - Security and approvals: security.md
+          - Personal data: personal-data.md
+          - Commands: commands.md
+          - Tables: tables.md
+  - SREs:
+      - Deploy: deploying.md
+      - Connect a bank: guides/banks.md
       - Monitoring: monitoring.md
-      - Runbook: runbook.md
-  - Reference:
-      - Events: events.md
-      - Commands: commands.md
-      - Settings: settings.md
-      - Metrics: metrics.md
-      - Tables: tables.md
-      - Database roles: database-roles.md
-  - Design:
+      - Backup and recovery: backup.md
+      - Reference:
+          - Runbook: runbook.md
+          - Upgrade: upgrade.md
+          - Scale to a cluster: scaling.md
+          - Retention: retention.md
+          - Bank file formats: bank-files.md
+          - Settings: settings.md
+          - Metrics: metrics.md
+          - Database roles: database-roles.md
+  - Maintainers:
       - Architecture: architecture.md
       - Messaging: messaging.md
-      - Design decisions: decisions.md
-      - Guarantees: guarantees.md
-      - Performance: performance.md
       - Compatibility rules: changing.md
+      - Reference:
+          - Design decisions: decisions.md
+          - Guarantees: guarantees.md
+          - Performance: performance.md
+          - Bank interface: bank.md
