@@ -124,9 +124,10 @@ def headline(results: Results) -> str:
     if not (single and batched and baseline):
         return ""
     return (
-        f"With default settings Holdfast takes **{single.per_second:,.0f} orders a second** from payment"
-        f" through bank credit to release,\nand {batched.per_second:,.0f} in batches of 100. That is"
-        f" {single.per_second / baseline.per_second:.1f} and {batched.per_second / baseline.per_second:.1f}"
+        f"With default settings Holdfast takes **{single.per_second:,.0f} orders a second** over AMQP"
+        f" from payment through bank credit to release,\nand {batched.per_second:,.0f} in batches of 100."
+        f" That is {single.per_second / baseline.per_second:.1f}"
+        f" and {batched.per_second / baseline.per_second:.1f}"
         f" times Dramatiq with an ORM doing the same work.\nWorkers, RabbitMQ, PostgreSQL and the clients"
         f" shared {len(os.sched_getaffinity(0))} cores."
     )

@@ -221,5 +221,15 @@ async def is_paid_after_an_order_has_expired(shop):
     await order.ends()
 
 
+# Other stories assign and withdraw a loss only if the release happens to win their race.
+@in_own_shop(deposit=50_00)
+async def wins_a_chargeback_after_the_release(shop):
+    items = [Item(await _new_seller(shop), price) for price in (80_00, 20_00)]
+    order = Order(shop, f"{shop.id}-o", items, is_card=True)
+    await order.sell()
+    await after_sale.charge_back(order, items[0], 30_00, is_upheld=False)
+    await order.ends()
+
+
 # These would delay every shop, so they run after the trading, one at a time.
 DISRUPTIONS = (loses_the_dispute_queue, loses_the_database_over_a_deadline)

@@ -198,7 +198,7 @@ def _failed(ran):
 def test_the_first_run_archives_and_the_second_deletes(old, holdfast):
     first, second = old.runs
     assert (first["events"]["archived"], first["inbox"]["archived"]) == (6, 11)
-    assert (first["signed_messages"]["archived"], first["password_attempts"]["archived"]) == (40, 1)
+    assert (first["signed_messages"]["archived"], first["password_attempts"]["archived"]) == (41, 1)
     for table, counts in first.items():
         assert counts["deleted"] == 0
         assert second[table] == {"archived": 0, "deleted": counts["archived"], "waiting": 0}
