@@ -209,7 +209,10 @@ class Payments:
         with self.bank.engine.begin() as connection:
             retention_store.erase_payers(connection, bank_id, after=0, before=before, now=now)
         payers = self.bank.query("SELECT statement_line FROM connector.lines WHERE payer IS NOT NULL")
-        texts = self.bank.query("SELECT coalesce(part_of, statement_line) FROM bank_credits WHERE text <> ''")
+        texts = self.bank.query(
+            f"SELECT coalesce(part_of, statement_line) FROM bank_credits"
+            f" WHERE text <> '' AND bank_id = '{bank_id}'"
+        )
         assert {*payers} == {*texts, self.lines["lost"]}
         return {name for name, line in self.lines.items() if line in payers}
 
