@@ -22,7 +22,7 @@ class Corruption:
 
 _A_CREDIT = """(
     SELECT CAST(min(CAST(credit_id AS text)) AS uuid) FROM bank_credits
-    WHERE payment_id IS NOT NULL AND taken_minor = 0
+    WHERE payment_id IS NOT NULL AND taken_minor = 0 AND assigned_payment_id IS NULL AND surplus_minor = 0
 )"""
 _ON_WORD = """(
     SELECT CAST(min(CAST(hold_id AS text)) AS uuid) FROM holds JOIN payments USING (payment_id)
@@ -163,7 +163,7 @@ OF_THE_BOOKS: tuple[Corruption, ...] = (
     Corruption(
         "a surplus invented",
         f"UPDATE bank_credits SET surplus_minor = 1 WHERE credit_id = {_A_CREDIT}",
-        ("credits_add_up", "suspense_is_explained"),
+        ("credits_add_up", "suspense_is_explained", "standing_rules_were_agreed"),
         f"SELECT bank_id || '/' || statement_line FROM bank_credits WHERE credit_id = {_A_CREDIT}",
     ),
     Corruption(

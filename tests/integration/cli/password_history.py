@@ -16,8 +16,19 @@ def passwords_that_change(harness: Harness, platform: SellersPlatform) -> None:
         harness.send_seller_requests(platform.enrols(seller, password="the next one", event_id=event_id))
         with harness.engine.begin() as connection:
             now = connection.execute(text("SELECT clock_timestamp()")).scalar_one()
-            propose_reset(connection, platform.shop, seller, event_id, by="ada", why="", now=now)
+            propose_reset(
+                connection, platform.shop, seller, event_id, by="ada", why="", identity_check=None, now=now
+            )
             reset = find_reset(connection, platform.shop, event_id)
             assert reset is not None
-            open_reset(connection, platform.shop, seller, reset.reset_id, by="bob", why="", now=now)
+            open_reset(
+                connection,
+                platform.shop,
+                seller,
+                reset.reset_id,
+                by="bob",
+                why="",
+                identity_check=None,
+                now=now,
+            )
     harness.send_seller_requests(platform.enrols(by_operators, password="the next one"))

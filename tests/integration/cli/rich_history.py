@@ -65,6 +65,7 @@ from workers.payout.withdrawals.seller_payout_commands import (
 )
 from workers.payout.withdrawals.store import lock_pending, mark_decided_by, write_proposal
 from workers.relay.days import Days
+from workers.shops.terms.commands import AddShop
 from workers.webhooks.store import Endpoint, write_endpoint
 
 
@@ -143,6 +144,14 @@ def _a_shop_that_credits_a_seller(harness: Harness) -> None:
     harness.released_order(shop, splits={"s-1": 1_000})
     execute(harness, AddClawback(shop=shop, seller="s-1", amount=920, currency="CNY", why="x"))
     harness.send_buyer_requests(credit_requested(shop, "s-1", 70))
+
+
+def _an_overpayment_that_a_rule_accepts(harness: Harness) -> None:
+    shop, order = fresh("shop"), order_data(splits={"s-1": 1_000})
+    execute(harness, AddShop(shop=shop, accept_overpayments=True))
+    harness.send_orders(order_paid(shop, order))
+    harness.send_bank_events(bank_credited(credit_data(order, amount=1_050)))
+    harness.fire_timers("match_credits")
 
 
 def _credits_in_parts(harness: Harness, shop: str) -> None:
@@ -360,6 +369,7 @@ def history(engine: Engine) -> Iterator[Engine]:
     _a_shop_that_verifies(harness)
     _schedules(harness)
     _a_settlement_that_waits(harness)
+    _an_overpayment_that_a_rule_accepts(harness)
     _a_day_on_record(harness)
     harness.execute("""
         INSERT INTO forgotten (forgotten_id, forgotten_until, server, state, ended_at, ended_by)
