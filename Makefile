@@ -50,9 +50,9 @@ test-core:
 audit-packages:
 	@$(bin)/python -m tools.dependencies || test $$? = 2
 
-# The crash tests spend much of their time waiting, so the small suites run beside them, one at a time.
-test-system: test-servers ## run all other tests, which are the next five (about 40 minutes)
-	+@$(call side_by_side,test-crashes,test-install interpreters test-guides test-console)
+# The last suites use about one core each, so two run at a time.
+test-system: test-servers test-crashes ## run all other tests, which are the next five (about 50 minutes)
+	+@$(call side_by_side,test-console,test-install interpreters test-guides)
 
 test-servers: ## test commands, the broker, the database, bank files and whole installations
 	@$(set_up) dev
