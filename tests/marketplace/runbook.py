@@ -31,7 +31,7 @@ class Runbook:
     async def work(self):
         while True:
             # Neither the console nor a command works while the database is down.
-            with suppress(httpx.HTTPStatusError, Refused):
+            with suppress(httpx.HTTPError, Refused):
                 for kind in await self.todo_list.kinds():
                     await self._open(kind)
             await asyncio.sleep(1)

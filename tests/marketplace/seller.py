@@ -4,6 +4,7 @@ import hashlib
 import itertools
 import math
 import secrets
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
@@ -73,8 +74,11 @@ class Seller(Subject):
     async def _post(self, token, body):
         async def is_answered():
             url, headers = f"{world.holdfast.sellers_url}/api/requests", {"Authorization": f"Bearer {token}"}
-            response = await world.http.post(url, json=body, headers=headers)
-            return response.status_code not in {202, 503} and response.raise_for_status()
+            # A seller sends the same request again after a broken connection, as a shop does.
+            with suppress(httpx.TransportError):
+                response = await world.http.post(url, json=body, headers=headers)
+                return response.status_code not in {202, 503} and response.raise_for_status()
+            return False
 
         world = self.shop.world
         try:
