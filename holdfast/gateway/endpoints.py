@@ -104,10 +104,8 @@ class Gateway:
 
     async def post_link(self, request: Request) -> Response:
         """Request a link to the seller page, and return its URL."""
-        bearer, scopes = (
-            read_bearer_key(request.headers.getlist("authorization")),
-            SellerLinkRequested.shop_scopes(),
-        )
+        bearer = read_bearer_key(request.headers.getlist("authorization"))
+        scopes = SellerLinkRequested.shop_scopes()
         async with asyncio.timeout(DATABASE_SECONDS):
             await self._access.admit_bearer(bearer, scopes)
         self._request_rate.count(bearer.shop_id)

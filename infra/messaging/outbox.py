@@ -90,7 +90,8 @@ def find_events(connection: Connection, event_ids: Iterable[UUID]) -> list[Store
     ids = list(event_ids)
     if not ids:
         return []
-    return [StoredEvent(*row) for row in connection.execute(_FIND_EVENTS, {"ids": uuid_array(ids)})]
+    rows = connection.execute(_FIND_EVENTS, {"ids": uuid_array(ids)})
+    return [StoredEvent(row.event_id, row.shop_id, row.type, row.occurred_at, row.data) for row in rows]
 
 
 _FIND_EVENTS = text("""
