@@ -4,6 +4,7 @@ import atexit
 import gc
 import json
 import logging
+import os
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -166,8 +167,18 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         finish_output()
     except OutputLost as lost:
-        return _end_without_output(lost)
+        exit_code = _end_without_output(lost)
+    if arguments is None and sys.argv[1:2] == ["doctor"]:
+        _exit_if_checks_hang(exit_code)
     return exit_code
+
+
+def _exit_if_checks_hang(exit_code: int) -> None:
+    """Skip the normal shutdown, which frees libpq's and OpenSSL's state while a check may still use it."""
+    from holdfast.doctor.running import is_any_check_running  # noqa: PLC0415 - slow to import
+
+    if is_any_check_running():
+        os._exit(exit_code)
 
 
 def _run(arguments: Sequence[str] | None) -> int:

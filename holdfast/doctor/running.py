@@ -9,6 +9,7 @@ from accounting.actions.errors import one_line
 from holdfast.doctor.diagnosis import Diagnosis
 
 ASK_FOR_HELP = "report this as a bug, with the full output of this command"
+_THREAD_PREFIX = "doctor: "
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +55,12 @@ def run_checks(checks: Sequence[Check], *, seconds: float) -> list[Diagnosis]:
     deadline = time.monotonic() + seconds
     running = [_Running(check) for check in checks]
     for one in running:
-        threading.Thread(target=one.run, name=f"doctor: {one.check.name}", daemon=True).start()
+        threading.Thread(target=one.run, name=_THREAD_PREFIX + one.check.name, daemon=True).start()
     for one in running:
         one.ended.wait(max(0.0, deadline - time.monotonic()))
     return [diagnosis for one in running for diagnosis in one.result(seconds)]
+
+
+def is_any_check_running() -> bool:
+    """Whether a check that `run_checks` abandoned is still in its thread."""
+    return any(thread.name.startswith(_THREAD_PREFIX) for thread in threading.enumerate())

@@ -1,6 +1,8 @@
 """A `holdfast doctor` check that fails or hangs hides neither other checks nor its own earlier findings."""
 
 import json
+import subprocess
+import sys
 import threading
 import time
 from collections.abc import Iterator
@@ -44,6 +46,21 @@ def test_looks_that_hang_take_no_longer_together_than_one() -> None:
     assert [one.name for one in found if not one.ok] == [f"hangs {n}" for n in range(5)]
     assert {one.remedy for one in found if not one.ok} == {"look there"}
     assert found[-1] == FINE
+
+
+def test_the_process_ends_without_a_shutdown_that_could_crash_an_abandoned_check():
+    """The exit handler stands in for OpenSSL's, which crashes only now and then."""
+    script = """if True:
+        import atexit, os, sys, threading
+        from holdfast.cli.app import main
+        from holdfast.cli.commands import doctor
+        doctor._CHECKS, doctor._SECONDS = [doctor.Check("hangs", threading.Event().wait)], 0
+        atexit.register(os._exit, 139)
+        sys.exit(main())
+    """
+    ran = subprocess.run([sys.executable, "-c", script, "doctor", "--json"], capture_output=True, check=False)
+    assert (ran.returncode, ran.stderr) == (1, b"")
+    assert [check["name"] for check in json.loads(ran.stdout)["checks"]] == ["hangs"]
 
 
 RISK = Diagnosis("payouts", True, "paused", "resume them")
