@@ -19,6 +19,7 @@ from infra.postgres.deployment import (
     ensure_day_length,
     find_day_length,
     is_contracted,
+    is_single_operator_mode,
     require_this_code,
 )
 from infra.postgres.migrate import MisplacedSchema, migrate
@@ -82,7 +83,8 @@ def upgrade_database(settings: Settings, *, finalize: bool = False, one_operator
     Bring the database of `settings` up to date, as its owner; it is safe to repeat.
 
     Raises:
-        CommandFailed: the database is unavailable, has another day length, or lacks operators to finalize.
+        CommandFailed: the database is unavailable, has another day length, lacks operators to finalize, or
+            cannot run with one operator.
     """
     environment = Environment(Resource.DATABASE | Resource.VAULT, settings)
     with environment.reading() as connection:
@@ -102,6 +104,8 @@ def upgrade_database(settings: Settings, *, finalize: bool = False, one_operator
             begin_production(connection)
         elif is_new:
             register_this_login(connection)
+        if one_operator:
+            _refuse_to_end_dual_control(connection)
         record_set_up(connection)
     if finalize:
         _finalize(environment, alone=one_operator)
@@ -127,6 +131,24 @@ def _migrate(settings: Settings, *, contract: bool) -> None:
             migrate(settings.database_url, schema=settings.database_schema, contract=contract)
         except MisplacedSchema as error:
             raise CommandFailed(str(error)) from error
+
+
+def _refuse_to_end_dual_control(connection: Connection) -> None:
+    """
+    Raise if a team of one would be left with proposals that nobody can approve.
+
+    With two operators the option has no effect, so a script that has always passed it keeps working.
+    """
+    if (
+        are_logins_enforced(connection)
+        and not is_single_operator_mode(connection)
+        and count_operators(connection) < _TWO
+    ):
+        raise CommandFailed(
+            "--one-operator cannot switch dual control off once operators are identified by their logins,"
+            " as they are from the start in production. Run the command without it, and register two"
+            " operators with `holdfast operator add`"
+        )
 
 
 def _finalize(environment: Environment, *, alone: bool) -> None:

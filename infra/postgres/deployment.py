@@ -114,6 +114,11 @@ def is_contracted(connection: Connection, revision: str) -> bool:
     )
 
 
+def is_single_operator_mode(connection: Connection) -> bool:
+    """Whether one operator works without dual control."""
+    return bool(connection.execute(text("SELECT one_operator FROM deployment")).scalar_one_or_none())
+
+
 def end_single_operator_mode(connection: Connection) -> None:
     """Require approvals from now on, because a second operator has been registered."""
     connection.execute(text("UPDATE deployment SET one_operator = false WHERE one_operator"))

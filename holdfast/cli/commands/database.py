@@ -37,7 +37,11 @@ def migrate_database(
     one_operator: Annotated[
         bool,
         typer.Option(
-            "--one-operator", help="With --finalize: run with a single operator, without dual control."
+            "--one-operator",
+            help=(
+                "With --finalize: run with a single operator, without dual control. Not possible once"
+                " logins are enforced, as in a new production database."
+            ),
         ),
     ] = False,
     json: JsonOption = False,
