@@ -5,7 +5,7 @@
 #
 # Needs root and debootstrap. Systems run beside each other, as many as there are pairs of processors. What each printed
 # lies in .local/matrix/SYSTEM.log; the results in docs/matrix.json, from which docs/guarantees.md gets its table. It runs what is
-# committed. MATRIX_STEPS=demo leaves the tests out.
+# committed. MATRIX_STEPS=demo leaves the tests out, and the table then says "not run" for them.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -15,6 +15,9 @@ folder=$PWD/.local/matrix
 steps=${MATRIX_STEPS:-demo test}
 
 fail() { printf 'matrix: %s\n' "$*" >&2; exit 1; }
+for step in $steps; do
+    case $step in demo | test) ;; *) fail "MATRIX_STEPS takes demo and test, not $step" ;; esac
+done
 [ "$(id -u)" = 0 ] || fail "needs root: it makes systems of their own and changes into them"
 command -v debootstrap >/dev/null || fail "needs debootstrap (Debian package debootstrap)"
 # The mounts below are private, and disappear with any remaining processes when this exits for any reason.

@@ -1,6 +1,8 @@
 """Summarises the logs of test runs on several operating systems, and saves them in docs/matrix.json.
 
-python -m tools.matrix_table FOLDER SYSTEM…      after a run; exits 1 where a system failed
+A run replaces its system's whole row, so a step that it left out shows as "not run".
+
+    python -m tools.matrix_table FOLDER SYSTEM…      after a run; exits 1 where a system failed
     python -m tools.matrix_table                     rewrites the table in docs/guarantees.md
 """
 
@@ -17,30 +19,27 @@ BEGIN, END = "<!-- matrix: begin -->\n", "<!-- matrix: end -->\n"
 COLUMNS = ("system", "Python", "RabbitMQ", "PostgreSQL", "demo", "test", "date")
 
 _SUITES = {"bookworm": "Debian 12", "trixie": "Debian 13", "sid": "Debian sid"}
-_COUNTS = re.compile(r"^=* ?(\d+ \w+(?:, \d+ \w+)*) in \d", re.MULTILINE)
+_STEPS = ("demo", "test")
 _UNKNOWN = "?"
+_NOT_RUN = "not run"
 _NOTHING_YET = "It has not run yet.\n"
 
 
 def read_log(system: str, log: str, *, today: str) -> dict[str, str]:
     """Parse one operating system's log into a table row: software versions, and demo and test results."""
     suite, _, user = system.partition(":")
-    said = dict(re.findall(r"^matrix: (\S+) (.+)$", log, re.MULTILINE))
-    counts = _COUNTS.findall(log)
-    test = said.get("test", "not run")
+    reported = dict(re.findall(r"^matrix: (\S+) (.+)$", log, re.MULTILINE))
     return {
         "system": _SUITES.get(suite, suite) + (", without root" if user else ""),
-        **{name: said.get(name, _UNKNOWN) for name in ("Python", "RabbitMQ", "PostgreSQL")},
-        "demo": said.get("demo", "not run"),
-        "test": f"{test}: {' + '.join(counts)}" if counts else test,
+        **{name: reported.get(name, _UNKNOWN) for name in ("Python", "RabbitMQ", "PostgreSQL")},
+        **{step: reported.get(step, _NOT_RUN) for step in _STEPS},
         "date": today,
     }
 
 
 def is_green(row: dict[str, str]) -> bool:
-    """Whether an operating system's image was built, and no step that ran on it failed."""
-    outcomes = {row[step].partition(":")[0] for step in ("demo", "test")}
-    return has_run(row) and outcomes <= {"passed", "not run"}
+    """Whether an operating system's image was built, a step ran on it, and none failed."""
+    return has_run(row) and {row[step] for step in _STEPS} - {_NOT_RUN} == {"passed"}
 
 
 def has_run(row: dict[str, str]) -> bool:

@@ -24,7 +24,7 @@ def test_a_row_says_what_a_system_has_and_how_each_step_ended() -> None:
     assert list(row.values()) == [
         "Debian 12, without root",
         *("3.14.8", "4.3.6", "18"),
-        *("passed", "passed: 6313 passed, 2 warnings"),
+        *("passed", "passed"),
         "2026-12-22",
     ]
 
@@ -35,11 +35,20 @@ def test_a_row_says_what_a_system_has_and_how_each_step_ended() -> None:
         "",
         "E: Couldn't download the packages\n",
         BOTH_BEGUN,
+        VERSIONS,
         BOTH_BEGUN + "matrix: demo passed\n" + VERSIONS,
         GREEN.replace("test passed", "test failed"),
         GREEN.replace("demo passed", "demo failed"),
     ],
-    ids=["nothing", "no system", "no step", "tests never ran", "tests failed", "demo failed"],
+    ids=[
+        "nothing",
+        "no system",
+        "no step",
+        "only versions",
+        "tests never ran",
+        "tests failed",
+        "demo failed",
+    ],
 )
 def test_what_did_not_run_or_failed_is_no_success(log: str) -> None:
     assert not is_green(read_log("sid", log, today="2026-12-22"))
@@ -49,6 +58,16 @@ def test_a_step_that_was_left_out_is_neither_success_nor_failure() -> None:
     row = read_log("sid", "matrix: demo did not end\nmatrix: demo passed\n" + VERSIONS, today="2026-12-22")
     assert is_green(row)
     assert row["test"] == "not run"
+
+
+def test_a_run_of_the_demo_alone_does_not_inherit_the_last_result_of_the_tests(monkeypatch, tmp_path):
+    monkeypatch.setattr(matrix_table, "RESULTS", tmp_path / "matrix.json")
+    monkeypatch.setattr(matrix_table, "PAGE", tmp_path / "page.md")
+    (tmp_path / "page.md").write_text(matrix_table.BEGIN + matrix_table.END)
+    for log in (GREEN, "matrix: demo passed\n" + VERSIONS):
+        (tmp_path / "sid.log").write_text(log)
+        assert main([str(tmp_path), "sid"]) == 0
+    assert "| 18 | passed | not run |" in (tmp_path / "page.md").read_text()
 
 
 def test_a_system_that_could_not_be_made_leaves_the_row_of_its_last_run(
