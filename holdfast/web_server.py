@@ -1,11 +1,13 @@
 """The listening socket, TLS and proxy rules that the console, the HTTP API and the seller page share."""
 
+import asyncio
 import re
 import socket
 import threading
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from pathlib import Path
 from typing import Any, Final
@@ -34,6 +36,27 @@ class Listener:
     port: int
     tls_certificate: Path | None
     tls_key: Path | None
+
+
+class _Server(uvicorn.Server):
+    """Wakes once a second, to renew the `Date` header, instead of ten times to look for a stop."""
+
+    _wake: Callable[[], object] | None = None
+
+    async def main_loop(self) -> None:
+        woken = asyncio.Event()
+        self._wake = partial(asyncio.get_running_loop().call_soon_threadsafe, woken.set)
+        while not await self.on_tick(0):
+            with suppress(TimeoutError):
+                await asyncio.wait_for(woken.wait(), 1)
+
+    def stop(self) -> None:
+        """Begin the shutdown, from any thread."""
+        self.should_exit = True
+        if self._wake is not None:
+            # The loop may have ended already.
+            with suppress(RuntimeError):
+                self._wake()
 
 
 def read_proxies(listener: Listener, listed: str | None) -> tuple[Network, ...]:
@@ -119,11 +142,11 @@ def listening(
         bound.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         host = f"[{address}]" if ":" in address else address
         url = f"{'https' if config.is_ssl else 'http'}://{host}:{bound.getsockname()[1]}"
-        server = uvicorn.Server(config)
+        server = _Server(config)
         thread = threading.Thread(target=server.run, args=([bound],), name=listener.name, daemon=True)
         thread.start()
         try:
             yield url, thread
         finally:
-            server.should_exit = True
+            server.stop()
             thread.join()

@@ -22,6 +22,7 @@ import psycopg
 from psycopg import errors
 from psycopg.abc import PQGen
 from psycopg.conninfo import make_conninfo
+from psycopg.pq import TransactionStatus
 
 from infra.observability.log_lines import write_exit_message
 from infra.postgres.connection_parameters import parameters_of
@@ -36,7 +37,7 @@ _ALIVE_SECONDS = 5
 # Psycopg looks for interrupts that often while it waits.
 _INTERVAL_SECONDS = 0.1
 
-# `wait` and its time-out are private parts of psycopg. pyproject.toml has the same bounds.
+# `wait`, its time-out and `_exec_command` are private parts of psycopg. pyproject.toml has the same bounds.
 OLDEST_VERSION = "3.3.6"
 FIRST_UNTRIED_VERSION = "3.4"
 
@@ -69,6 +70,8 @@ class BoundedConnection(psycopg.Connection[Any]):
     commit_seconds = PING_SECONDS
     patient = False
     """Whether statements may run without a deadline, as long as the server is alive."""
+    keeps_prepared = False
+    """Whether prepared statements outlive the rollback of a transaction that has not failed."""
     _waits_since: float | None = None
     _waits_at_most = 0.0
 
@@ -111,6 +114,14 @@ class BoundedConnection(psycopg.Connection[Any]):
         """
         with self.lock:
             self._wait_while_it_lives(self._commit_gen(), at_most=self.commit_seconds)
+
+    def rollback(self) -> None:
+        """Roll back. After an error the prepared statements are always dropped, as one may be its cause."""
+        if self.keeps_prepared and self.pgconn.transaction_status == TransactionStatus.INTRANS:
+            with self.lock:
+                self.wait(self._exec_command(b"ROLLBACK"))
+        else:
+            super().rollback()
 
     def _wait_while_it_lives(self, gen: PQGen[Result], *, at_most: float) -> Result:
         began = time.monotonic()

@@ -25,6 +25,9 @@ from infra.settings import Settings
 
 # The class of SQLSTATEs whose primary message quotes the value, as in `invalid input syntax for type uuid`.
 _DATA_EXCEPTION = "22"
+# Where the server rejects a prepared statement whose columns a migration has changed. Its SQLSTATE has other
+# causes too, and outside a transaction no rollback would drop the statement.
+_STALE_STATEMENT = "RevalidateCachedQuery"
 # How many sessions a process may open under load, beyond its pool.
 OVERFLOW_SESSIONS = 2
 # Each statement is planned once, and never as a scan of a table that was small at the time.
@@ -129,11 +132,11 @@ def _wait_shortly(driver: BoundedConnection | None, _record: object) -> None:
 
 
 def _end_sessions(context: ExceptionContext) -> None:
-    """Invalidate the pool if the SQLSTATE means that its sessions are unusable."""
+    """Invalidate the pool if the error means that its sessions are unusable."""
     error = context.original_exception
     if isinstance(error, PostgresError) and error.sqlstate is not None:
         entry = entry_of(error.sqlstate)
-        if entry is not None and entry.ends_sessions:
+        if (entry is not None and entry.ends_sessions) or error.diag.source_function == _STALE_STATEMENT:
             context.is_disconnect = True
 
 

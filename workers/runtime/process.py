@@ -32,6 +32,7 @@ from infra.postgres.clock import DatabaseClock
 from infra.postgres.engine import create_database_engine
 from infra.postgres.fitness import find_risks
 from infra.postgres.namespace import schema_of
+from infra.postgres.prepared_statements import keep_prepared_statements
 from infra.postgres.refusals import configuration_error
 from infra.postgres.revisions import schema_problem
 from infra.postgres.rights_check import find_surplus_rights
@@ -215,6 +216,7 @@ def run_worker(
         log.critical("wrong_deployment", problem=problem)
         return 2
     engine = create_database_engine(settings, application_name=f"holdfast-{name}")
+    keep_prepared_statements(engine)
     publisher = Publisher(str(settings.broker_url), name=f"holdfast-{name}")
     tracing: Tracing | None = None
     try:

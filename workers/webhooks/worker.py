@@ -15,6 +15,7 @@ from infra.observability.health import serve_health
 from infra.observability.log_lines import write_exit_message
 from infra.observability.logs import configure_logs
 from infra.postgres.engine import create_database_engine
+from infra.postgres.prepared_statements import keep_prepared_statements
 from infra.rabbitmq.amqp import parse_broker_url
 from infra.settings import Environment, Settings, SettingsError, load_settings
 from infra.stop_signals import on_stop_signal
@@ -45,6 +46,7 @@ def main() -> int:
     with suppress(ValueError, OSError):
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     engine = create_database_engine(settings, application_name=f"holdfast-{_NAME}")
+    keep_prepared_statements(engine)
     try:
         return _run(engine, settings, stopping)
     except WrongDeployment as error:
