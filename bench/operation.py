@@ -26,6 +26,8 @@ _PASSWORD = "a seller's pass phrase"  # noqa: S105 - of invented sellers
 _DESTINATION = (("type", "iban"), ("iban", "DE89370400440532013000"), ("holder_name", "A Seller"))
 _WITHDRAWALS_PER_SELLER = 3
 _HASHES = 20
+# A new installation's sessions have yet to prepare the statements that they repeat.
+_SETTLE_SECONDS = 30
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +42,7 @@ class Idle:
 
 def measure_idle(holdfast: Holdfast, *, seconds: float) -> Idle:
     """Measure idle CPU time and WAL volume for `seconds`, then the SQL statement rate for half as long."""
+    time.sleep(_SETTLE_SECONDS)
     with holdfast.owner.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
         position = text("SELECT pg_current_wal_insert_lsn() - '0/0'")
         before, stopwatch = connection.scalar(position), Stopwatch(holdfast.system.pids)
