@@ -142,8 +142,8 @@ SecondOperatorOption = Annotated[
     typer.Option(
         "--second-operator",
         help=(
-            "The approver, if one is needed. Ignored once operators have their own logins: use"
-            " `proposal approve`."
+            "The approver, if one is needed. Once operators have their own logins, only `recover resume`"
+            " uses it; other commands need `proposal approve`."
         ),
         callback=optional_name,
     ),
