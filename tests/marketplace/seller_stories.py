@@ -2,6 +2,7 @@
 
 from tests.marketplace.behaviours import Behaviours
 from tests.marketplace.clock import days, until
+from tests.marketplace.operators import Refused
 from tests.marketplace.promises import Promise, money, require
 from tests.marketplace.terms import euros
 
@@ -211,7 +212,13 @@ async def has_money_clawed_back(seller):
     seller.extra -= amount
     if seller.rng.random() < 0.5:
         await days(seller.rng.uniform(0, 3))
-        await operators.insist(seller, "clawback", "clawback", "undo", claim, f"--shop={shop.id}")
+        try:
+            await operators.decide(seller, "clawback", "clawback", "undo", claim, f"--shop={shop.id}")
+        except Refused as refusal:
+            if "`holdfast seller credit`" not in str(refusal):
+                raise
+            repayment = (shop.id, seller.id, f"--id=repaid-{claim}", f"--amount={euros(amount)}")
+            await operators.insist(seller, "clawback", "seller", "credit", *repayment)
         seller.extra += amount
 
 

@@ -227,8 +227,10 @@ class UndoClawback(Command):
         if amount_minor > covered:
             raise CommandFailed(
                 f"cannot reverse {money(amount_minor, key.currency)}: the recovered money of shop"
-                f" {self.shop} covers {money(covered, key.currency)}. The rest was paid out or covers a loss;"
-                f" see `holdfast shop payout list {self.shop}`"
+                f" {self.shop} covers {money(covered, key.currency)}. The rest was paid out, credited to a"
+                " seller or covers a loss, and a deposit does not refill it. Unless this seller has been"
+                " credited already, repay them from the platform balance instead, with"
+                " `holdfast seller credit`"
             )
         active = ActiveClawback(
             found.claim_id, found.hold_id, key, amount_minor, found.fee_minor, found.order_id

@@ -316,6 +316,19 @@ def test_forgiving_a_clawback_leaves_no_balance_and_cannot_be_paid_again(shop):
         shop.command(UndoClawback(shop=shop.id, claim="k-1", why="x"))
 
 
+def test_a_clawback_whose_money_went_to_another_seller_is_repaid_by_a_credit(shop):
+    shop.sell(a=10_000)
+    named = {"shop": shop.id, "currency": shop.currency, "why": "x"}
+    shop.command(AddClawback(**named, seller="a", amount=700, name="k-1"))
+    # The commission pays 1,000 of it, and the clawback's money the rest.
+    shop.command(CreditSeller(**named, seller="b", amount=1_100, credit="c-1"))
+    shop.deposit(100)
+    with pytest.raises(CommandFailed, match="`holdfast seller credit`"):
+        shop.command(UndoClawback(shop=shop.id, claim="k-1", why="x"))
+    shop.command(CreditSeller(**named, seller="a", amount=700, credit="c-2"))
+    assert (shop.has("a"), shop.has("b"), shop.surplus()) == (9_000, 1_100, 0)
+
+
 def books_from_events(shop):
     """Return seller a's available balance and debt as a shop computes them."""
     books = Counter()
