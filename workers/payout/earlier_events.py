@@ -66,27 +66,32 @@ def defer_new_attempts(
     A withdrawal waits for all that can reduce its seller's balance or change the seller; a change for other
     changes. An enrolment waits only so that it does not overtake one, which may replace its password.
     """
-    withdrawals = [one for one in attempts if one.purpose == Purpose.WITHDRAWAL]
+    withdrawals = [attempt for attempt in attempts if attempt.purpose == Purpose.WITHDRAWAL]
     enrolments = {
-        one.attempt_id: (one.shop_id, one.seller_id) for one in attempts if one.purpose == Purpose.ENROLMENT
+        attempt.attempt_id: (attempt.shop_id, attempt.seller_id)
+        for attempt in attempts
+        if attempt.purpose == Purpose.ENROLMENT
     }
     unhindered = enrolments.keys() - store.find_open_attempts(work.connection, enrolments, _CHANGES)
     changes = [
-        one
-        for one in attempts
-        if one.purpose not in {Purpose.WITHDRAWAL, Purpose.REPEAT} and one.attempt_id not in unhindered
+        attempt
+        for attempt in attempts
+        if attempt.purpose not in {Purpose.WITHDRAWAL, Purpose.REPEAT}
+        and attempt.attempt_id not in unhindered
     ]
     payouts = {
-        one.attempt_id: _Payout(
-            one.shop_id, one.seller_id, _arrival(one), one.attempt_id in preceding_replayed
+        attempt.attempt_id: _Payout(
+            attempt.shop_id, attempt.seller_id, _arrival(attempt), attempt.attempt_id in preceding_replayed
         )
-        for one in withdrawals
+        for attempt in withdrawals
     }
     return _defer_payouts(work, payouts, queue=PAYOUT_PASSWORD, command=CheckPassword) | defer_commands(
         work,
         {
-            one.attempt_id: Prerequisite(_arrival(one), seller_subject(one.shop_id, one.seller_id))
-            for one in changes
+            attempt.attempt_id: Prerequisite(
+                _arrival(attempt), seller_subject(attempt.shop_id, attempt.seller_id)
+            )
+            for attempt in changes
         },
         awaits=_BEFORE_CHANGES,
         queue=PAYOUT_PASSWORD,
@@ -103,15 +108,21 @@ def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]
     and earlier scheduled payout.
     """
     attempts = store.find_waiting_attempts(work.connection, attempt_ids)
-    preceding = {one.attempt_id for one in attempts if one.precedes_replayed}
+    preceding = {attempt.attempt_id for attempt in attempts if attempt.precedes_replayed}
     deferred = defer_new_attempts(work, attempts, preceding_replayed=preceding)
-    ready = [one for one in attempts if one.attempt_id not in deferred]
+    ready = [attempt for attempt in attempts if attempt.attempt_id not in deferred]
     withdrawals = {
-        one.attempt_id: (one.shop_id, one.seller_id) for one in ready if one.purpose == Purpose.WITHDRAWAL
+        attempt.attempt_id: (attempt.shop_id, attempt.seller_id)
+        for attempt in ready
+        if attempt.purpose == Purpose.WITHDRAWAL
     }
-    unknown = {one.attempt_id: (one.shop_id, one.seller_id) for one in ready if one.needs_enrolment}
+    unknown = {
+        attempt.attempt_id: (attempt.shop_id, attempt.seller_id)
+        for attempt in ready
+        if attempt.needs_enrolment
+    }
     later = sorted(
-        {one.attempt_id for one in ready if one.waits_for_replay or one.follows_run}
+        {attempt.attempt_id for attempt in ready if attempt.waits_for_replay or attempt.follows_run}
         | _find_unsettled(work, withdrawals)
         | _find_behind_refunds(work, {id_: withdrawals[id_] for id_ in preceding & withdrawals.keys()})
         | store.find_open_attempts(work.connection, unknown, [Purpose.ENROLMENT])
@@ -125,7 +136,10 @@ def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]
 def defer_resumptions(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:
     """Defer withdrawals whose cooling-off is over until the events that arrived during it are booked."""
     due = store.find_due_withdrawals(work.connection, payout_ids, now=work.now)
-    payouts = {one.payout_id: _Payout(one.shop_id, one.seller_id, one.since) for one in due}
+    payouts = {
+        withdrawal.payout_id: _Payout(withdrawal.shop_id, withdrawal.seller_id, withdrawal.since)
+        for withdrawal in due
+    }
     return _await_sellers(work, payouts, ResumeWithdrawal)
 
 
@@ -138,14 +152,14 @@ def defer_runs(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:
     """
     runs = store.find_undecided_runs(work.connection, payout_ids)
     payouts = {
-        one.payout_id: _Payout(one.shop_id, one.seller_id, _arrival(one), one.precedes_replayed)
-        for one in runs
+        run.payout_id: _Payout(run.shop_id, run.seller_id, _arrival(run), run.precedes_replayed)
+        for run in runs
     }
     deferred = _await_sellers(work, payouts, DecideRuns)
-    ready = [one for one in runs if one.payout_id not in deferred]
-    preceding = {one.payout_id: (one.shop_id, one.seller_id) for one in ready if one.precedes_replayed}
+    ready = [run for run in runs if run.payout_id not in deferred]
+    preceding = {run.payout_id: (run.shop_id, run.seller_id) for run in ready if run.precedes_replayed}
     later = sorted(
-        {one.payout_id for one in ready if one.follows_withdrawal or one.follows_lost_backlog}
+        {run.payout_id for run in ready if run.follows_withdrawal or run.follows_lost_backlog}
         | _find_behind_refunds(work, preceding)
     )
     work.command_for_each(PAYOUT_BANK, later, lambda ids: DecideRuns(payout_ids=ids), delay_ms=_LOOK_AGAIN_MS)
@@ -160,8 +174,8 @@ def defer_delayed_transfers(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set
     """
     recently = work.now - _VERDICT_LAG
     payouts = {
-        one.payout_id: _Payout(one.shop_id, one.seller_id, max(one.created_at, recently))
-        for one in store.find_delayed_transfers(work.connection, payout_ids, before=recently)
+        transfer.payout_id: _Payout(transfer.shop_id, transfer.seller_id, max(transfer.created_at, recently))
+        for transfer in store.find_delayed_transfers(work.connection, payout_ids, before=recently)
     }
     return _await_sellers(work, payouts, SubmitTransfer)
 
@@ -176,10 +190,11 @@ def defer_for_verdicts(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID
     return defer_commands(
         work,
         {
-            one.payout_id: Prerequisite(
-                max(one.allowed_at, work.now - _VERDICT_LAG), seller_subject(one.shop_id, one.seller_id)
+            transfer.payout_id: Prerequisite(
+                max(transfer.allowed_at, work.now - _VERDICT_LAG),
+                seller_subject(transfer.shop_id, transfer.seller_id),
             )
-            for one in store.find_transfers_needing_verdicts(work.connection, payout_ids)
+            for transfer in store.find_transfers_needing_verdicts(work.connection, payout_ids)
         },
         awaits=_BEFORE_CHANGES,
         queue=PAYOUT_BANK,
@@ -192,7 +207,10 @@ def defer_refunds(work: UnitOfWork, refund_keys: Iterable[UUID]) -> set[UUID]:
     unsent = store.find_unsent_refunds(work.connection, refund_keys)
     return defer_commands(
         work,
-        {one.refund_key: Prerequisite(one.since, order_subject(one.shop_id, one.order_id)) for one in unsent},
+        {
+            refund.refund_key: Prerequisite(refund.since, order_subject(refund.shop_id, refund.order_id))
+            for refund in unsent
+        },
         awaits=_BEFORE_REFUNDS,
         queue=PAYOUT_BANK,
         command=SubmitRefund,
@@ -224,20 +242,20 @@ def _defer_payouts(
     if not payouts:
         return set()
     of_sellers = {
-        id_: Prerequisite(one.since, seller_subject(one.shop_id, one.seller_id))
-        for id_, one in payouts.items()
+        id_: Prerequisite(payout.since, seller_subject(payout.shop_id, payout.seller_id))
+        for id_, payout in payouts.items()
     }
     # A new refund may be waiting for the end of the replay, and so for a replayed withdrawal and those before
     # it. `_find_behind_refunds` makes the latter wait for all other refunds.
     of_balances = {
-        id_: Prerequisite(one.since, balance_subject(one.shop_id, one.seller_id))
-        for id_, one in payouts.items()
-        if one.since != NEVER and not one.precedes_replayed
+        id_: Prerequisite(payout.since, balance_subject(payout.shop_id, payout.seller_id))
+        for id_, payout in payouts.items()
+        if payout.since != NEVER and not payout.precedes_replayed
     }
-    subjects = {one.subject for one in (*of_sellers.values(), *of_balances.values())}
+    subjects = {prerequisite.subject for prerequisite in (*of_sellers.values(), *of_balances.values())}
     deferrer = CommandDeferrer(work, subjects, awaits=_BEFORE_WITHDRAWALS)
     deferred = deferrer.defer(of_sellers, queue=queue, command=command)
-    others = {id_: one for id_, one in of_balances.items() if id_ not in deferred}
+    others = {id_: prerequisite for id_, prerequisite in of_balances.items() if id_ not in deferred}
     return deferred | deferrer.defer(others, queue=queue, command=command)
 
 
@@ -248,7 +266,9 @@ def _await_sellers(
 ) -> set[UUID]:
     """Defer payouts until earlier events, with their password checks and clawbacks, are booked."""
     deferred = _defer_payouts(work, payouts, queue=PAYOUT_BANK, command=command)
-    ready = {id_: (one.shop_id, one.seller_id) for id_, one in payouts.items() if id_ not in deferred}
+    ready = {
+        id_: (payout.shop_id, payout.seller_id) for id_, payout in payouts.items() if id_ not in deferred
+    }
     later = sorted(_find_unsettled(work, ready))
     work.command_for_each(PAYOUT_BANK, later, lambda ids: command(payout_ids=ids), delay_ms=_LOOK_AGAIN_MS)
     return deferred.union(later)

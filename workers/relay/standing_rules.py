@@ -30,6 +30,6 @@ def apply_standing_rules(work: UnitOfWork, is_empty: Mapping[str, bool]) -> None
         paying = [ids[0] for ids in find_paid_in_full(work.connection, credit_ids).values()]
         work.command_for_each(PAYMENT_MATCH, paying, lambda ids: MatchCredits(credit_ids=ids))
     if credit_ids and rules.returns and is_empty[PAYOUT_BANK]:
-        due = [one.credit_id for one in find_due_returns(work, credit_ids)[:_CHANGES_PER_SCAN]]
+        due = [credit.credit_id for credit in find_due_returns(work, credit_ids)[:_CHANGES_PER_SCAN]]
         due = leave_out_deferred(work.connection, ReturnDueCredits.NAME, due)
         work.command_for_each(PAYOUT_BANK, due, lambda ids: ReturnDueCredits(credit_ids=ids))

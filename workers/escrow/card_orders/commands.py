@@ -188,7 +188,8 @@ class CorrectCardOrder(Command):
         context.require_finalized(CARD_TOTALS, "would charge the order again")
         context.require_shop(self.shop)
         locked = lock_orders(work.connection, [(self.shop, self.order)], exclusive=True).values()
-        order = next(iter(find_orders(work.connection, [one.payment_id for one in locked]).values()), None)
+        payment_ids = [payment.payment_id for payment in locked]
+        order = next(iter(find_orders(work.connection, payment_ids).values()), None)
         if order is None:
             raise CommandFailed(f"shop {self.shop} has no card order {self.order}")
         if order.follows_totals or not order.is_paid:
@@ -220,8 +221,9 @@ def _restore_refunds(work: UnitOfWork, losses: Losses, order: CardOrder) -> None
     of_order = card_store.find_parts(work.connection, [order.payment_id])[order.payment_id]
     parts = {(part.refund_key, part.hold_id): part for part in of_order if part.refund_key in keys}
     put_back(losses.allocation, taken)
-    for one in taken:
-        parts[one.refund_key or one.part_id, one.hold_id].open_minor += one.amount_minor
+    for deduction in taken:
+        refund_key = deduction.refund_key or deduction.part_id
+        parts[refund_key, deduction.hold_id].open_minor += deduction.amount_minor
     card_store.write_ended(work.connection, list(parts.values()))
     card_store.write_open(work.connection, list(parts.values()), now=work.now)
     # The allocation's own copy of these refunds is for bank transfers, and is not saved.

@@ -141,7 +141,7 @@ class Losses:
         self._take(shares)
         held = [order for order in orders if self.allocation.holds_of[order.payment_id]]
         mark_card_chargebacks_allocated(
-            work.connection, {one.payment_id: one.chargeback_minor for one in held}
+            work.connection, {order.payment_id: order.chargeback_minor for order in held}
         )
         wake(work, [order.payment_id for order in held])
 

@@ -70,7 +70,8 @@ class AddClawback(Command):
         currency = self.key.currency
         balances = read_seller_balances(connection, self.shop, {self.seller})
         available, owed = next(
-            ((one.available, one.owed) for one in balances if one.currency == currency), (0, 0)
+            ((balance.available, balance.owed) for balance in balances if balance.currency == currency),
+            (0, 0),
         )
         taken = min(available, self.amount.minor)
         return [

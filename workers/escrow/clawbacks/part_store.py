@@ -211,7 +211,7 @@ def mark_parts_returned(
 
     `released` maps each to (amount released, seller's remaining debt), or to None if nothing was released.
     """
-    outcomes = [one or (None, None) for one in released.values()]
+    outcomes = [outcome or (None, None) for outcome in released.values()]
     connection.execute(
         text("""
             UPDATE taken_parts SET returned_at = :now, released_minor = given.released, owed_minor =

@@ -268,9 +268,9 @@ def _put_back_to_refund(allocation: Allocation, part: TakenPart, refund_key: UUI
     """Restore a chargeback deduction to its refund. A settled refund becomes `failed`, to be retried."""
     unsent = allocation.refunds[refund_key, part.hold_id]
     if unsent.state == "settled":
-        for one in allocation.refunds.values():
-            if one.refund_key == refund_key:
-                one.state, one.open_minor = "failed", 0
+        for refund_part in allocation.refunds.values():
+            if refund_part.refund_key == refund_key:
+                refund_part.state, refund_part.open_minor = "failed", 0
         log.error("refund_lacks_a_part", refund_key=str(refund_key), amount_minor=part.amount_minor)
     unsent.open_minor += part.amount_minor
     allocation.changed_refunds.add(refund_key)

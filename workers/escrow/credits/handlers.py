@@ -76,7 +76,8 @@ def _book(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
     replay = find_replay_position(work.connection) if any(event.is_replayed for event in events) else None
     # A replayed request counts against the limit of the day on which it first arrived.
     times = [
-        min(replay.processing_time, work.now) if replay and one.is_replayed else work.now for one in events
+        min(replay.processing_time, work.now) if replay and event.is_replayed else work.now
+        for event in events
     ]
     credits_ = [_credit(event, at.astimezone(UTC).date()) for event, at in zip(events, times, strict=True)]
     booking = CreditBooking(work, credits_)

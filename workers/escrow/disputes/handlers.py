@@ -177,7 +177,7 @@ def _await_chargebacks(work: UnitOfWork, events: Sequence[InboundEvent], queue: 
         for event, data in refunds
         if (
             sellers := released.get((event.sender_id, data.order_id), set())
-            & {one.seller_id for one in data.refunds}
+            & {refund.seller_id for refund in data.refunds}
         )
     ]
     if not late:
@@ -257,7 +257,7 @@ def _lock(work: UnitOfWork, events: Sequence[InboundEvent]) -> WorkingSet:
         (event.sender_id, event.data.order_id) for event in events if isinstance(event.data, NAMES_ORDER)
     } | {(dispute.shop_id, dispute.order_id) for dispute in disputes.values()}
     may_change = any(
-        isinstance(one.data, OrderCancelled | RefundRequested | DisputeResolved) for one in events
+        isinstance(event.data, OrderCancelled | RefundRequested | DisputeResolved) for event in events
     )
     orders = store.lock_orders(work.connection, order_keys, exclusive=may_change)
     return WorkingSet(
@@ -290,7 +290,7 @@ def _open_dispute(
         refuse_keeping_key(work, [(event, _UNKNOWN_ORDER)], rejection_of)
         return True
     # A suspended shop may open a dispute too: it moves no money, and the holds' periods keep running.
-    seller_ids = None if data.seller_ids is None else [SellerId(one) for one in data.seller_ids]
+    seller_ids = None if data.seller_ids is None else [SellerId(seller_id) for seller_id in data.seller_ids]
     decision = decide_dispute(working_set.holds_of(order), seller_ids, is_card=order.is_reduced_card)
     dispute_key = key_id("dispute", event.sender_id, data.dispute_id)
     frozen = () if isinstance(decision, Refused) else decision.holds

@@ -99,7 +99,8 @@ def release_hold(transactions: Transactions, commands: Sequence[ReleaseHold]) ->
 
 def _report(done: "_Released") -> None:
     # Waiting for a buyer's payment or for a dispute is no lag.
-    for since, holds in Counter([last_allowed_at(one.hold, now=done.at) for one in done.releases]).items():
+    allowed_at = [last_allowed_at(release.hold, now=done.at) for release in done.releases]
+    for since, holds in Counter(allowed_at).items():
         observe_repeated(RELEASE_LAG_SECONDS, (done.at - since).total_seconds(), times=holds)
     if done.unfunded:
         HOLDS_AWAITING_CREDIT.inc(len(done.unfunded))

@@ -98,10 +98,11 @@ def restore_lost(connection: Connection, known: Iterable[Interruption], *, now: 
             text("SELECT shop_id, started_at, ended_at FROM interruptions WHERE cause = 'pause'")
         )
     }
-    for key, one in {(one.shop_id, one.started_at): one for one in known}.items():
-        if key not in is_open or (is_open[key] and one.ended_at is not None):
-            ended_at = max(one.started_at, one.ended_at or now)
-            record_outage(connection, one.started_at, ended_at, shop_id=one.shop_id)
+    latest = {(version.shop_id, version.started_at): version for version in known}
+    for key, interruption in latest.items():
+        if key not in is_open or (is_open[key] and interruption.ended_at is not None):
+            ended_at = max(interruption.started_at, interruption.ended_at or now)
+            record_outage(connection, interruption.started_at, ended_at, shop_id=interruption.shop_id)
 
 
 def pause_releases(connection: Connection, shop_id: ShopId | None, *, by: str, why: str) -> bool:

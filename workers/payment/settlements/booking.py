@@ -61,9 +61,9 @@ def book_next_step(
 def _match_entries(work: UnitOfWork, shop_id: ShopId, currency: str) -> bool:
     # Include other shops' settlements: an entry that also matches one of them is ambiguous.
     waiting = store.find_waiting(work.connection, currency)
-    if not any(one.shop_id == shop_id for one in waiting):
+    if not any(settlement.shop_id == shop_id for settlement in waiting):
         return False
-    amounts = {amount_minor for one in waiting for amount_minor in ways_to_pay(one, waiting)}
+    amounts = {amount_minor for settlement in waiting for amount_minor in ways_to_pay(settlement, waiting)}
     for match in decide_matches(waiting, store.find_unused_entries(work.connection, currency, amounts)):
         if match.settlements[0].shop_id == shop_id:
             entry = match.entry and store.lock_unused_entry(work.connection, match.entry)
@@ -75,7 +75,7 @@ def _match_entries(work: UnitOfWork, shop_id: ShopId, currency: str) -> bool:
 
 def book_match(work: UnitOfWork, match: SettlementMatch) -> None:
     """Mark settlements as paid, and move their locked bank entry from suspense to the shop's `clearing`."""
-    keys = [one.settlement_key for one in match.settlements]
+    keys = [settlement.settlement_key for settlement in match.settlements]
     store.mark_counted(work.connection, keys, match.entry, now=work.now)
     if match.entry is not None:
         kinds = (_K.SETTLEMENT_RECEIVED, _K.SETTLEMENT_DEBITED)

@@ -144,23 +144,27 @@ class MatchSettlement(Command):
 
     def execute(self, context: Context) -> Result:
         provider, wanted = _require_provider(context, self.name), (self.name, self.settlement)
-        for one in store.find_waiting(context.connection):
-            if (one.provider, one.settlement_id) == wanted:
-                store.lock_clearing(context.connection, provider.shop_id, one.currency)
-                waiting = store.find_waiting(context.connection, one.currency)
-                if one in waiting:
+        for settlement in store.find_waiting(context.connection):
+            if (settlement.provider, settlement.settlement_id) == wanted:
+                store.lock_clearing(context.connection, provider.shop_id, settlement.currency)
+                waiting = store.find_waiting(context.connection, settlement.currency)
+                if settlement in waiting:
                     break
         else:
             raise CommandFailed(
                 f"settlement {self.settlement} waits for no bank entry: see `holdfast provider settlements`"
             )
         if self.from_shop:
-            return _pay_from_shop(context, one)
-        entry = None if self.line is None else _lock_entry(context, one.bank_id, self.line, provider.shop_id)
-        amount_minor, currency = (entry.amount_minor, entry.currency) if entry else (0, one.currency)
-        paid = ways_to_pay(one, waiting).get(amount_minor)
-        amount, net = money(amount_minor, currency), money(one.net_minor, one.currency)
-        if paid is None or currency != one.currency:
+            return _pay_from_shop(context, settlement)
+        entry = (
+            None
+            if self.line is None
+            else _lock_entry(context, settlement.bank_id, self.line, provider.shop_id)
+        )
+        amount_minor, currency = (entry.amount_minor, entry.currency) if entry else (0, settlement.currency)
+        paid = ways_to_pay(settlement, waiting).get(amount_minor)
+        amount, net = money(amount_minor, currency), money(settlement.net_minor, settlement.currency)
+        if paid is None or currency != settlement.currency:
             raise CommandFailed(
                 f"the entry is {amount}, the settlement {net}"
                 if entry
@@ -168,8 +172,8 @@ class MatchSettlement(Command):
                 " the last positive settlement of those that add up to 0"
             )
         book_match(context.work, SettlementMatch(paid, entry))
-        request_booking(context.work, [one.settlement_key])
-        details = {"bank": one.bank_id, "statement_line": self.line}
+        request_booking(context.work, [settlement.settlement_key])
+        details = {"bank": settlement.bank_id, "statement_line": self.line}
         details_with_amount = {**details, "amount": amount_minor, "currency": currency}
         context.record("settlement_matched", "/".join(wanted), details_with_amount)
         if entry is None:
@@ -303,9 +307,9 @@ class ResolveLine(Command):
         review_store.assign_to_order(connection, line.line_key, order.provider_reference, kind)
         # Ask the rules that will book it. A refusal rolls the assignment back.
         lines = store.find_open_lines(connection, provider.shop_id, currency, for_lines=[line.line_key])
-        orders = store.find_orders(connection, {one.payment_id for one in lines if one.payment_id})
+        orders = store.find_orders(connection, {other.payment_id for other in lines if other.payment_id})
         plan = decide_lines(lines, orders, Cover(_UNLIMITED_MINOR, _UNLIMITED_MINOR, _UNLIMITED_MINOR))
-        if any(one.line_key == line.line_key for one in plan.to_waiting):
+        if any(other.line_key == line.line_key for other in plan.to_waiting):
             return kind
         is_changed = (order.provider_reference, kind) != (line.order_reference, line.kind)
         is_part = (
@@ -374,10 +378,11 @@ class BookDeposit(Command):
     def _require_no_settlement(self, context: Context, provider: str, entry: BankEntry) -> None:
         refusal = f"credit {self.line} is from provider {provider}"
         waiting = store.find_waiting(context.connection, entry.currency)
-        for one in waiting:
-            if entry.amount_minor in ways_to_pay(one, waiting):
+        for settlement in waiting:
+            if entry.amount_minor in ways_to_pay(settlement, waiting):
                 raise CommandFailed(
-                    f"{refusal}, and may pay settlement {one.settlement_id}: use `holdfast provider match`"
+                    f"{refusal}, and may pay settlement {settlement.settlement_id}:"
+                    " use `holdfast provider match`"
                 )
         if not self.from_provider:
             raise CommandFailed(

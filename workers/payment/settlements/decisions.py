@@ -38,13 +38,15 @@ def ways_to_pay(settlement: Settlement, waiting: Iterable[Settlement]) -> dict[i
     """
     ways: dict[int, tuple[Settlement, ...]] = {settlement.net_minor: (settlement,)}
     same = [
-        one for one in waiting if (one.provider, one.bank_id) == (settlement.provider, settlement.bank_id)
+        other
+        for other in waiting
+        if (other.provider, other.bank_id) == (settlement.provider, settlement.bank_id)
     ]
-    negative = [one for one in same if one.net_minor < 0]
+    negative = [other for other in same if other.net_minor < 0]
     if negative and settlement.net_minor > 0:
         for carried in (negative, same[same.index(negative[0]) : same.index(settlement)]):
             ways.setdefault(
-                settlement.net_minor + sum(one.net_minor for one in carried), (settlement, *carried)
+                settlement.net_minor + sum(other.net_minor for other in carried), (settlement, *carried)
             )
     return ways
 
@@ -61,13 +63,16 @@ def decide_matches(waiting: Sequence[Settlement], entries: Iterable[BankEntry]) 
         by_amount[entry.bank_id, entry.amount_minor].append(entry)
     fitting = [
         (group, entry, is_named)
-        for one in waiting
-        if one.net_minor
-        for amount_minor, group in ways_to_pay(one, waiting).items()
-        for entry in by_amount[one.bank_id, amount_minor]
-        for is_named in (_carries(entry.wording, one.settlement_id),)
-        if entry.shop_id in {None, one.shop_id}
-        and (is_named or (one.payer_account is not None and entry.counter_account == one.payer_account))
+        for settlement in waiting
+        if settlement.net_minor
+        for amount_minor, group in ways_to_pay(settlement, waiting).items()
+        for entry in by_amount[settlement.bank_id, amount_minor]
+        for is_named in (_carries(entry.wording, settlement.settlement_id),)
+        if entry.shop_id in {None, settlement.shop_id}
+        and (
+            is_named
+            or (settlement.payer_account is not None and entry.counter_account == settlement.payer_account)
+        )
     ]
     named = {
         id_
@@ -76,13 +81,13 @@ def decide_matches(waiting: Sequence[Settlement], entries: Iterable[BankEntry]) 
         for id_ in (group[0].settlement_key, entry.entry_id)
     }
     pairs = [
-        (group, entry, (*(one.settlement_key for one in group), entry.entry_id))
+        (group, entry, (*(settlement.settlement_key for settlement in group), entry.entry_id))
         for group, entry, is_named in fitting
         if is_named or named.isdisjoint((group[0].settlement_key, entry.entry_id))
     ]
     uses = Counter(id_ for _, _, ids in pairs for id_ in ids)
     return [
-        *(SettlementMatch((one,), None) for one in waiting if not one.net_minor),
+        *(SettlementMatch((settlement,), None) for settlement in waiting if not settlement.net_minor),
         *(SettlementMatch(group, entry) for group, entry, ids in pairs if all(uses[id_] == 1 for id_ in ids)),
     ]
 
@@ -186,7 +191,7 @@ def sum_excess(lines: Sequence[Line], orders: Mapping[UUID, CardOrder]) -> int:
         max(
             0,
             change.fee_minor
-            - sum(one.line.open_fee_minor for one in change.effects if one.line.gross_minor > 0),
+            - sum(effect.line.open_fee_minor for effect in change.effects if effect.line.gross_minor > 0),
         )
         for change in _classify(lines, orders)[1]
     )

@@ -159,7 +159,7 @@ class OrderBooking:
         if self._positions:
             write_card_positions(connection, self._positions, now=work.now)
         changed: list[CardFunding | CardPosition] = [*self._funding, *self._positions]
-        released_unfunded = wake(work, [one.payment_id for one in changed if one.credited_minor])
+        released_unfunded = wake(work, [change.payment_id for change in changed if change.credited_minor])
         unsettled = sorted(released_unfunded | self._reversed)
         work.command_for_each(ESCROW_RELEASE, unsettled, lambda ids: SettleClawbacks(payment_ids=ids))
 
@@ -197,20 +197,23 @@ class OrderBooking:
         if not self._settling:
             return
         work = self._work
-        parts_of = card_store.find_parts(work.connection, [one.order.payment_id for one in self._settling])
+        parts_of = card_store.find_parts(
+            work.connection, [settling.order.payment_id for settling in self._settling]
+        )
         changed: list[CardPart] = []
         ended: list[tuple[CardOrder, CardPart, UUID]] = []
-        for one in self._settling:
+        for settling in self._settling:
+            of_order = parts_of[settling.order.payment_id]
             of_refund: dict[UUID, list[CardPart]] = defaultdict(list)
-            for part in parts_of[one.order.payment_id]:
+            for part in of_order:
                 of_refund[part.refund_key].append(part)
-            for refund_key, cause_id in self._move_parts(one, parts_of[one.order.payment_id]).items():
+            for refund_key, cause_id in self._move_parts(settling, of_order).items():
                 parts = of_refund[refund_key]
                 changed += parts
-                if one.minor > 0 and not any(part.open_minor for part in parts):
-                    ended.append((one.order, parts[0], cause_id))
-                elif one.has_failed:
-                    emit_refund_failed(work, one.order, parts[0], cause_id, REVERSED_BY_PROVIDER)
+                if settling.minor > 0 and not any(part.open_minor for part in parts):
+                    ended.append((settling.order, parts[0], cause_id))
+                elif settling.has_failed:
+                    emit_refund_failed(work, settling.order, parts[0], cause_id, REVERSED_BY_PROVIDER)
         card_store.write_open(work.connection, changed, now=work.now)
         emitted = find_emitted(work.connection, [_settled_id(part) for _, part, _ in ended])
         for order, part, cause_id in ended:
@@ -218,23 +221,27 @@ class OrderBooking:
             event_id = _settled_id(part) if is_first else derive_id(EventKind.REFUND_SETTLED, cause_id)
             _emit_refund_settled(work, order, part, event_id)
 
-    def _move_parts(self, one: _Settling, parts: Sequence[CardPart]) -> dict[UUID, UUID]:
+    def _move_parts(self, settling: _Settling, parts: Sequence[CardPart]) -> dict[UUID, UUID]:
         """Settle the oldest parts, or reopen the newest; return a cause for each refund that has changed."""
         moves = [
-            (_K.CARD_REFUND_OFFSET, one.offset_minor),
-            (_K.CARD_REFUND_SETTLED, one.minor - one.offset_minor),
+            (_K.CARD_REFUND_OFFSET, settling.offset_minor),
+            (_K.CARD_REFUND_SETTLED, settling.minor - settling.offset_minor),
         ]
-        if one.minor < 0:
-            moves, parts = [(_K.CARD_REFUND_REOPENED, -one.minor)], parts[::-1]
+        if settling.minor < 0:
+            moves, parts = [(_K.CARD_REFUND_REOPENED, -settling.minor)], parts[::-1]
         causes: dict[UUID, UUID] = {}
         for kind, minor in moves:
-            shares = take_in_order(minor, [p.open_minor if one.minor > 0 else p.settled_minor for p in parts])
+            shares = take_in_order(
+                minor, [p.open_minor if settling.minor > 0 else p.settled_minor for p in parts]
+            )
             if sum(shares) != minor:
-                raise RuntimeError(f"the refunds of order {one.order.order_id} do not match its totals")
+                raise RuntimeError(f"the refunds of order {settling.order.order_id} do not match its totals")
             for part, share in zip(parts, shares, strict=True):
                 if share:
-                    part.open_minor -= share if one.minor > 0 else -share
-                    causes[part.refund_key] = self.adjust(one.order, kind, one.cause_id, share, part)
+                    part.open_minor -= share if settling.minor > 0 else -share
+                    causes[part.refund_key] = self.adjust(
+                        settling.order, kind, settling.cause_id, share, part
+                    )
         return causes
 
     def _pair(self, change: OrderChange) -> None:
@@ -258,7 +265,9 @@ class OrderBooking:
         if not self._paired:
             return
         work = self._work
-        parts_of = card_store.find_parts(work.connection, {one.payment_id for one in self._paired.values()})
+        parts_of = card_store.find_parts(
+            work.connection, {order.payment_id for order in self._paired.values()}
+        )
         for key, order in self._paired.items():
             parts = [part for part in parts_of[order.payment_id] if part.refund_key == key]
             for part in parts:

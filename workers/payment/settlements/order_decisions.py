@@ -68,8 +68,8 @@ class CardOrder(Struct, frozen=True, gc=False):
         """Return the order after a refund has taken over its chargeback; the shop's cost is unchanged."""
         totals, position, minor = self.totals, self.position, sum(parts_minor.values())
         shares = tuple(
-            structs.replace(one, room_minor=one.room_minor - parts_minor.get(one.seller_id, 0))
-            for one in totals.shares
+            structs.replace(share, room_minor=share.room_minor - parts_minor.get(share.seller_id, 0))
+            for share in totals.shares
         )
         offset_minor = min(minor, self.chargeback_minor)
         return structs.replace(
@@ -130,7 +130,9 @@ class OrderChange(Struct, frozen=True, gc=False):
 
     def find_unrequested_refunds(self) -> list[Line]:
         """Return its refund lines if they are charged to sellers for lack of a request."""
-        lines = [one.line for one in self.effects if one.line.kind is _K.REFUND and not one.refund_keys]
+        lines = [
+            effect.line for effect in self.effects if effect.line.kind is _K.REFUND and not effect.refund_keys
+        ]
         if lines and self.totals is not None:
             chargeback_minor = _chargeback_minor(self.totals, decide_position(self.totals))
             return lines if chargeback_minor > self.order.chargeback_minor else []

@@ -153,13 +153,19 @@ class CombineCredits(Command):
             shop_id=self.shop,
             order_id=self.order,
         )
-        for one in combined:
-            if not one.again:
-                details = {"credit_id": one.credit_id, "bank": self.bank, "amount": one.amount_minor}
-                details |= {"short": one.short_minor, "netted": one.netted_minor, "currency": one.currency}
+        for assigned in combined:
+            if not assigned.again:
+                details = {
+                    "credit_id": assigned.credit_id,
+                    "bank": self.bank,
+                    "amount": assigned.amount_minor,
+                    "short": assigned.short_minor,
+                    "netted": assigned.netted_minor,
+                    "currency": assigned.currency,
+                }
                 context.record("credit_combined", f"{self.shop}/{self.order}", details)
         # The first credit carries the shortage or surplus.
-        first, amount_minor = combined[0], sum(one.amount_minor for one in combined)
+        first, amount_minor = combined[0], sum(assigned.amount_minor for assigned in combined)
         return Result(
             {
                 "shop": self.shop,

@@ -336,13 +336,15 @@ def decide_reversals(debits: Iterable[OpenDebit], credits_: Iterable[ReversibleC
     reversible = sorted(credits_, key=lambda c: (not c.is_unused, c.credit.credit_id))
     by_line: dict[tuple[str, str, str], list[ReversibleCredit]] = defaultdict(list)
     by_reference: dict[tuple[str, str, str], list[ReversibleCredit]] = defaultdict(list)
-    for one in reversible:
-        by_line[one.bank_id, one.credit.currency, one.statement_line].append(one)
+    for candidate in reversible:
+        by_line[candidate.bank_id, candidate.credit.currency, candidate.statement_line].append(candidate)
         # The bank knows only the whole credit.
-        if not one.is_part:
-            by_reference[one.bank_id, one.credit.currency, one.credit.reference].append(one)
-    left = {one.credit.credit_id: one.credit.amount_minor for one in reversible}
-    surplus = {one.credit.credit_id: one.surplus_minor for one in reversible}
+        if not candidate.is_part:
+            by_reference[candidate.bank_id, candidate.credit.currency, candidate.credit.reference].append(
+                candidate
+            )
+    left = {candidate.credit.credit_id: candidate.credit.amount_minor for candidate in reversible}
+    surplus = {candidate.credit.credit_id: candidate.surplus_minor for candidate in reversible}
     pairs: list[Reversal] = []
     for debit in sorted(debits, key=lambda d: (d.takes_back is None, d.debit_id)):
         if debit.takes_back is None:

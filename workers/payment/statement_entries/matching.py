@@ -360,7 +360,9 @@ def accept_differences(work: UnitOfWork, credit_ids: Sequence[UUID]) -> None:
     credits_ = store.lock_open_credits(work.connection, references)
     payments = store.lock_unfunded_payments(work.connection, references) if credits_ else []
     credits_ = leave_out_freed(credits_, payments)
-    refunds = store.find_unsent_refunds(work.connection, [one.payment_id for one in payments], now=work.now)
+    refunds = store.find_unsent_refunds(
+        work.connection, [payment.payment_id for payment in payments], now=work.now
+    )
     matches = _match_sums(work, credits_, payments, refunds)
     used = {id_ for match in matches for id_ in (match.credit.credit_id, match.payment.payment_id)}
     matches += _match_shortages(

@@ -112,7 +112,7 @@ def lock_reversible_credits(
 
 
 def _as_reversible(row: Row[Any], parts: Sequence[Row[Any]] = ()) -> ReversibleCredit:
-    left_minor = sum(one.amount_minor - one.taken_minor for one in parts or [row])
+    left_minor = sum(entry.amount_minor - entry.taken_minor for entry in parts or [row])
     return ReversibleCredit(
         row.bank_id,
         row.statement_line,

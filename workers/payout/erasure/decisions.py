@@ -21,13 +21,13 @@ class OpenBusiness:
 def find_obstacles(business: OpenBusiness) -> list[str]:
     """Return each reason why the seller cannot be erased now; none if they can."""
     obstacles = [
-        f"{money(minor, one.currency)} {what}"
-        for one in business.balances
+        f"{money(minor, balance.currency)} {what}"
+        for balance in business.balances
         for minor, what in (
-            (one.available, "is available"),
-            (one.held, "is held for open orders"),
-            (one.in_payout, "is being paid out"),
-            (one.owed, "is owed by the seller"),
+            (balance.available, "is available"),
+            (balance.held, "is held for open orders"),
+            (balance.in_payout, "is being paid out"),
+            (balance.owed, "is owed by the seller"),
         )
         if minor
     ]

@@ -18,19 +18,23 @@ def with_stop_report(result: Result, covered: Iterable[OpenTransfer]) -> Result:
 
     Read them after the stop is written, under `lock_pauses` or `block_uploads`.
     """
-    held = [one for one in covered if one.verdict is not GateVerdict.SEND and one.stage is not Stage.REJECTED]
-    stopped = [one for one in held if one.stage in UNSENT]
-    gone = [one for one in held if one.stage not in UNSENT]
+    held = [
+        transfer
+        for transfer in covered
+        if transfer.verdict is not GateVerdict.SEND and transfer.stage is not Stage.REJECTED
+    ]
+    stopped = [transfer for transfer in held if transfer.stage in UNSENT]
+    gone = [transfer for transfer in held if transfer.stage not in UNSENT]
     lines = [f"stopped: {line}" for line in describe_transfers(stopped)]
     lines += [f"the bank may already have: {line}" for line in describe_transfers(gone)]
     if gone:
         lines.append("ask the bank to recall what it has")
-    if any(one.stage is Stage.FILE for one in stopped):
+    if any(transfer.stage is Stage.FILE for transfer in stopped):
         lines.append("a payment file now waits with all its payments: see `holdfast bank files list`")
     data = {
         **cast("Mapping[str, object]", result.data),
-        "stopped": [one.end_to_end_id for one in stopped],
-        "may_be_at_bank": [one.end_to_end_id for one in gone],
+        "stopped": [transfer.end_to_end_id for transfer in stopped],
+        "may_be_at_bank": [transfer.end_to_end_id for transfer in gone],
     }
     return replace(result, data=data, text=[cast("str", result.text), *lines] if lines else result.text)
 
@@ -38,7 +42,7 @@ def with_stop_report(result: Result, covered: Iterable[OpenTransfer]) -> Result:
 def describe_leaving(transfers: Iterable[OpenTransfer]) -> list[str]:
     """Describe the transfers that nothing holds, and that the bank is not known to have."""
     return describe_transfers(
-        [one for one in transfers if one.verdict is GateVerdict.SEND and is_unsent(one)]
+        [transfer for transfer in transfers if transfer.verdict is GateVerdict.SEND and is_unsent(transfer)]
     )
 
 
@@ -57,11 +61,11 @@ def describe_transfer(transfer: OpenTransfer) -> str:
 
 def describe_transfers(transfers: Sequence[OpenTransfer]) -> list[str]:
     """Return one line for each transfer; of many, the largest and then the total of the others."""
-    ordered = sorted(transfers, key=lambda one: -one.amount)
-    lines = [describe_transfer(one) for one in ordered[:_NAMED_AT_MOST]]
+    ordered = sorted(transfers, key=lambda transfer: -transfer.amount)
+    lines = [describe_transfer(transfer) for transfer in ordered[:_NAMED_AT_MOST]]
     totals = Counter[str]()
-    for one in ordered[_NAMED_AT_MOST:]:
-        totals[one.currency] += one.amount
+    for transfer in ordered[_NAMED_AT_MOST:]:
+        totals[transfer.currency] += transfer.amount
     if totals:
         amounts = ", ".join(money(minor, currency) for currency, minor in sorted(totals.items()))
         lines.append(f"{len(ordered) - _NAMED_AT_MOST} more, of {amounts}")

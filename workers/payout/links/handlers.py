@@ -92,7 +92,9 @@ def require_links(
     uses up no withdrawal id.
     """
     asking = [
-        one for one in events if one.is_agent and isinstance(one.data, EventData) and one.data.needs_link
+        event
+        for event in events
+        if event.is_agent and isinstance(event.data, EventData) and event.data.needs_link
     ]
     if not asking:
         return list(events), []
@@ -101,7 +103,7 @@ def require_links(
     linked = store.find_linked(work.connection, _find_arrivals(work, asking))
     # A duplicate gets its first answer again, whatever has become of the link.
     seen = find_seen(work.connection, subjects.keys())
-    unlinked = [one for one, has in zip(asking, linked, strict=True) if not has and one.key not in seen]
+    unlinked = [event for event, has in zip(asking, linked, strict=True) if not has and event.key not in seen]
     deferrals = deferrer.defer(unlinked)
     if rejected := leave_out(unlinked, deferrals):
         for event in take_in(work, rejected, answer_ids=partial(map, _no_link_id), rejection=rejection):

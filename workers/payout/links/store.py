@@ -127,10 +127,10 @@ def find_linked(connection: Connection, arrivals: Sequence[Arrival]) -> list[boo
                 ORDER BY place
             """),
             {
-                "shops": [one.shop_id for one in arrivals],
-                "sellers": [one.seller_id for one in arrivals],
-                "times": [one.earliest_at for one in arrivals],
-                "replayed": [one.is_replayed for one in arrivals],
+                "shops": [arrival.shop_id for arrival in arrivals],
+                "sellers": [arrival.seller_id for arrival in arrivals],
+                "times": [arrival.earliest_at for arrival in arrivals],
+                "replayed": [arrival.is_replayed for arrival in arrivals],
             },
         )
     )

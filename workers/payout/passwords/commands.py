@@ -122,7 +122,9 @@ class ResetPassword(Command):
     def facts(self, connection: Connection) -> Facts:
         request = find_latest(connection, self.shop, self.seller)
         balances = read_seller_balances(connection, self.shop, {self.seller})
-        available = ", ".join(money(one.available, one.currency) for one in balances if one.available)
+        available = ", ".join(
+            money(balance.available, balance.currency) for balance in balances if balance.available
+        )
         return [
             *read_seller_facts(connection, self.shop, self.seller),
             *([("Last request for a reset", utc(request.requested_at))] if request else []),

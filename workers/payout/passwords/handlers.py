@@ -93,7 +93,9 @@ def check_passwords(
         impatient = time.monotonic() - began > _PATIENCE_SECONDS
         turns, done = _count(transactions, left, tools, put_back=impatient)
         failpoint("password: before check")
-        checked = [one for one in tools.pool.map(lambda turn: _check(turn, tools), turns) if one is not None]
+        checked = [
+            result for result in tools.pool.map(lambda turn: _check(turn, tools), turns) if result is not None
+        ]
         failpoint("password: checked")
         done |= _decide(transactions, checked, tools)
         done |= {turn.attempt.attempt_id for turn in turns} - {c.turn.attempt.attempt_id for c in checked}

@@ -403,7 +403,11 @@ def send_credit_back(
     if credit is None:
         raise CommandFailed(f"bank {bank_id} has reported no credit {statement_line}")
     returns = credit_return_store.find_returns(work.connection, credit.credit_id)
-    standing = [one for one in returns if one.refund_key is None and one.state not in {"failed", "returned"}]
+    standing = [
+        earlier
+        for earlier in returns
+        if earlier.refund_key is None and earlier.state not in {"failed", "returned"}
+    ]
     if standing and (credit.booked_as == entry_store.SENT_BACK or credit.left_minor == 0):
         last = standing[-1]
         state = TransferState(last.state)
@@ -430,7 +434,7 @@ def send_credit_back(
         )
     # Derived, so that a return lost in a restore is resent under the id that the bank knows. The first one
     # does not count refunds of the credit, which a replay may book before it.
-    number = len(returns) if any(one.refund_key is None for one in returns) else 0
+    number = len(returns) if any(earlier.refund_key is None for earlier in returns) else 0
     return_id = derive_id(f"credit_return:{number}", credit.credit_id)
     credit_return_store.insert_return(work.connection, return_id, credit, rule_shop_id, now=work.now)
     entry_store.set_aside(work.connection, [(credit.credit_id, credit.left_minor)])

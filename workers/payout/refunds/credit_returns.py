@@ -103,13 +103,13 @@ def instruct(row: refund_store.Repayment, _tools: TransferTools) -> TransferInst
 
 
 def _follow(work: UnitOfWork, booked: Sequence[Booked[CreditReturn]]) -> None:
-    _follow_refunds(work, [one for one in booked if one.row.refund_key is not None])
-    of_suspense = [one for one in booked if one.row.refund_key is None]
-    work.post(posting for one in of_suspense for posting in _postings(one))
-    late = [one.row for one in of_suspense if PostingKind.PAYOUT_PAID_LATE in one.change.postings]
+    _follow_refunds(work, [booking for booking in booked if booking.row.refund_key is not None])
+    of_suspense = [booking for booking in booked if booking.row.refund_key is None]
+    work.post(posting for booking in of_suspense for posting in _postings(booking))
+    late = [booking.row for booking in of_suspense if PostingKind.PAYOUT_PAID_LATE in booking.change.postings]
     if late:
         entry_store.set_aside(work.connection, [(row.credit_id, row.amount_minor) for row in late])
-    freed = [one.row for one in of_suspense if one.change.state in _BACK]
+    freed = [booking.row for booking in of_suspense if booking.change.state in _BACK]
     if freed:
         entry_store.free_credits(work.connection, [(row.credit_id, row.amount_minor) for row in freed])
         ids = sorted({row.credit_id for row in freed})
@@ -117,24 +117,24 @@ def _follow(work: UnitOfWork, booked: Sequence[Booked[CreditReturn]]) -> None:
         work.command_for_each(PAYMENT_MATCH, ids, lambda chunk: MatchCredits(credit_ids=chunk))
 
 
-def _postings(one: Booked[CreditReturn]) -> Iterator[Posting]:
+def _postings(booking: Booked[CreditReturn]) -> Iterator[Posting]:
     """
     Yield the suspense postings for a credit return that settled or bounced.
 
     A bounce restores the full amount to suspense; the operator bears any part that banks kept.
     """
     moved = {
-        PostingKind.PAYOUT_SETTLED: (PostingKind.CREDIT_SENT_BACK, one.row.amount_minor),
-        PostingKind.PAYOUT_PAID_LATE: (PostingKind.CREDIT_SENT_BACK, one.row.amount_minor),
-        PostingKind.PAYOUT_RETURNED: (PostingKind.CREDIT_CAME_AGAIN, one.came_back_minor),
+        PostingKind.PAYOUT_SETTLED: (PostingKind.CREDIT_SENT_BACK, booking.row.amount_minor),
+        PostingKind.PAYOUT_PAID_LATE: (PostingKind.CREDIT_SENT_BACK, booking.row.amount_minor),
+        PostingKind.PAYOUT_RETURNED: (PostingKind.CREDIT_CAME_AGAIN, booking.came_back_minor),
     }
-    amounts = dict(moved[kind] for kind in one.change.postings if kind in moved)
-    lost = one.row.amount_minor - one.came_back_minor
+    amounts = dict(moved[kind] for kind in booking.change.postings if kind in moved)
+    lost = booking.row.amount_minor - booking.came_back_minor
     if PostingKind.CREDIT_CAME_AGAIN in amounts and lost:
         amounts[PostingKind.RETURN_COST_BORNE] = lost
     for kind, minor in amounts.items():
-        account = one.row.cash_account if moves_cash(kind) else None
-        yield Posting(kind, one.row.return_id, HOUSE, NO_SELLER, one.row.currency, minor, account)
+        account = booking.row.cash_account if moves_cash(kind) else None
+        yield Posting(kind, booking.row.return_id, HOUSE, NO_SELLER, booking.row.currency, minor, account)
 
 
 CREDIT_RETURN = LifeCycle(
@@ -202,24 +202,24 @@ def _split(work: UnitOfWork, refund: Refund, order: Order) -> tuple[list[UUID], 
 
 def _follow_refunds(work: UnitOfWork, booked: Sequence[Booked[CreditReturn]]) -> None:
     """Book the bank's responses for a refund's credit returns; the last final status ends the refund."""
-    keys = {one.row.refund_key for one in booked if one.row.refund_key is not None}
+    keys = {booking.row.refund_key for booking in booked if booking.row.refund_key is not None}
     all_parts = refund_store.read_parts(work.connection, keys)
     by_refund = defaultdict[UUID | None, list[refund_store.OpenPart]](list)
     for part in all_parts:
         by_refund[part.refund_key].append(part)
-    for one in booked:
-        row = one.row
+    for booking in booked:
+        row = booking.row
         parts = by_refund[row.refund_key]
         cause = [refund_part_id(row.return_id, part.hold_id) for part in parts]
         sent: list[int] | None = None
-        if not _LEFT.isdisjoint(one.change.postings):
+        if not _LEFT.isdisjoint(booking.change.postings):
             sent = take_in_order(row.amount_minor, [part.open_minor for part in parts])
             _post(work, PostingKind.REFUND_SETTLED, row.shop_id, row.currency, cause, parts, sent, row)
             for part, minor in zip(parts, sent, strict=True):
                 part.open_minor -= minor
-        if PostingKind.PAYOUT_RETURNED in one.change.postings:
+        if PostingKind.PAYOUT_RETURNED in booking.change.postings:
             sent = sent or refund_store.find_sent(work.connection, row.return_id, parts)
-            back = share_out(one.came_back_minor, sent)
+            back = share_out(booking.came_back_minor, sent)
             _post(work, PostingKind.REFUND_RETURNED, row.shop_id, row.currency, cause, parts, back, row)
             for part, minor in zip(parts, back, strict=True):
                 part.open_minor += minor

@@ -99,10 +99,10 @@ def _ask_and_book(
 
 def _follow(work: UnitOfWork, booked: Sequence[Booked[store.Refund]]) -> None:
     still_open: list[tuple[UUID, UUID, int]] = []
-    for one in booked:
-        refund = one.row
+    for booking in booked:
+        refund = booking.row
         sent = [part.amount_minor for part in refund.parts]
-        came_back = share_out(one.came_back_minor, sent)
+        came_back = share_out(booking.came_back_minor, sent)
         work.post(
             Posting(
                 _POSTINGS[kind],
@@ -113,19 +113,19 @@ def _follow(work: UnitOfWork, booked: Sequence[Booked[store.Refund]]) -> None:
                 minor,
                 refund.cash_account,
             )
-            for kind in one.change.postings
+            for kind in booking.change.postings
             if kind in _POSTINGS
             for part, minor in zip(
                 refund.parts, came_back if kind is PostingKind.PAYOUT_RETURNED else sent, strict=True
             )
             if minor
         )
-        if one.change.state is TransferState.RETURNED and came_back != sent:
+        if booking.change.state is TransferState.RETURNED and came_back != sent:
             still_open += [
                 (refund.refund_key, part.hold_id, minor)
                 for part, minor in zip(refund.parts, came_back, strict=True)
             ]
-        _emit(work, refund, one.change.state, one.answer)
+        _emit(work, refund, booking.change.state, booking.answer)
     if still_open:
         store.leave_open(work.connection, still_open)
 

@@ -27,28 +27,31 @@ def return_due_credits(transactions: Transactions, commands: Sequence[ReturnDueC
     with transactions.begin("return_due_credits") as work:
         # A debit that arrived before a return was due may reverse its credit.
         prerequisites = {
-            one.credit_id: Prerequisite(one.due_at, order_subject(one.shop_id, one.order_id))
-            for one in find_due_returns(work, credit_ids)
+            credit.credit_id: Prerequisite(credit.due_at, order_subject(credit.shop_id, credit.order_id))
+            for credit in find_due_returns(work, credit_ids)
         }
         ready = prerequisites.keys() - defer_commands(
             work, prerequisites, awaits=[PAYMENT_BANK], queue=PAYOUT_BANK, command=ReturnDueCredits
         )
         store.lock_for_returns(work.connection, ready)
         due = find_due_returns(work, ready)
-        for one in due:
+        for credit in due:
             send_credit_back(
-                work, bank_id=one.bank_id, statement_line=one.statement_line, rule_shop_id=one.shop_id
+                work,
+                bank_id=credit.bank_id,
+                statement_line=credit.statement_line,
+                rule_shop_id=credit.shop_id,
             )
-    for one in due:
-        log.info("credit_returned_by_rule", credit_id=str(one.credit_id), shop_id=one.shop_id)
+    for credit in due:
+        log.info("credit_returned_by_rule", credit_id=str(credit.credit_id), shop_id=credit.shop_id)
 
 
 def find_due_returns(work: UnitOfWork, credit_ids: Collection[UUID]) -> list[Row[Any]]:
     """Return which of these credits are due, and together fit their shops' daily limits."""
     used = Counter[tuple[str, str]]()
     chosen = []
-    for one in store.find_due_returns(work.connection, credit_ids, now=work.now, due_by=work.certain_now):
-        if used[one.shop_id, one.currency] + one.amount_minor <= one.headroom_minor:
-            used[one.shop_id, one.currency] += one.amount_minor
-            chosen.append(one)
+    for credit in store.find_due_returns(work.connection, credit_ids, now=work.now, due_by=work.certain_now):
+        if used[credit.shop_id, credit.currency] + credit.amount_minor <= credit.headroom_minor:
+            used[credit.shop_id, credit.currency] += credit.amount_minor
+            chosen.append(credit)
     return chosen

@@ -31,9 +31,9 @@ def end_schedules(
     """
     active = store.find_active(work.connection, ShopId(seller[0]), SellerId(seller[1]))
     keys = [
-        one.key
-        for one in active
-        if destination_id in {None, one.destination_id} and currency in {None, one.currency}
+        schedule.key
+        for schedule in active
+        if destination_id in {None, schedule.destination_id} and currency in {None, schedule.currency}
     ]
     return end_by_key(work, dict.fromkeys(keys, reason))
 

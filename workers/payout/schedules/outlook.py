@@ -36,7 +36,7 @@ def find_wait(
     if not allows_minimum(limits, conditions.minimum_minor):
         return RunWait.LIMITED
     candidates = store.find_candidates(connection, [shop], today=date.max, seller_id=seller)
-    [candidate] = [one for one in candidates if one.schedule.key == schedule.key]
+    [candidate] = [other for other in candidates if other.schedule.key == schedule.key]
     if not candidate.may_run:
         return RunWait.BLOCKED
     if conditions.withdrawable(available_minor) < max(conditions.minimum_minor, 1):

@@ -78,9 +78,9 @@ class Planner:
         self._unbooked = {id_: run for id_, run in self._unbooked.items() if id_ in due}
         self._confirmed_at = {id_: at for id_, at in self._confirmed_at.items() if id_ in due}
         self._skipped &= due.keys()
-        new = {id_: one for id_, one in due.items() if id_ not in self._unbooked and id_ not in self._skipped}
+        new = {id_: run for id_, run in due.items() if id_ not in self._unbooked and id_ not in self._skipped}
         self._skipped |= _find_skipped(connection, new, now)
-        ready = {id_: one for id_, one in new.items() if id_ not in self._skipped and one.candidate.may_run}
+        ready = {id_: run for id_, run in new.items() if id_ not in self._skipped and run.candidate.may_run}
         if ready:
             # Runs under way come first, because they will use part of their shops' limits.
             under_way = [
@@ -88,11 +88,11 @@ class Planner:
                 *(due[i].balance for i in self._unbooked),
             ]
             amounts = plan_withdrawals(
-                connection, [*under_way, *(one.balance for one in ready.values())], now=now
+                connection, [*under_way, *(run.balance for run in ready.values())], now=now
             )
-            for id_, one in ready.items():
-                if one.balance in amounts:
-                    self._unbooked[id_] = one.as_run(id_, amounts[one.balance])
+            for id_, run in ready.items():
+                if run.balance in amounts:
+                    self._unbooked[id_] = run.as_run(id_, amounts[run.balance])
         # A run is sent again with its first amount, so that a replay cannot pick another.
         return [
             run
@@ -108,9 +108,9 @@ class Planner:
 def _find_due(connection: Connection, shop_ids: Collection[str], today: date) -> dict[str, _Due]:
     candidates = store.find_candidates(connection, shop_ids, today=today)
     return {
-        run_id(one.schedule.key, on): _Due(one, on)
-        for one in candidates
-        if (on := one.schedule.open_due_date(today)) is not None
+        run_id(candidate.schedule.key, on): _Due(candidate, on)
+        for candidate in candidates
+        if (on := candidate.schedule.open_due_date(today)) is not None
     }
 
 
@@ -129,20 +129,20 @@ def _find_skipped(connection: Connection, due: Mapping[str, _Due], now: datetime
     The others were missed, by an outage or for a limit, and are made late. Without this distinction, a seller
     who had nothing on Monday would get the weekly payout as soon as money is released on Wednesday.
     """
-    late = {id_: one for id_, one in due.items() if one.day_ended_at <= now}
+    late = {id_: run for id_, run in due.items() if run.day_ended_at <= now}
     if not late:
         return set()
     then = store.find_available_without_credits(
-        connection, {one.balance: one.day_ended_at for one in late.values()}
+        connection, {run.balance: run.day_ended_at for run in late.values()}
     )
-    conditions = find_conditions(connection, (one.balance for one in late.values()), now=now)
+    conditions = find_conditions(connection, (run.balance for run in late.values()), now=now)
 
-    def was_possible(one: _Due) -> bool:
-        its, decided_at = conditions[one.balance], one.candidate.previous_decided_at
+    def was_possible(run: _Due) -> bool:
+        applying, decided_at = conditions[run.balance], run.candidate.previous_decided_at
         return (
-            one.candidate.may_run
-            and (decided_at is None or decided_at < one.day_ended_at)
-            and its.withdrawable(then.get(one.balance, 0)) >= max(its.minimum_minor, 1)
+            run.candidate.may_run
+            and (decided_at is None or decided_at < run.day_ended_at)
+            and applying.withdrawable(then.get(run.balance, 0)) >= max(applying.minimum_minor, 1)
         )
 
-    return {id_ for id_, one in late.items() if not was_possible(one)}
+    return {id_ for id_, run in late.items() if not was_possible(run)}

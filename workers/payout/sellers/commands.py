@@ -104,15 +104,20 @@ class UnfreezeSeller(Command):
     def facts(self, connection: Connection) -> Facts:
         unsent = filter(is_unsent, find_open_transfers(connection, self.shop, self.seller))
         return [
-            *(("Waits", f"{describe_transfer(one)}: {one.reason}") for one in unsent if one.reason),
+            *(
+                ("Waits", f"{describe_transfer(transfer)}: {transfer.reason}")
+                for transfer in unsent
+                if transfer.reason
+            ),
             *(("Waits", line) for line in self._describe_pending(connection)),
         ]
 
     def _describe_pending(self, connection: Connection) -> list[str]:
         return [
-            f"pending withdrawal {self.shop}/{one.withdrawal_id}, {money(one.amount_minor, one.currency)}"
-            f" to {one.destination_id}"
-            for one in freeze_store.find_pending(connection, self.shop, self.seller)
+            f"pending withdrawal {self.shop}/{withdrawal.withdrawal_id},"
+            f" {money(withdrawal.amount_minor, withdrawal.currency)}"
+            f" to {withdrawal.destination_id}"
+            for withdrawal in freeze_store.find_pending(connection, self.shop, self.seller)
         ]
 
     def execute(self, context: Context) -> Result:
@@ -311,7 +316,9 @@ def unfreeze_seller(work: UnitOfWork, shop_id: ShopId, seller_id: SellerId) -> A
     if freeze is None:
         return None
     freeze_store.end_freeze(work.connection, freeze.freeze_id, now=read_now(work.connection))
-    pending = [one.payout_id for one in freeze_store.find_pending(work.connection, shop_id, seller_id)]
+    pending = [
+        withdrawal.payout_id for withdrawal in freeze_store.find_pending(work.connection, shop_id, seller_id)
+    ]
     unsent = freeze_store.find_unsent(work.connection, shop_id, seller_id)
     work.command_for_each(PAYOUT_BANK, pending, lambda ids: ResumeWithdrawal(payout_ids=ids))
     work.command_for_each(PAYOUT_BANK, unsent, lambda ids: SubmitTransfer(payout_ids=ids))

@@ -73,7 +73,7 @@ def receive_seller_events(
             book_reset_requests(work, fresh, answer_id=_seller_answer, rejection=_seller_rejection)
             _book_cancellations(work, fresh)
             _book_seller_requests(
-                work, [one for one in fresh if isinstance(one.data, _SellerRequest)], opener
+                work, [event for event in fresh if isinstance(event.data, _SellerRequest)], opener
             )
             deferrals += deferred
     return deferrals

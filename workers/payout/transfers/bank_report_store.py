@@ -136,9 +136,13 @@ def _find_refunds(connection: Connection, end_to_end_ids: Sequence[str]) -> dict
 def _postings_of(attempts: Iterable[Attempt]) -> dict[str, list[object]]:
     """Return the ids of these refund attempts' settlement and return postings, as query parameters."""
     rows = [
-        (derive_id(kind, refund_part_id(one.refund_key, hold_id, one.attempt)), one.refund_key, one.attempt)
-        for one in attempts
-        for hold_id in one.hold_ids
+        (
+            derive_id(kind, refund_part_id(attempt.refund_key, hold_id, attempt.attempt)),
+            attempt.refund_key,
+            attempt.attempt,
+        )
+        for attempt in attempts
+        for hold_id in attempt.hold_ids
         for kind in (PostingKind.REFUND_SETTLED, PostingKind.REFUND_RETURNED)
     ]
     return {

@@ -222,7 +222,7 @@ def _book_returns(transactions: Transactions, vault: Vault, page: Sequence[Retur
         close_accounts(
             work,
             add_return_reasons(
-                work.connection, {id_: one.reason for id_, one in answers.items() if one.reason}
+                work.connection, {id_: answer.reason for id_, answer in answers.items() if answer.reason}
             ),
         )
         store.advance_cursor(work.connection, vault, max(entry.position for entry in page))

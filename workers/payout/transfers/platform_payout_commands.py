@@ -117,9 +117,12 @@ class ProposeShopPayout(_ShopPayoutCommand):
         return [
             ("Can be paid out", money(payable, currency)),
             *(
-                ("Destination", f"{self.destination}: {one['destination']}, added {one['added_at']:%Y-%m-%d}")
-                for one in list_destinations(connection, self.shop, NO_SELLER)
-                if one["destination_id"] == self.destination
+                (
+                    "Destination",
+                    f"{self.destination}: {account['destination']}, added {account['added_at']:%Y-%m-%d}",
+                )
+                for account in list_destinations(connection, self.shop, NO_SELLER)
+                if account["destination_id"] == self.destination
             ),
         ]
 

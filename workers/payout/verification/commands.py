@@ -70,7 +70,9 @@ class VerifySeller(_RecordVerdict):
             raise CommandFailed("--valid-until has passed: give a later time")
         earlier = store.list_verdicts(work.connection, self.shop, self.seller)
         _refuse_later_verdicts(earlier, context.session.request, now=now)
-        last = next((one for one in reversed(earlier) if one.status == Verification.VERIFIED), None)
+        last = next(
+            (verdict for verdict in reversed(earlier) if verdict.status == Verification.VERIFIED), None
+        )
         name = last and decrypt_name(vault, last)
         standing = store.find_verdict(work.connection, self.shop, self.seller)
         wanted = {
@@ -98,14 +100,19 @@ class VerifySeller(_RecordVerdict):
 
 def _refuse_later_verdicts(verdicts: Sequence[Row[Any]], request: Request | None, *, now: datetime) -> None:
     """Refuse if a later verdict would win, or if a negative one was recorded since the proposal."""
-    for one in verdicts:
-        if one.decided_at >= now:
+    for verdict in verdicts:
+        if verdict.decided_at >= now:
             raise CommandFailed(
-                f"a verdict dated {moment(one.decided_at)} UTC would outrank this one: try again after that"
+                f"a verdict dated {moment(verdict.decided_at)} UTC would outrank this one:"
+                " try again after that"
             )
-        if request and one.status == Verification.UNVERIFIED and one.recorded_at > request.proposed_at:
+        if (
+            request
+            and verdict.status == Verification.UNVERIFIED
+            and verdict.recorded_at > request.proposed_at
+        ):
             raise CommandFailed(
-                f"a verdict `unverified` was recorded at {moment(one.recorded_at)} UTC, after this was"
+                f"a verdict `unverified` was recorded at {moment(verdict.recorded_at)} UTC, after this was"
                 " proposed: check it, and propose again"
             )
 

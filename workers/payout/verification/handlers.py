@@ -77,10 +77,12 @@ def record_verdicts(
     """Store verdicts, each with its name if it has one; `now` comes from `lock_verdicts`."""
     store.insert_verdicts(work.connection, [verdict for verdict, _ in verdicts], now=now)
     if vault is not None:
-        names = [(one, encrypt_name(vault, one, name)) for one, name in verdicts if name is not None]
+        names = [
+            (verdict, encrypt_name(vault, verdict, name)) for verdict, name in verdicts if name is not None
+        ]
         store.insert_names(work.connection, names, now=now)
     unsent, held = store.find_unsent_transfers(
-        work.connection, {(one.shop_id, one.seller_id) for one, _ in verdicts}
+        work.connection, {(verdict.shop_id, verdict.seller_id) for verdict, _ in verdicts}
     )
     work.command_for_each(PAYOUT_BANK, unsent, lambda ids: SubmitTransfer(payout_ids=ids))
     work.command_for_each(PAYOUT_BANK, held, lambda ids: CheckTransfer(payout_ids=ids))

@@ -22,8 +22,8 @@ class CompareNames(Disclosure):
     def disclose(self, context: Context) -> Mapping[str, object]:
         context.require_shop(self.shop)
         masks = {
-            (self.shop, self.seller, one["destination_id"]): one["destination"]
-            for one in list_destinations(context.connection, self.shop, self.seller)
+            (self.shop, self.seller, account["destination_id"]): account["destination"]
+            for account in list_destinations(context.connection, self.shop, self.seller)
         }
         found = read_mismatches(context.connection, context.session.vault, masks)
         if not found:
@@ -36,6 +36,6 @@ class CompareNames(Disclosure):
             for key, masked in masks.items()
             if key in found
         ]
-        details = {"destinations": [one["destination_id"] for one in accounts]}
+        details = {"destinations": [account["destination_id"] for account in accounts]}
         context.record("names_compared", f"{self.shop}/{self.seller}", details)
         return {"verified_name": next(iter(found.values())).verified_name or None, "accounts": accounts}

@@ -54,14 +54,14 @@ _UNSPACED: Final = re.compile("[\u3005-\u3007\u3040-\u30ff\u3400-\ud7a3\uf900-\u
 _MAX_JOINED_WORDS: Final = 8
 
 
-def is_same_name(one: str, other: str) -> bool:
+def is_same_name(name: str, other: str) -> bool:
     """
     Return whether two names have the same words, ignoring case, accents, word order and punctuation.
 
     `Müller & Co. Limited` equals `MUELLER AND CO LTD`, and `WANG XIAOMING` equals `Xiao Ming Wang`. A
     missing or added word, or an initial for a word, is a difference.
     """
-    ours, theirs = _spellings(one), _spellings(other)
+    ours, theirs = _spellings(name), _spellings(other)
     return _is_joined_from(ours, theirs) or _is_joined_from(theirs, ours)
 
 
@@ -81,7 +81,7 @@ def _spellings(name: str) -> set[Words]:
 
 def _spaced(text: str) -> str:
     """Replace each run of punctuation and white space with one space."""
-    return " ".join("".join(one if unicodedata.category(one)[0] in "LMN" else " " for one in text).split())
+    return " ".join("".join(char if unicodedata.category(char)[0] in "LMN" else " " for char in text).split())
 
 
 def _shortened(text: str) -> str:

@@ -40,16 +40,20 @@ def decrypt_name(vault: Vault, verdict: Row[Any]) -> str | None:
 def find_verified_name(connection: Connection, vault: Vault, shop_id: str, seller_id: str) -> str | None:
     """Return the latest name under which a seller was verified, even if that verdict no longer counts."""
     verified = [
-        one for one in store.list_verdicts(connection, shop_id, seller_id) if one.status == "verified"
+        verdict
+        for verdict in store.list_verdicts(connection, shop_id, seller_id)
+        if verdict.status == "verified"
     ]
-    return next(filter(None, (decrypt_name(vault, one) for one in reversed(verified))), None)
+    return next(filter(None, (decrypt_name(vault, verdict) for verdict in reversed(verified))), None)
 
 
 def find_mismatches(
     connection: Connection, vault: Vault, destinations: Iterable[DestinationKey]
 ) -> dict[DestinationKey, UUID]:
     """Return the id of the verdict for each of `read_mismatches`."""
-    return {key: one.verdict_id for key, one in read_mismatches(connection, vault, destinations).items()}
+    return {
+        key: mismatch.verdict_id for key, mismatch in read_mismatches(connection, vault, destinations).items()
+    }
 
 
 def read_mismatches(
@@ -74,7 +78,7 @@ def read_mismatches(
         verdict_id, name = mismatched[key].verdict_id, mismatched[key].verified_name
         if row.verdict_id == verdict_id or is_same_name(name, decrypt_name(vault, row) or ""):
             approved.add(key)
-    return {key: one for key, one in mismatched.items() if key not in approved}
+    return {key: mismatch for key, mismatch in mismatched.items() if key not in approved}
 
 
 def export_verdicts(

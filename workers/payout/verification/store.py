@@ -121,7 +121,9 @@ class Verdict:
 
 
 def insert_verdicts(connection: Connection, verdicts: Sequence[Verdict], *, now: datetime) -> None:
-    insert_rows(connection, seller_verdicts, [{**asdict(one), "recorded_at": now} for one in verdicts])
+    insert_rows(
+        connection, seller_verdicts, [{**asdict(verdict), "recorded_at": now} for verdict in verdicts]
+    )
 
 
 def insert_names(connection: Connection, names: Sequence[tuple[Verdict, bytes]], *, now: datetime) -> None:

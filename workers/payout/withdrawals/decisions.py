@@ -87,7 +87,7 @@ def plan_amount(amount_minor: int, limited_by: Sequence[tuple[Limits, Usage]]) -
 
 def allows_minimum(limits: Iterable[Limits], minimum_minor: int) -> bool:
     """Return whether the smallest withdrawal is within these limits while they are unused."""
-    return not any(find_exceeded(one, Usage(), max(minimum_minor, 1)) for one in limits)
+    return not any(find_exceeded(scope_limits, Usage(), max(minimum_minor, 1)) for scope_limits in limits)
 
 
 def cooling_off_until(

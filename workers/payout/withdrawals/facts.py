@@ -31,7 +31,9 @@ def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id
     if row is None:
         return []
     of_seller, of_shop = find_limits_of(connection, SellerCurrency(shop_id, row.seller_id, row.currency))
-    owed = [one for one in read_seller_balances(connection, shop_id, {row.seller_id}) if one.owed > 0]
+    owed = [
+        balance for balance in read_seller_balances(connection, shop_id, {row.seller_id}) if balance.owed > 0
+    ]
     transfer = find_open_transfer(connection, end_to_end_id_of(row.payout_id))
     if transfer is not None and is_unsent(transfer):
         state = "accepted, and not sent yet" + "; in review" * transfer.in_review
@@ -58,7 +60,7 @@ def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id
         *read_seller_facts(connection, shop_id, row.seller_id, row.destination_id),
         ("Seller's limits", _describe_limits(of_seller, row.currency)),
         ("Shop's limits", _describe_limits(of_shop, row.currency)),
-        *(("Debt", money(one.owed, one.currency)) for one in owed),
+        *(("Debt", money(balance.owed, balance.currency)) for balance in owed),
     ]
 
 
@@ -83,7 +85,7 @@ def read_seller_facts(
     if find_verification(connection, shop_id, seller_id) is not None:
         facts.append(("Verification", describe_verdict(find_verdict(connection, shop_id, seller_id))))
     if destination_id is not None:
-        account = next((one for one in accounts if one["destination_id"] == destination_id), None)
+        account = next((account for account in accounts if account["destination_id"] == destination_id), None)
         described = "unknown or removed" if account is None else describe_account(account)
         facts.append(("Destination", f"{destination_id}: {described}"))
     if enrolled_at is None:
@@ -97,9 +99,9 @@ def read_seller_facts(
     if seller["password_reset_lapsed"]:
         password += "; invalid since a reset that was not used"
     added = [
-        f"{one['destination_id']} added {utc(one['added_at'])}"
-        for one in accounts
-        if one["added_at"] > enrolled_at
+        f"{account['destination_id']} added {utc(account['added_at'])}"
+        for account in accounts
+        if account["added_at"] > enrolled_at
     ]
     return [*facts, ("Password", password), ("Accounts", "; ".join(added) or "none added since enrolment")]
 

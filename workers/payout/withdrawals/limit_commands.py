@@ -69,7 +69,7 @@ class _ChangeLimits(Command):
 
     @property
     def _currency(self) -> str | None:
-        return common_currency(self.currency, *(one for _, one in self if isinstance(one, Amount)))
+        return common_currency(self.currency, *(value for _, value in self if isinstance(value, Amount)))
 
     @property
     def _given(self) -> dict[str, int | None]:
@@ -138,24 +138,24 @@ class _ChangeLimits(Command):
 
     def _read_limits(self, context: Context) -> tuple[Mapping[str, object], str | Table]:
         key = self.key
-        limits = store.find_limits(context.connection, key)
+        by_currency = store.find_limits(context.connection, key)
         data = {
             "shop": key.shop_id,
             "of": key.scope,
             "seller": key.seller_id or None,
-            "limits": {currency: _as_details(one) for currency, one in limits.items()},
+            "limits": {currency: _as_details(limits) for currency, limits in by_currency.items()},
         }
         rows = [
             (
                 currency,
-                _shown(one.per_withdrawal_minor, currency),
-                _shown(one.per_day_minor, currency),
-                _NONE if one.per_hour_count is None else one.per_hour_count,
+                _shown(limits.per_withdrawal_minor, currency),
+                _shown(limits.per_day_minor, currency),
+                _NONE if limits.per_hour_count is None else limits.per_hour_count,
             )
-            for currency, one in limits.items()
+            for currency, limits in by_currency.items()
         ]
         table = Table(("currency", "per withdrawal#", "per day#", "per hour#"), rows, _whose(key))
-        return data, table if limits else f"{_whose(key)}: no limits"
+        return data, table if by_currency else f"{_whose(key)}: no limits"
 
 
 class ChangeShopLimits(_ChangeLimits):

@@ -64,16 +64,16 @@ def plan_withdrawals(
     spending = _read_spending(connection, ordered, _find_shop_limits(connection, ordered), now)
     used_by_shops = dict(spending.used_by_shops)
     planned: dict[SellerCurrency, int] = {}
-    for key, its in conditions.items():
+    for key, applying in conditions.items():
         shop = (key.shop_id, key.currency)
         of_seller, used_by_shop = spending.of_sellers.get(key, Limits()), used_by_shops.get(shop, Usage())
-        amount_minor = min(its.withdrawable(available.get(key, 0)), MAX_AMOUNT_MINOR)
+        amount_minor = min(applying.withdrawable(available.get(key, 0)), MAX_AMOUNT_MINOR)
         limited_by = [
             (of_seller, spending.used_by_sellers.get(key, Usage())),
             (spending.of_shops.get(shop, Limits()), used_by_shop),
         ]
         amount_minor = plan_amount(amount_minor, limited_by)
-        if amount_minor >= max(its.minimum_minor, 1):
+        if amount_minor >= max(applying.minimum_minor, 1):
             planned[key] = amount_minor
             used_by_shops[shop] = used_by_shop.with_one_more(amount_minor)
     return planned

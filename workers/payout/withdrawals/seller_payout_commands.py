@@ -92,9 +92,9 @@ class _SellerPayoutCommand(Command):
         return [
             *(("Withdrawable", money(minor, currency)) for currency, minor in withdrawable.items()),
             *(
-                (f"Notice for {money(one.amount_minor, one.currency)} ends", utc(one.not_before))
-                for one in drafts
-                if one.destination_id == self.destination
+                (f"Notice for {money(draft.amount_minor, draft.currency)} ends", utc(draft.not_before))
+                for draft in drafts
+                if draft.destination_id == self.destination
             ),
             *read_seller_facts(connection, self.shop, self.seller, self.destination),
         ]
@@ -115,7 +115,8 @@ class _SellerPayoutCommand(Command):
         self, context: Context, action: str, payouts: dict[UUID, Proposed], mismatch: UUID | None = None
     ) -> None:
         amounts = {
-            str(payout_id): money(one.amount_minor, one.currency) for payout_id, one in payouts.items()
+            str(payout_id): money(payout.amount_minor, payout.currency)
+            for payout_id, payout in payouts.items()
         }
         details = {"destination_id": self.destination, "payouts": amounts}
         context.record(
@@ -132,12 +133,12 @@ class _SellerPayoutCommand(Command):
                 "seller": self.seller,
                 "withdrawal": payout_id.hex,
                 "state": state.value,
-                "amount": one.amount_minor,
-                "currency": one.currency,
-                "destination_id": one.destination_id,
-                "not_before": one.not_before,
+                "amount": payout.amount_minor,
+                "currency": payout.currency,
+                "destination_id": payout.destination_id,
+                "not_before": payout.not_before,
             }
-            for payout_id, one in payouts.items()
+            for payout_id, payout in payouts.items()
         ]
 
 
@@ -201,15 +202,17 @@ class AddSellerDestination(Command):
                 f" closing shop; run `holdfast shop close {self.shop}` first"
             )
         amounts = [
-            money(minor, one.currency)
-            for one in read_seller_balances(connection, self.shop, {self.seller})
-            if (minor := one.available + one.held + one.in_payout)
+            money(minor, balance.currency)
+            for balance in read_seller_balances(connection, self.shop, {self.seller})
+            if (minor := balance.available + balance.held + balance.in_payout)
         ]
         if not amounts:
             raise CommandFailed(f"seller {self.seller} of {self.shop} has no money to pay out")
-        for one in list_destinations(connection, self.shop, self.seller, "closed_at", "refused_payout_id"):
-            other = one["destination_id"]
-            if other != self.destination and not (one["closed_at"] or one["refused_payout_id"]):
+        for account in list_destinations(
+            connection, self.shop, self.seller, "closed_at", "refused_payout_id"
+        ):
+            other = account["destination_id"]
+            if other != self.destination and not (account["closed_at"] or account["refused_payout_id"]):
                 remove = command_line("seller destination remove", self.shop, self.seller, other)
                 raise CommandFailed(
                     f"seller {self.seller} has the usable destination {other}: pay to it, or run `{remove}`"
@@ -242,14 +245,14 @@ class ProposeSellerPayout(_SellerPayoutCommand):
         if proposed.keys() - before.keys():
             self._record(context, "seller_payout_proposed", proposed, mismatch)
         lines = [
-            f"{self._describe(one)}: proposed; a second operator can approve it from"
-            f" {moment(one.not_before)} UTC"
-            for one in proposed.values()
+            f"{self._describe(payout)}: proposed; a second operator can approve it from"
+            f" {moment(payout.not_before)} UTC"
+            for payout in proposed.values()
         ]
         if mismatch:
             names = command_line("seller names", self.shop, self.seller)
             lines.append(f"the holder of {self.destination} is {_OTHER_HOLDER}; `{names}` shows both names")
-        not_before = max(one.not_before for one in proposed.values())
+        not_before = max(payout.not_before for payout in proposed.values())
         return Result(self._as_data(proposed, SellerPayoutState.PROPOSED), lines, not_before=not_before)
 
 
@@ -270,8 +273,8 @@ class ApproveSellerPayout(_SellerPayoutCommand):
         )
         self._record(context, "seller_payout_approved", paid, mismatch)
         lines = [
-            f"{self._describe(one)} is submitted to the bank as withdrawal {id_.hex}"
-            for id_, one in paid.items()
+            f"{self._describe(payout)} is submitted to the bank as withdrawal {id_.hex}"
+            for id_, payout in paid.items()
         ]
         return Result(self._as_data(paid, SellerPayoutState.APPROVED), lines)
 
@@ -366,15 +369,15 @@ def approve_seller_payout(
     """
     proposed = _lock_proposed(work, payee, first_approver, mismatched_verdict)
     is_frozen = payee.seller in find_frozen(work.connection, [payee.seller])
-    keys = {one.currency: SellerCurrency(*payee.seller, one.currency) for one in proposed.values()}
+    keys = {payout.currency: SellerCurrency(*payee.seller, payout.currency) for payout in proposed.values()}
     locked = lock_available(work.connection, keys.values())
     available = deduct_holdbacks(work.connection, locked, now=work.certain_now)
     paid: dict[UUID, Proposed] = {}
     objections: list[str] = []
-    for payout_id, one in proposed.items():
-        left = available.get(keys[one.currency], 0)
+    for payout_id, payout in proposed.items():
+        left = available.get(keys[payout.currency], 0)
         objection = find_objection(
-            one,
+            payout,
             destination_id=payee.destination_id,
             by=by,
             now=work.certain_now,
@@ -384,14 +387,14 @@ def approve_seller_payout(
         if objection is not None:
             objections.append(objection)
             continue
-        paid[payout_id] = replace(one, amount_minor=min(one.amount_minor, left))
+        paid[payout_id] = replace(payout, amount_minor=min(payout.amount_minor, left))
     if not paid:
         raise NotYet(objections[0])
-    for payout_id, one in paid.items():
+    for payout_id, payout in paid.items():
         store.decide_seller_payout(
-            work.connection, payout_id, SellerPayoutState.APPROVED, by=by, why=why, now=work.now, paid=one
+            work.connection, payout_id, SellerPayoutState.APPROVED, by=by, why=why, now=work.now, paid=payout
         )
-        withdrawal = _write_withdrawal(work, payee, payout_id, one, mismatched_verdict)
+        withdrawal = _write_withdrawal(work, payee, payout_id, payout, mismatched_verdict)
         reserve(work, [withdrawal])
         accept(work, [withdrawal])
     lift_refusal(work.connection, (*payee.seller, payee.destination_id))
@@ -404,15 +407,15 @@ def _lock_proposed(
     """Lock the open proposals; refuse a removed destination, or a mismatch that they did not show."""
     _lock(work, payee)
     proposed = {
-        payout_id: replace(one, proposed_by=maker)
-        for payout_id, one in store.find_seller_payouts(work.connection, *payee.seller, lock=True).items()
-        if (maker := first_approver(one.proposed_by)) is not None
+        payout_id: replace(payout, proposed_by=maker)
+        for payout_id, payout in store.find_seller_payouts(work.connection, *payee.seller, lock=True).items()
+        if (maker := first_approver(payout.proposed_by)) is not None
     }
     if not proposed:
         propose = command_line("seller payout propose", *payee.seller, destination=payee.destination_id)
         raise CommandFailed(f"no payout to seller {payee.seller_id} is proposed: run `{propose}` first")
     key = (*payee.seller, payee.destination_id)
-    if any(one.is_removed for one in find_destinations(work.connection, [key]).values()):
+    if any(destination.is_removed for destination in find_destinations(work.connection, [key]).values()):
         raise CommandFailed(f"destination {payee.destination_id} of seller {payee.seller_id} was removed")
     _require_verified(work, payee, NotYet)
     since = verification_store.find_in_force_since(work.connection, *payee.seller)
@@ -439,9 +442,9 @@ def reject_seller_payout(work: UnitOfWork, payee: Payee, *, by: str, why: str) -
         CommandFailed: no payout to that destination is proposed.
     """
     rejected = {
-        payout_id: one
-        for payout_id, one in store.find_seller_payouts(work.connection, *payee.seller, lock=True).items()
-        if one.destination_id == payee.destination_id
+        payout_id: payout
+        for payout_id, payout in store.find_seller_payouts(work.connection, *payee.seller, lock=True).items()
+        if payout.destination_id == payee.destination_id
     }
     if not rejected:
         raise CommandFailed(f"no payout to {payee.destination_id} of seller {payee.seller_id} is proposed")

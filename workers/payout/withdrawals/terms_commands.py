@@ -49,7 +49,7 @@ class TermsChange:
         context.require_finalized(SELLER_FEATURES, "would ignore a minimum or a holdback")
         store.write_terms(context.connection, self.shop_id, self.seller_id, self.currency, self.new)
         # The approver must see what applies, which for one seller includes the shop's values.
-        before, after = (_as_details(one, self.default) for one in (self.old, self.new))
+        before, after = (_as_details(terms, self.default) for terms in (self.old, self.new))
         details = {"currency": self.currency, "before": before, "after": after}
         context.record("withdrawal_limits_changed", whose, details)
 
