@@ -22,23 +22,33 @@ IS_RECOVERING: Final = """(
     OR EXISTS (SELECT FROM forgotten
                WHERE state = 'open' OR state = 'replayed' AND actions IS DISTINCT FROM '[]'))"""
 
-# For a credit `c`: a buyer's whole payment, about which neither the bank nor operators have decided.
-IS_BUYERS_CREDIT: Final = f"""(
-    coalesce(c.kind, 'payment') = 'payment' AND c.part_of IS NULL AND c.booked_as IS NULL
-    AND c.taken_minor = 0 AND c.freed_from = '{{}}' AND NOT {is_from_provider_sql("c")})"""
-# For a credit `c` in suspense: its amount there.
-OPEN_MINOR: Final = "CASE WHEN c.payment_id IS NULL THEN c.amount_minor ELSE c.surplus_minor END"
-# For a credit `c`: the order that it funds, or else the only one that its reference and account allow.
-NAMED_PAYMENT: Final = f"""coalesce(c.payment_id, (
-    SELECT (array_agg(named.payment_id))[1]
-    FROM (SELECT * FROM payments
-          WHERE state = 'received' AND reference_key = {comparable_sql("c.bank_reference")} {FENCE}) AS named
-    JOIN shops AS its USING (shop_id)
-    CROSS JOIN LATERAL (SELECT * FROM credit_owners WHERE credit_id = c.credit_id LIMIT 1) AS owner
-    WHERE NOT owner.at_wrong_bank AND coalesce(
-        named.shop_id = owner.shop_id,
-        its.identified_since IS NULL OR named.received_at < greatest(its.identified_since, its.grace_until))
-    HAVING count(*) = 1))"""
+
+def is_buyers_credit_sql(c: str) -> str:
+    """The credit `c` is a buyer's whole payment, about which neither the bank nor operators have decided."""
+    return f"""(
+        coalesce({c}.kind, 'payment') = 'payment' AND {c}.part_of IS NULL AND {c}.booked_as IS NULL
+        AND {c}.taken_minor = 0 AND {c}.freed_from = '{{}}' AND NOT {is_from_provider_sql(c)})"""
+
+
+def open_minor_sql(c: str) -> str:
+    """The amount of the credit `c` that is in suspense: all of it, or its surplus over an order."""
+    return f"CASE WHEN {c}.payment_id IS NULL THEN {c}.amount_minor ELSE {c}.surplus_minor END"
+
+
+def named_payment_sql(c: str) -> str:
+    """The payment that the credit `c` funds, or else the only one that its reference and account allow."""
+    return f"""coalesce({c}.payment_id, (
+        SELECT (array_agg(named.payment_id))[1]
+        FROM (SELECT * FROM payments
+              WHERE state = 'received' AND reference_key = {comparable_sql(f"{c}.bank_reference")}
+              {FENCE}) AS named
+        JOIN shops AS named_shop USING (shop_id)
+        CROSS JOIN LATERAL (SELECT * FROM credit_owners WHERE credit_id = {c}.credit_id LIMIT 1) AS owner
+        WHERE NOT owner.at_wrong_bank AND coalesce(
+            named.shop_id = owner.shop_id,
+            named_shop.identified_since IS NULL
+            OR named.received_at < greatest(named_shop.identified_since, named_shop.grace_until))
+        HAVING count(*) = 1))"""
 
 
 def any_shop_sql(condition: str) -> str:
@@ -104,6 +114,8 @@ def other_orders_sql(p: str, *amounts_minor: str) -> str:
         WHERE other.amount_minor IN ({amounts}) OR other.total_minor IN ({amounts})"""
 
 
+# The conditions of `returnable_sql`, on its credit `c` and that credit's payment `p`.
+
 # A replay may fund the order with the other of two duplicates, and the bank would then return both.
 _WAS_RECOVERED: Final = f"""EXISTS (
     SELECT FROM (
@@ -135,21 +147,22 @@ _NEEDS_NO_MONEY: Final = """(
 
 def returnable_sql(credits_: str) -> str:
     """A query for those rows of the subquery `credits_` that a shop's rule returns, each with `due_at`."""
+    open_minor = open_minor_sql("c")
     is_returnable = f"""
-        {IS_BUYERS_CREDIT} AND c.currency = p.currency AND {_NEEDS_NO_MONEY}
-        AND {OPEN_MINOR} <= limits.return_limit_minor
+        {is_buyers_credit_sql("c")} AND c.currency = p.currency AND {_NEEDS_NO_MONEY}
+        AND {open_minor} <= limits.return_limit_minor
         AND NOT {_HAS_BOUNCED} AND NOT {_WAS_RECOVERED} AND NOT {_MAY_BE_REPORTED_TWICE}
         AND NOT {awaits_debit_sql("p")}
         AND NOT EXISTS (
             SELECT FROM bank_debits AS d WHERE {is_open_reversal_sql("d")} AND {could_reverse_sql("d", "c")})
-        AND NOT EXISTS ({other_orders_sql("p", OPEN_MINOR, f"{OPEN_MINOR} - p.amount_minor")})"""
+        AND NOT EXISTS ({other_orders_sql("p", open_minor, f"{open_minor} - p.amount_minor")})"""
     return f"""
-        SELECT c.credit_id, c.bank_id, c.statement_line, c.currency, {OPEN_MINOR} AS amount_minor,
+        SELECT c.credit_id, c.bank_id, c.statement_line, c.currency, {open_minor} AS amount_minor,
                p.shop_id, p.order_id, limits.return_limit_minor,
                greatest(c.received_at, c.matched_at)
                    + make_interval(secs => shop.return_after_days * {_DAY_SECONDS}) AS due_at
         FROM (SELECT * FROM {credits_} AS bank_credits WHERE {filter_sql(IS_OPEN_CREDIT)} {FENCE}) AS c
-        CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = {NAMED_PAYMENT} {FENCE}) AS p
+        CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = {named_payment_sql("c")} {FENCE}) AS p
         JOIN shops AS shop ON shop.shop_id = p.shop_id
         JOIN shop_cost_limits AS limits ON (limits.shop_id, limits.currency) = (p.shop_id, p.currency)
         WHERE shop.return_after_days > 0 AND shop.state = 'active' AND {filter_sql(is_returnable)}"""

@@ -32,10 +32,10 @@ def find_losses(connection: Connection, shop_id: ShopId, order_id: str) -> dict[
     """Return an order's losses by id."""
     return {
         row.loss_id: Loss(
-            row.shares and {share["seller_id"]: share["amount"] for share in row.shares},
-            row.assignment_event_id,
-            row.withdrawn_at is not None,
-            row.waits_since is not None,
+            shares=row.shares and {share["seller_id"]: share["amount"] for share in row.shares},
+            assignment_event_id=row.assignment_event_id,
+            is_withdrawn=row.withdrawn_at is not None,
+            is_waiting=row.waits_since is not None,
         )
         for row in connection.execute(losses.select().filter_by(shop_id=shop_id, order_id=order_id))
     }

@@ -125,21 +125,21 @@ def find_adjustable_holds(connection: Connection, payment_ids: Sequence[UUID]) -
     """Read these payments' holds, ordered by seller. The caller has locked them."""
     return [
         AdjustableHold(
-            row.hold_id,
-            row.payment_id,
-            SellerCurrency(row.shop_id, row.seller_id, row.currency),
-            row.order_id,
-            row.state,
-            row.amount_minor,
-            row.refunded_minor,
-            row.taken_back_minor,
-            row.fee_minor,
-            hold_rate_bps(row.fee_bps, row.split_fee_minor, row.amount_minor),
-            row.is_disputed,
-            int(row.unrecovered),
-            int(row.fee_to_return),
-            row.clawbacks,
-            row.parts,
+            hold_id=row.hold_id,
+            payment_id=row.payment_id,
+            key=SellerCurrency(row.shop_id, row.seller_id, row.currency),
+            order_id=row.order_id,
+            state=row.state,
+            amount_minor=row.amount_minor,
+            refunded_minor=row.refunded_minor,
+            taken_back_minor=row.taken_back_minor,
+            fee_minor=row.fee_minor,
+            fee_bps=hold_rate_bps(row.fee_bps, row.split_fee_minor, row.amount_minor),
+            is_disputed=row.is_disputed,
+            unrecovered_minor=int(row.unrecovered),
+            fee_to_return_minor=int(row.fee_to_return),
+            clawbacks=row.clawbacks,
+            parts=row.parts,
         )
         for row in connection.execute(
             text(f"""
@@ -159,7 +159,7 @@ def find_adjustable_holds(connection: Connection, payment_ids: Sequence[UUID]) -
 
 def find_active_parts(connection: Connection, payment_ids: Sequence[UUID]) -> list[TakenPart]:
     return [
-        TakenPart(row.part_id, row.payment_id, row.hold_id, row.refund_key, row.amount_minor)
+        TakenPart(**row._asdict())
         for row in connection.execute(
             text("""
                 SELECT part_id, payment_id, hold_id, refund_key, amount_minor FROM taken_parts
@@ -214,8 +214,8 @@ def mark_parts_returned(
     outcomes = [outcome or (None, None) for outcome in released.values()]
     connection.execute(
         text("""
-            UPDATE taken_parts SET returned_at = :now, released_minor = given.released, owed_minor =
-                given.owed
+            UPDATE taken_parts SET returned_at = :now, released_minor = given.released,
+                                   owed_minor = given.owed
             FROM unnest(CAST(:ids AS uuid[]), CAST(:released AS bigint[]), CAST(:owed AS numeric[]))
                 AS given(part_id, released, owed)
             WHERE taken_parts.part_id = given.part_id

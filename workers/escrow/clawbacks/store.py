@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any, Final
 from uuid import UUID
 
-from sqlalchemy import Connection, Text, cast, func, select, text
+from sqlalchemy import Connection, Row, Text, cast, func, select, text
 
 from accounting.journal.debts import (
     CHARGEBACKS,
@@ -110,14 +110,7 @@ def find_obsolete(connection: Connection, payment_ids: Sequence[UUID]) -> list[A
     Also covers orders whose partial chargeback is reallocated because a submitted refund was not paid.
     """
     return [
-        ActiveClawback(
-            row.claim_id,
-            row.hold_id,
-            SellerCurrency(row.shop_id, row.seller_id, row.currency),
-            row.amount_minor,
-            row.fee_minor,
-            row.order_id,
-        )
+        _active_clawback_of(row)
         for row in connection.execute(
             text(f"""
                 SELECT c.claim_id, c.hold_id, c.shop_id, c.seller_id, c.currency, c.amount_minor,
@@ -130,8 +123,8 @@ def find_obsolete(connection: Connection, payment_ids: Sequence[UUID]) -> list[A
                   AND (p.missing_minor = 0 OR p.shared_minor > p.missing_minor
                        OR p.shared_minor < {TAKEN_OFF} + (
                            SELECT sum(o.amount_minor + o.fee_minor)
-                           FROM claims AS o JOIN holds AS one ON one.hold_id = o.hold_id
-                           WHERE one.payment_id = p.payment_id AND o.cause = 'chargeback'
+                           FROM claims AS o JOIN holds AS sibling ON sibling.hold_id = o.hold_id
+                           WHERE sibling.payment_id = p.payment_id AND o.cause = 'chargeback'
                              AND o.returned_at IS NULL))
                 ORDER BY c.claim_id
             """),
@@ -153,7 +146,18 @@ def find_chargeback_clawbacks(connection: Connection, payment_ids: Sequence[UUID
         """),
         {"ids": uuid_array(payment_ids)},
     )
-    return [ActiveClawback(row[0], row[1], SellerCurrency(*row[2:5]), *row[5:]) for row in rows]
+    return [_active_clawback_of(row) for row in rows]
+
+
+def _active_clawback_of(row: Row[Any]) -> ActiveClawback:
+    return ActiveClawback(
+        claim_id=row.claim_id,
+        hold_id=row.hold_id,
+        key=SellerCurrency(row.shop_id, row.seller_id, row.currency),
+        amount_minor=row.amount_minor,
+        fee_minor=row.fee_minor,
+        order_id=row.order_id,
+    )
 
 
 def without_known(connection: Connection, clawbacks: Sequence[Clawback]) -> list[Clawback]:
@@ -238,7 +242,7 @@ _BOOKED: Final = select(*(claims.c[field.name] for field in fields(BookedClawbac
 
 def find_clawback(connection: Connection, claim_id: UUID) -> BookedClawback | None:
     row = connection.execute(_BOOKED.where(claims.c.claim_id == claim_id)).one_or_none()
-    return None if row is None else BookedClawback(*row)
+    return None if row is None else BookedClawback(**row._asdict())
 
 
 def find_named_clawback(connection: Connection, shop_id: ShopId, name: str) -> BookedClawback | None:
@@ -246,7 +250,7 @@ def find_named_clawback(connection: Connection, shop_id: ShopId, name: str) -> B
     named = (claims.c.name == name) | (cast(claims.c.claim_id, Text) == name)
     query = _BOOKED.where(claims.c.shop_id == shop_id, named).order_by(claims.c.name.is_(None)).limit(1)
     row = connection.execute(query).one_or_none()
-    return None if row is None else BookedClawback(*row)
+    return None if row is None else BookedClawback(**row._asdict())
 
 
 def find_clawbacks(
@@ -280,14 +284,15 @@ def lock_seller_hold(
     connection: Connection, shop_id: ShopId, order_id: OrderId, seller_id: SellerId
 ) -> SellerHold | None:
     """Lock a seller's hold of an order, then read it."""
+    charged_back = payments.c.charged_back_at.is_not(None).label("charged_back")
     query = (
-        select(holds.c.hold_id, holds.c.currency, payments.c.charged_back_at.is_not(None))
+        select(holds.c.hold_id, holds.c.currency, charged_back)
         .join_from(payments, holds, holds.c.payment_id == payments.c.payment_id)
         .where(payments.c.shop_id == shop_id, payments.c.order_id == order_id, holds.c.seller_id == seller_id)
     )
     connection.execute(query.with_for_update(of=holds))
     row = connection.execute(query).one_or_none()
-    return None if row is None else SellerHold(*row)
+    return None if row is None else SellerHold(**row._asdict())
 
 
 def find_unrecovered_share(connection: Connection, hold_id: UUID) -> int:

@@ -46,7 +46,7 @@ class Credit:
 def find_credit(connection: Connection, shop_id: ShopId, credit_id: str) -> Credit | None:
     query = select(*(seller_credits.c[field.name] for field in fields(Credit)))
     row = connection.execute(query.filter_by(credit_key=credit_key_of(shop_id, credit_id))).one_or_none()
-    return None if row is None else Credit(*row)
+    return None if row is None else Credit(**row._asdict())
 
 
 def insert_credit(connection: Connection, credit: Credit, *, now: datetime) -> None:

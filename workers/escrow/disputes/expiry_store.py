@@ -8,13 +8,13 @@ from uuid import UUID
 from sqlalchemy import Connection, text
 
 from accounting.reconciliation.standing_rule_store import (
-    IS_BUYERS_CREDIT,
     IS_RECOVERING,
-    NAMED_PAYMENT,
-    OPEN_MINOR,
     deadline_sql,
+    is_buyers_credit_sql,
     is_unpaid_transfer_sql,
     lacks_timely_credit_sql,
+    named_payment_sql,
+    open_minor_sql,
     other_orders_sql,
     utc_day_sql,
 )
@@ -66,10 +66,10 @@ _ALSO_PAID: Final = other_orders_sql(
 _SUSPENSE: Final = f"""
     suspense AS MATERIALIZED (
         SELECT *, sum(open_minor) OVER (PARTITION BY named_id) AS together_minor FROM (
-            SELECT c.credit_id, c.currency, c.booked_at, {OPEN_MINOR} AS open_minor,
-                   {NAMED_PAYMENT} AS named_id
+            SELECT c.credit_id, c.currency, c.booked_at, {open_minor_sql("c")} AS open_minor,
+                   {named_payment_sql("c")} AS named_id
             FROM (SELECT * FROM bank_credits WHERE {IS_OPEN_CREDIT} {FENCE}) AS c
-            WHERE {filter_sql(IS_BUYERS_CREDIT)} {FENCE}
+            WHERE {filter_sql(is_buyers_credit_sql("c"))} {FENCE}
         ) AS open_
     ),
     also_paid AS MATERIALIZED (

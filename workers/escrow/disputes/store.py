@@ -167,15 +167,17 @@ def lock_orders(
     """
     ordered = sorted(set(keys))
     return {
-        (row.shop_id, row.order_id): Order(*row)
+        (row.shop_id, row.order_id): Order(**row._asdict())
         for row in connection.execute(
             text(f"""
                 SELECT payment_id, shop_id, order_id, currency, funded_at IS NOT NULL AS funded,
                        cancelled_at IS NOT NULL AS cancelled,
-                       provider IS NOT NULL AND (missing_minor > 0 OR charged_back_at IS NOT NULL),
-                       provider IS NOT NULL,
+                       provider IS NOT NULL AND (missing_minor > 0 OR charged_back_at IS NOT NULL)
+                           AS is_reduced_card,
+                       provider IS NOT NULL AS is_card,
                        card_rest_minor IS NOT NULL
                            AND (funded_at IS NULL OR missing_minor > 0 OR card_rest_minor < 0)
+                           AS has_card_difference
                 FROM payments
                 WHERE payment_id = ANY(ARRAY({_ORDERS})) AND {filter_sql("state = 'received'")}
                 ORDER BY payment_id FOR {"UPDATE" if exclusive else "SHARE"}
@@ -213,15 +215,15 @@ def lock_holds_of(
         {"ids": ids},
     ):
         found[row.payment_id][row.hold_id] = ProtectedHold(
-            row.hold_id,
-            row.seller_id,
-            row.currency,
-            HoldState(row.state),
-            row.amount_minor,
-            row.refunded_minor,
-            frozenset(row.disputes),
-            row.refundable_until,
-            row.taken_back_minor,
+            hold_id=row.hold_id,
+            seller_id=row.seller_id,
+            currency=row.currency,
+            state=HoldState(row.state),
+            amount_minor=row.amount_minor,
+            refunded_minor=row.refunded_minor,
+            disputes=frozenset(row.disputes),
+            refundable_until=row.refundable_until,
+            taken_back_minor=row.taken_back_minor,
         )
     return found
 
@@ -258,9 +260,12 @@ def find_order_money(connection: Connection, payment_id: UUID) -> OrderMoney:
                     SELECT shop_id FROM credit_owners WHERE credit_id = c.credit_id LIMIT 1
                 ) AS owner
                 WHERE {is_unmatched_credit_sql("c")} AND coalesce(owner.shop_id, p.shop_id) = p.shop_id
-            ), p.charged_back_at IS NOT NULL OR EXISTS (
+            ) AS has_credit,
+            p.charged_back_at IS NOT NULL OR EXISTS (
                 SELECT FROM bank_credits WHERE freed_from <> '{{}}' AND freed_from && ARRAY[p.payment_id]
-            ), coalesce(r.is_at_bank, false), coalesce(r.is_unpaid, false)
+            ) AS lost_credit,
+            coalesce(r.is_at_bank, false) AS has_refund_at_bank,
+            coalesce(r.is_unpaid, false) AS has_unpaid_refund
             FROM payments AS p CROSS JOIN LATERAL (
                 SELECT bool_or({is_sent_transfer_sql("refunds")}) AS is_at_bank,
                        bool_or(state IN ('waiting', 'failed') AND coalesce(open_minor, 1) > 0) AS is_unpaid
@@ -270,7 +275,7 @@ def find_order_money(connection: Connection, payment_id: UUID) -> OrderMoney:
         """),
         {"id": payment_id},
     ).one()
-    return OrderMoney(*row)
+    return OrderMoney(**row._asdict())
 
 
 def find_hold_ids(connection: Connection, order: OrderKey, seller_ids: Sequence[str] | None) -> list[UUID]:
@@ -306,13 +311,13 @@ def lock_disputes(connection: Connection, keys: Iterable[tuple[str, str]]) -> di
     ordered = sorted(set(keys))
     return {
         (row.shop_id, row.dispute_id): Dispute(
-            row.dispute_key,
-            row.shop_id,
-            row.dispute_id,
-            row.order_id,
-            bytes(row.content_hash),
-            row.state,
-            bytes(row.resolution_hash) if row.resolution_hash is not None else None,
+            dispute_key=row.dispute_key,
+            shop_id=row.shop_id,
+            dispute_id=row.dispute_id,
+            order_id=row.order_id,
+            content_hash=bytes(row.content_hash),
+            state=row.state,
+            resolution_hash=bytes(row.resolution_hash) if row.resolution_hash is not None else None,
         )
         for row in connection.execute(
             text(f"""

@@ -89,7 +89,7 @@ def find_awaiting_fee(
         """),
         {"ids": uuid_array(hold_ids), "now": now},
     )
-    return [AwaitingFee(*row) for row in rows]
+    return [AwaitingFee(**row._asdict()) for row in rows]
 
 
 def find_to_retry(connection: Connection, *, now: datetime, tried_before: datetime, limit: int) -> list[UUID]:

@@ -81,7 +81,7 @@ def find_in_force(connection: Connection, *, limit: int) -> tuple[Interruption, 
         """),
         {"limit": limit},
     )
-    return tuple(Interruption(*row) for row in rows)
+    return tuple(Interruption(**row._asdict()) for row in rows)
 
 
 def restore_lost(connection: Connection, known: Iterable[Interruption], *, now: datetime) -> None:

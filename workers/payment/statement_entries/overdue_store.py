@@ -1,9 +1,10 @@
 """SQL for the relay's overdue scan: statement entries that are still to be matched or reconciled."""
 
-from typing import Any, Final
+from dataclasses import dataclass
+from typing import Final
 from uuid import UUID
 
-from sqlalchemy import Connection, Row, text
+from sqlalchemy import Connection, text
 
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
 from accounting.reconciliation.settlement_store import is_from_provider_sql
@@ -32,11 +33,25 @@ def next_suspense_window(connection: Connection, *, rows: int) -> Window:
     return next_window(connection, "suspense", arrivals, rows=rows)
 
 
-def find_standing_rules(connection: Connection) -> Row[Any]:
-    """Return whether any shop `accepts` overpayments, `returns` credits, or `expires` unpaid orders."""
-    query = """SELECT bool_or(accept_overpayments) AS accepts, bool_or(return_after_days > 0) AS returns,
-                      bool_or(unpaid_days > 0) AS expires FROM shops"""
-    return connection.execute(text(query)).one()
+@dataclass(frozen=True, slots=True)
+class StandingRules:
+    """The standing rules that at least one shop has set."""
+
+    accepts_overpayments: bool
+    returns_credits: bool
+    expires_orders: bool
+
+
+def find_standing_rules(connection: Connection) -> StandingRules:
+    row = connection.execute(
+        text("""
+            SELECT coalesce(bool_or(accept_overpayments), false) AS accepts_overpayments,
+                   coalesce(bool_or(return_after_days > 0), false) AS returns_credits,
+                   coalesce(bool_or(unpaid_days > 0), false) AS expires_orders
+            FROM shops
+        """)
+    ).one()
+    return StandingRules(**row._asdict())
 
 
 def take_open_credits(connection: Connection, *, rows: int) -> list[UUID]:
@@ -164,7 +179,7 @@ def find_unreconciled_lines(connection: Connection, *, grace_seconds: float, lim
                     SELECT credit_id, received_at, kind FROM bank_credits
                     WHERE {_IN_SUSPENSE}
                       AND judged_at IS NULL
-                ) AS lying
+                ) AS entries
                 WHERE kind IN ('transfer', 'transfer_return')
                   AND received_at < statement_timestamp() - make_interval(secs => :grace)
                 ORDER BY received_at LIMIT :limit

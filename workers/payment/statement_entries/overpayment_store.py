@@ -8,12 +8,12 @@ from uuid import UUID
 from sqlalchemy import Connection, text, update
 
 from accounting.reconciliation.standing_rule_store import (
-    IS_BUYERS_CREDIT,
-    NAMED_PAYMENT,
     any_shop_sql,
     credits_like_sql,
+    is_buyers_credit_sql,
     is_unpaid_transfer_sql,
     lacks_timely_credit_sql,
+    named_payment_sql,
     other_orders_sql,
 )
 from infra.postgres.arrays import uuid_array
@@ -35,7 +35,7 @@ _PAID_IN_FULL: Final = f"""
         SELECT array_agg(c.credit_id) AS credit_ids, sum(c.amount_minor) - p.amount_minor AS surplus_minor
         FROM {credits_like_sql("p")} AS c
         WHERE c.payment_id IS NULL AND c.currency = p.currency
-          AND {filter_sql(IS_BUYERS_CREDIT)} AND {NAMED_PAYMENT} = p.payment_id
+          AND {filter_sql(is_buyers_credit_sql("c"))} AND {named_payment_sql("c")} = p.payment_id
     ) AS credited
     WHERE {any_shop_sql("accept_overpayments")} AND shop.accept_overpayments
       AND {is_unpaid_transfer_sql("p")} AND NOT {lacks_timely_credit_sql("p")}

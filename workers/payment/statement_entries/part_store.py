@@ -58,7 +58,7 @@ def split_entry(
             FROM {table}, unnest(CAST(:ids AS uuid[]), CAST(:amounts AS bigint[]))
                 WITH ORDINALITY AS part (id, minor, number)
             WHERE {id_} = :entry
-            RETURNING {id_}, statement_line, amount_minor
+            RETURNING {id_} AS id, statement_line, amount_minor
         """),
         {
             "entry": entry_id,
@@ -69,7 +69,7 @@ def split_entry(
             "now": now,
         },
     )
-    parts = {row[0]: Part(*row) for row in rows}
+    parts = {row.id: Part(**row._asdict()) for row in rows}
     store.mark_booked(connection, table, entry_id, store.SPLIT)
     return [parts[part_id] for part_id in ids]
 

@@ -98,7 +98,7 @@ def lock_reversible_credits(
     for row in lock(
         f"credit_id = ANY(ARRAY({_CREDITS_BY_REFERENCE} UNION {_CREDITS_BY_LINE}))",
         {
-            "references": _those(references),
+            "references": _text_set(references),
             "banks": [bank for bank, _ in lines],
             "lines": [line for _, line in lines],
         },
@@ -114,13 +114,15 @@ def lock_reversible_credits(
 def _as_reversible(row: Row[Any], parts: Sequence[Row[Any]] = ()) -> ReversibleCredit:
     left_minor = sum(entry.amount_minor - entry.taken_minor for entry in parts or [row])
     return ReversibleCredit(
-        row.bank_id,
-        row.statement_line,
-        row.account,
-        OpenCredit(row.credit_id, row.reference, left_minor, row.currency),
-        row.payment_id,
-        row.allows_partial,
-        row.surplus_minor,
+        bank_id=row.bank_id,
+        statement_line=row.statement_line,
+        account=row.account,
+        credit=OpenCredit(
+            credit_id=row.credit_id, reference=row.reference, amount_minor=left_minor, currency=row.currency
+        ),
+        payment_id=row.payment_id,
+        allows_partial=row.allows_partial,
+        surplus_minor=row.surplus_minor,
         gone_minor=row.amount_minor - left_minor,
         is_part=row.part_of is not None,
         is_repayment=row.booked_as == REPAYMENT,
@@ -134,7 +136,7 @@ def find_repaid_debt(connection: Connection, credit_id: UUID) -> SellerCurrency:
     match_id = connection.scalar(select(credit.match_id).where(credit.credit_id == credit_id))
     posting_id = derive_id(PostingKind.REPAYMENT_RECEIVED, match_id or credit_id)
     query = select(*postings.c["shop_id", "seller_id", "currency"]).where(postings.c.posting_id == posting_id)
-    return SellerCurrency(*connection.execute(query).one())
+    return SellerCurrency(**connection.execute(query).one()._asdict())
 
 
 def lock_open_debits(
@@ -151,23 +153,11 @@ def lock_open_debits(
     Only reversals qualify. Debits that operators marked `takes_nothing` need `also_decided`.
     """
     return [
-        OpenDebit(
-            row.debit_id,
-            row.bank_id,
-            row.reference,
-            row.amount_minor,
-            row.currency,
-            row.reason,
-            row.booked_at,
-            row.account,
-            row.takes_back,
-            row.cash_account,
-        )
+        OpenDebit(**row._asdict())
         for row in connection.execute(
             text(f"""
                 SELECT debit_id, bank_id, {_REFERENCE} AS reference, amount_minor, currency,
-                       reason, booked_at,
-                       {_ACCOUNT} AS account, takes_back, cash_account
+                       reason, booked_at, {_ACCOUNT} AS account, takes_back, cash_account
                 FROM bank_debits
                 WHERE debit_id = ANY(
                         CAST(:ids AS uuid[]) || ARRAY({_DEBITS_BY_REFERENCE} UNION {_DEBITS_BY_LINE}))
@@ -175,8 +165,8 @@ def lock_open_debits(
                 ORDER BY debit_id FOR UPDATE
             """),
             {
-                "references": _those(references),
-                "lines": _those(lines),
+                "references": _text_set(references),
+                "lines": _text_set(lines),
                 "ids": uuid_array(debit_ids),
                 "also_decided": also_decided,
             },
@@ -184,8 +174,8 @@ def lock_open_debits(
     ]
 
 
-def _those(texts: Iterable[str]) -> str:
-    # Entries without a reference must not match each other.
+def _text_set(texts: Iterable[str]) -> str:
+    """Return distinct texts as an array. Empty ones are dropped: entries without a reference never match."""
     return text_array(sorted(set(filter(None, texts))))
 
 
@@ -207,7 +197,7 @@ def mark_reversed(
             FROM (
                 SELECT credit_id, CAST(sum(minor) AS bigint) AS minor, CAST(sum(surplus) AS bigint) AS surplus
                 FROM unnest(CAST(:credits AS uuid[]), CAST(:amounts AS bigint[]),
-                            CAST(:surpluses AS bigint[])) AS one(credit_id, minor, surplus)
+                            CAST(:surpluses AS bigint[])) AS debit(credit_id, minor, surplus)
                 GROUP BY credit_id
             ) AS given
             WHERE bank_credits.credit_id = given.credit_id
@@ -243,15 +233,7 @@ def mark_reversed(
 def lock_credited(connection: Connection, payment_ids: Sequence[UUID]) -> dict[UUID, Credited]:
     """Lock payments in id order until the transaction ends, and read their credited amounts."""
     return {
-        row.payment_id: Credited(
-            row.payment_id,
-            row.shop_id,
-            row.order_id,
-            row.amount_minor,
-            row.missing_minor,
-            row.short_minor,
-            row.currency,
-        )
+        row.payment_id: Credited(**row._asdict())
         for row in connection.execute(
             text("""
                 SELECT payment_id, shop_id, order_id, amount_minor, missing_minor, short_minor, currency
@@ -293,7 +275,7 @@ def find_payments_like(
                 ORDER BY payment_id
             """),
             {
-                "references": _those(references),
+                "references": _text_set(references),
                 "banks": [bank for bank, _ in lines],
                 "lines": [line for _, line in lines],
             },
@@ -320,7 +302,7 @@ def find_ordered(connection: Connection, references: Iterable[str]) -> set[str]:
     Callers skip the others, because any number of credits may share a reference that no order has.
     """
     ordered = payments_by_reference_sql(_REFERENCES, f"coalesce(reference_key, {_REFERENCE})")
-    return set(connection.scalars(text(ordered), {"references": _those(references)}))
+    return set(connection.scalars(text(ordered), {"references": _text_set(references)}))
 
 
 def lock_open_credits(connection: Connection, references: Iterable[str]) -> list[OpenCredit]:
@@ -333,22 +315,22 @@ def lock_open_credits(connection: Connection, references: Iterable[str]) -> list
                 WHERE credit_id = ANY(ARRAY({_CREDITS_BY_REFERENCE})) AND {_IS_OPEN_CREDIT}
                 ORDER BY credit_id FOR UPDATE
             """),
-            {"references": _those(references)},
+            {"references": _text_set(references)},
         )
     ]
     if not locked:
         return []
     return [
         OpenCredit(
-            row.credit_id,
-            row.reference,
-            row.amount_minor,
-            row.currency,
-            row.shop_id,
-            row.is_unmatchable,
-            row.cash_account,
-            row.match_id,
-            frozenset(row.freed_from),
+            credit_id=row.credit_id,
+            reference=row.reference,
+            amount_minor=row.amount_minor,
+            currency=row.currency,
+            shop_id=row.shop_id,
+            is_unmatchable=row.is_unmatchable,
+            cash_account=row.cash_account,
+            match_id=row.match_id,
+            freed_from=frozenset(row.freed_from),
         )
         for row in connection.execute(
             text(f"""
@@ -369,21 +351,21 @@ def lock_unfunded_payments(connection: Connection, references: Iterable[str]) ->
     """Lock payments that await a bank credit, in id order. Those whose credits are all late are left out."""
     return [
         UnfundedPayment(
-            row.payment_id,
-            row.shop_id,
-            row.order_id,
-            row.reference,
-            row.expected_minor,
-            row.currency,
-            row.amount_minor,
-            row.charged_back_at is not None,
-            row.accepts_unassigned,
-            row.short_minor,
+            payment_id=row.payment_id,
+            shop_id=row.shop_id,
+            order_id=row.order_id,
+            reference=row.reference,
+            amount_minor=row.expected_minor,
+            currency=row.currency,
+            order_minor=row.amount_minor,
+            charged_back=row.charged_back_at is not None,
+            accepts_unassigned=row.accepts_unassigned,
+            short_minor=row.short_minor,
         )
         for row in connection.execute(
             text(f"""
-                SELECT p.payment_id, p.shop_id, p.order_id, coalesce(p.reference_key, {_OF_PAYMENT}) AS
-                reference,
+                SELECT p.payment_id, p.shop_id, p.order_id, coalesce(p.reference_key, {_OF_PAYMENT})
+                           AS reference,
                        CASE WHEN p.funded_at IS NULL THEN p.amount_minor ELSE p.missing_minor END
                            AS expected_minor,
                        p.amount_minor, p.currency, p.charged_back_at, p.short_minor,
@@ -394,7 +376,7 @@ def lock_unfunded_payments(connection: Connection, references: Iterable[str]) ->
                 WHERE p.payment_id = ANY(ARRAY({_PAYMENTS_BY_REFERENCE})) AND {_AWAITS_CREDIT}
                 ORDER BY p.payment_id FOR UPDATE OF p
             """),
-            {"references": _those(references)},
+            {"references": _text_set(references)},
         )
     ]
 
@@ -512,7 +494,7 @@ def insert_entries(
     columns = [{name: getattr(row, name) for name in row.__dataclass_fields__} for row in rows]
     columns.sort(key=lambda row: (row["bank_id"], row["statement_line"]))
     written = insert_rows(connection, _TABLES[table], columns, skip_existing=True, returning=(_ID_OF[table],))
-    return {row[0] for row in written}
+    return {getattr(row, _ID_OF[table]) for row in written}
 
 
 def find_contents(
@@ -635,7 +617,7 @@ class Differing:
 
 
 # Credits `c` with their owners and the orders `p` whose references they carry.
-_ON_REFERENCES: Final = f"""
+_CREDITS_WITH_ORDERS: Final = f"""
     FROM ({lookup_sql("bank_credits", "*", {"credit_id": "CAST(:ids AS uuid[])"})}) AS c
     CROSS JOIN LATERAL (
         SELECT * FROM payments
@@ -665,9 +647,9 @@ def find_unsent_refunds(
 ) -> dict[UUID, int]:
     """Return how much of a shortage the refunds of each locked, unfunded payment excuse; minor units."""
     payments_ = lookup_sql("payments", "*", {"payment_id": "CAST(:ids AS uuid[])"})
-    query = text(f"SELECT payment_id, {unsent_refunds_sql('p', ':now')} FROM ({payments_}) AS p")
+    query = text(f"SELECT payment_id, {unsent_refunds_sql('p', ':now')} AS minor FROM ({payments_}) AS p")
     rows = connection.execute(query, {"ids": uuid_array(payment_ids), "now": now})
-    return {payment_id: int(minor) for payment_id, minor in rows if minor}
+    return {row.payment_id: int(row.minor) for row in rows if row.minor}
 
 
 def find_tolerable(connection: Connection, credit_ids: Collection[UUID]) -> list[UUID]:
@@ -675,7 +657,7 @@ def find_tolerable(connection: Connection, credit_ids: Collection[UUID]) -> list
     return sorted(
         connection.execute(
             text(f"""
-                SELECT DISTINCT c.credit_id {_ON_REFERENCES}
+                SELECT DISTINCT c.credit_id {_CREDITS_WITH_ORDERS}
                   AND c.payment_id IS NULL AND p.funded_at IS NULL AND p.payment_id <> ALL(c.freed_from)
                   AND p.amount_minor - c.amount_minor BETWEEN 1 AND greatest({unsent_refunds_sql("p")}, (
                       SELECT tolerance_minor FROM shop_tolerances AS t
@@ -701,7 +683,12 @@ def find_differing(connection: Connection, credit_ids: Collection[UUID]) -> list
     """Return the credits that identify exactly one order but differ from its expected amount."""
     return [
         Differing(
-            row.credit_id, row.shop_id, row.order_id, row.amount_minor, row.expected_minor, row.currency
+            credit_id=row.credit_id,
+            shop_id=row.shop_id,
+            order_id=row.order_id,
+            amount_minor=row.amount_minor,
+            expected_minor=row.expected_minor,
+            currency=row.currency,
         )
         for row in connection.execute(
             text(f"""
@@ -710,7 +697,7 @@ def find_differing(connection: Connection, credit_ids: Collection[UUID]) -> list
                            CASE WHEN p.missing_minor > 0 THEN p.missing_minor ELSE p.amount_minor END
                                AS expected_minor,
                            count(*) OVER (PARTITION BY c.credit_id) AS orders
-                    {_ON_REFERENCES}
+                    {_CREDITS_WITH_ORDERS}
                 ) AS found
                 WHERE orders = 1 AND amount_minor <> expected_minor
             """),
@@ -779,7 +766,9 @@ def mark_own_transfers(
 ) -> Sequence[CashEntry]:
     """Mark transfers between registered operating accounts, and return them."""
     return [
-        CashEntry(row.id, row.currency, row.amount_minor, row.cash_account)
+        CashEntry(
+            id=row.id, currency=row.currency, amount_minor=row.amount_minor, cash_account=row.cash_account
+        )
         for row in connection.execute(
             text(f"""
                 UPDATE {table} AS line SET booked_as = 'own_transfer'
@@ -850,7 +839,9 @@ def find_without_cash_account(
 def set_cash_accounts(connection: Connection, table: EntryTable, line_ids: Sequence[UUID]) -> list[CashEntry]:
     """Record the registered account of the entries that lack one, and return those entries."""
     return [
-        CashEntry(row.id, row.currency, row.amount_minor, row.cash_account)
+        CashEntry(
+            id=row.id, currency=row.currency, amount_minor=row.amount_minor, cash_account=row.cash_account
+        )
         for row in connection.execute(
             text(f"""
                 UPDATE {table} AS line SET cash_account = a.bank_id || '/' || a.account_key
@@ -893,9 +884,10 @@ def mark_booked(connection: Connection, table: EntryTable, line_id: UUID, booked
 SENT_BACK: Final = "sent_back"
 _GIVEN: Final = """(
     SELECT credit_id, CAST(sum(minor) AS bigint) AS minor
-    FROM unnest(CAST(:ids AS uuid[]), CAST(:minors AS bigint[])) AS one(credit_id, minor) GROUP BY credit_id
+    FROM unnest(CAST(:ids AS uuid[]), CAST(:minors AS bigint[])) AS amount(credit_id, minor)
+    GROUP BY credit_id
 ) AS given"""
-_IS_ALL: Final = "payment_id IS NULL AND given.minor >= amount_minor - taken_minor"
+_IS_WHOLE_CREDIT: Final = "payment_id IS NULL AND given.minor >= amount_minor - taken_minor"
 
 
 def set_aside(connection: Connection, credits_: Iterable[tuple[UUID, int]]) -> None:
@@ -907,8 +899,8 @@ def set_aside(connection: Connection, credits_: Iterable[tuple[UUID, int]]) -> N
     connection.execute(
         text(f"""
             UPDATE bank_credits AS c SET
-                booked_as = CASE WHEN {_IS_ALL} THEN '{SENT_BACK}' END,
-                taken_minor = taken_minor + CASE WHEN {_IS_ALL} THEN 0 ELSE given.minor END,
+                booked_as = CASE WHEN {_IS_WHOLE_CREDIT} THEN '{SENT_BACK}' END,
+                taken_minor = taken_minor + CASE WHEN {_IS_WHOLE_CREDIT} THEN 0 ELSE given.minor END,
                 surplus_minor = surplus_minor - CASE WHEN payment_id IS NULL THEN 0 ELSE given.minor END
             FROM {_GIVEN} WHERE c.credit_id = given.credit_id
         """),

@@ -2,11 +2,9 @@
 
 from collections import Counter
 from collections.abc import Collection, Sequence
-from typing import Any
 from uuid import UUID
 
 import structlog
-from sqlalchemy import Row
 
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.rabbitmq.topology import PAYMENT_BANK, PAYOUT_BANK
@@ -46,7 +44,7 @@ def return_due_credits(transactions: Transactions, commands: Sequence[ReturnDueC
         log.info("credit_returned_by_rule", credit_id=str(credit.credit_id), shop_id=credit.shop_id)
 
 
-def find_due_returns(work: UnitOfWork, credit_ids: Collection[UUID]) -> list[Row[Any]]:
+def find_due_returns(work: UnitOfWork, credit_ids: Collection[UUID]) -> list[store.DueReturn]:
     """Return which of these credits are due, and together fit their shops' daily limits."""
     used = Counter[tuple[str, str]]()
     chosen = []

@@ -1,20 +1,23 @@
 """SQL for `--return-after-days`: the credits that are due to go back to their payers."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
+from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Final
+from typing import Final
 from uuid import UUID
 
-from sqlalchemy import Connection, Row, text
+from sqlalchemy import Connection, text
 
 from accounting.reconciliation.standing_rule_store import IS_RECOVERING, any_shop_sql, returnable_sql
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import lookup_sql
+from ledger.ids import OrderId, ShopId
 
 _IDS: Final = {"credit_id": "CAST(:ids AS uuid[])"}
 _DUE: Final = f"""
-    SELECT due.*, due.return_limit_minor - today.returned_minor AS headroom_minor
+    SELECT due.credit_id, due.bank_id, due.statement_line, due.currency, due.amount_minor, due.shop_id,
+           due.order_id, due.due_at, due.return_limit_minor - today.returned_minor AS headroom_minor
     FROM ({returnable_sql(f"({lookup_sql('bank_credits', '*', _IDS)})")}) AS due
     CROSS JOIN LATERAL (
         SELECT CAST(coalesce(sum(amount_minor), 0) AS bigint) AS returned_minor FROM credit_returns
@@ -28,12 +31,28 @@ _DUE: Final = f"""
 """
 
 
+@dataclass(frozen=True, slots=True)
+class DueReturn:
+    """A credit, or its surplus, that is due to be returned; minor units."""
+
+    credit_id: UUID
+    bank_id: str
+    statement_line: str
+    currency: str
+    amount_minor: int
+    shop_id: ShopId
+    order_id: OrderId
+    due_at: datetime
+    # What is left of the shop's daily limit in this currency.
+    headroom_minor: int
+
+
 def find_due_returns(
     connection: Connection, credit_ids: Collection[UUID], *, now: datetime, due_by: datetime
-) -> Sequence[Row[Any]]:
+) -> list[DueReturn]:
     """Return which of these credits are due, oldest first, with what is left of their shops' daily limits."""
     values = {"ids": uuid_array(credit_ids), "now": now, "due_by": due_by}
-    return connection.execute(text(_DUE), values).all()
+    return [DueReturn(**row._asdict()) for row in connection.execute(text(_DUE), values)]
 
 
 def lock_for_returns(connection: Connection, credit_ids: Collection[UUID]) -> None:

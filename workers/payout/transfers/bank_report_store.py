@@ -17,6 +17,10 @@ from ledger.postings import PostingKind
 from workers.payout.refunds.store import Attempt, find_attempts
 from workers.payout.transfers.decisions import Instruction, ReportedLine
 
+log = structlog.get_logger(__name__)
+
+_FEED: Final = "returns"
+
 
 @dataclass(frozen=True, slots=True)
 class Line:
@@ -60,10 +64,10 @@ def find_instructions(connection: Connection, end_to_end_ids: Collection[str]) -
     """Return the instructions submitted under these ids: payouts, refunds and credit returns."""
     found = {
         row.end_to_end_id: Instruction(
-            row.amount_minor,
-            row.currency,
-            row.cash_account,
-            row.returned_minor,
+            amount_minor=row.amount_minor,
+            currency=row.currency,
+            cash_account=row.cash_account,
+            returned_minor=row.returned_minor,
             left_no_account=row.cash_account is None and row.was_sent,
         )
         for row in connection.execute(
@@ -117,16 +121,16 @@ def _find_refunds(connection: Connection, end_to_end_ids: Sequence[str]) -> dict
     }
     instructions: dict[str, Instruction] = {}
     for end_to_end_id, attempt in attempts.items():
-        left = moved.get((attempt.refund_key, attempt.attempt, PostingKind.REFUND_SETTLED))
-        back = moved.get((attempt.refund_key, attempt.attempt, PostingKind.REFUND_RETURNED))
-        if left is None and attempt.is_over:
+        settled = moved.get((attempt.refund_key, attempt.attempt, PostingKind.REFUND_SETTLED))
+        returned = moved.get((attempt.refund_key, attempt.attempt, PostingKind.REFUND_RETURNED))
+        if settled is None and attempt.is_over:
             continue
-        account = left.account if left else attempt.cash_account
+        account = settled.account if settled else attempt.cash_account
         instructions[end_to_end_id] = Instruction(
-            left.minor if left else attempt.open_minor,
-            attempt.currency,
-            account,
-            back.minor if back else None,
+            amount_minor=settled.minor if settled else attempt.open_minor,
+            currency=attempt.currency,
+            cash_account=account,
+            returned_minor=returned.minor if returned else None,
             left_no_account=account is None and attempt.was_sent,
             is_over=attempt.is_over,
         )
@@ -135,20 +139,16 @@ def _find_refunds(connection: Connection, end_to_end_ids: Sequence[str]) -> dict
 
 def _postings_of(attempts: Iterable[Attempt]) -> dict[str, list[object]]:
     """Return the ids of these refund attempts' settlement and return postings, as query parameters."""
-    rows = [
-        (
-            derive_id(kind, refund_part_id(attempt.refund_key, hold_id, attempt.attempt)),
-            attempt.refund_key,
-            attempt.attempt,
-        )
+    postings = [
+        (derive_id(kind, refund_part_id(attempt.refund_key, hold_id, attempt.attempt)), attempt)
         for attempt in attempts
         for hold_id in attempt.hold_ids
         for kind in (PostingKind.REFUND_SETTLED, PostingKind.REFUND_RETURNED)
     ]
     return {
-        "ids": [id_ for id_, _, _ in rows],
-        "keys": [key for _, key, _ in rows],
-        "attempts": [attempt for _, _, attempt in rows],
+        "ids": [posting_id for posting_id, _ in postings],
+        "keys": [attempt.refund_key for _, attempt in postings],
+        "attempts": [attempt.attempt for _, attempt in postings],
     }
 
 
@@ -173,11 +173,6 @@ def count_banks(connection: Connection) -> int:
     return int(connection.execute(text("SELECT count(*) FROM banks")).scalar_one())
 
 
-log = structlog.get_logger(__name__)
-
-_FEED: Final = "returns"
-
-
 def read_cursor(connection: Connection, vault: Vault) -> int:
     """
     Return the cursor position.
@@ -187,12 +182,14 @@ def read_cursor(connection: Connection, vault: Vault) -> int:
     error is logged.
     """
     row = connection.execute(
-        text(f"SELECT position, witness, {CHECKS_CURSORS} AS is_judged FROM bank_cursors WHERE feed = :feed"),
+        text(
+            f"SELECT position, witness, {CHECKS_CURSORS} AS checks_mac FROM bank_cursors WHERE feed = :feed"
+        ),
         {"feed": _FEED},
     ).one_or_none()
     if row is None or is_cursor_witnessed(vault, _FEED, row.position, row.witness):
         return 0 if row is None else int(row.position)
-    if row.is_judged:
+    if row.checks_mac:
         log.error("returns_read_anew", moved_to=row.position)
     connection.execute(
         text("""

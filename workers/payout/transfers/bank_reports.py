@@ -47,8 +47,8 @@ log = structlog.get_logger(__name__)
 # In the order in which one transaction locks them.
 _LIFE_CYCLES: Final[Sequence[LifeCycle[Any]]] = (PAYOUT, REFUND, CREDIT_RETURN)
 _PAGE = 500
-_LEFT = frozenset({TransferState.SETTLED, TransferState.RETURNED})
-_CAME_BACK = frozenset({TransferState.RETURNED})
+_DEBITED = frozenset({TransferState.SETTLED, TransferState.RETURNED})
+_CREDITED_BACK = frozenset({TransferState.RETURNED})
 
 
 @batch_actor(queue=PAYOUT_BANK, message=BookLines)
@@ -56,7 +56,7 @@ def book_lines(transactions: Transactions, commands: Sequence[BookLines], *, too
     """
     Book the outcomes that entries confirm, if not yet booked, and take the entries out of suspense.
 
-    An entry does not say why a transfer was returned. The bank's feed does, so it is read first.
+    An entry gives no reason for a return. The bank's feed does, so it is read first.
     """
     _read_returns(transactions, tools)
     line_ids = {line_id for command in commands for line_id in command.line_ids}
@@ -72,10 +72,10 @@ def book_lines(transactions: Transactions, commands: Sequence[BookLines], *, too
             reported = [line for line in matching if line.reported.came_back is came_back]
             outcomes += [_book(work, life, keys, reported, confirmed) for life, keys in known]
         entry_store.mark_compared(work.connection, [line.line_id for line in lines], confirmed, now=work.now)
-        work.post(_explain(line) for line in lines if line.line_id in confirmed)
+        work.post(_clear_from_suspense(line) for line in lines if line.line_id in confirmed)
         for line in matching:
             if line.line_id in confirmed and instructions[line.end_to_end_id].left_no_account:
-                work.post(_name_account(line))
+                work.post(_assign_account(line))
     for outcome in outcomes:
         outcome.report()
     for line in lines:
@@ -106,17 +106,15 @@ def _find_matching(
     is_only_bank = store.count_banks(work.connection) <= 1
     matching: list[store.Line] = []
     for line in lines:
-        instruction, what = (
-            instructions.get(line.end_to_end_id),
-            (line.end_to_end_id, line.reported.came_back),
-        )
+        instruction = instructions.get(line.end_to_end_id)
+        movement = (line.end_to_end_id, line.reported.came_back)
         if (
             instruction is None
-            or what in reconciled
+            or movement in reconciled
             or not matches_instruction(line.reported, instruction, is_only_bank=is_only_bank)
         ):
             continue
-        reconciled.add(what)
+        reconciled.add(movement)
         matching.append(line)
     return matching
 
@@ -130,7 +128,7 @@ def _book(
 ) -> BookingResult[RowT]:
     """Book statement entries as if they were bank responses; add the matching entries' ids to `confirmed`."""
     ours = [line for line in lines if line.end_to_end_id in keys]
-    of_ours = [keys[line.end_to_end_id] for line in ours]
+    row_keys = [keys[line.end_to_end_id] for line in ours]
     answers = {
         line.end_to_end_id: TransferAnswer(
             BankStatus.RETURNED if line.reported.came_back else BankStatus.SETTLED,
@@ -138,20 +136,20 @@ def _book(
         )
         for line in ours
     }
-    outcome = book(work, life, of_ours, answers, asked_at=work.now)
-    states = {row.end_to_end_id: row.state for row in life.lock(work.connection, of_ours)}
+    outcome = book(work, life, row_keys, answers, asked_at=work.now)
+    states = {row.end_to_end_id: row.state for row in life.lock(work.connection, row_keys)}
     booked = {booking.row.end_to_end_id for booking in outcome.booked}
     confirmed.update(
         line.line_id
         for line in ours
         # A refund's return is read from the ledger, and this transaction has not posted it yet.
-        if states.get(line.end_to_end_id) in (_CAME_BACK if line.reported.came_back else _LEFT)
+        if states.get(line.end_to_end_id) in (_CREDITED_BACK if line.reported.came_back else _DEBITED)
         or line.end_to_end_id in booked
     )
     return outcome
 
 
-def _explain(line: store.Line) -> Posting:
+def _clear_from_suspense(line: store.Line) -> Posting:
     """Build the posting that clears an entry from suspense, since its instruction already booked the cash."""
     reported = line.reported
     kind = PostingKind.CREDIT_CLAIMED if reported.came_back else PostingKind.DEBIT_EXPLAINED
@@ -160,7 +158,7 @@ def _explain(line: store.Line) -> Posting:
     )
 
 
-def _name_account(line: store.Line) -> Sequence[Posting]:
+def _assign_account(line: store.Line) -> Sequence[Posting]:
     """Move the cash of an instruction posted without an account to the account of its statement line."""
     reported = line.reported
     if reported.cash_account is None:

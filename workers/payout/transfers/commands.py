@@ -135,30 +135,30 @@ def book_difference(
         CommandFailed: there is no shortfall, another party already bears it, or the shop's fees cannot
             cover it.
     """
-    row = store.lock_shortfall(work.connection, bank_id, statement_line)
-    if row is None or row.source != Source.SELLER:
+    shortfall = store.lock_shortfall(work.connection, bank_id, statement_line)
+    if shortfall is None or shortfall.source != Source.SELLER:
         return None
-    if row.difference_borne_by is not None:
-        if row.difference_borne_by != borne_by:
-            raise CommandFailed(f"the difference is already borne by the {row.difference_borne_by}")
-        return BookedDifference(row.payout_id, 0, row.currency, borne_by, again=True)
-    if row.state != "returned" or row.missing_minor == 0:
+    if shortfall.difference_borne_by is not None:
+        if shortfall.difference_borne_by != borne_by:
+            raise CommandFailed(f"the difference is already borne by the {shortfall.difference_borne_by}")
+        return BookedDifference(shortfall.payout_id, 0, shortfall.currency, borne_by, again=True)
+    if shortfall.state != "returned" or shortfall.missing_minor == 0:
         raise CommandFailed("that payout has no shortfall")
-    if row.credit_id is not None and row.booked_as is None:
-        return _take_further_part(work, row, row.credit_id)
+    if shortfall.credit_id is not None and shortfall.booked_as is None:
+        return _book_further_return(work, shortfall, shortfall.credit_id)
     if borne_by is None:
         raise CommandFailed(
-            f"that payout has a shortfall of {money(row.missing_minor, row.currency)}: choose who bears it"
-            " with --borne-by"
+            f"that payout has a shortfall of {money(shortfall.missing_minor, shortfall.currency)}:"
+            " choose who bears it with --borne-by"
         )
-    _bear(work, row, borne_by)
-    return BookedDifference(row.payout_id, row.missing_minor, row.currency, borne_by)
+    _charge_shortfall(work, shortfall, borne_by)
+    return BookedDifference(shortfall.payout_id, shortfall.missing_minor, shortfall.currency, borne_by)
 
 
-def _take_further_part(work: UnitOfWork, row: store.Shortfall, credit_id: UUID) -> BookedDifference:
+def _book_further_return(work: UnitOfWork, shortfall: store.Shortfall, credit_id: UUID) -> BookedDifference:
     """Credit the seller with a further partial return of their payout, taking it out of suspense."""
-    if row.came_minor > row.missing_minor:
-        raise CommandFailed(f"the shortfall is only {money(row.missing_minor, row.currency)}")
+    if shortfall.credited_minor > shortfall.missing_minor:
+        raise CommandFailed(f"the shortfall is only {money(shortfall.missing_minor, shortfall.currency)}")
     entry_store.mark_booked(work.connection, "bank_credits", credit_id, "transfer_return")
     work.post(
         [
@@ -167,42 +167,44 @@ def _take_further_part(work: UnitOfWork, row: store.Shortfall, credit_id: UUID) 
                 credit_id,
                 HOUSE,
                 NO_SELLER,
-                row.currency,
-                row.came_minor,
-                row.cash_account,
+                shortfall.currency,
+                shortfall.credited_minor,
+                shortfall.cash_account,
             )
         ]
     )
-    _give_back(work, row, credit_id, row.came_minor, row.cash_account)
-    return BookedDifference(row.payout_id, row.came_minor, row.currency, None)
+    _credit_seller(work, shortfall, credit_id, shortfall.credited_minor, shortfall.cash_account)
+    return BookedDifference(shortfall.payout_id, shortfall.credited_minor, shortfall.currency, None)
 
 
-def _bear(work: UnitOfWork, row: store.Shortfall, borne_by: BorneBy) -> None:
-    store.mark_difference_borne(work.connection, row.payout_id, borne_by.value)
+def _charge_shortfall(work: UnitOfWork, shortfall: store.Shortfall, borne_by: BorneBy) -> None:
+    store.mark_difference_borne(work.connection, shortfall.payout_id, borne_by.value)
     match borne_by:
         case BorneBy.SELLER:
             return
         case BorneBy.SHOP:
-            lock_platform_balance(work.connection, row.shop_id, row.currency)
-            own = find_platform_balance(work.connection, row.shop_id, row.currency)
+            lock_platform_balance(work.connection, shortfall.shop_id, shortfall.currency)
+            own = find_platform_balance(work.connection, shortfall.shop_id, shortfall.currency)
             bearable = own.payable_minor(AccountKind.FEES)
-            if row.missing_minor > bearable:
+            if shortfall.missing_minor > bearable:
                 raise CommandFailed(
-                    f"the shortfall is {money(row.missing_minor, row.currency)}, but the shop's fees cover"
-                    f" only {money(bearable, row.currency)}"
+                    f"the shortfall is {money(shortfall.missing_minor, shortfall.currency)}, but the"
+                    f" shop's fees cover only {money(bearable, shortfall.currency)}"
                 )
-            kind, owner = PostingKind.DIFFERENCE_BORNE, row.shop_id
+            kind, owner = PostingKind.DIFFERENCE_BORNE, shortfall.shop_id
         case BorneBy.HOUSE:
             kind, owner = PostingKind.DIFFERENCE_COST, HOUSE
-    cause = difference_id(row.payout_id)
-    work.post([Posting(kind, cause, owner, NO_SELLER, row.currency, row.missing_minor)])
-    _give_back(work, row, cause, row.missing_minor, None)
+    cause = difference_id(shortfall.payout_id)
+    work.post([Posting(kind, cause, owner, NO_SELLER, shortfall.currency, shortfall.missing_minor)])
+    _credit_seller(work, shortfall, cause, shortfall.missing_minor, None)
 
 
-def _give_back(work: UnitOfWork, row: store.Shortfall, cause: UUID, minor: int, account: str | None) -> None:
+def _credit_seller(
+    work: UnitOfWork, shortfall: store.Shortfall, cause: UUID, minor: int, account: str | None
+) -> None:
     """Credit the seller: pay the seller's debts first, and make the rest withdrawable."""
-    store.add_made_good(work.connection, row.payout_id, minor)
-    key = SellerCurrency(row.shop_id, row.seller_id, row.currency)
+    store.add_made_good(work.connection, shortfall.payout_id, minor)
+    key = SellerCurrency(shortfall.shop_id, shortfall.seller_id, shortfall.currency)
     [paid] = pay_debts(work, [(key, minor)])
     amounts = [
         (PostingKind.DIFFERENCE_RETURNED, minor, account),
@@ -217,7 +219,7 @@ def _give_back(work: UnitOfWork, row: store.Shortfall, cause: UUID, minor: int, 
         derive_id(EventKind.SELLER_CREDITED, cause),
         key.shop_id,
         SellerCredited(
-            seller_id=key.seller_id, amount=minor, currency=key.currency, withdrawal_id=row.reference
+            seller_id=key.seller_id, amount=minor, currency=key.currency, withdrawal_id=shortfall.reference
         ),
     )
     if paid.amount_minor:

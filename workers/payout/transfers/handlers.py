@@ -1,14 +1,13 @@
 """Pay out a seller's withdrawal or a shop's platform balance through the bank."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from uuid import UUID
 
 from sqlalchemy import Connection
 
 from accounting.journal.netting import debit_late_payouts, repay_from_payouts
-from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.crypto.destinations import destination_context
 from infra.failpoints import failpoint
@@ -36,7 +35,7 @@ from workers.payout.withdrawals.ids import end_to_end_id_of
 from workers.runtime.actors import batch_actor
 
 # States in which the money is back with the seller.
-_BACK = frozenset({TransferState.FAILED, TransferState.RETURNED})
+_UNPAID = frozenset({TransferState.FAILED, TransferState.RETURNED})
 begin_at_zero(PAYOUTS, RESULTS.values())
 
 
@@ -51,7 +50,7 @@ def submit_transfers(
         deferred |= defer_for_verdicts(work, payout_ids - deferred)
         to_ask = _compare_names(work, life_cycle.begin_sending(work, PAYOUT, payout_ids - deferred), tools)
         to_ask = cancel_uncovered(work, to_ask)
-    _ask_and_book(transactions, to_ask, tools, tries=0)
+    _call_bank_and_book(transactions, to_ask, tools, tries=0)
 
 
 @batch_actor(queue=PAYOUT_BANK, message=CheckTransfer)
@@ -64,7 +63,7 @@ def check_transfers(
         with transactions.begin("ask_transfer") as work:
             to_ask = _compare_names(work, life_cycle.begin_asking(work, PAYOUT, payout_ids), tools)
             to_ask = cancel_uncovered(work, to_ask)
-        _ask_and_book(transactions, to_ask, tools, tries=tries + 1)
+        _call_bank_and_book(transactions, to_ask, tools, tries=tries + 1)
 
 
 def _compare_names(
@@ -91,8 +90,8 @@ def _compare_names(
     )
     if held:
         store.mark_names_compared(work.connection, [transfer.key for transfer in held], now=work.now)
-        others = [transfer.key for transfer in held if transfer.destination_key in mismatched]
-        store.mark_cancelled(work.connection, others, GateReason.NAME_MISMATCH)
+        to_cancel = [transfer.key for transfer in held if transfer.destination_key in mismatched]
+        store.mark_cancelled(work.connection, to_cancel, GateReason.NAME_MISMATCH)
     gate = {transfer.end_to_end_id: to_ask.gate[transfer.end_to_end_id] for transfer in to_ask.rows}
     for transfer in leaving:
         if transfer.destination_key in mismatched:
@@ -130,12 +129,12 @@ def apply_gate(work: UnitOfWork, payout_ids: Sequence[UUID]) -> tuple[list[UUID]
         if gate[transfer.end_to_end_id].stage in {Stage.CONNECTOR, Stage.FILE}
     ]
     work.command_for_each(PAYOUT_BANK, held, lambda ids: CheckTransfer(payout_ids=ids))
-    gone = {
+    maybe_at_bank = {
         transfer.key
         for transfer in locked
         if gate[transfer.end_to_end_id].stage in {Stage.BANK, Stage.UNKNOWN}
     }
-    return [transfer.key for transfer in locked if transfer.key not in gone], sorted(gone)
+    return [transfer.key for transfer in locked if transfer.key not in maybe_at_bank], sorted(maybe_at_bank)
 
 
 def lock_payouts_of_seller(connection: Connection, shop_id: str, seller_id: str) -> list[UUID]:
@@ -150,11 +149,11 @@ def lock_payouts_of_seller(connection: Connection, shop_id: str, seller_id: str)
 def cancel_payout(work: UnitOfWork, payout_id: UUID) -> str:
     """Cancel a payout that operators reject, whose transfer is locked; return what happens to its money."""
     store.mark_cancelled(work.connection, [payout_id], GateReason.CANCELLED)
-    _, gone = apply_gate(work, [payout_id])
+    _, maybe_at_bank = apply_gate(work, [payout_id])
     transfer = find_open_transfer(work.connection, end_to_end_id_of(payout_id))
     if transfer is None:
         return "its money is available again"
-    if gone:
+    if maybe_at_bank:
         return "the bank may already have it; its money returns only if the bank does not know it"
     if transfer.stage is Stage.FILE:
         return "its payment file waits for `holdfast bank files discard`; its money returns after that"
@@ -169,7 +168,7 @@ def lock_unsent_payout(connection: Connection, payout_id: UUID) -> OpenTransfer 
     return transfer if transfer is not None and is_unsent(transfer) else None
 
 
-def _ask_and_book(
+def _call_bank_and_book(
     transactions: Transactions, to_ask: life_cycle.ToAsk[store.Transfer], tools: TransferTools, *, tries: int
 ) -> None:
     failpoint("transfer: before bank")
@@ -182,7 +181,7 @@ def _ask_and_book(
     outcome.report()
 
 
-def _instruct(transfer: store.Transfer, tools: TransferTools) -> TransferInstruction:
+def _build_instruction(transfer: store.Transfer, tools: TransferTools) -> TransferInstruction:
     context = destination_context(transfer.shop_id, transfer.seller_id, transfer.destination_id)
     destination = json.loads(tools.vault.decrypt(transfer.details_encrypted, context))
     address = destination.pop("address", None)
@@ -197,54 +196,55 @@ def _instruct(transfer: store.Transfer, tools: TransferTools) -> TransferInstruc
     )
 
 
-def _follow(work: UnitOfWork, booked: Sequence[Booked[store.Transfer]]) -> None:
+def _book_outcomes(work: UnitOfWork, booked: Sequence[Booked[store.Transfer]]) -> None:
     """Write the postings and events for transfers' state changes; returned money pays debts first."""
-    back: list[tuple[UUID, SellerCurrency, int]] = []
-    paid_late: list[tuple[UUID, SellerCurrency, int, str | None]] = []
     for booking in booked:
-        transfer, came_back = booking.row, booking.came_back_minor
-        work.post(
-            Posting(
-                own_kind(transfer.source, kind),
-                transfer.payout_id,
-                transfer.shop_id,
-                transfer.seller_id,
-                transfer.currency,
-                came_back if kind is PostingKind.PAYOUT_RETURNED else transfer.amount_minor,
-                transfer.cash_account if moves_cash(kind) else None,
-            )
-            for kind in booking.change.postings
-            if kind is not PostingKind.PAYOUT_PAID_LATE or transfer.source is not Source.SELLER
-        )
+        work.post(_postings(booking))
         # The contract has no event for platform balance payouts; the operator informs the shop.
-        if transfer.source is Source.SELLER:
+        if booking.row.source is Source.SELLER:
             _emit(work, booking)
-            if PostingKind.PAYOUT_PAID_LATE in booking.change.postings:
-                paid_late.append(
-                    (transfer.payout_id, transfer.balance_key, transfer.amount_minor, transfer.cash_account)
-                )
-            if booking.change.state in _BACK:
-                back.append((_repays(transfer), transfer.balance_key, came_back))
+    withdrawals = [booking for booking in booked if booking.row.source is Source.SELLER]
+    paid_late = [
+        booking.row for booking in withdrawals if PostingKind.PAYOUT_PAID_LATE in booking.change.postings
+    ]
     if paid_late:
-        debit_late_payouts(work, paid_late)
-    if back:
-        repay_from_payouts(work, back)
-        # A debt says nothing about the account, so the schedule continues.
-        failed = [
-            booking
-            for booking in booked
-            if booking.change.state in _BACK and booking.answer.reason != GateReason.DEBT
-        ]
-        end_schedules_of_payouts(
-            work, {booking.row.payout_id: _why_schedule_ends(booking) for booking in failed}
+        debit_late_payouts(
+            work, [(row.payout_id, row.balance_key, row.amount_minor, row.cash_account) for row in paid_late]
         )
-        close_accounts(
-            work,
-            (
-                (booking.row.destination_key, booking.answer.reason)
-                for booking in booked
-                if booking.change.state in _BACK and booking.row.source is Source.SELLER
-            ),
+    unpaid = [booking for booking in withdrawals if booking.change.state in _UNPAID]
+    if not unpaid:
+        return
+    repay_from_payouts(
+        work,
+        [
+            (_repayment_cause(booking.row), booking.row.balance_key, booking.came_back_minor)
+            for booking in unpaid
+        ],
+    )
+    # A debt is no fault of the account, so the schedule continues.
+    schedule_ends = {
+        booking.row.payout_id: _why_schedule_ends(booking)
+        for booking in booked
+        if booking.change.state in _UNPAID and booking.answer.reason != GateReason.DEBT
+    }
+    end_schedules_of_payouts(work, schedule_ends)
+    close_accounts(work, ((booking.row.destination_key, booking.answer.reason) for booking in unpaid))
+
+
+def _postings(booking: Booked[store.Transfer]) -> Iterator[Posting]:
+    """Yield the postings of a state change; `debit_late_payouts` posts a seller's late payout instead."""
+    transfer = booking.row
+    for kind in booking.change.postings:
+        if kind is PostingKind.PAYOUT_PAID_LATE and transfer.source is Source.SELLER:
+            continue
+        yield Posting(
+            own_kind(transfer.source, kind),
+            transfer.payout_id,
+            transfer.shop_id,
+            transfer.seller_id,
+            transfer.currency,
+            booking.came_back_minor if kind is PostingKind.PAYOUT_RETURNED else transfer.amount_minor,
+            transfer.cash_account if moves_cash(kind) else None,
         )
 
 
@@ -254,7 +254,7 @@ def _why_schedule_ends(failed: Booked[store.Transfer]) -> ScheduleEnd:
     return ScheduleEnd.DESTINATION_REMOVED if failed.row.is_destination_removed else ScheduleEnd.PAYOUT_FAILED
 
 
-def _repays(transfer: store.Transfer) -> UUID:
+def _repayment_cause(transfer: store.Transfer) -> UUID:
     """
     Return the cause id under which returned money pays debts.
 
@@ -268,36 +268,27 @@ def _repays(transfer: store.Transfer) -> UUID:
 def _emit(work: UnitOfWork, booking: Booked[store.Transfer]) -> None:
     transfer = booking.row
     for type_ in booking.change.events:
-        work.emit(
-            derive_id(EventKind(type_), transfer.payout_id),
-            transfer.shop_id,
-            OUTGOING[type_].model_validate(
-                {
-                    "withdrawal_id": transfer.reference,
-                    "seller_id": transfer.seller_id,
-                    "amount": booking.came_back_minor
-                    if type_ == "payout.returned"
-                    else transfer.amount_minor,
-                    "currency": transfer.currency,
-                    "end_to_end_id": transfer.end_to_end_id,
-                    "reason": booking.answer.reason
-                    if type_ in {"payout.failed", "payout.returned"}
-                    else None,
-                    **(
-                        {"sent": transfer.amount_minor}
-                        if type_ == "payout.returned" and booking.came_back_minor < transfer.amount_minor
-                        else {}
-                    ),
-                }
-            ),
-        )
+        data = {
+            "withdrawal_id": transfer.reference,
+            "seller_id": transfer.seller_id,
+            "amount": transfer.amount_minor,
+            "currency": transfer.currency,
+            "end_to_end_id": transfer.end_to_end_id,
+            "reason": booking.answer.reason if type_ in {"payout.failed", "payout.returned"} else None,
+        }
+        if type_ == "payout.returned":
+            data["amount"] = booking.came_back_minor
+            if booking.came_back_minor < transfer.amount_minor:
+                data["sent"] = transfer.amount_minor
+        event_id = derive_id(EventKind(type_), transfer.payout_id)
+        work.emit(event_id, transfer.shop_id, OUTGOING[type_].model_validate(data))
 
 
 PAYOUT = LifeCycle(
     table=store.TRANSFERS,
     lock=store.lock_transfers,
-    instruct=_instruct,
-    follow=_follow,
+    instruct=_build_instruction,
+    follow=_book_outcomes,
     check=lambda keys, tries: CheckTransfer(payout_ids=keys, tries=tries),
     counter=PAYOUTS,
     denial_event="bank_forgot_transfer",

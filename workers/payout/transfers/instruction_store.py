@@ -8,7 +8,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Final, Literal, Self
+from typing import Any, Literal, Self
 from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
@@ -33,8 +33,10 @@ class BankInstruction(ABC):
     amount_minor: int
     currency: str
     reason: str | None
+    # The time of the bank's refusal, and of the status query that confirmed it.
     refused_at: datetime | None
     never_seen_at: datetime | None
+    # Whether the bank has denied knowing it after accepting it, or reported another amount or currency.
     is_doubted: bool
     # The time since which the outcome of the submitted instruction has been unknown.
     waiting_since: datetime
@@ -59,14 +61,6 @@ class BankInstruction(ABC):
         converted = {"state": TransferState(row.state), "verdict": row.verdict and EndVerdict(row.verdict)}
         values: dict[str, Any] = {**row._asdict(), **converted, **fields}
         return cls(**values)
-
-
-_GIVEN_MARKS: Final = """
-    unnest(CAST(:keys AS uuid[]), CAST(:states AS text[]), CAST(:reasons AS text[]), CAST(:saids AS text[]),
-           CAST(:refused AS boolean[]), CAST(:never_seen AS boolean[]), CAST(:doubted AS boolean[]),
-           CAST(:returned AS bigint[]), CAST(:accounts AS text[]))
-    AS given(key, state, reason, said, refused, never_seen, doubted, returned_minor, cash_account)
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,7 +113,13 @@ class InstructionTable:
                     sent_at = CASE given.state WHEN 'sending' THEN coalesce(sent_at, :now) ELSE sent_at END,
                     ended_at = CASE WHEN given.state IN ('settled', 'failed', 'returned')
                                     THEN :now ELSE ended_at END
-                FROM {_GIVEN_MARKS} WHERE {self.name}.{self.key_column} = given.key
+                FROM unnest(CAST(:keys AS uuid[]), CAST(:states AS text[]), CAST(:reasons AS text[]),
+                            CAST(:saids AS text[]), CAST(:refused AS boolean[]),
+                            CAST(:never_seen AS boolean[]), CAST(:doubted AS boolean[]),
+                            CAST(:returned AS bigint[]), CAST(:accounts AS text[]))
+                    AS given(key, state, reason, said, refused, never_seen, doubted, returned_minor,
+                             cash_account)
+                WHERE {self.name}.{self.key_column} = given.key
             """),
             {**_mark_arrays(marks), "now": now},
         )
@@ -135,7 +135,7 @@ class InstructionTable:
 
 
 def _mark_arrays(marks: Sequence[InstructionUpdate]) -> dict[str, list[object]]:
-    """Convert row updates to one array per column, as the parameters of `_GIVEN_MARKS`."""
+    """Convert row updates to one array per column."""
     return {
         "keys": [mark.key for mark in marks],
         "states": [mark.state.value for mark in marks],
@@ -190,7 +190,7 @@ def take_resolved_to_check(
 ) -> list[ResolvedInstruction]:
     """Take the resolved instructions due for a status check, least recently checked first; set `asked_at`."""
     return [
-        ResolvedInstruction(row.kind, row.key)
+        ResolvedInstruction(kind=row.kind, key=row.key)
         for row in connection.execute(
             text("""
                 UPDATE ended_instructions AS e SET asked_at = clock_timestamp()

@@ -59,6 +59,8 @@ RESULTS = {
 
 @dataclass(frozen=True, slots=True)
 class TransferTools:
+    """What the handlers need to call the bank; the worker shares one among them."""
+
     bank: Bank
     vault: Vault
     pool: ThreadPoolExecutor
@@ -132,13 +134,29 @@ begin_at_zero(BANK_DISCREPANCIES, Discrepancy)
 
 
 @dataclass(frozen=True, slots=True)
+class _Evaluation(Generic[RowT]):
+    """What a response means for an instruction: its state change, its row's update, and any discrepancy."""
+
+    row: RowT
+    answer: TransferAnswer
+    change: TransferChange | None = None
+    mark: InstructionUpdate | None = None
+    discrepancy: Discrepancy | None = None
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the instruction still has no final status."""
+        return (self.change.state if self.change else self.row.state) in OPEN_STATES
+
+
+@dataclass(frozen=True, slots=True)
 class BookingResult(Generic[RowT]):
     """The result of booking the bank's responses; call `report` after the commit."""
 
     life: LifeCycle[RowT]
     still_open: Sequence[UUID]
     booked: Sequence[Booked[RowT]]
-    discrepancies: Sequence[tuple[Discrepancy, RowT, TransferAnswer]]
+    discrepancies: Sequence[_Evaluation[RowT]]
 
     def report(self) -> None:
         """Update metrics and log; work that was rolled back or booked earlier is not reported again."""
@@ -150,7 +168,8 @@ class BookingResult(Generic[RowT]):
                 log.error(
                     life.failure_event, end_to_end_id=booking.row.end_to_end_id, reason=booking.answer.reason
                 )
-        for discrepancy, row, answer in self.discrepancies:
+        for evaluation in self.discrepancies:
+            discrepancy, row, answer = evaluation.discrepancy, evaluation.row, evaluation.answer
             BANK_DISCREPANCIES.labels(what=discrepancy).inc()
             match discrepancy:
                 case Discrepancy.FINAL_STATUS_REVERSED:
@@ -214,7 +233,9 @@ def begin_sending(work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[UUID])
         marks.append(mark)
     if marks:
         life.table.mark(work.connection, marks, work.now)
-    return ToAsk([*unsent, *to_query], frozenset(row.key for row in unsent), gate, work.now)
+    return ToAsk(
+        rows=[*unsent, *to_query], unsent=frozenset(row.key for row in unsent), gate=gate, asked_at=work.now
+    )
 
 
 def fail_cancelled(
@@ -245,7 +266,8 @@ def begin_asking(work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[UUID]) 
         life.table.mark(work.connection, [InstructionUpdate(row.key, row.state) for row in rows], work.now)
     # Manually resolved instructions are still queried, but their rows are not marked.
     rows += [row for row in locked if row.verdict is not None and row.state not in OPEN_STATES]
-    return ToAsk(rows, frozenset(), pass_gate(work.connection, [row.end_to_end_id for row in rows]), work.now)
+    gate = pass_gate(work.connection, [row.end_to_end_id for row in rows])
+    return ToAsk(rows=rows, unsent=frozenset(), gate=gate, asked_at=work.now)
 
 
 def call_bank(life: LifeCycle[RowT], to_ask: ToAsk[RowT], tools: TransferTools) -> dict[str, TransferAnswer]:
@@ -314,17 +336,9 @@ def book(
         life.follow(work, booked)
     return BookingResult(
         life,
-        [
-            evaluation.row.key
-            for evaluation in evaluations
-            if (evaluation.change.state if evaluation.change else evaluation.row.state) in OPEN_STATES
-        ],
-        booked,
-        [
-            (evaluation.discrepancy, evaluation.row, evaluation.answer)
-            for evaluation in evaluations
-            if evaluation.discrepancy is not None
-        ],
+        still_open=[evaluation.row.key for evaluation in evaluations if evaluation.is_open],
+        booked=booked,
+        discrepancies=[evaluation for evaluation in evaluations if evaluation.discrepancy is not None],
     )
 
 
@@ -346,15 +360,6 @@ def book_answers(
     return outcome
 
 
-@dataclass(frozen=True, slots=True)
-class _Evaluation(Generic[RowT]):
-    row: RowT
-    answer: TransferAnswer
-    change: TransferChange | None = None
-    mark: InstructionUpdate | None = None
-    discrepancy: Discrepancy | None = None
-
-
 def _evaluate(row: RowT, answer: TransferAnswer, asked_at: datetime, arrival: timedelta) -> _Evaluation[RowT]:
     """Decide how the bank's response changes a locked row, and which details to record."""
     if row.state in OPEN_STATES | {TransferState.SETTLED} and mismatches_transfer(
@@ -366,7 +371,7 @@ def _evaluate(row: RowT, answer: TransferAnswer, asked_at: datetime, arrival: ti
         return _evaluate_late(row, answer, late)
     if contradicts(row.state, answer):
         return _Evaluation(row, answer, discrepancy=Discrepancy.FINAL_STATUS_REVERSED)
-    mark, discrepancy = _note(row, answer), None
+    mark, discrepancy = _record_response(row, answer), None
     if answer.word is BankStatus.NEVER_SEEN and row.state is TransferState.SUBMITTED:
         # The bank accepted the instruction and now denies it; this needs manual resolution.
         mark, discrepancy = replace(mark, doubted=True), Discrepancy.DENIAL
@@ -393,7 +398,7 @@ def _evaluate_late(row: RowT, answer: TransferAnswer, late: TransferChange) -> _
     return _Evaluation(row, answer, late, mark, Discrepancy.LATE)
 
 
-def _note(row: BankInstruction, answer: TransferAnswer) -> InstructionUpdate:
+def _record_response(row: BankInstruction, answer: TransferAnswer) -> InstructionUpdate:
     """Record the text of the bank's response, and whether the bank refused the submission."""
     refused = answer.word is BankStatus.REFUSED
     return InstructionUpdate(
@@ -452,8 +457,8 @@ def resolve(
         raise CannotResolve("the transfer was never submitted to the bank")
     [row] = rows
     _require_resolvable(row, now=work.now, unknown_for=unknown_for)
-    word = BankStatus.SETTLED if verdict is EndVerdict.MADE else BankStatus.REJECTED
-    answer = TransferAnswer(word, None if verdict is EndVerdict.MADE else verdict.value)
+    status = BankStatus.SETTLED if verdict is EndVerdict.MADE else BankStatus.REJECTED
+    answer = TransferAnswer(status, None if verdict is EndVerdict.MADE else verdict.value)
     change = decide_transfer(row.state, answer)
     if change is None:
         raise CannotResolve(f"the transfer is {row.state}")

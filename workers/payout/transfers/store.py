@@ -33,26 +33,6 @@ TRANSFERS: Final = InstructionTable(
     """,
 )
 
-_TRANSFERS_BY_ID: Final = """
-    SELECT t.payout_id, t.end_to_end_id, t.state, p.source, p.shop_id, p.reference, p.seller_id,
-           p.amount_minor, p.currency, p.destination_id, d.details_encrypted, t.reason, t.refused_at,
-           t.never_seen_at, t.doubted_at IS NOT NULL AS is_doubted,
-           coalesce(t.doubted_at, t.sent_at, t.created_at) AS waiting_since, e.verdict,
-           leaving.bank_id || '/' || leaving.account_key AS cash_account, leaving.account AS from_account,
-           d.removed_at IS NOT NULL AS is_destination_removed
-    FROM transfers AS t
-    JOIN payouts AS p ON p.payout_id = t.payout_id
-    -- Until submission, the default payout account for its currency.
-    LEFT JOIN bank_accounts AS leaving
-        ON CASE WHEN t.cash_account IS NOT NULL
-           THEN leaving.bank_id || '/' || leaving.account_key = t.cash_account
-           ELSE t.state = 'ready' AND leaving.pays_out AND leaving.currency = p.currency END
-    JOIN destinations AS d ON (d.shop_id, d.seller_id, d.destination_id)
-                            = (p.shop_id, p.seller_id, p.destination_id)
-    LEFT JOIN ended_instructions AS e ON e.end_to_end_id = t.end_to_end_id
-    WHERE t.payout_id = ANY(CAST(:ids AS uuid[])) ORDER BY t.payout_id
-"""
-
 
 @dataclass(frozen=True, slots=True)
 class Transfer(BankInstruction):
@@ -101,6 +81,27 @@ def insert_transfers(
             for payout_id, end_to_end_id in rows
         ],
     )
+
+
+_TRANSFERS_BY_ID: Final = """
+    SELECT t.payout_id, t.end_to_end_id, t.state, p.source, p.shop_id, p.reference, p.seller_id,
+           p.amount_minor, p.currency, p.destination_id, d.details_encrypted, t.reason, t.refused_at,
+           t.never_seen_at, t.doubted_at IS NOT NULL AS is_doubted,
+           coalesce(t.doubted_at, t.sent_at, t.created_at) AS waiting_since, e.verdict,
+           leaving.bank_id || '/' || leaving.account_key AS cash_account, leaving.account AS from_account,
+           d.removed_at IS NOT NULL AS is_destination_removed
+    FROM transfers AS t
+    JOIN payouts AS p ON p.payout_id = t.payout_id
+    -- Until submission, the default payout account for its currency.
+    LEFT JOIN bank_accounts AS leaving
+        ON CASE WHEN t.cash_account IS NOT NULL
+           THEN leaving.bank_id || '/' || leaving.account_key = t.cash_account
+           ELSE t.state = 'ready' AND leaving.pays_out AND leaving.currency = p.currency END
+    JOIN destinations AS d ON (d.shop_id, d.seller_id, d.destination_id)
+                            = (p.shop_id, p.seller_id, p.destination_id)
+    LEFT JOIN ended_instructions AS e ON e.end_to_end_id = t.end_to_end_id
+    WHERE t.payout_id = ANY(CAST(:ids AS uuid[])) ORDER BY t.payout_id
+"""
 
 
 def lock_transfers(connection: Connection, payout_ids: Iterable[UUID]) -> list[Transfer]:
@@ -197,9 +198,14 @@ def lock_shop_payout(connection: Connection, shop_id: ShopId, reference: str) ->
     if row is None:
         return None
     payout = ShopPayout(
-        shop_id, reference, Source(row.source), row.amount_minor, row.currency, row.destination_id
+        shop_id=shop_id,
+        reference=reference,
+        source=Source(row.source),
+        amount_minor=row.amount_minor,
+        currency=row.currency,
+        destination_id=row.destination_id,
     )
-    return StoredPayout(payout, row.state, row.proposed_by, row.decided_by)
+    return StoredPayout(payout, state=row.state, proposed_by=row.proposed_by, decided_by=row.decided_by)
 
 
 def insert_shop_payout(
@@ -283,15 +289,16 @@ def find_debts(connection: Connection, shop_id: ShopId, currency: str) -> dict[S
     """Return the debts of a shop's sellers, in minor units, without a lock."""
     query = select(*receivables.c["seller_id", "owed_minor"]).where(receivables.c.owed_minor > 0)
     rows = connection.execute(query.filter_by(shop_id=shop_id, currency=currency))
-    return {seller_id: int(minor) for seller_id, minor in rows}
+    return {row.seller_id: int(row.owed_minor) for row in rows}
 
 
-_SHORTFALL: Final = """
+# Of a transfer `t` and its payout `p`.
+_SHORTFALL_COLUMNS: Final = """
     t.payout_id, t.difference_borne_by, p.source, p.reference, p.shop_id, p.seller_id, p.currency, t.state,
     p.amount_minor - coalesce(t.returned_minor, p.amount_minor) - t.made_good_minor AS missing_minor
 """
 _SHORTFALL_BY_LINE: Final = f"""
-    SELECT c.credit_id, c.amount_minor AS came_minor, c.booked_as, c.cash_account, {_SHORTFALL}
+    SELECT c.credit_id, c.amount_minor AS credited_minor, c.booked_as, c.cash_account, {_SHORTFALL_COLUMNS}
     FROM bank_credits AS c
     JOIN transfers AS t ON t.end_to_end_id = c.end_to_end_id
     JOIN payouts AS p ON p.payout_id = t.payout_id
@@ -300,7 +307,7 @@ _SHORTFALL_BY_LINE: Final = f"""
     FOR UPDATE OF c, t
 """
 _SHORTFALL_BY_ID: Final = f"""
-    SELECT 'transfer_return' AS booked_as, {_SHORTFALL}
+    SELECT 'transfer_return' AS booked_as, {_SHORTFALL_COLUMNS}
     FROM transfers AS t JOIN payouts AS p ON p.payout_id = t.payout_id
     WHERE t.end_to_end_id = :line FOR UPDATE OF t
 """
@@ -322,7 +329,7 @@ class Shortfall:
     # None while the entry is in suspense.
     booked_as: str | None
     credit_id: UUID | None = None
-    came_minor: int = 0
+    credited_minor: int = 0
     cash_account: str | None = None
 
 

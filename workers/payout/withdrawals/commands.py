@@ -71,7 +71,7 @@ def _review_policy(name: str) -> Policy:
 
 
 class _ReviewWithdrawal(Command):
-    """One operator's verdict on an unsent withdrawal; it takes effect when a second operator agrees."""
+    """One operator's verdict on an unsent withdrawal; it takes effect when a second operator maker."""
 
     verdict: ClassVar[Verdict]
 
@@ -88,11 +88,11 @@ class _ReviewWithdrawal(Command):
         withdrawal, draft, is_accepted = pending.withdrawal, pending.proposal, pending.transfer is not None
         if is_accepted and verdict is Verdict.REJECT:
             context.require_finalized(PROMISES, "would send a rejected payout")
-        agrees = context.first_approver(draft.proposed_by) if draft and draft.verdict is verdict else None
-        first = None if agrees is None else Proposal(verdict, agrees)
+        maker = context.first_approver(draft.proposed_by) if draft and draft.verdict is verdict else None
+        first = None if maker is None else Proposal(verdict, maker)
         details = {
             "verdict": verdict,
-            "first_name": agrees,
+            "first_name": maker,
             "payout_id": withdrawal.payout_id,
             "amount": withdrawal.amount_minor,
             "currency": withdrawal.currency,

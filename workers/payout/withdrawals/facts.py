@@ -2,9 +2,9 @@
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, Final
 
-from sqlalchemy import Connection
+from sqlalchemy import Connection, Row
 
 from accounting.actions.command import Facts
 from accounting.actions.result import command_line
@@ -23,6 +23,12 @@ from workers.payout.withdrawals.ids import end_to_end_id_of
 from workers.payout.withdrawals.limit_store import find_limits_of
 
 _NEW_AFTER_RESET = "not paid before the password reset; an approval also allows later withdrawals to it"
+# Why a withdrawal is in review, for the causes other than a limit or a changed password.
+_REVIEW_CAUSES: Final = {
+    NAME_MISMATCH: "because of the account's holder",
+    ACCOUNT_REFUSED: "because operators rejected another payout to this account",
+    NEW_AFTER_RESET: "because the seller's password was reset",
+}
 
 
 def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> Facts:
@@ -34,23 +40,7 @@ def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id
     owed = [
         balance for balance in read_seller_balances(connection, shop_id, {row.seller_id}) if balance.owed > 0
     ]
-    transfer = find_open_transfer(connection, end_to_end_id_of(row.payout_id))
-    if transfer is not None and is_unsent(transfer):
-        state = "accepted, and not sent yet" + "; in review" * transfer.in_review
-    elif row.state != "pending":
-        state = f"no longer waits: it is {row.state}"
-    elif row.over_limit == store.PASSWORD_CHANGED:
-        state = "in review, because the password was changed after the request"
-    elif row.over_limit == NAME_MISMATCH and row.pending_reason == "over_limit":
-        state = "in review, because of the account's holder"
-    elif row.over_limit == ACCOUNT_REFUSED and row.pending_reason == "over_limit":
-        state = "in review, because operators rejected another payout to this account"
-    elif row.over_limit == NEW_AFTER_RESET and row.pending_reason == "over_limit":
-        state = "in review, because the seller's password was reset"
-    elif row.over_limit is not None and row.pending_reason == "over_limit":
-        state = f"in review, because it is over the limit {row.over_limit.replace('_', ' ')}"
-    else:
-        state = "pending"
+    state = _describe_state(connection, row)
     return [
         ("Amount", money(row.amount_minor, row.currency)),
         ("Withdrawal", state),
@@ -62,6 +52,22 @@ def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id
         ("Shop's limits", _describe_limits(of_shop, row.currency)),
         *(("Debt", money(balance.owed, balance.currency)) for balance in owed),
     ]
+
+
+def _describe_state(connection: Connection, withdrawal: Row[Any]) -> str:
+    transfer = find_open_transfer(connection, end_to_end_id_of(withdrawal.payout_id))
+    if transfer is not None and is_unsent(transfer):
+        return "accepted, and not sent yet" + "; in review" * transfer.in_review
+    if withdrawal.state != "pending":
+        return f"no longer waits: it is {withdrawal.state}"
+    # The column `over_limit` holds every cause of a review.
+    cause = withdrawal.over_limit
+    if cause == store.PASSWORD_CHANGED:
+        return "in review, because the password was changed after the request"
+    if cause is None or withdrawal.pending_reason != "over_limit":
+        return "pending"
+    over_limit = f"because it is over the limit {cause.replace('_', ' ')}"
+    return f"in review, {_REVIEW_CAUSES.get(cause, over_limit)}"
 
 
 def _describe_mismatch(shop_id: ShopId, seller_id: SellerId) -> tuple[str, str]:

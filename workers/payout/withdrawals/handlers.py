@@ -1,6 +1,7 @@
 """Handle withdrawal requests and resume pending withdrawals, in one transaction per batch."""
 
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 from uuid import UUID
@@ -134,9 +135,45 @@ def _find_known(connection: Connection, event: InboundEvent) -> Known | None:
     return Known(event_id, first_difference(content, {name: getattr(request, name) for name in content}))
 
 
+@dataclass(frozen=True, slots=True)
+class _Request:
+    """A new request: its event, the row that books it, and whether it proceeds to the password check."""
+
+    event: InboundEvent
+    row: store.NewWithdrawal
+    decision: Refused | Proceed
+
+
 def _book_withdrawals(work: UnitOfWork, events: Sequence[InboundEvent], opener: Callable[[], Opener]) -> None:
+    """Insert the withdrawals; reject those that are refused, and queue the others' password checks."""
     if not events:
         return
+    requests: dict[UUID, _Request] = {}
+    duplicates: list[_Request] = []
+    for request in _decide_requests(work, events, opener):
+        if request.row.payout_id in requests:
+            duplicates.append(request)
+        else:
+            requests[request.row.payout_id] = request
+    written = store.insert_withdrawals(work.connection, [request.row for request in requests.values()])
+    duplicates += [request for payout_id, request in requests.items() if payout_id not in written]
+    _answer_duplicates(work, duplicates)
+    attempts: list[password_store.NewAttempt] = []
+    for payout_id in written:
+        request = requests[payout_id]
+        event, decision = request.event, request.decision
+        if isinstance(decision, Refused):
+            rejection = _withdrawal_rejection(event, decision.reason, decision.detail)
+            work.emit(_withdrawal_answer(event), event.shop_id, rejection)
+        else:
+            attempts.append(_withdrawal_attempt(work, event, request.row))
+    await_password(work, attempts)
+
+
+def _decide_requests(
+    work: UnitOfWork, events: Sequence[InboundEvent], opener: Callable[[], Opener]
+) -> list[_Request]:
+    """Check what needs no password: the shop, the seller, the destination and the sealed field."""
     shops = seller_store.find_active_shops(work.connection, (event.sender_id for event in events))
     sellers = password_store.find_sellers(
         work.connection, ((event.shop_id, SellerId(_withdrawal(event).seller_id)) for event in events)
@@ -144,52 +181,41 @@ def _book_withdrawals(work: UnitOfWork, events: Sequence[InboundEvent], opener: 
     locked = find_locked(work, sellers)
     stored = seller_store.find_destinations(work.connection, (_destination_key(event) for event in events))
     destinations = {key for key, destination in stored.items() if not destination.is_removed}
-    rows: dict[UUID, tuple[InboundEvent, store.NewWithdrawal, Refused | Proceed]] = {}
-    left_out: list[tuple[InboundEvent, store.NewWithdrawal]] = []
+    requests: list[_Request] = []
     for event in events:
-        request = _withdrawal(event)
-        seller = sellers.get((event.shop_id, SellerId(request.seller_id)))
+        data = _withdrawal(event)
+        seller = sellers.get((event.shop_id, SellerId(data.seller_id)))
         decision = decide_request(
             shop_active=event.sender_id in shops,
             seller_known=seller is not None,
             destination_known=_destination_key(event) in destinations,
-            locked=(event.sender_id, request.seller_id) in locked,
+            locked=(event.sender_id, data.seller_id) in locked,
             erased=seller is not None and seller.is_erased,
-            sealed_problem=check_sealed(opener, request, shop_id=event.shop_id, event_id=event.envelope.id),
+            sealed_problem=check_sealed(opener, data, shop_id=event.shop_id, event_id=event.envelope.id),
         )
-        row = new_withdrawal(work, event, request, decision.reason if isinstance(decision, Refused) else None)
-        if row.payout_id in rows:
-            left_out.append((event, row))
-        else:
-            rows[row.payout_id] = (event, row, decision)
-    written = store.insert_withdrawals(work.connection, [row for _, row, _ in rows.values()])
-    left_out += [(event, row) for id_, (event, row, _) in rows.items() if id_ not in written]
-    _answer_left_out(work, left_out)
-    attempts: list[password_store.NewAttempt] = []
-    for payout_id in written:
-        event, row, decision = rows[payout_id]
-        if isinstance(decision, Refused):
-            work.emit(
-                _withdrawal_answer(event),
-                event.shop_id,
-                _withdrawal_rejection(event, decision.reason, decision.detail),
+        row = new_withdrawal(work, event, data, decision.reason if isinstance(decision, Refused) else None)
+        requests.append(_Request(event, row, decision))
+    return requests
+
+
+def _answer_duplicates(work: UnitOfWork, duplicates: Sequence[_Request]) -> None:
+    """Answer requests whose withdrawal id exists: the same content again, and other content as a conflict."""
+    if not duplicates:
+        return
+    stored_hashes = store.find_contents(
+        work.connection, ((request.row.shop_id, request.row.withdrawal_id) for request in duplicates)
+    )
+    conflicts: list[InboundEvent] = []
+    for request in duplicates:
+        event, row = request.event, request.row
+        if stored_hashes[row.shop_id, row.withdrawal_id] == row.content_hash:
+            answer_id = _withdrawal_answer(event)
+            work.answer_again(
+                [*other_event_ids(answer_id), answer_id], shop_id=event.shop_id, event_id=event.envelope.id
             )
         else:
-            attempts.append(_withdrawal_attempt(work, event, row))
-    await_password(work, attempts)
-
-
-def _answer_left_out(work: UnitOfWork, left_out: Sequence[tuple[InboundEvent, store.NewWithdrawal]]) -> None:
-    if not left_out:
-        return
-    known = store.find_contents(work.connection, ((r.shop_id, r.withdrawal_id) for _, r in left_out))
-    for event in [e for e, r in left_out if known[r.shop_id, r.withdrawal_id] == r.content_hash]:
-        answer_id = _withdrawal_answer(event)
-        work.answer_again(
-            [*other_event_ids(answer_id), answer_id], shop_id=event.shop_id, event_id=event.envelope.id
-        )
-    others = [e for e, r in left_out if known[r.shop_id, r.withdrawal_id] != r.content_hash]
-    refuse_conflicts(work, others, _withdrawal_rejection, _find_known)
+            conflicts.append(event)
+    refuse_conflicts(work, conflicts, _withdrawal_rejection, _find_known)
 
 
 def _destination_key(event: InboundEvent) -> tuple[str, str, str]:

@@ -1,7 +1,7 @@
 """Operator actions: show and change how much can be withdrawn without manual review."""
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Annotated, Final, Literal
 
@@ -49,6 +49,15 @@ _AmountLimit = Annotated[
 ]
 
 
+@dataclass(frozen=True, slots=True)
+class _LimitChange:
+    """The limits of one currency before and after a command; None if there are none."""
+
+    currency: str
+    old: Limits | None
+    new: Limits | None
+
+
 class _ChangeLimits(Command):
     """Shows the limits of one scope, after changing those of one currency. Lowering needs no approval."""
 
@@ -89,37 +98,36 @@ class _ChangeLimits(Command):
 
     def execute_directly(self, context: Context) -> Result | None:
         if (change := self._find_change(context)) is not None:
-            currency, _, new = change
-            if new is None or not store.lower_limits(
-                context.connection, self.key, currency, new, by=context.operator, why=self.why
-            ):
+            is_lowered = change.new is not None and store.lower_limits(
+                context.connection, self.key, change.currency, change.new, by=context.operator, why=self.why
+            )
+            if not is_lowered:
                 return None
         return self._show(context)
 
     def execute(self, context: Context) -> Result:
         if (change := self._find_change(context)) is not None:
-            currency, old, new = change
-            if new is None:
-                store.delete_limits(context.connection, self.key, currency)
+            if change.new is None:
+                store.delete_limits(context.connection, self.key, change.currency)
             else:
-                store.write_limits(context.connection, self.key, currency, new)
+                store.write_limits(context.connection, self.key, change.currency, change.new)
             details = {
-                "currency": currency,
-                "before": old and _as_details(old),
-                "after": new and _as_details(new),
+                "currency": change.currency,
+                "before": change.old and _as_details(change.old),
+                "after": change.new and _as_details(change.new),
             }
-            context.record("withdrawal_limits_changed", _whose(self.key), details)
+            context.record("withdrawal_limits_changed", _describe_scope(self.key), details)
         return self._show(context)
 
-    def _find_change(self, context: Context) -> tuple[str, Limits | None, Limits | None] | None:
-        """Return the currency with its old and new limits, if they differ."""
+    def _find_change(self, context: Context) -> _LimitChange | None:
+        """Return what the options change, or None if they change nothing."""
         context.require_shop(self.shop)
         currency = self._currency
         if currency is None or not (self._given or self.clear):
             return None
         old = store.find_limits(context.connection, self.key).get(currency)
         new = None if self.clear else replace(old or Limits(), **self._given)
-        return None if new == old else (currency, old, new)
+        return None if new == old else _LimitChange(currency, old, new)
 
     def _show(self, context: Context) -> Result:
         return Result(*self._read_limits(context), warning=self._warn_of_schedules(context))
@@ -148,14 +156,14 @@ class _ChangeLimits(Command):
         rows = [
             (
                 currency,
-                _shown(limits.per_withdrawal_minor, currency),
-                _shown(limits.per_day_minor, currency),
+                _format_limit(limits.per_withdrawal_minor, currency),
+                _format_limit(limits.per_day_minor, currency),
                 _NONE if limits.per_hour_count is None else limits.per_hour_count,
             )
             for currency, limits in by_currency.items()
         ]
-        table = Table(("currency", "per withdrawal#", "per day#", "per hour#"), rows, _whose(key))
-        return data, table if by_currency else f"{_whose(key)}: no limits"
+        table = Table(("currency", "per withdrawal#", "per day#", "per hour#"), rows, _describe_scope(key))
+        return data, table if by_currency else f"{_describe_scope(key)}: no limits"
 
 
 class ChangeShopLimits(_ChangeLimits):
@@ -232,7 +240,7 @@ class ChangeSellerLimits(_ChangeLimits):
     def execute(self, context: Context) -> Result:
         if (change := self._lock_terms(context)) is None:
             return super().execute(context)
-        change.execute(context, _whose(self.key))
+        change.execute(context, _describe_scope(self.key))
         result = super().execute(context)
         warnings = filter(None, [change.find_warning(context.connection), result.warning])
         return replace(result, warning="; ".join(warnings) or None)
@@ -251,11 +259,11 @@ class ChangeSellerLimits(_ChangeLimits):
         return Result({**data, "terms": terms}, [text, *tables], warning=self._warn_of_schedules(context))
 
 
-def _shown(amount_minor: int | None, currency: str) -> str:
+def _format_limit(amount_minor: int | None, currency: str) -> str:
     return _NONE if amount_minor is None else money(amount_minor, currency)
 
 
-def _whose(key: store.LimitKey) -> str:
+def _describe_scope(key: store.LimitKey) -> str:
     match key.scope:
         case "shop":
             return f"shop {key.shop_id} as a whole"

@@ -3,8 +3,9 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
+from typing import Any, Final
 
-from sqlalchemy import Connection, delete, func, select, text
+from sqlalchemy import Connection, Row, delete, func, select, text
 from sqlalchemy.dialects.postgresql import insert
 
 from accounting.actions.store import call
@@ -118,9 +119,17 @@ def find_limits_of(connection: Connection, key: SellerCurrency) -> tuple[Limits,
     )
 
 
+def _limits_of(row: Row[Any]) -> Limits:
+    return Limits(
+        per_withdrawal_minor=row.per_withdrawal_minor,
+        per_day_minor=row.per_day_minor,
+        per_hour_count=row.per_hour_count,
+    )
+
+
 def _find_shop_limits(connection: Connection, keys: Sequence[SellerCurrency]) -> dict[ShopCurrency, Limits]:
     return {
-        (row.shop_id, row.currency): Limits(row.per_withdrawal_minor, row.per_day_minor, row.per_hour_count)
+        (row.shop_id, row.currency): _limits_of(row)
         for row in connection.execute(
             text("""
                 SELECT shop_id, currency, per_withdrawal_minor, per_day_minor, per_hour_count
@@ -139,9 +148,7 @@ def _find_seller_limits(
 ) -> dict[SellerCurrency, Limits]:
     """Return each seller's limits: its own where it has any in this currency, else those of all sellers."""
     return {
-        SellerCurrency(row.shop_id, row.seller_id, row.currency): Limits(
-            row.per_withdrawal_minor, row.per_day_minor, row.per_hour_count
-        )
+        SellerCurrency(row.shop_id, row.seller_id, row.currency): _limits_of(row)
         for row in connection.execute(
             text("""
                 SELECT DISTINCT ON (given.shop_id, given.seller_id, given.currency)
@@ -158,39 +165,49 @@ def _find_seller_limits(
     }
 
 
-# Counts withdrawals that were reserved and not cancelled; `payout.failed` and `payout.returned` are not
-# subtracted. A withdrawal waiting for an unfreeze was within the limits and resumes without a new check.
-_COUNTS = """
-    (state = 'accepted' OR (state = 'pending' AND (pending_reason = 'cooling_off' OR over_limit IS NULL)))
-"""
-_DAY = "date_trunc('day', CAST(:now AS timestamptz), 'UTC')"
-_RECENT = f"""
-    reserved_at >= least({_DAY}, CAST(:now AS timestamptz) - interval '1 hour') AND {_COUNTS}
-"""
-_USAGE = f"""
-    coalesce(sum(amount_minor) FILTER (
-        WHERE reserved_at >= {_DAY} AND reserved_at < {_DAY} + interval '1 day'), 0) AS day_minor,
-    count(*) FILTER (WHERE reserved_at >= CAST(:now AS timestamptz) - interval '1 hour') AS hour_count
-"""
+_TODAY: Final = "date_trunc('day', CAST(:now AS timestamptz), 'UTC')"
+_AN_HOUR_AGO: Final = "CAST(:now AS timestamptz) - interval '1 hour'"
+
+
+def _usage_sql(key_columns: str, given_arrays: str) -> str:
+    """
+    The query for today's amount and the last hour's count, grouped by `key_columns`.
+
+    It counts withdrawals that were reserved and not cancelled; failed and returned payouts are not
+    subtracted. One that waits for a freeze to end was within the limits, and resumes without a new check.
+    """
+    return f"""
+        SELECT {key_columns},
+               coalesce(sum(amount_minor) FILTER (
+                   WHERE reserved_at >= {_TODAY} AND reserved_at < {_TODAY} + interval '1 day'
+               ), 0) AS day_minor,
+               count(*) FILTER (WHERE reserved_at >= {_AN_HOUR_AGO}) AS hour_count
+        FROM withdrawals
+        WHERE ({key_columns}) IN (SELECT * FROM unnest({given_arrays}))
+          AND reserved_at >= least({_TODAY}, {_AN_HOUR_AGO})
+          AND (state = 'accepted'
+               OR (state = 'pending' AND (pending_reason = 'cooling_off' OR over_limit IS NULL)))
+        GROUP BY {key_columns}
+    """
+
+
+_SELLER_USAGE: Final = _usage_sql(
+    "shop_id, seller_id, currency",
+    "CAST(:shops AS text[]), CAST(:sellers AS text[]), CAST(:currencies AS text[])",
+)
+_SHOP_USAGE: Final = _usage_sql("shop_id, currency", "CAST(:shops AS text[]), CAST(:currencies AS text[])")
+
+
+def _usage_of(row: Row[Any]) -> Usage:
+    return Usage(day_minor=int(row.day_minor), hour_count=row.hour_count)
 
 
 def _read_seller_usage(
     connection: Connection, keys: Sequence[SellerCurrency], now: datetime
 ) -> dict[SellerCurrency, Usage]:
     return {
-        SellerCurrency(row.shop_id, row.seller_id, row.currency): Usage(int(row.day_minor), row.hour_count)
-        for row in connection.execute(
-            text(f"""
-                SELECT shop_id, seller_id, currency, {_USAGE} FROM withdrawals
-                WHERE (shop_id, seller_id, currency) IN (
-                    SELECT * FROM unnest(
-                        CAST(:shops AS text[]), CAST(:sellers AS text[]), CAST(:currencies AS text[])
-                    )
-                ) AND {_RECENT}
-                GROUP BY shop_id, seller_id, currency
-            """),
-            {**key_arrays(keys), "now": now},
-        )
+        SellerCurrency(row.shop_id, row.seller_id, row.currency): _usage_of(row)
+        for row in connection.execute(text(_SELLER_USAGE), {**key_arrays(keys), "now": now})
     }
 
 
@@ -198,15 +215,9 @@ def _read_shop_usage(
     connection: Connection, keys: Sequence[ShopCurrency], now: datetime
 ) -> dict[ShopCurrency, Usage]:
     return {
-        (row.shop_id, row.currency): Usage(int(row.day_minor), row.hour_count)
+        (row.shop_id, row.currency): _usage_of(row)
         for row in connection.execute(
-            text(f"""
-                SELECT shop_id, currency, {_USAGE} FROM withdrawals
-                WHERE (shop_id, currency) IN (
-                    SELECT * FROM unnest(CAST(:shops AS text[]), CAST(:currencies AS text[]))
-                ) AND {_RECENT}
-                GROUP BY shop_id, currency
-            """),
+            text(_SHOP_USAGE),
             {
                 "shops": [shop for shop, _ in keys],
                 "currencies": [currency for _, currency in keys],
@@ -228,10 +239,7 @@ class LimitKey:
 def find_limits(connection: Connection, key: LimitKey) -> dict[str, Limits]:
     """Return the limits by currency."""
     query = select(withdrawal_limits).filter_by(**asdict(key)).order_by(withdrawal_limits.c.currency)
-    return {
-        row.currency: Limits(row.per_withdrawal_minor, row.per_day_minor, row.per_hour_count)
-        for row in connection.execute(query)
-    }
+    return {row.currency: _limits_of(row) for row in connection.execute(query)}
 
 
 def write_limits(connection: Connection, key: LimitKey, currency: str, limits: Limits) -> None:

@@ -105,13 +105,13 @@ class WithdrawalRequests:
         decisions = decide_withdrawals(
             work,
             [locked[id_] for id_, result in by_payout.items() if result.content is not None],
-            right={id_ for id_, result in by_payout.items() if result.ok},
+            authorised={id_ for id_, result in by_payout.items() if result.ok},
             known_sellers=sellers,
             cooling_off_seconds=self._cooling_off_seconds,
             vault=self._vault,
         )
         for ok in (True, False):
-            attempts = [r.turn.attempt.attempt_id for r in by_payout.values() if r.ok is ok]
+            attempts = [result.turn.attempt.attempt_id for result in by_payout.values() if result.ok is ok]
             if attempts:
                 password_store.mark_decided(work.connection, attempts, accepted=ok, now=work.now)
         unreadable = {id_: Refused(Reason.INVALID_DATA, result.problem) for id_, result in by_payout.items()}
@@ -128,7 +128,7 @@ class WithdrawalRequests:
         decisions = decide_withdrawals(
             work,
             withdrawals,
-            right={withdrawal.payout_id for withdrawal in withdrawals},
+            authorised={withdrawal.payout_id for withdrawal in withdrawals},
             known_sellers=sellers,
             cooling_off_seconds=self._cooling_off_seconds,
             vault=self._vault,
@@ -179,27 +179,28 @@ def decide_withdrawals(
     work: UnitOfWork,
     withdrawals: Sequence[store.Withdrawal],
     *,
-    right: Collection[UUID],
+    authorised: Collection[UUID],
     known_sellers: Collection[password_store.SellerKey],
     cooling_off_seconds: int,
     vault: Vault,
 ) -> dict[UUID, Reserve | Pend | Refused]:
     """
-    Decide locked withdrawals after their password check, at most one per seller. `right` holds the payout ids
-    whose password was correct. The sellers must be locked, because their limit usage is counted here.
+    Decide locked withdrawals after their password check, at most one per seller.
+
+    `authorised` holds the payout ids that have a correct password or a schedule. The sellers must be locked,
+    because their limit usage is counted here.
     """
-    checked = [w for w in withdrawals if w.payout_id in right]
-    changes = store.find_changes(work.connection, withdrawals)
+    checked = [withdrawal for withdrawal in withdrawals if withdrawal.payout_id in authorised]
+    destinations = {withdrawal.destination for withdrawal in checked}
+    changes = store.find_changes(work.connection, (withdrawal.destination for withdrawal in withdrawals))
     spending = limit_store.lock_spending(work.connection, map(balance_key, checked), now=work.now)
-    frozen = find_frozen(work.connection, ((w.shop_id, w.seller_id) for w in checked))
+    frozen = find_frozen(work.connection, (withdrawal.seller for withdrawal in checked))
     balances = lock_available(work.connection, map(balance_key, checked))
     conditions = find_conditions(work.connection, balances, now=work.certain_now)
     unverified = _find_unverified(work, checked)
-    mismatched = find_mismatches(work.connection, vault, (w.destination for w in checked))
-    suspect = {w.destination for w in checked} & {
-        key for key, changed in changes.items() if changed.has_refusals
-    }
-    refused = find_refused(work.connection, vault, suspect)
+    mismatched = find_mismatches(work.connection, vault, (withdrawal.destination for withdrawal in checked))
+    with_refusals = {key for key, changed in changes.items() if changed.has_refusals}
+    refused = find_refused(work.connection, vault, destinations & with_refusals)
     used_by_shops = dict(spending.used_by_shops)
     decisions: dict[UUID, Reserve | Pend | Refused] = {}
     for withdrawal in withdrawals:
@@ -211,7 +212,7 @@ def decide_withdrawals(
             decisions[withdrawal.payout_id] = UNKNOWN_DESTINATION if known else UNKNOWN_SELLER
             continue
         decision = decide_withdrawal(
-            password_ok=withdrawal.payout_id in right,
+            password_ok=withdrawal.payout_id in authorised,
             amount_minor=withdrawal.amount_minor,
             available_minor=balances.get(key, 0),
             over_limit=_find_exceeded(spending, used_by_shops, withdrawal),
@@ -224,13 +225,16 @@ def decide_withdrawals(
             is_account_refused=withdrawal.destination in refused,
             is_new_after_reset=changed.is_new_after_reset,
         )
-        if shop in spending.of_shops and not (
-            isinstance(decision, Refused) or (isinstance(decision, Pend) and decision.review_cause)
-        ):
+        if shop in spending.of_shops and _counts_towards_limits(decision):
             used = used_by_shops.get(shop, Usage())
             used_by_shops[shop] = used.with_one_more(withdrawal.amount_minor)
         decisions[withdrawal.payout_id] = decision
     return decisions
+
+
+def _counts_towards_limits(decision: Reserve | Pend | Refused) -> bool:
+    """A withdrawal in manual review counts only once it is approved."""
+    return isinstance(decision, Reserve) or (isinstance(decision, Pend) and not decision.review_cause)
 
 
 def _find_unverified(work: UnitOfWork, withdrawals: Iterable[store.Withdrawal]) -> set[tuple[str, str]]:
@@ -269,7 +273,7 @@ def accept(work: UnitOfWork, accepted: Sequence[store.Withdrawal]) -> None:
         work.connection, [(id_, end_to_end_id_of(id_)) for id_ in payout_ids], now=work.now
     )
     for withdrawal in accepted:
-        work.emit(_answer_id(withdrawal), withdrawal.shop_id, WithdrawalAccepted(**_facts(withdrawal)))
+        work.emit(_answer_id(withdrawal), withdrawal.shop_id, WithdrawalAccepted(**_event_fields(withdrawal)))
     work.command_for_each(PAYOUT_BANK, payout_ids, lambda ids: SubmitTransfer(payout_ids=ids))
 
 
@@ -343,7 +347,7 @@ def remove_destination(work: UnitOfWork, key: seller_store.DestinationKey) -> Re
     Remove an existing destination and end its schedules; the seller's row must be locked.
 
     Pending withdrawals are rejected, and the gate cancels accepted, unsent ones. After a database restore
-    the rows do not show which earlier withdrawals were sent, so these are not given back here: each transfer
+    the rows do not show which earlier withdrawals were sent, so these are not cancelled here: each transfer
     fails later, once the bank confirms that it never received it.
     """
     seller_store.mark_destination_removed(work.connection, key, now=work.now)
@@ -401,7 +405,7 @@ def _emit_pending(
         pending_event_id(_answer_id(withdrawal), reason),
         withdrawal.shop_id,
         WithdrawalPending(
-            **_facts(withdrawal), reason=reason, detail=detail, until=wait.until if wait else None
+            **_event_fields(withdrawal), reason=reason, detail=detail, until=wait.until if wait else None
         ),
     )
 
@@ -412,7 +416,7 @@ def reject(work: UnitOfWork, withdrawal: store.Withdrawal, refused: Refused) -> 
     work.emit(
         _answer_id(withdrawal),
         withdrawal.shop_id,
-        WithdrawalRejected(**_facts(withdrawal), reason=refused.reason, detail=refused.detail),
+        WithdrawalRejected(**_event_fields(withdrawal), reason=refused.reason, detail=refused.detail),
     )
 
 
@@ -427,7 +431,7 @@ def _answer_id(withdrawal: store.Withdrawal) -> UUID:
     return withdrawal_answer_id(withdrawal.shop_id, withdrawal.withdrawal_id)
 
 
-def _facts(withdrawal: store.Withdrawal) -> dict[str, str | int | None]:
+def _event_fields(withdrawal: store.Withdrawal) -> dict[str, str | int | None]:
     return {
         "withdrawal_id": withdrawal.withdrawal_id,
         "event_id": withdrawal.event_id,

@@ -42,7 +42,7 @@ from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import Proposed, find_objection
 from workers.payout.withdrawals.facts import read_seller_facts, utc
 from workers.payout.withdrawals.processing import accept, reserve
-from workers.payout.withdrawals.store import Withdrawal, find_changes
+from workers.payout.withdrawals.store import Withdrawal
 from workers.payout.withdrawals.terms_store import deduct_holdbacks
 from workers.shops.store import find_state
 
@@ -59,6 +59,10 @@ class Payee:
     def seller(self) -> tuple[ShopId, SellerId]:
         return self.shop_id, self.seller_id
 
+    @property
+    def destination(self) -> tuple[ShopId, SellerId, str]:
+        return self.shop_id, self.seller_id, self.destination_id
+
 
 _CHECKER: Final = SecondCall(
     "seller payout",
@@ -68,7 +72,7 @@ _CHECKER: Final = SecondCall(
     alternatives=("destination",),
 )
 _OTHER_HOLDER: Final = "not confirmed to be the verified name"
-# `Context.first_approver`
+# `Context.first_approver`: given a proposer, the maker whose proposal is still open, or None.
 FirstApprover = Callable[[str], str | None]
 
 
@@ -170,7 +174,7 @@ class AddSellerDestination(Command):
         context.require_shop(self.shop)
         context.require_finalized(PROMISES, "would pay withdrawals to this account without notice")
         password_store.lock_sellers(context.connection, [(self.shop, self.seller)])
-        balance = self._require_need(context.connection)
+        balance = self._require_no_usable_account(context.connection)
         account = read_account(self.file)
         name = find_verified_name(context.connection, context.session.vault, self.shop, self.seller)
         if name is not None and not is_same_name(name, account.holder_name):
@@ -194,7 +198,7 @@ class AddSellerDestination(Command):
             f" `{propose}`",
         )
 
-    def _require_need(self, connection: Connection) -> str:
+    def _require_no_usable_account(self, connection: Connection) -> str:
         """Raise unless the seller can be paid in no other way; return their money, for the approver."""
         if (state := find_state(connection, self.shop)) != "closing":
             raise CommandFailed(
@@ -315,31 +319,37 @@ def propose_seller_payout(
     _lock(work, payee)
     account = _find_operators_account(work, payee)
     if account is None:
-        _refuse_fresh_destination(work, payee, cooling_off)
+        _require_cooled_off(work, payee, cooling_off)
     _require_verified(work, payee, CommandFailed)
-    standing = store.find_seller_payouts(work.connection, *payee.seller, lock=True)
-    known = {}
-    for draft_id, draft in standing.items():
-        if first_approver(draft.proposed_by) is None:
-            store.decide_seller_payout(
-                work.connection, draft_id, SellerPayoutState.REPLACED, by=by, why=why, now=work.now
-            )
+
+    def mark_replaced(payout_id: UUID) -> None:
+        store.decide_seller_payout(
+            work.connection, payout_id, SellerPayoutState.REPLACED, by=by, why=why, now=work.now
+        )
+
+    stored = store.find_seller_payouts(work.connection, *payee.seller, lock=True)
+    open_by_currency: dict[str, UUID] = {}
+    for payout_id, payout in stored.items():
+        if first_approver(payout.proposed_by) is None:
+            mark_replaced(payout_id)
         else:
-            known[draft.currency] = (draft_id, draft)
+            open_by_currency[payout.currency] = payout_id
     proposals: dict[UUID, Proposed] = {}
     withdrawable = store.find_withdrawable(work.connection, *payee.seller, now=work.certain_now)
     for currency, available_minor in withdrawable.items():
-        payout_id, before = known.get(currency, (None, None))
-        if payout_id is not None and before is not None:
-            if before.destination_id == payee.destination_id:
-                proposals[payout_id] = before
+        if (open_id := open_by_currency.get(currency)) is not None:
+            if stored[open_id].destination_id == payee.destination_id:
+                proposals[open_id] = stored[open_id]
                 continue
-            store.decide_seller_payout(
-                work.connection, payout_id, SellerPayoutState.REPLACED, by=by, why=why, now=work.now
-            )
-        amount_minor = min(available_minor, MAX_AMOUNT_MINOR)
-        new = Proposed(currency, amount_minor, payee.destination_id, work.now + notice, by)
-        proposals[_write(work, payee, new, account=account, why=why)] = new
+            mark_replaced(open_id)
+        new = Proposed(
+            currency=currency,
+            amount_minor=min(available_minor, MAX_AMOUNT_MINOR),
+            destination_id=payee.destination_id,
+            not_before=work.now + notice,
+            proposed_by=by,
+        )
+        proposals[_write_proposal(work, payee, new, account=account, why=why)] = new
     if not proposals:
         limits = command_line("seller limits", *payee.seller)
         raise CommandFailed(
@@ -397,7 +407,7 @@ def approve_seller_payout(
         withdrawal = _write_withdrawal(work, payee, payout_id, payout, mismatched_verdict)
         reserve(work, [withdrawal])
         accept(work, [withdrawal])
-    lift_refusal(work.connection, (*payee.seller, payee.destination_id))
+    lift_refusal(work.connection, payee.destination)
     return paid
 
 
@@ -414,8 +424,8 @@ def _lock_proposed(
     if not proposed:
         propose = command_line("seller payout propose", *payee.seller, destination=payee.destination_id)
         raise CommandFailed(f"no payout to seller {payee.seller_id} is proposed: run `{propose}` first")
-    key = (*payee.seller, payee.destination_id)
-    if any(destination.is_removed for destination in find_destinations(work.connection, [key]).values()):
+    destinations = find_destinations(work.connection, [payee.destination])
+    if any(destination.is_removed for destination in destinations.values()):
         raise CommandFailed(f"destination {payee.destination_id} of seller {payee.seller_id} was removed")
     _require_verified(work, payee, NotYet)
     since = verification_store.find_in_force_since(work.connection, *payee.seller)
@@ -463,21 +473,19 @@ def _lock(work: UnitOfWork, payee: Payee) -> None:
             f"shop {payee.shop_id} is {state or 'unknown'}: operators may pay out only the sellers of a"
             f" closing shop; run `holdfast shop close {payee.shop_id}` first"
         )
-    # One who never enrolled has no row to lock, and cannot withdraw either.
+    # A seller who never enrolled has no row to lock, and cannot withdraw either.
     password_store.lock_sellers(work.connection, [payee.seller])
 
 
 def _find_operators_account(work: UnitOfWork, payee: Payee) -> str | None:
     """Return the destination's masked number if operators registered it, and have not removed it."""
-    key = (*payee.seller, payee.destination_id)
-    known = find_destinations(work.connection, [key]).get(key)
+    known = find_destinations(work.connection, [payee.destination]).get(payee.destination)
     return known.masked if known is not None and known.is_by_operators and not known.is_removed else None
 
 
-def _refuse_fresh_destination(work: UnitOfWork, payee: Payee, cooling_off: timedelta) -> None:
+def _require_cooled_off(work: UnitOfWork, payee: Payee, cooling_off: timedelta) -> None:
     """Refuse a destination that no password has confirmed, or that is still cooling off."""
-    asked = Withdrawal(UUID(int=0), payee.shop_id, "", "", payee.seller_id, 0, "", payee.destination_id)
-    changes = find_changes(work.connection, [asked]).get((*payee.seller, payee.destination_id))
+    changes = store.find_changes(work.connection, [payee.destination]).get(payee.destination)
     if changes is None:
         raise CommandFailed(
             f"seller {payee.seller_id} has no destination {payee.destination_id}: see `holdfast seller show`,"
@@ -491,7 +499,9 @@ def _refuse_fresh_destination(work: UnitOfWork, payee: Payee, cooling_off: timed
         )
 
 
-def _write(work: UnitOfWork, payee: Payee, proposed: Proposed, *, account: str | None, why: str) -> UUID:
+def _write_proposal(
+    work: UnitOfWork, payee: Payee, proposed: Proposed, *, account: str | None, why: str
+) -> UUID:
     payout_id = store.insert_seller_payout(work.connection, *payee.seller, proposed, why=why, now=work.now)
     work.emit(
         derive_id("seller_payout_proposed", payout_id),
@@ -512,14 +522,14 @@ def _write_withdrawal(
 ) -> Withdrawal:
     """Insert an operator-initiated withdrawal; its id is the payout id, which no shop's id can equal."""
     withdrawal = Withdrawal(
-        payout_id,
-        payee.shop_id,
-        payout_id.hex,
-        payout_id.hex,
-        payee.seller_id,
-        paid.amount_minor,
-        paid.currency,
-        payee.destination_id,
+        payout_id=payout_id,
+        shop_id=payee.shop_id,
+        withdrawal_id=payout_id.hex,
+        event_id=payout_id.hex,
+        seller_id=payee.seller_id,
+        amount_minor=paid.amount_minor,
+        currency=paid.currency,
+        destination_id=payee.destination_id,
     )
     store.insert_by_operator(work.connection, withdrawal, mismatched_verdict=mismatched_verdict, now=work.now)
     return withdrawal

@@ -73,6 +73,8 @@ class NewWithdrawal:
 
 @dataclass(frozen=True, slots=True)
 class Withdrawal:
+    """A stored withdrawal, as it was requested; the amount is in minor units."""
+
     payout_id: UUID
     shop_id: ShopId
     withdrawal_id: str
@@ -101,6 +103,13 @@ class Withdrawal:
             destination_id=self.destination_id,
             schedule_id=self.schedule_id,
         ).content_hash()
+
+
+_WITHDRAWAL_COLUMNS: Final = tuple(field.name for field in fields(Withdrawal))
+
+
+def _withdrawal_of(row: Row[Any]) -> Withdrawal:
+    return Withdrawal(**{name: getattr(row, name) for name in _WITHDRAWAL_COLUMNS})
 
 
 def insert_withdrawals(connection: Connection, rows: Sequence[NewWithdrawal]) -> set[UUID]:
@@ -174,7 +183,7 @@ def lock_withdrawals(connection: Connection, payout_ids: Iterable[UUID]) -> dict
 def mark_withdrawals_rejected(
     connection: Connection, rejected: Sequence[tuple[UUID, str]], *, now: datetime
 ) -> None:
-    """Refuse withdrawals; each is (payout id, reason)."""
+    """Reject withdrawals; each is (payout id, reason)."""
     connection.execute(
         text("""
             UPDATE withdrawals SET state = 'rejected', reason = given.reason, decided_at = :now
@@ -216,36 +225,41 @@ class Changes:
 
 
 def find_changes(
-    connection: Connection, withdrawals: Iterable[Withdrawal]
+    connection: Connection, destinations: Iterable[tuple[str, str, str]]
 ) -> dict[tuple[str, str, str], Changes]:
-    """Return cooling-off inputs of the destinations that their sellers have enrolled, and not removed."""
-    keys = sorted({(w.shop_id, w.seller_id, w.destination_id) for w in withdrawals})
+    """Return the cooling-off inputs of each (shop, seller, destination) that is enrolled and not removed."""
+    keys = sorted(set(destinations))
+    rows = connection.execute(
+        text(f"""
+            SELECT d.shop_id, d.seller_id, d.destination_id, d.added_at, s.enrolled_at,
+                   s.password_changed_at, s.money_waited,
+                   (SELECT bool_or(refused_payout_id IS NOT NULL) FROM destinations
+                    WHERE (shop_id, seller_id) = (d.shop_id, d.seller_id)) AS has_refusals,
+                   {awaits_first_review_sql("d")} AS is_new_after_reset
+            FROM destinations AS d JOIN sellers AS s USING (shop_id, seller_id)
+            WHERE d.removed_at IS NULL AND NOT d.is_by_operators
+              AND (d.shop_id, d.seller_id, d.destination_id) IN (
+                SELECT * FROM unnest(
+                    CAST(:shops AS text[]), CAST(:sellers AS text[]), CAST(:destinations AS text[])
+                )
+            )
+        """),
+        {
+            "shops": [shop_id for shop_id, _, _ in keys],
+            "sellers": [seller_id for _, seller_id, _ in keys],
+            "destinations": [destination_id for _, _, destination_id in keys],
+        },
+    )
     return {
         (row.shop_id, row.seller_id, row.destination_id): Changes(
-            *(row.enrolled_at, row.password_changed_at, row.added_at, row.money_waited),
-            *(row.has_refusals, row.is_new_after_reset),
+            enrolled_at=row.enrolled_at,
+            password_changed_at=row.password_changed_at,
+            destination_added_at=row.added_at,
+            money_waited=row.money_waited,
+            has_refusals=row.has_refusals,
+            is_new_after_reset=row.is_new_after_reset,
         )
-        for row in connection.execute(
-            text(f"""
-                SELECT d.shop_id, d.seller_id, d.destination_id, d.added_at, s.enrolled_at,
-                       s.password_changed_at, s.money_waited,
-                       (SELECT bool_or(refused_payout_id IS NOT NULL) FROM destinations
-                        WHERE (shop_id, seller_id) = (d.shop_id, d.seller_id)) AS has_refusals,
-                       {awaits_first_review_sql("d")} AS is_new_after_reset
-                FROM destinations AS d JOIN sellers AS s USING (shop_id, seller_id)
-                WHERE d.removed_at IS NULL AND NOT d.is_by_operators
-                  AND (d.shop_id, d.seller_id, d.destination_id) IN (
-                    SELECT * FROM unnest(
-                        CAST(:shops AS text[]), CAST(:sellers AS text[]), CAST(:destinations AS text[])
-                    )
-                )
-            """),
-            {
-                "shops": [key[0] for key in keys],
-                "sellers": [key[1] for key in keys],
-                "destinations": [key[2] for key in keys],
-            },
-        )
+        for row in rows
     }
 
 
@@ -256,7 +270,7 @@ def is_new_after_reset(connection: Connection, payout_id: UUID) -> bool:
 
 
 def mark_accepted(connection: Connection, payout_ids: Sequence[UUID], *, now: datetime) -> None:
-    """Accept locked withdrawals; those that waited keep the time at which their money was set aside."""
+    """Accept locked withdrawals; those that waited keep the time at which their funds were reserved."""
     connection.execute(
         text("""
             UPDATE withdrawals
@@ -295,6 +309,8 @@ def mark_pending(
 
 
 def find_pending_of_seller(connection: Connection, seller: tuple[str, str]) -> list[UUID]:
+    """Return the payout ids of a seller's pending withdrawals."""
+    shop_id, seller_id = seller
     return list(
         connection.scalars(
             text("""
@@ -302,13 +318,14 @@ def find_pending_of_seller(connection: Connection, seller: tuple[str, str]) -> l
                 WHERE (shop_id, seller_id) = (:shop, :seller) AND reserved_at IS NOT NULL
                   AND state = 'pending'
             """),
-            {"shop": seller[0], "seller": seller[1]},
+            {"shop": shop_id, "seller": seller_id},
         )
     )
 
 
 def find_unreviewed_to_refused(connection: Connection, seller: tuple[str, str]) -> list[UUID]:
     """Return a seller's pending withdrawals to refused accounts that would continue without operators."""
+    shop_id, seller_id = seller
     return list(
         connection.scalars(
             text("""
@@ -317,13 +334,14 @@ def find_unreviewed_to_refused(connection: Connection, seller: tuple[str, str]) 
                   AND state = 'pending' AND refused_payout_id IS NOT NULL
                   AND (over_limit IS NULL OR pending_reason = 'cooling_off')
             """),
-            {"shop": seller[0], "seller": seller[1]},
+            {"shop": shop_id, "seller": seller_id},
         )
     )
 
 
 def find_open_to_destination(connection: Connection, key: tuple[str, str, str]) -> list[UUID]:
-    """Return the reserved withdrawals to (shop, seller, destination) that have no final outcome yet."""
+    """Return the reserved withdrawals to a destination that have no final outcome yet."""
+    shop_id, seller_id, destination_id = key
     return list(
         connection.scalars(
             text("""
@@ -332,7 +350,7 @@ def find_open_to_destination(connection: Connection, key: tuple[str, str, str]) 
                   AND w.reserved_at IS NOT NULL AND w.state <> 'rejected' AND t.ended_at IS NULL
                 ORDER BY w.payout_id
             """),
-            {"shop": key[0], "seller": key[1], "destination": key[2]},
+            {"shop": shop_id, "seller": seller_id, "destination": destination_id},
         )
     )
 
@@ -377,6 +395,7 @@ class PendingWithdrawal:
     withdrawal: Withdrawal
     reason: Reason
     until: datetime | None
+    # The first operator's verdict, until a second one decides the review.
     proposal: Proposal | None
     # True if the withdrawal waits only because its seller is or was frozen.
     awaits_unfreezing: bool = False
@@ -392,17 +411,6 @@ class PendingWithdrawal:
         return self.withdrawal.shop_id, self.withdrawal.seller_id
 
 
-# A decided review no longer counts as a proposal.
-_PENDING = f"""
-    SELECT w.payout_id, w.shop_id, w.withdrawal_id, w.event_id, w.seller_id, w.amount_minor, w.currency,
-           w.destination_id, w.schedule_id, {REPORTED_REASON} AS pending_reason, w.pending_until, r.verdict,
-           r.proposed_by, {AWAITS_UNFREEZING} AS awaits_unfreezing
-    FROM withdrawals AS w
-    LEFT JOIN withdrawal_reviews AS r ON r.payout_id = w.payout_id AND r.decided_at IS NULL
-    WHERE w.state = 'pending'
-"""
-
-
 def lock_pending(connection: Connection, payout_ids: Iterable[UUID]) -> list[PendingWithdrawal]:
     """Lock pending withdrawals in id order, so that their reviews cannot change meanwhile."""
     ids = list(payout_ids)
@@ -414,29 +422,40 @@ def lock_pending(connection: Connection, payout_ids: Iterable[UUID]) -> list[Pen
         {"ids": ids},
     )
     # A separate statement, so that it sees the previous lock holder's writes.
+    rows = connection.execute(
+        text(f"""
+            SELECT w.payout_id, w.shop_id, w.withdrawal_id, w.event_id, w.seller_id, w.amount_minor,
+                   w.currency, w.destination_id, w.schedule_id, {REPORTED_REASON} AS pending_reason,
+                   w.pending_until, r.verdict, r.proposed_by, {AWAITS_UNFREEZING} AS awaits_unfreezing
+            FROM withdrawals AS w
+            LEFT JOIN withdrawal_reviews AS r ON r.payout_id = w.payout_id AND r.decided_at IS NULL
+            WHERE w.state = 'pending' AND w.payout_id = ANY(CAST(:ids AS uuid[])) ORDER BY w.payout_id
+        """),
+        {"ids": ids},
+    )
     return [
         PendingWithdrawal(
-            Withdrawal(*(getattr(row, field.name) for field in fields(Withdrawal))),
-            Reason(row.pending_reason),
-            row.pending_until,
-            Proposal(Verdict(row.verdict), row.proposed_by) if row.verdict else None,
-            row.awaits_unfreezing,
+            withdrawal=_withdrawal_of(row),
+            reason=Reason(row.pending_reason),
+            until=row.pending_until,
+            proposal=Proposal(Verdict(row.verdict), row.proposed_by) if row.verdict else None,
+            awaits_unfreezing=row.awaits_unfreezing,
         )
-        for row in connection.execute(
-            text(f"{_PENDING} AND w.payout_id = ANY(CAST(:ids AS uuid[])) ORDER BY w.payout_id"), {"ids": ids}
-        )
+        for row in rows
     ]
 
 
 def read_accepted(connection: Connection, transfer: OpenTransfer) -> PendingWithdrawal:
     """Return the withdrawal of a locked, unsent transfer, with its open review."""
-    columns = withdrawals.c[tuple(field.name for field in fields(Withdrawal))]
-    withdrawal = Withdrawal(*connection.execute(select(*columns).filter_by(payout_id=transfer.key)).one())
+    query = select(*withdrawals.c[_WITHDRAWAL_COLUMNS]).filter_by(payout_id=transfer.key)
+    withdrawal = _withdrawal_of(connection.execute(query).one())
     review = connection.execute(
         select(transfer_reviews).filter_by(payout_id=transfer.key, decided_at=None)
     ).one_or_none()
     proposal = None if review is None else Proposal(Verdict(review.verdict), review.proposed_by)
-    return PendingWithdrawal(withdrawal, Reason.UNDER_REVIEW, None, proposal, transfer=transfer)
+    return PendingWithdrawal(
+        withdrawal, reason=Reason.UNDER_REVIEW, until=None, proposal=proposal, transfer=transfer
+    )
 
 
 def write_proposal(
@@ -549,10 +568,10 @@ def find_withdrawable(
     connection: Connection, shop_id: ShopId, seller_id: SellerId, *, now: datetime
 ) -> dict[str, int]:
     """Return what a seller has available beyond the holdback, by currency; positive minor units."""
-    b = available_balances.c
-    query = select(b.currency, b.available_minor).filter_by(shop_id=shop_id, seller_id=seller_id)
-    rows = connection.execute(query.where(b.available_minor > 0).order_by(b.currency))
-    available = {SellerCurrency(shop_id, seller_id, currency): int(minor) for currency, minor in rows}
+    balance = available_balances.c
+    query = select(balance.currency, balance.available_minor).filter_by(shop_id=shop_id, seller_id=seller_id)
+    rows = connection.execute(query.where(balance.available_minor > 0).order_by(balance.currency))
+    available = {SellerCurrency(shop_id, seller_id, row.currency): int(row.available_minor) for row in rows}
     return {
         key.currency: minor
         for key, minor in deduct_holdbacks(connection, available, now=now).items()
@@ -571,7 +590,11 @@ def find_seller_payouts(
     )
     return {
         row.payout_id: Proposed(
-            row.currency, row.amount_minor, row.destination_id, row.not_before, row.proposed_by
+            currency=row.currency,
+            amount_minor=row.amount_minor,
+            destination_id=row.destination_id,
+            not_before=row.not_before,
+            proposed_by=row.proposed_by,
         )
         for row in connection.execute(query.with_for_update() if lock else query)
     }

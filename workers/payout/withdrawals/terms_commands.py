@@ -43,7 +43,7 @@ class TermsChange:
         )
         return not (self.seller_id and is_first)
 
-    def execute(self, context: Context, whose: str) -> None:
+    def execute(self, context: Context, subject: str) -> None:
         if self.new == self.old:
             return
         context.require_finalized(SELLER_FEATURES, "would ignore a minimum or a holdback")
@@ -51,7 +51,7 @@ class TermsChange:
         # The approver must see what applies, which for one seller includes the shop's values.
         before, after = (_as_details(terms, self.default) for terms in (self.old, self.new))
         details = {"currency": self.currency, "before": before, "after": after}
-        context.record("withdrawal_limits_changed", whose, details)
+        context.record("withdrawal_limits_changed", subject, details)
 
     def find_warning(self, connection: Connection) -> str | None:
         """Name the sellers whom the shop's new holdback does not reach in full."""
