@@ -26,7 +26,7 @@ from holdfast.launcher.process_records import record_of
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
 from holdfast.sandbox.services import Services, services_in, start_services
 from infra.settings import read_schema
-from tests.workflow_support import canaries, given_servers, kept_postgres, schemas, shortcuts
+from tests.workflow_support import broker_nodes, canaries, given_servers, kept_postgres, schemas, shortcuts
 from tests.workflow_support.memory_folders import link_into_memory
 from tests.workflow_support.scheduling import FilesLongestFirst, longest_first
 
@@ -114,12 +114,12 @@ class TestServers:
             # A broker from outside is used as it is: we may not be allowed to divide it.
             return self.given_broker_url or ""
         name = f"test-{secrets.token_hex(6)}"
-        self.rabbitmq.add_vhost(name)
+        broker_nodes.add_vhost(self.rabbitmq, name)
         return self.rabbitmq.url(name)
 
     def delete_vhost(self, url: str) -> None:
         if self.rabbitmq is not None:
-            self.rabbitmq.delete_vhost(url.rpartition("/")[2])
+            broker_nodes.delete_vhost(self.rabbitmq, url.rpartition("/")[2])
 
 
 @dataclass(frozen=True, slots=True)

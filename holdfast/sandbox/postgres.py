@@ -156,10 +156,6 @@ class PrivatePostgres:
             connection.execute(sql.SQL("ALTER ROLE {} LOGIN PASSWORD {}").format(name, password))
             connection.execute(sql.SQL("GRANT {} TO {}").format(sql.Identifier(member_of), name))
 
-    def drop_database(self, name: str) -> None:
-        """Drop a database, terminating its connections."""
-        self._execute(sql.SQL("DROP DATABASE IF EXISTS {} WITH (FORCE)").format(sql.Identifier(name)))
-
     def run_program(self, name: str, *arguments: str, given: bytes = b"") -> bytes:
         """
         Run a program of this server's, as its user and with its libraries; return what it printed.

@@ -1,6 +1,5 @@
 """Private RabbitMQ, one node or a cluster: own ports, name service, cookie, data and logs; loopback only."""
 
-import re
 import secrets
 import signal
 import subprocess
@@ -31,19 +30,16 @@ from infra.rabbitmq.topology import MAX_MESSAGE_BYTES
 USER = "holdfast"
 DEFAULT_VHOST = "holdfast"
 _NODE_NAME = "holdfast@localhost"
-_VHOST_NAME = re.compile(r"[A-Za-z0-9._-]{1,200}")
 _POLL_SECONDS = 0.05
 # A node boots for seconds, and each attempt to connect takes processor time from it.
 _BOOT_POLL_SECONDS = 0.2
 _IMPORT_SECONDS = 30
 _MAX_REASON_CHARACTERS = 500
-_WRONG_COOKIE = "partitioned"
 # The output of `erl_call` when it cannot reach the node.
 _NOT_CONNECTED = "failed to connect to node"
 _CONNECTING_TRIES = 5
 # The timeouts that docs/deploying.md gives for a cluster. Brokers before 4.3 ignore the second one.
 _CLUSTER_TIMEOUTS = "-kernel net_ticktime 15 -rabbit consumer_disconnected_timeout 1000"
-CLUSTER_REQUEUE_SECONDS = 25
 _NOT_INSTALLED = "RabbitMQ is not installed: run `holdfast up`, or set HOLDFAST_BROKER_URL to your server"
 
 
@@ -71,7 +67,7 @@ class PrivateRabbitMQ:
         self.folder = folder.resolve()
         self.log = self.folder / "server.log"
         self.name = member.name if member else _NODE_NAME
-        self._member = member
+        self.member = member
         self._record = self.folder / "server.pid.json"
         self._ports = self.folder / "ports.json"
         self._shared = member.shared.resolve() if member else self.folder
@@ -106,7 +102,7 @@ class PrivateRabbitMQ:
         if self.is_running:
             return
         programs = _programs()
-        if self._member is None:
+        if self.member is None:
             self._names.stop()
         self._names.start()
         ports = choose_ports(self._ports, ["amqp", "distribution", "management"])
@@ -140,7 +136,7 @@ class PrivateRabbitMQ:
     def stop(self) -> None:
         """Stop the node, keeping its messages."""
         stop_recorded(self._record, signal.SIGTERM, timeout_s=40)
-        if self._member is None:
+        if self.member is None:
             self._names.stop()
 
     def kill(self) -> None:
@@ -148,42 +144,6 @@ class PrivateRabbitMQ:
         running = find_running(self._record)
         if running is not None:
             kill_group(running)
-
-    def partition(self) -> None:
-        """Cut the node off from the other members in both directions; clients can still reach it.
-
-        Setting a wrong Erlang cookie for each other member closes the existing connections and prevents new
-        ones from either side.
-        """
-        self._evaluate(
-            f"[begin erlang:set_cookie(N, {_WRONG_COOKIE}), erlang:disconnect_node(N) end"
-            f" || N <- [{self._other_members()}]], ok."
-        )
-
-    def heal(self) -> None:
-        """Undo `partition`: reconnect the node to the other cluster members."""
-        self._evaluate(
-            "[begin erlang:set_cookie(N, erlang:get_cookie()), net_kernel:connect_node(N) end"
-            f" || N <- [{self._other_members()}]], ok."
-        )
-
-    def _other_members(self) -> str:
-        everybody = self._member.everybody if self._member else ()
-        return ", ".join(f"'{name}'" for name in everybody if name != self.name)
-
-    def add_vhost(self, name: str) -> None:
-        """Create a vhost that our user may do everything in."""
-        vhost = _erlang_binary(name)
-        user = _erlang_binary(USER)
-        everything = '<<".*">>'
-        self._evaluate(
-            f"rabbit_vhost:add({vhost}, {user}), rabbit_auth_backend_internal:set_permissions("
-            f"{user}, {vhost}, {everything}, {everything}, {everything}, {user}), ok."
-        )
-
-    def delete_vhost(self, name: str) -> None:
-        """Delete a vhost with all its queues and messages."""
-        self._evaluate(f"rabbit_vhost:delete({_erlang_binary(name)}, {_erlang_binary(USER)}), ok.")
 
     def load(self, definitions: Mapping[str, Any]) -> None:
         """
@@ -264,11 +224,11 @@ class PrivateRabbitMQ:
             "management.tcp.port": str(ports["management"]),
             "management_agent.disable_metrics_collector": "true",
         }
-        if self._member is not None:
+        if self.member is not None:
             settings |= {
                 "cluster_formation.peer_discovery_backend": "classic_config",
                 # One seed for all: on 4.x a new node waits 11 s for each listed one that does not answer.
-                "cluster_formation.classic_config.nodes.1": self._member.everybody[0],
+                "cluster_formation.classic_config.nodes.1": self.member.everybody[0],
                 # What docs/deploying.md asks of every cluster: the smaller side stops serving, so that
                 # exchanges and bindings can't come to differ (a node with Khepri does so by itself and
                 # leaves this unread); and not every queue's leader on one node.
@@ -287,7 +247,7 @@ class PrivateRabbitMQ:
         loopback_only = "-kernel inet_dist_use_interface {127,0,0,1}"
         # File names in UTF-8: without it RabbitMQ 3.10 can't start in a folder such as `дом`.
         any_folder = "+fnl"
-        timeouts = _CLUSTER_TIMEOUTS if self._member else ""
+        timeouts = _CLUSTER_TIMEOUTS if self.member else ""
         return {
             **_programs().environment(),
             "LANG": "C.UTF-8",
@@ -390,9 +350,3 @@ class _NameService:
 
     def stop(self) -> None:
         stop_recorded(self._record, timeout_s=5)
-
-
-def _erlang_binary(text: str) -> str:
-    if not _VHOST_NAME.fullmatch(text):
-        raise ValueError(f"not a name for a vhost: {text!r}")
-    return f'<<"{text}">>'

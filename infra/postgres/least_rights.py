@@ -261,14 +261,6 @@ KINDS: Final[Mapping[str, tuple[str, Mapping[str, tuple[str, ...]]]]] = {
         },
     ),
 }
-# Posting kinds that only operators book, through `holdfast`.
-OF_OPERATORS: Final = frozenset(
-    {_K.PAYOUT_ADVANCED, _K.FEES_PAYOUT_RESERVED, _K.RECOVERED_PAYOUT_RESERVED}
-    | {_K.OWN_MONEY_IN, _K.OWN_MONEY_OUT, _K.INCOME_BOOKED, _K.COST_BOOKED}
-    | {_K.DIFFERENCE_RETURNED, _K.DIFFERENCE_BORNE, _K.DIFFERENCE_COST}
-    | {_K.REPAYMENT_RECEIVED, _K.REPAYMENT_REVERSED, _K.REPAYMENT_NETTED}
-    | {_K.DEPOSIT_RECEIVED, _K.DEPOSIT_RETURNED, _K.CARD_REFUND_REIMBURSED, _K.CARD_REFUND_CANCELLED}
-)
 
 
 def guard_statements(role_names: Mapping[str, str]) -> list[str]:

@@ -14,6 +14,7 @@ from tests.chaos.cables import Cable
 from tests.chaos.load import ShopDriver
 from tests.chaos.replay_recovery import ReplayRecovery
 from tests.chaos.world import World
+from tests.workflow_support import broker_nodes
 from tests.workflow_support.postgres_pair import eventually
 
 # For a bank that has just been killed to come back, on a busy machine.
@@ -161,9 +162,9 @@ class Faults:
 
     def _partition_node(self) -> None:
         node = self._draw.choice(self._world.cluster.nodes)
-        node.partition()
+        broker_nodes.partition(node)
         self._pause(3, 6)
-        node.heal()
+        broker_nodes.heal(node)
         node.wait_until_ready()
 
     def _kill_broker(self) -> None:

@@ -18,8 +18,9 @@ import psycopg
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.errors import LocalServiceError
 from holdfast.sandbox.ports import choose_ports
-from holdfast.sandbox.rabbitmq import CLUSTER_REQUEUE_SECONDS, RabbitMQCluster
+from holdfast.sandbox.rabbitmq import RabbitMQCluster
 from tests.chaos.cables import Address, Cable
+from tests.workflow_support.broker_nodes import CLUSTER_REQUEUE_SECONDS
 from tests.workflow_support.postgres_pair import Member, PostgresPair, eventually
 from tests.workflow_support.system import DAY_SECONDS, Process, System, forked_command
 

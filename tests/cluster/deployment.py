@@ -14,12 +14,14 @@ import pika.exceptions
 
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.operators import register_operators
-from holdfast.sandbox.rabbitmq import CLUSTER_REQUEUE_SECONDS, PrivateRabbitMQ, RabbitMQCluster
+from holdfast.sandbox.rabbitmq import PrivateRabbitMQ, RabbitMQCluster
 from infra.postgres.roles import role_name
 from infra.rabbitmq.management import ManagementApi
 from infra.rabbitmq.topology import WORK_QUEUES
 from tests.chaos.cables import Cable
 from tests.cluster.patroni import PatroniCluster
+from tests.workflow_support import broker_nodes
+from tests.workflow_support.broker_nodes import CLUSTER_REQUEUE_SECONDS
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.system import Process, System, Terminal, forked_command
 
@@ -111,13 +113,13 @@ class Deployment:
     @contextmanager
     def partitioned(self, node: PrivateRabbitMQ) -> Iterator[None]:
         """Cut a node off from the others; shops and the bank move to those, and workers are not told."""
-        node.partition()
+        broker_nodes.partition(node)
         self._healthy.remove(node)
         self._balancer.cut()
         try:
             yield
         finally:
-            node.heal()
+            broker_nodes.heal(node)
             node.wait_until_ready()
             self._healthy.append(node)
 

@@ -4,10 +4,10 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from holdfast.sandbox.rabbitmq import CLUSTER_REQUEUE_SECONDS
 from infra.rabbitmq.leases import lease_seconds
 from tests.cluster.deployment import COPIES, Deployment
 from tests.cluster.pauses import Waits
+from tests.workflow_support.broker_nodes import CLUSTER_REQUEUE_SECONDS
 from tests.workflow_support.child_processes import PATIENCE_SECONDS, wait_until
 
 # Long enough for orders, a withdrawal and the relay's checkpoints to reach COMMIT.

@@ -20,6 +20,7 @@ from infra.settings import Settings
 from tests.crash.bank_at_edge import BankAtEdge
 from tests.crash.crash_places import Place
 from tests.crash.crash_sites import open_site
+from tests.workflow_support import broker_nodes
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import fresh
 
@@ -48,7 +49,7 @@ def place(servers: tuple[PrivatePostgres, PrivateRabbitMQ], tmp_path: Path) -> I
     name = fresh("holdfast").replace("-", "_")
     database.create_database(name)
     migrate(database.url(name))
-    broker.add_vhost(name)
+    broker_nodes.add_vhost(broker, name)
     # Nothing is paid out here, and the bank is away.
     bank = BankAtEdge(tmp_path, "", url="http://127.0.0.1:9")
     with open_site(

@@ -3,6 +3,8 @@
 import secrets
 from typing import Any
 
+from tests.workflow_support import broker_nodes
+
 
 class LosableBroker:
     """A vhost that a disaster empties: messages, queues and exchanges are gone, the address is the same."""
@@ -10,12 +12,12 @@ class LosableBroker:
     def __init__(self, node: Any) -> None:
         self._node = node
         self._vhost = f"test-{secrets.token_hex(6)}"
-        node.add_vhost(self._vhost)
+        broker_nodes.add_vhost(node, self._vhost)
         self.url: str = node.url(self._vhost)
 
     def is_lost(self) -> None:
-        self._node.delete_vhost(self._vhost)
-        self._node.add_vhost(self._vhost)
+        broker_nodes.delete_vhost(self._node, self._vhost)
+        broker_nodes.add_vhost(self._node, self._vhost)
 
     def close(self) -> None:
-        self._node.delete_vhost(self._vhost)
+        broker_nodes.delete_vhost(self._node, self._vhost)

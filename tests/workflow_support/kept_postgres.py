@@ -65,11 +65,13 @@ def _current_prefix():
 
 def _drop_leftovers(postgres):
     """Drop outdated templates, and the databases of interrupted runs."""
-    with psycopg.connect(postgres.url("postgres")) as connection:
+    with psycopg.connect(postgres.url("postgres"), autocommit=True) as connection:
         names = connection.execute(
             "SELECT datname FROM pg_database WHERE starts_with(datname, 'holdfast_')"
             " AND NOT starts_with(datname, %s)",
             [_current_prefix()],
         ).fetchall()
-    for (name,) in names:
-        postgres.drop_database(name)
+        for (name,) in names:
+            connection.execute(
+                sql.SQL("DROP DATABASE IF EXISTS {} WITH (FORCE)").format(sql.Identifier(name))
+            )

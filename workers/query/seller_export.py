@@ -89,8 +89,6 @@ ENCRYPTED_SECTIONS: Final = tuple(
     for name, section in SECTIONS.items()
     if any(column.name.endswith("_encrypted") for column in metadata.tables[section.table].columns)
 )
-# Tables with a seller's id that only sum up other rows.
-DERIVED: Final = frozenset({"available_balances", "receivables", "subtotals", "bound_uses"})
 
 
 def require_seller(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> None:

@@ -47,10 +47,6 @@ class MockBank:
         buyer = {"name": "A Buyer", "iban": "NL14MOCK0000000002"}
         self.do("POST", "/credits", account="ACME", amount=amount_minor, note=text, debtor=buyer)
 
-    def take_files(self) -> None:
-        """Make the mock bank collect the payment files that are waiting for it."""
-        self.do("POST", "/drop/scan")
-
     def pass_days(self, days: int = 1) -> None:
         """Advance the bank's clock by whole days, producing their statements."""
         self.do("POST", f"/advance?days={days}")

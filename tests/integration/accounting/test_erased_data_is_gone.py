@@ -30,7 +30,7 @@ from tests.workflow_support.iso_connector import PROFILE, Bank
 from tests.workflow_support.stepped_clock import stepped_clock
 from workers.payout.erasure.commands import EraseSeller
 from workers.payout.sellers.commands import FreezeSeller
-from workers.query.seller_export import DERIVED, SECTIONS
+from workers.query.seller_export import SECTIONS
 from workers.recovery import restore_reconciliation
 from workers.recovery.high_water_store import ListedAction
 
@@ -298,7 +298,8 @@ def test_an_export_has_no_secret_and_reveals_no_silent_freeze(installation, harn
 
 def test_every_table_that_names_a_seller_is_exported_or_derived():
     named = {name for name, table in metadata.tables.items() if "seller_id" in table.columns}
-    assert named - {section.table for section in SECTIONS.values()} == DERIVED
+    only_sums = {"available_balances", "receivables", "subtotals", "bound_uses"}
+    assert named - {section.table for section in SECTIONS.values()} == only_sums
 
 
 def test_the_recovery_report_lists_lost_erasures_until_they_are_repeated(

@@ -268,7 +268,7 @@ def test_an_order_goes_from_credit_to_payout_at_a_bank_that_nobody_here_wrote(
         harness.fire_timers()
         harness.seller_withdraws(platform.withdraws(seller, 2_500, currency="EUR"))
         assert connector.write() == 1
-        bank.take_files()
+        bank.do("POST", "/drop/scan")  # the bank collects the payment files
         found = a_day_ends()
     assert "payout.settled" in [one.type for one in harness.emitted]
     assert (found["closing"], found["ledger"], found["in_transit"]) == (opening, opening, [])

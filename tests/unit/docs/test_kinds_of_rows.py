@@ -6,13 +6,23 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
-from infra.postgres.least_rights import KINDS, OF_OPERATORS
+from infra.postgres.least_rights import KINDS
 from infra.postgres.roles import rights_of
 from infra.postgres.tables import metadata
 from infra.rabbitmq.access import WORKER_QUEUES
 from infra.rabbitmq.topology import WORK_QUEUES
 from ledger.postings import PostingKind
 from schemas.inbound import INBOUND
+
+_K = PostingKind
+# Posting kinds that only operators book, through `holdfast`.
+OF_OPERATORS = frozenset(
+    {_K.PAYOUT_ADVANCED, _K.FEES_PAYOUT_RESERVED, _K.RECOVERED_PAYOUT_RESERVED}
+    | {_K.OWN_MONEY_IN, _K.OWN_MONEY_OUT, _K.INCOME_BOOKED, _K.COST_BOOKED}
+    | {_K.DIFFERENCE_RETURNED, _K.DIFFERENCE_BORNE, _K.DIFFERENCE_COST}
+    | {_K.REPAYMENT_RECEIVED, _K.REPAYMENT_REVERSED, _K.REPAYMENT_NETTED}
+    | {_K.DEPOSIT_RECEIVED, _K.DEPOSIT_RETURNED, _K.CARD_REFUND_REIMBURSED, _K.CARD_REFUND_CANCELLED}
+)
 
 
 def test_every_kind_of_posting_and_event_is_somebodys() -> None:

@@ -79,14 +79,3 @@ def read_mismatches(
         if row.verdict_id == verdict_id or is_same_name(name, decrypt_name(vault, row) or ""):
             approved.add(key)
     return {key: mismatch for key, mismatch in mismatched.items() if key not in approved}
-
-
-def export_verdicts(
-    connection: Connection, vault: Vault, shop_id: str, seller_id: str
-) -> list[dict[str, Any]]:
-    """Return all of a seller's verdicts with their names, the earliest decision first."""
-    columns = ("status", "decided_at", "valid_until", "reference", "event_id", "recorded_at")
-    return [
-        {column: getattr(row, column) for column in columns} | {"holder_name": decrypt_name(vault, row)}
-        for row in store.list_verdicts(connection, shop_id, seller_id)
-    ]

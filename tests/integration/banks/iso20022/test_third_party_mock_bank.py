@@ -45,7 +45,7 @@ def test_payments_and_credits_through_days_of_moods(connector: Connector, bank: 
         for end_to_end_id, destination in payments:
             connector.pay(end_to_end_id, 1000, **destination)
         connector.write()
-        bank.take_files()
+        bank.do("POST", "/drop/scan")  # the bank collects the payment files
         connector.reader.read_new()
 
     def states(*end_to_end_ids: str) -> list[tuple[Any, Any]]:

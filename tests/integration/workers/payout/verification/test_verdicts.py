@@ -24,8 +24,8 @@ from tests.integration.workers.payout.verification.verification_support import (
 from tests.workflow_support.events import an_event, fresh
 from tests.workflow_support.harness import ENCRYPTION_KEY
 from workers.payout.verification.commands import UnverifySeller, VerifySeller
-from workers.payout.verification.names import export_verdicts
-from workers.payout.verification.store import find_verifications
+from workers.payout.verification.names import decrypt_name
+from workers.payout.verification.store import find_verifications, list_verdicts
 
 
 @dataclass(frozen=True)
@@ -171,9 +171,9 @@ def test_a_name_is_stored_only_encrypted_and_survives_a_key_rotation(harness, pl
     try:
         [moved] = reencrypt(harness.engine, Vault(new_key, [ENCRYPTION_KEY]), columns)
         with harness.engine.connect() as connection:
-            exported = export_verdicts(connection, Vault(new_key), platform.shop, "s-1")
+            verdicts = list_verdicts(connection, platform.shop, "s-1")
             broken = prove_encrypted(connection, harness.vault).broken
     finally:
         list(reencrypt(harness.engine, Vault(ENCRYPTION_KEY, [new_key]), columns))
-    assert [one["holder_name"] for one in exported] == ["Quirinia Xanthopoulou"] * 2
+    assert [decrypt_name(Vault(new_key), verdict) for verdict in verdicts] == ["Quirinia Xanthopoulou"] * 2
     assert len(broken) == moved.count, "the audit opens every name"
