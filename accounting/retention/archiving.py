@@ -107,14 +107,14 @@ def _audit(engine: Engine, snapshot: Connection, vault: Vault, connections: int)
         verified = verify(snapshot, vault, None, connections=connections, begin=engine.begin)
     except SchemaNotCurrent as error:
         raise CommandFailed(f"{error}: run `holdfast migrate`") from None
-    failed = [finding.check.name for finding in verified.findings if not finding.ok]
+    failed = [finding.check.title for finding in verified.findings if not finding.ok]
     with engine.begin() as connection:
         write_progress(connection, None)
         record_full_audit(connection, messages=verified.proof.messages, ok=not failed)
     if failed:
         raise CommandFailed(
-            f"the audit fails ({', '.join(failed)}), so nothing is archived or deleted: run `holdfast audit"
-            " --full`"
+            f"the audit fails, so nothing is archived or deleted. Does not hold: {'; '.join(failed)}. Run"
+            " `holdfast audit --full`"
         )
     if verified.heads.newest is None:
         raise CommandFailed("no head of the hash chain is signed yet: is the relay running?")

@@ -12,6 +12,7 @@ import structlog
 from structlog.typing import EventDict, Processor, WrappedLogger
 
 from infra.observability.log_lines import LineHandler, LineLogger, LineWriter
+from infra.observability.log_titles import TITLES
 
 # Longer text in a log line is a body or a mistake.
 _MAX_FIELD = 500
@@ -91,6 +92,18 @@ def _bounded(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDic
     return event
 
 
+def _with_title_field(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
+    title = TITLES.get(str(event.get("event")))
+    return event if title is None else {"title": title, **event}
+
+
+def _with_title_in_name(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
+    """A console line begins with its event, so the title goes there."""
+    if (title := TITLES.get(str(event.get("event")))) is not None:
+        event["event"] = f"{title} ({event['event']})"
+    return event
+
+
 def _escaped(value: str) -> str:
     """Escape control characters and line breaks in Python's notation."""
     return "".join(char if char.isprintable() else char.encode("unicode_escape").decode() for char in value)
@@ -133,6 +146,7 @@ def configure_logs(*, format_: str = "auto", process: str, sample_lines: int = 0
         structlog.processors.add_log_level,
         structlog.processors.TimeStamper(fmt="iso", utc=True),
         _bounded,
+        _with_title_in_name if as_console else _with_title_field,
     ]
     if as_console:
         shared += [structlog.processors.format_exc_info, _printable]

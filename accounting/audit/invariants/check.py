@@ -30,6 +30,11 @@ class Check:
     promise: str
     statement: str
 
+    @property
+    def title(self) -> str:
+        """The check as people read it: its description, then its name."""
+        return f"{self.promise} ({self.name})"
+
 
 def listed(values: Sequence[str]) -> str:
     return ", ".join(f"'{value}'" for value in sorted(values))

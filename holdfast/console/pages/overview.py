@@ -1,12 +1,13 @@
 """The console's overview page, and the list of cases behind each item of its to-do list."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime, timedelta
 from typing import Final
 
 from starlette.responses import Response
 
+from accounting.audit.run import CHECKS
 from holdfast.console.charts import Chart, bar_chart
 from holdfast.console.readings import Reading
 from holdfast.console.web import PageError, Visit, page
@@ -195,7 +196,15 @@ def show_cases(visit: Visit) -> Response:
         raise PageError.not_found("such list")
     with visit.reading() as connection:
         cases = find_cases(connection, kind, _overdue(visit), visit.query.get("after"))
+    if kind is TaskKind.FAILED_AUDIT:
+        titled = [{**case, "detail": _describe_check(case["detail"])} for case in cases.items]
+        cases = replace(cases, items=titled)
     return visit.render("cases", wording=_WORDINGS[kind], cases=cases)
+
+
+def _describe_check(name: str) -> str:
+    """Return a failed check's description before its name; only the name if this release lacks the check."""
+    return next((f"Does not hold: {check.title}" for check in CHECKS if check.name == name), name)
 
 
 ROUTES: Final = (page("/", show_overview), page("/todo", show_cases))

@@ -137,7 +137,9 @@ def test_a_failing_audit_or_a_second_run_changes_nothing(harness, run, folder):
         with pytest.raises(CommandFailed, match="another `holdfast retention run` is active"):
             run()
     harness.execute("UPDATE payments SET buyer_id = 'eve' WHERE shop_id = :shop", shop=shop)
-    with pytest.raises(CommandFailed, match=r"the audit fails \(rows_say_what_was_signed\)"):
+    with pytest.raises(
+        CommandFailed, match=r"the audit fails, .* not hold: \w.* \(rows_say_what_was_signed\)"
+    ):
         run()
     harness.execute("UPDATE payments SET buyer_id = 'b-1' WHERE shop_id = :shop", shop=shop)
     assert list_files(folder) == files

@@ -1,6 +1,7 @@
 """What the to-do list and the suspense page find, and when an item goes again."""
 
 import os
+import re
 import subprocess
 import time
 
@@ -129,7 +130,8 @@ def test_the_failed_checks_of_an_incremental_audit_are_listed_until_they_pass(of
             f"UPDATE available_balances SET available_minor = available_minor + {change_minor}"
         )
         main(["audit"])
-        return "available_balances_equal_postings" in ada.read("/todo?kind=failed_audit")
+        page = ada.read("/todo?kind=failed_audit")
+        return bool(re.search(r"Does not hold: \w.* \(available_balances_equal_postings\)", page))
 
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", office.sam.url)
     assert [audit(0), audit(1), audit(0), audit(-1)] == [False, True, True, False]

@@ -7,6 +7,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 from uuid import UUID
 
@@ -18,6 +19,7 @@ from sqlalchemy import create_engine
 from infra import failpoints
 from infra.messaging.ingress import InboundEvent
 from infra.observability import logs
+from infra.observability.log_titles import TITLES
 from infra.observability.logs import Sampler, configure_logs
 from schemas.envelope import Envelope
 from schemas.inbound import validate_data
@@ -78,6 +80,32 @@ def test_every_thread_names_its_process_and_the_ids_of_its_batch(written: Lines)
             "shop": "acme",
         }.items()
     )
+
+
+def test_an_obscure_event_keeps_its_name_and_begins_with_a_title(
+    written: Lines, capsys: pytest.CaptureFixture[str]
+) -> None:
+    name, title = "bank_says_otherwise_than_people", "The bank contradicted a manual resolution"
+    configure_logs(format_="json", process="payout")
+    structlog.get_logger().error(name, end_to_end_id="e-1")
+    structlog.get_logger().info("worker_ready")
+    titled, plain = written()
+    assert (next(iter(titled.items())), titled["event"]) == (("title", title), name)
+    assert "title" not in plain
+    configure_logs(format_="console", process="payout")
+    structlog.get_logger().error(name)
+    assert f"{title} ({name})" in capsys.readouterr().err
+
+
+def test_every_title_belongs_to_an_event_in_the_source() -> None:
+    root = Path(logs.__file__).parents[2]
+    source = "".join(
+        file.read_text()
+        for package in ("accounting", "banks", "holdfast", "infra", "workers")
+        for file in (root / package).rglob("*.py")
+        if file.name != "log_titles.py"
+    )
+    assert [name for name in TITLES if f'"{name}"' not in source] == []
 
 
 def test_a_batch_names_the_first_of_its_ids_and_how_many_there_are() -> None:
