@@ -585,7 +585,7 @@ def find_paired_reversals(connection: Connection, shop_id: ShopId | None) -> dic
         """),
         {"shop": shop_id},
     )
-    return {payment_id: int(minor) for payment_id, minor in rows}
+    return {row.payment_id: int(row.minor) for row in rows}
 
 
 def find_clearing(connection: Connection, shop_id: ShopId, currency: str) -> int:

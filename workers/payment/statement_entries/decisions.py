@@ -340,9 +340,8 @@ def decide_reversals(debits: Iterable[OpenDebit], credits_: Iterable[ReversibleC
         by_line[candidate.bank_id, candidate.credit.currency, candidate.statement_line].append(candidate)
         # The bank knows only the whole credit.
         if not candidate.is_part:
-            by_reference[candidate.bank_id, candidate.credit.currency, candidate.credit.reference].append(
-                candidate
-            )
+            reference_key = (candidate.bank_id, candidate.credit.currency, candidate.credit.reference)
+            by_reference[reference_key].append(candidate)
     left = {candidate.credit.credit_id: candidate.credit.amount_minor for candidate in reversible}
     surplus = {candidate.credit.credit_id: candidate.surplus_minor for candidate in reversible}
     pairs: list[Reversal] = []

@@ -364,8 +364,8 @@ def lock_unfunded_payments(connection: Connection, references: Iterable[str]) ->
         )
         for row in connection.execute(
             text(f"""
-                SELECT p.payment_id, p.shop_id, p.order_id, coalesce(p.reference_key, {_OF_PAYMENT})
-                           AS reference,
+                SELECT p.payment_id, p.shop_id, p.order_id,
+                       coalesce(p.reference_key, {_OF_PAYMENT}) AS reference,
                        CASE WHEN p.funded_at IS NULL THEN p.amount_minor ELSE p.missing_minor END
                            AS expected_minor,
                        p.amount_minor, p.currency, p.charged_back_at, p.short_minor,

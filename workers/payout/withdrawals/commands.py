@@ -71,7 +71,7 @@ def _review_policy(name: str) -> Policy:
 
 
 class _ReviewWithdrawal(Command):
-    """One operator's verdict on an unsent withdrawal; it takes effect when a second operator maker."""
+    """One operator's verdict on an unsent withdrawal; it takes effect when a second operator agrees."""
 
     verdict: ClassVar[Verdict]
 
