@@ -312,7 +312,8 @@ class Harness:
             """
             WITH ended AS (
                 UPDATE withdrawals SET pending_until = clock_timestamp() - interval '1 minute'
-                WHERE withdrawal_id = ANY(:ids) AND pending_until IS NOT NULL RETURNING *
+                WHERE withdrawal_id = ANY(:ids) AND pending_until IS NOT NULL AND state <> 'accepted'
+                RETURNING *
             )
             UPDATE events AS e SET data = CAST(regexp_replace(CAST(data AS text), '"until":"[^"]*"',
                 '"until":' || CAST(to_json(pending_until) AS text)) AS json)
