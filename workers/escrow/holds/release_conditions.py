@@ -4,10 +4,11 @@ Every condition for releasing a hold, as pure rules.
 A hold is released when all of these are true:
 
 1. It is `held`: not frozen by a dispute, refunded in full, cancelled or already released.
-2. Its protection period is over by the database's clock, and a second clock confirms that. A period that
-   starts at funding counts from the order's last funding.
+2. Its protection period is over by both the database's clock and the worker's (`infra.postgres.clock`). A
+   period that starts at funding counts from the order's last funding.
 3. Every event that could reduce it, and that reached the broker before the last of the other conditions was
-   met, has been processed. No replay of lost events is still behind its release time.
+   met, has been processed. No replay of lost events is still behind its release time. `handlers` does the
+   waiting for events, before and after it calls `decide_release`.
 4. The bank has credited the order, or the hold's funding policy is `announced`. A card order may be funded
    in the same transaction (`provider_fees`).
 5. The order is not charged back, and no unresolved bank debit may concern it.
