@@ -16,7 +16,6 @@ from infra.observability.health import serve_health
 from infra.observability.log_lines import write_exit_message
 from infra.observability.logs import configure_logs
 from infra.postgres.engine import create_database_engine
-from infra.postgres.prepared_statements import keep_prepared_statements
 from infra.postgres.probe import ReadOnlyServer, must_be_the_primary
 from infra.postgres.refusals import configuration_error
 from infra.settings import Settings, SettingsError, load_settings
@@ -55,7 +54,6 @@ def main() -> int:
     stopping = threading.Event()
     on_stop_signal(lambda _number: stopping.set())
     engine = create_database_engine(settings, application_name=f"holdfast-{_NAME}")
-    keep_prepared_statements(engine)
     snapshot = Snapshot(time.monotonic)
     REGISTRY.register(_Books(snapshot))
 
