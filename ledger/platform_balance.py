@@ -64,6 +64,10 @@ class PlatformBalance:
         }
         return max(0, min(own[source], self.left_minor))
 
+    def deposit_needed_minor(self, amount_minor: int) -> int:
+        """Return the smallest deposit after which this amount is payable from the fees."""
+        return max(0, amount_minor - min(self.fees_minor, self.left_minor))
+
     def reversible_minor(self, *, seller_owes_minor: int) -> int:
         """Return the largest manual clawback that can be reversed; waiving a debt needs no cash."""
         cash_minor = self.payable_minor(AccountKind.RECOVERED)

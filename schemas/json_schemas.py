@@ -108,7 +108,9 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
     ),
     "loss.withdrawn": ("The order is paid through a provider. The assignment may still be on its way.",),
     "order.delivered": ("Each seller in `seller_ids` appears once and belongs to the order.",),
-    "order.cancelled": ("The order has no credit, or only reversed ones, and none of its holds is released.",),
+    "order.cancelled": (
+        "The order has no credit, or only reversed ones, and none of its holds is released.",
+    ),
     "credit.requested": (
         "The seller is enrolled or has had an order.",
         "The day's credits stay within the shop's limit.",

@@ -13,6 +13,7 @@ from tests.marketplace.order import Order
 from tests.marketplace.todo_list import TodoList
 
 _TAG = re.compile(r"TRN\d+X")
+_DEPOSIT = re.compile(r"needs a deposit of ([\d,.]+) EUR")
 
 
 class Runbook:
@@ -124,10 +125,9 @@ class Runbook:
             self._operators.repaid_from_suspense.add(entry.account)
         try:
             await self._operators.decide(owner, entry.purpose, *command, bank, entry.line, *arguments)
-        except Refused:
-            if entry.purpose == "short payment":
-                # The shop's fees must cover the shortage.
-                await owner.shop.top_up(10_00)
+        except Refused as refusal:
+            if needed := _DEPOSIT.search(str(refusal)):
+                await owner.shop.top_up(int(re.sub(r"\D", "", needed[1])))
             raise
         if entry.purpose == "overpayment" and command[1] == "accept":
             # The surplus stays in suspense.

@@ -11,6 +11,7 @@ from sqlalchemy import Row
 from accounting.actions.errors import CommandFailed
 from accounting.amounts import money
 from accounting.journal.netting import reverse_repayment
+from accounting.journal.platform_balance import find_platform_balance
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import PAYMENT_MATCH
 from ledger.accounts import HOUSE, NO_SELLER
@@ -226,10 +227,12 @@ def _cover_shortage(work: UnitOfWork, payment: Row[Any], short_minor: int) -> in
     netted = suspense_store.find_netted(work.connection, payment.payment_id, short_minor, now=work.now)
     if short_minor > netted:
         [payable] = lock_payable_fees(work, [(payment.shop_id, payment.currency)]).values()
-        if short_minor - netted > payable:
+        if (borne_minor := short_minor - netted) > payable:
+            balance = find_platform_balance(work.connection, payment.shop_id, payment.currency)
+            deposit = money(balance.deposit_needed_minor(borne_minor), payment.currency)
             raise CommandFailed(
-                f"the shortage is {short_minor - netted}, but the fees of shop {payment.shop_id} cover only"
-                f" {payable} {payment.currency} (minor units): see `holdfast shop payout list`"
+                f"the shortage is {borne_minor}, but the fees of shop {payment.shop_id} cover only"
+                f" {payable} {payment.currency} (minor units): it needs a deposit of {deposit}"
             )
     return netted
 

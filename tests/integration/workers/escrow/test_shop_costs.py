@@ -11,6 +11,7 @@ from msgspec import structs
 from sqlalchemy import event
 
 from accounting.actions.errors import CommandFailed
+from accounting.amounts import money
 from infra.postgres.roles import grant_roles, role_name
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
 from tests.workflow_support.books import balance
@@ -21,6 +22,7 @@ from tests.workflow_support.events import (
     credit_data,
     credit_requested,
     debit_data,
+    order_data,
     order_paid,
     refund_requested,
 )
@@ -29,6 +31,7 @@ from tests.workflow_support.races import while_paused
 from tests.workflow_support.shop_costs import allow_costs
 from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
 from workers.escrow.credits.commands import CreditSeller
+from workers.payment.statement_entries.commands import AcceptCredit
 from workers.payout.erasure.commands import EraseSeller
 from workers.recovery.replay.store import find_due_holds
 
@@ -327,6 +330,21 @@ def test_a_clawback_whose_money_went_to_another_seller_is_repaid_by_a_credit(sho
         shop.command(UndoClawback(shop=shop.id, claim="k-1", why="x"))
     shop.command(CreditSeller(**named, seller="a", amount=700, credit="c-2"))
     assert (shop.has("a"), shop.has("b"), shop.surplus()) == (9_000, 1_100, 0)
+
+
+def test_a_refused_shortage_names_the_deposit_that_covers_it(shop, harness):
+    # A chargeback leaves the platform balance 9,000 short, so a shortage of 1 needs more than 1.
+    harness.send_bank_events(bank_debited(debit_data(sold_and_paid_out(shop))))
+    order = order_data(splits={"a": 5_000}, currency=shop.currency)
+    harness.send_orders(order_paid(shop.id, order))
+    credit = credit_data(order, amount=4_999)
+    harness.send_bank_events(bank_credited(credit))
+    named = {"bank": "sim", "line": credit["statement_line"], "shop": shop.id, "order": order["order_id"]}
+    for needed, deposit in ((9_001, 9_000), (1, 1)):
+        with pytest.raises(CommandFailed, match=f"needs a deposit of {money(needed, shop.currency)}"):
+            shop.command(AcceptCredit(**named, why="x"))
+        shop.deposit(deposit)
+    shop.command(AcceptCredit(**named, why="x"))
 
 
 def books_from_events(shop):
