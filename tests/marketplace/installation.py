@@ -62,6 +62,8 @@ _SETTINGS = {
     "HOLDFAST_PAUSE_PAYOUTS_ON": "never",
     # A minute here is weeks of trading.
     "HOLDFAST_QUESTIONS_PER_MINUTE": 60_000,
+    # Sellers enter thousands of passwords here.
+    "HOLDFAST_ARGON2_MEMORY_KIB": 64,
     "HOLDFAST_LOG_FORMAT": "json",
 }
 

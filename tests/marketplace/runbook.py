@@ -72,10 +72,18 @@ class Runbook:
         ]:
             seller = shop.sellers[event["seller_id"]]
             destination = seller.destinations[event.data.get("schedule_id", withdrawal)]
-            command = ("withdrawal", "approve" if destination.is_own else "reject", shop.id, withdrawal)
-            await self._operators.decide(seller, "withdrawal in review", *command, run=self._operators.each)
+            try:
+                await self._review(seller, "approve" if destination.is_own else "reject", withdrawal)
+            except Refused as refusal:
+                if "Reject it, which pays the debt" not in str(refusal):
+                    raise
+                await self._review(seller, "reject", withdrawal)
             if not destination.is_own:
                 self._operators.refuse(destination.account)
+
+    async def _review(self, seller, verb, withdrawal):
+        command = ("withdrawal", verb, seller.shop.id, withdrawal)
+        await self._operators.decide(seller, "withdrawal in review", *command, run=self._operators.each)
 
     async def _retry_refund(self, shop, case):
         order = _order_of(shop, case)
