@@ -171,7 +171,13 @@ async def give_up(order):
     """Cancel an order whose buyer has not paid, or has recalled the payment. A release comes first."""
     for item in order.items:
         item.kept = 0
-    answer = await order.send("order.cancelled", may=["already_resolved"])
+
+    async def final_answer():
+        # The shop is asked to try again while a refund is at the bank.
+        answer = await order.send("order.cancelled", may=["already_resolved"])
+        return None if "try again" in answer.data.get("detail", "") else answer
+
+    answer = await until(final_answer, f"a final answer to the cancellation of {order.id}")
     if answer.rejection:
         await until(lambda: _is_past_cancelling(order), f"a release or refund that would explain `{answer}`")
         await order.shop.world.operators.cancel_the_rest(order)
