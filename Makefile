@@ -51,7 +51,7 @@ audit-packages:
 	@$(bin)/python -m tools.dependencies || test $$? = 2
 
 # The last suites use about one core each, so two run at a time.
-test-system: test-servers test-crashes ## run all other tests, which are the next five (about 50 minutes)
+test-system: test-servers test-crashes ## run all other tests, which are the next five (about 40 minutes)
 	+@$(call side_by_side,test-console,test-install interpreters test-guides)
 
 test-servers: ## test commands, the broker, the database, bank files and whole installations
@@ -70,7 +70,7 @@ test-install: ## install the wheel and the git URL into clean environments, and 
 	@$(set_up) dev
 	$(bin)/pytest --suite install
 
-test-console: ## drive the web console and the seller page in Chromium, and check every screen with axe-core (< 4 minutes)
+test-console: ## drive the web console and the seller page in Chromium, and check every screen with axe-core (< 8 minutes)
 	@$(set_up) console
 	$(bin)/pytest --suite console
 
