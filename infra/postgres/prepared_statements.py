@@ -12,7 +12,7 @@ from infra.postgres.client_deadlines import BoundedConnection
 
 # How often a statement runs before it is prepared. PostgreSQL still plans its next five runs separately.
 _RUNS_UNPREPARED = 1
-# The relay repeats about 130 statements, and psycopg would keep 100.
+# psycopg would keep 100, and an idle relay alone repeats about as many.
 _MOST_STATEMENTS = 300
 
 
