@@ -16,7 +16,6 @@ from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.operators import register_operators
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ, RabbitMQCluster
 from infra.postgres.roles import role_name
-from infra.rabbitmq.management import ManagementApi
 from infra.rabbitmq.topology import WORK_QUEUES
 from tests.chaos.cables import Cable
 from tests.cluster.patroni import PatroniCluster
@@ -136,11 +135,8 @@ class Deployment:
 
     def stalled_delay_queues(self) -> dict[str, int]:
         """Return the delay queues that hold expired messages, with their number."""
-        node = self.broker.nodes[0]
-        with ManagementApi(node.management_url, node.url()) as api:
-            lanes = [queue for queue in api.read().queues if queue["name"].startswith("delay.")]
-        assert lanes, "the management API lists no delay queue"
-        expired = {lane["name"]: lane["messages"] - lane["messages_ready"] for lane in lanes}
+        expired = broker_nodes.count_expired_messages(self.broker.nodes[0])
+        assert expired, "the broker lists no delay queue"
         return {name: count for name, count in expired.items() if count > 0}
 
     def _consumers(self) -> dict[str, int]:

@@ -146,14 +146,8 @@ class _Run:
         with suppress(AssertionError):
             wait_until(is_finished, what="all work finishes", patience=_SETTLE_SECONDS, pause=0.5)
         self._problems += [f"unfinished: {count} {name}" for name, count in unfinished.items()]
-        # The overdue scan hides a stalled delay queue: all work still finishes.
-        stalled = self._deployment.stalled_delay_queues
-        with suppress(AssertionError):
-            wait_until(
-                lambda: not stalled(), what="no delay queue is stalled", patience=_SETTLE_SECONDS, pause=1
-            )
         self._problems += [
-            f"{name} has stalled with {count} expired messages" for name, count in stalled().items()
+            f"{name} has stalled with {count} expired messages" for name, count in self._find_stalls().items()
         ]
         # `topology verify` counts each queue's replicas.
         for command in (["audit", "--full"], ["topology", "verify"], ["doctor"]):
@@ -172,6 +166,17 @@ class _Run:
         ]
         sent = [event for driver in self._drivers for event in driver.load_record.said.values()]
         return account_for(sent, inspector.find(self._problems))
+
+    def _find_stalls(self) -> dict[str, int]:
+        """Return the delay queues that keep expired messages, which the overdue scan would hide."""
+        stalled = self._deployment.stalled_delay_queues()
+        deadline = time.monotonic() + _SETTLE_SECONDS
+        while stalled and time.monotonic() < deadline:
+            # Each reading takes seconds. A healthy queue is seen empty at least once.
+            stalled = {
+                name: n for name, n in self._deployment.stalled_delay_queues().items() if name in stalled
+            }
+        return stalled
 
 
 def _holdfast(terminal: Terminal, *arguments: str) -> Any:

@@ -1,8 +1,12 @@
-"""What tests do to a private RabbitMQ node: add and delete vhosts, and cut it off from its cluster."""
+"""What tests do to a private RabbitMQ node: manage vhosts, inspect queues, cut it off from its cluster."""
 
+import json
 import re
+import subprocess
 
-from holdfast.sandbox.rabbitmq import USER, PrivateRabbitMQ
+from holdfast.sandbox.ports import remembered_ports
+from holdfast.sandbox.programs import find_broker
+from holdfast.sandbox.rabbitmq import DEFAULT_VHOST, USER, PrivateRabbitMQ
 
 # HOLDFAST_BROKER_REQUEUE_SECONDS for the timeouts with which `RabbitMQCluster` starts its nodes.
 CLUSTER_REQUEUE_SECONDS = 25
@@ -23,6 +27,26 @@ def add_vhost(node: PrivateRabbitMQ, name: str) -> None:
 def delete_vhost(node: PrivateRabbitMQ, name: str) -> None:
     """Delete a vhost with all its queues and messages."""
     node._evaluate(f"rabbit_vhost:delete({_erlang_binary(name)}, {_erlang_binary(USER)}), ok.")
+
+
+def count_expired_messages(node: PrivateRabbitMQ, vhost: str = DEFAULT_VHOST) -> dict[str, int]:
+    """
+    Count the messages that have expired in each delay queue but have not left it, as the runbook does.
+
+    The management API has no counts here, because the nodes collect no metrics.
+    """
+    command = [find_broker().folder / "rabbitmqctl", "--vhost", vhost, "--formatter", "json", "list_queues"]
+    listed = subprocess.check_output(
+        [*command, "name", "messages", "messages_ready"],
+        env=node._environment(remembered_ports(node._ports)),
+        cwd=node.folder,
+        timeout=120,
+    )
+    return {
+        queue["name"]: queue["messages"] - queue["messages_ready"]
+        for queue in json.loads(listed)
+        if queue["name"].startswith("delay.")
+    }
 
 
 def partition(node: PrivateRabbitMQ) -> None:
