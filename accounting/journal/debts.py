@@ -15,35 +15,63 @@ from infra.postgres.advisory_locks import lock_names
 # Advisory lock per shop: exclusive to create a seller's first debt, shared to repay debts.
 _DEBTS_BEGIN: Final = "debts"
 
-_CLAWED_BACK: Final = """(
-    SELECT coalesce(sum(o.{column}), 0) FROM claims AS o WHERE o.hold_id = h.hold_id AND o.returned_at IS NULL
-)"""
-# For a released hold `h`: the amount that a chargeback must still claw back from the seller after all other
-# clawbacks, and the part of the shop's fee that is reversed with it; minor units, never below 0.
-UNRECOVERED: Final = (
-    f"(h.amount_minor - h.refunded_minor - h.fee_minor - {_CLAWED_BACK.format(column='amount_minor')})"
-)
-LEFT_TO_CLAW_BACK: Final = f"greatest(0, {UNRECOVERED})"
-FEE_TO_RETURN: Final = f"greatest(0, h.fee_minor - {_CLAWED_BACK.format(column='fee_minor')})"
-# Whether a chargeback creates a clawback: the fee is reversed even if operators have clawed back the rest.
-MAKES_A_CLAWBACK: Final = f"({FEE_TO_RETURN} > 0 OR {LEFT_TO_CLAW_BACK} > 0)"
-# For a payment `p`, in minor units: the part of a partial chargeback deducted from its holds and refunds. The
-# rest was clawed back from its sellers, or is the shop's loss.
-TAKEN_OFF: Final = """(
-    SELECT coalesce(sum(t.amount_minor), 0) FROM taken_parts AS t
-    WHERE t.payment_id = p.payment_id AND t.returned_at IS NULL
-)"""
-# For a funded payment `p`, in minor units: by how much its refunds' netted amounts exceed its shortage. It is
-# positive after the order was charged back and paid again with less of a shortage.
-OVER_NETTED: Final = """((
-    SELECT coalesce(sum(netted.borne_minor), 0) FROM refunds AS netted
-    WHERE (netted.shop_id, netted.order_id) = (p.shop_id, p.order_id)
-) - p.short_minor)"""
 # Every reversal of an order's money, by a bank's debit or in a provider's settlement.
 CHARGEBACKS: Final = """(
     SELECT payment_id, reason, received_at FROM bank_debits WHERE payment_id IS NOT NULL
     UNION ALL SELECT payment_id, reason, moved_at FROM card_movements WHERE amount_minor < 0
 )"""
+
+
+def _clawed_back_sql(hold: str, column: str) -> str:
+    return f"""(
+        SELECT coalesce(sum(o.{column}), 0) FROM claims AS o
+        WHERE o.hold_id = {hold}.hold_id AND o.returned_at IS NULL
+    )"""
+
+
+def unrecovered_sql(hold: str) -> str:
+    """SQL for the minor units that a released hold paid its seller, less all clawbacks; may be negative."""
+    paid = f"{hold}.amount_minor - {hold}.refunded_minor - {hold}.fee_minor"
+    return f"({paid} - {_clawed_back_sql(hold, 'amount_minor')})"
+
+
+def left_to_claw_back_sql(hold: str) -> str:
+    """SQL for the minor units that a chargeback must still claw back from a released hold's seller."""
+    return f"greatest(0, {unrecovered_sql(hold)})"
+
+
+def fee_to_return_sql(hold: str) -> str:
+    """SQL for the minor units of the shop's fee on a released hold that a chargeback must still reverse."""
+    return f"greatest(0, {hold}.fee_minor - {_clawed_back_sql(hold, 'fee_minor')})"
+
+
+def makes_a_clawback_sql(hold: str) -> str:
+    """SQL for whether a chargeback creates a clawback on a released hold, if only for the shop's fee."""
+    return f"({fee_to_return_sql(hold)} > 0 OR {left_to_claw_back_sql(hold)} > 0)"
+
+
+def taken_off_sql(payment: str) -> str:
+    """
+    SQL for the minor units of a partial chargeback that were deducted from a payment's holds and refunds.
+
+    The rest was clawed back from its sellers, or is the shop's loss.
+    """
+    return f"""(
+        SELECT coalesce(sum(t.amount_minor), 0) FROM taken_parts AS t
+        WHERE t.payment_id = {payment}.payment_id AND t.returned_at IS NULL
+    )"""
+
+
+def over_netted_sql(payment: str) -> str:
+    """
+    SQL for the minor units by which a funded payment's refunds' netted amounts exceed its shortage.
+
+    It is positive after the order was charged back and paid again with less of a shortage.
+    """
+    return f"""((
+        SELECT coalesce(sum(netted.borne_minor), 0) FROM refunds AS netted
+        WHERE (netted.shop_id, netted.order_id) = ({payment}.shop_id, {payment}.order_id)
+    ) - {payment}.short_minor)"""
 
 
 def lock_debts(connection: Connection, keys: Iterable[SellerCurrency]) -> dict[SellerCurrency, int]:

@@ -11,7 +11,7 @@ from uuid import UUID
 from sqlalchemy import Connection, func, select, text
 
 from accounting.journal.card_refunds import reimbursed_sql
-from accounting.journal.debts import OVER_NETTED
+from accounting.journal.debts import over_netted_sql
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE, lookup_sql
@@ -69,7 +69,7 @@ _PLATFORM_BALANCE: Final = """
     FROM balances, protected, received, going_back, off, charged_back
 """
 _OVER_NETTED: Final = f"""(
-    SELECT coalesce(sum(greatest({OVER_NETTED}, 0)), 0)
+    SELECT coalesce(sum(greatest({over_netted_sql("p")}, 0)), 0)
     FROM (SELECT DISTINCT payment_id FROM bank_debits WHERE payment_id IS NOT NULL) AS d
     CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = d.payment_id {FENCE}) AS p
     WHERE (p.shop_id, p.currency) = (:shop, :currency) AND p.funded_at IS NOT NULL

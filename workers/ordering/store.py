@@ -8,7 +8,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from accounting.journal.debts import CHARGEBACKS, MAKES_A_CLAWBACK
+from accounting.journal.debts import CHARGEBACKS, makes_a_clawback_sql
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE, is_complete_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.messaging.queue_progress import NEVER
@@ -321,7 +321,8 @@ def find_charged_back_sellers(
             JOIN holds AS h ON h.payment_id = d.payment_id
             WHERE d.received_at > :now - make_interval(days => :days)
               AND h.state = 'released'
-              AND CASE WHEN p.funded_at IS NULL THEN p.charged_back_at IS NOT NULL AND {MAKES_A_CLAWBACK}
+              AND CASE WHEN p.funded_at IS NULL
+                       THEN p.charged_back_at IS NOT NULL AND {makes_a_clawback_sql("h")}
                        ELSE p.missing_minor > p.shared_minor END
             UNION ALL
             SELECT h.shop_id, h.seller_id FROM ({_ABOUT_TO_BE_REVERSED}) AS p

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from ledger.states import HoldState, RefundState
 from ledger.waiting import OrderState
-from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING
+from workers.payout.sellers.freeze_store import awaits_unfreezing_sql
 from workers.query.status import OrderStatus
 
 
@@ -74,7 +74,7 @@ class ShownWithdrawal(StrEnum):
 SHOWN_WITHDRAWAL: Final = f"""
     CASE WHEN t.state NOT IN ('ready', 'sending') THEN t.state
          WHEN w.state <> 'pending' THEN w.state
-         WHEN {AWAITS_UNFREEZING} THEN 'seller_frozen'
+         WHEN {awaits_unfreezing_sql("w")} THEN 'seller_frozen'
          WHEN w.pending_reason = 'cooling_off' THEN 'cooling_off'
          ELSE 'in_review' END
 """

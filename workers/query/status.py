@@ -37,8 +37,8 @@ from workers.escrow.interruptions.decisions import Cause
 from workers.escrow.interruptions.store import cause_sql, due_at_sql
 from workers.payout.gate.decisions import GateReason, GateVerdict, Stage
 from workers.payout.gate.store import find_verdicts
-from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING
-from workers.payout.withdrawals.store import REPORTED_REASON
+from workers.payout.sellers.freeze_store import awaits_unfreezing_sql
+from workers.payout.withdrawals.store import reported_reason_sql
 from workers.query.settlements import find_waiting_for_deductions
 
 # By then the overdue scan has retried several times, so anything still stuck needs an operator.
@@ -272,13 +272,14 @@ def find_withdrawal_statuses(
     rows = connection.execute(
         text(f"""
             SELECT w.shop_id, w.withdrawal_id, w.seller_id, w.amount_minor, w.currency, w.state,
-                   CASE WHEN :for_operators AND {AWAITS_UNFREEZING} THEN 'under_review'
+                   CASE WHEN :for_operators AND {awaits_unfreezing_sql("w")} THEN 'under_review'
                         WHEN w.state <> 'pending' THEN w.reason
                         WHEN :for_operators AND w.pending_reason = 'over_limit'
                              AND w.mismatched_verdict IS NOT NULL THEN 'name_mismatch'
                         WHEN :for_operators AND w.pending_reason = 'over_limit'
                              AND w.over_limit = 'account_refused' THEN w.over_limit
-                        WHEN :for_operators THEN w.pending_reason ELSE {REPORTED_REASON} END AS reason,
+                        WHEN :for_operators THEN w.pending_reason
+                        ELSE {reported_reason_sql("w")} END AS reason,
                    CASE WHEN w.state = 'pending' AND w.pending_reason = 'cooling_off' THEN w.pending_until
                    END AS until,
                    t.state AS transfer, t.reason AS bank_reason, t.end_to_end_id

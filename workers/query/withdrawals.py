@@ -10,7 +10,7 @@ from accounting.actions.store import is_agreed_sql
 from infra.postgres.tables import destinations, transfers, withdrawal_reviews, withdrawals
 from ledger.ids import SellerId, ShopId
 from ledger.states import TransferState, WithdrawalState
-from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING
+from workers.payout.sellers.freeze_store import awaits_unfreezing_sql
 from workers.query.filters import equal_to
 
 # Transfer states in which a withdrawal still counts as accepted, as in `ledger.waiting.judge_withdrawal`.
@@ -80,7 +80,7 @@ def find_withdrawals(
             case((is_pending, w.pending_reason), else_=func.coalesce(w.reason, t.reason)).label("reason"),
             w.over_limit,
             w.mismatched_verdict.is_not(None).label("name_mismatch"),
-            literal_column(AWAITS_UNFREEZING).label("frozen"),
+            literal_column(awaits_unfreezing_sql("w")).label("frozen"),
             case((and_(is_pending, w.pending_reason == "cooling_off"), w.pending_until)).label("until"),
             *(w.requested_at, w.reserved_at.label("since")),
             *(r.verdict.label("proposed"), r.proposed_by, r.proposed_why),

@@ -13,7 +13,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from accounting.journal.debts import CHARGEBACKS, MAKES_A_CLAWBACK, OVER_NETTED
+from accounting.journal.debts import CHARGEBACKS, makes_a_clawback_sql, over_netted_sql
 from accounting.reconciliation.open_transfers import is_open_refund_sql, is_open_transfer_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
@@ -23,7 +23,7 @@ from workers.escrow.holds.release_conditions_store import is_releasable_sql
 from workers.escrow.interruptions.store import due_at_sql
 from workers.ordering.replay_store import find_release_limit, waits_for_replay
 from workers.payout.gate.store import gate_sql
-from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING, is_frozen_sql
+from workers.payout.sellers.freeze_store import awaits_unfreezing_sql, is_frozen_sql
 from workers.payout.transfers.decisions import CHECK_DELAYS_MS
 
 
@@ -155,7 +155,7 @@ def find_cooled_off(connection: Connection, *, now: datetime, grace_seconds: flo
                 SELECT w.payout_id FROM withdrawals AS w
                 WHERE (w.state = 'pending' AND w.pending_reason = 'cooling_off'
                        AND w.pending_until < CAST(:now AS timestamptz) - make_interval(secs => :grace)
-                       OR {AWAITS_UNFREEZING} AND NOT {is_frozen_sql("w.shop_id", "w.seller_id")})
+                       OR {awaits_unfreezing_sql("w")} AND NOT {is_frozen_sql("w.shop_id", "w.seller_id")})
                   AND NOT EXISTS (SELECT FROM withdrawal_reviews AS r
                                   WHERE r.payout_id = w.payout_id AND r.decided_at IS NULL)
                 ORDER BY w.pending_until LIMIT :limit
@@ -264,11 +264,11 @@ def find_unsettled_clawbacks(connection: Connection, *, grace_seconds: float, li
                 WHERE CASE
                     WHEN p.funded_at IS NULL
                         THEN p.charged_back_at < statement_timestamp() - make_interval(secs => :grace)
-                             AND (h.state = 'released' AND {MAKES_A_CLAWBACK}
+                             AND (h.state = 'released' AND {makes_a_clawback_sql("h")}
                                   OR h.state IN ('held', 'frozen') AND {_CARD_WENT_BACK})
                     WHEN p.missing_minor <> p.shared_minor
                         THEN d.received_at < statement_timestamp() - make_interval(secs => :grace)
-                    WHEN {OVER_NETTED} > 0
+                    WHEN {over_netted_sql("p")} > 0
                         THEN p.funded_at < statement_timestamp() - make_interval(secs => :grace)
                     ELSE p.missing_minor = 0
                          AND p.funded_at < statement_timestamp() - make_interval(secs => :grace)

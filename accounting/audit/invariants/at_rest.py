@@ -12,7 +12,7 @@ from accounting.audit.invariants.conditions import (
     is_frozen_sql,
 )
 from accounting.audit.invariants.verification import awaits_verification_sql
-from accounting.journal.debts import CHARGEBACKS, MAKES_A_CLAWBACK
+from accounting.journal.debts import CHARGEBACKS, makes_a_clawback_sql
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
 
@@ -124,7 +124,7 @@ _CHARGEBACKS_ARE_CLAWED_BACK = f"""
     SELECT 'hold ' || h.hold_id AS example,
            standing.minor > h.amount_minor - h.refunded_minor
            OR CASE WHEN p.funded_at IS NULL
-                   THEN p.charged_back_at < transaction_timestamp() - {BOUND} AND {MAKES_A_CLAWBACK}
+                   THEN p.charged_back_at < transaction_timestamp() - {BOUND} AND {makes_a_clawback_sql("h")}
                    ELSE p.funded_at < transaction_timestamp() - {BOUND} AND standing.minor > 0
                         AND (p.missing_minor, p.shared_minor) = (0, 0) END AS broken
     FROM payments AS p

@@ -8,7 +8,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from accounting.journal.debts import CHARGEBACKS, FEE_TO_RETURN, UNRECOVERED
+from accounting.journal.debts import CHARGEBACKS, fee_to_return_sql, unrecovered_sql
 from accounting.journal.postings import SellerCurrency
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import taken_parts
@@ -143,7 +143,7 @@ def find_adjustable_holds(connection: Connection, payment_ids: Sequence[UUID]) -
         )
         for row in connection.execute(
             text(f"""
-                SELECT h.*, {UNRECOVERED} AS unrecovered, {FEE_TO_RETURN} AS fee_to_return,
+                SELECT h.*, {unrecovered_sql("h")} AS unrecovered, {fee_to_return_sql("h")} AS fee_to_return,
                        EXISTS (SELECT FROM dispute_holds AS f
                                JOIN disputes AS d ON d.dispute_key = f.dispute_key AND d.state = 'open'
                                WHERE f.hold_id = h.hold_id) AS is_disputed,

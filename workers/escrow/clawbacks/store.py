@@ -10,11 +10,11 @@ from sqlalchemy import Connection, Row, Text, cast, func, select, text
 
 from accounting.journal.debts import (
     CHARGEBACKS,
-    FEE_TO_RETURN,
-    LEFT_TO_CLAW_BACK,
-    MAKES_A_CLAWBACK,
-    TAKEN_OFF,
-    UNRECOVERED,
+    fee_to_return_sql,
+    left_to_claw_back_sql,
+    makes_a_clawback_sql,
+    taken_off_sql,
+    unrecovered_sql,
 )
 from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import UnitOfWork
@@ -84,8 +84,9 @@ def find_clawbacks_to_book(connection: Connection, payment_ids: Sequence[UUID]) 
         for row in connection.execute(
             text(f"""
                 SELECT h.hold_id, h.shop_id, h.order_id, h.seller_id, h.currency,
-                       {FEE_TO_RETURN} AS fee_minor, {LEFT_TO_CLAW_BACK} AS left_minor, p.bank_reference,
-                       debit.reason, (SELECT count(*) FROM claims AS c
+                       {fee_to_return_sql("h")} AS fee_minor, {left_to_claw_back_sql("h")} AS left_minor,
+                       p.bank_reference, debit.reason,
+                       (SELECT count(*) FROM claims AS c
                         WHERE c.hold_id = h.hold_id AND c.cause = 'chargeback') AS earlier_clawbacks
                 FROM holds AS h
                 JOIN payments AS p ON p.payment_id = h.payment_id
@@ -95,7 +96,7 @@ def find_clawbacks_to_book(connection: Connection, payment_ids: Sequence[UUID]) 
                 ) AS debit
                 WHERE h.payment_id = ANY(CAST(:ids AS uuid[])) AND h.state = 'released'
                   AND p.charged_back_at IS NOT NULL AND h.amount_minor > h.refunded_minor
-                  AND {MAKES_A_CLAWBACK}
+                  AND {makes_a_clawback_sql("h")}
                 ORDER BY h.hold_id
             """),
             {"ids": list(payment_ids)},
@@ -121,7 +122,7 @@ def find_obsolete(connection: Connection, payment_ids: Sequence[UUID]) -> list[A
                 WHERE h.payment_id = ANY(CAST(:ids AS uuid[])) AND c.cause = 'chargeback'
                   AND c.returned_at IS NULL AND p.funded_at IS NOT NULL
                   AND (p.missing_minor = 0 OR p.shared_minor > p.missing_minor
-                       OR p.shared_minor < {TAKEN_OFF} + (
+                       OR p.shared_minor < {taken_off_sql("p")} + (
                            SELECT sum(o.amount_minor + o.fee_minor)
                            FROM claims AS o JOIN holds AS sibling ON sibling.hold_id = o.hold_id
                            WHERE sibling.payment_id = p.payment_id AND o.cause = 'chargeback'
@@ -300,7 +301,7 @@ def find_unrecovered_share(connection: Connection, hold_id: UUID) -> int:
     hold = connection.execute(
         text(f"""
             SELECT h.state, h.amount_minor - h.refunded_minor AS left_minor, h.fee_bps, h.split_fee_minor,
-                   h.amount_minor, {UNRECOVERED} AS unrecovered_minor
+                   h.amount_minor, {unrecovered_sql("h")} AS unrecovered_minor
             FROM holds AS h WHERE h.hold_id = :id
         """),
         {"id": hold_id},

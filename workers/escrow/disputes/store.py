@@ -8,7 +8,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, select, text
 
-from accounting.journal.debts import FEE_TO_RETURN, LEFT_TO_CLAW_BACK
+from accounting.journal.debts import fee_to_return_sql, left_to_claw_back_sql
 from accounting.reconciliation.open_transfers import is_sent_transfer_sql
 from accounting.reconciliation.settlement_store import awaits_cover_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql
@@ -232,7 +232,7 @@ def find_released_share(connection: Connection, hold_id: UUID) -> ReleasedShare:
     """Read what is still refundable of a locked, released hold."""
     row = connection.execute(
         text(f"""
-            SELECT {LEFT_TO_CLAW_BACK} AS seller_left, {FEE_TO_RETURN} AS fee_left,
+            SELECT {left_to_claw_back_sql("h")} AS seller_left, {fee_to_return_sql("h")} AS fee_left,
                    h.fee_bps, h.split_fee_minor, h.amount_minor
             FROM holds AS h WHERE h.hold_id = :id
         """),

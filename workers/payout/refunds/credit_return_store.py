@@ -14,7 +14,7 @@ from infra.postgres.tables import bank_credits, credit_returns
 from ledger.accounts import HOUSE, NO_SELLER
 from ledger.ids import derive_id
 from ledger.states import TransferState
-from workers.payout.refunds.store import RETURN_OF_CREDIT, Repayment
+from workers.payout.refunds.store import Repayment, return_of_credit_sql
 from workers.payout.transfers.instruction_store import InstructionTable
 
 # The destination sent to the bank is stored at submission.
@@ -26,7 +26,8 @@ CREDIT_RETURNS: Final = InstructionTable(
     returned_minor = coalesce(given.returned_minor, credit_returns.returned_minor),
     destination = CASE
         WHEN credit_returns.destination IS NULL AND given.state = 'sending'
-        THEN (SELECT {RETURN_OF_CREDIT} FROM bank_credits AS c WHERE c.credit_id = credit_returns.credit_id)
+        THEN (SELECT {return_of_credit_sql("c")} FROM bank_credits AS c
+              WHERE c.credit_id = credit_returns.credit_id)
         ELSE credit_returns.destination END
     """,
 )
@@ -35,7 +36,7 @@ CREDIT_RETURNS: Final = InstructionTable(
 _RETURNS: Final = f"""
     SELECT r.return_id, r.credit_id, r.refund_key, refunds.shop_id, r.end_to_end_id, r.state,
            r.amount_minor, r.currency,
-           c.bank_reference, coalesce(r.destination, {RETURN_OF_CREDIT}) AS destination,
+           c.bank_reference, coalesce(r.destination, {return_of_credit_sql("c")}) AS destination,
            r.reason, r.refused_at, r.never_seen_at, r.doubted_at IS NOT NULL AS is_doubted,
            coalesce(r.doubted_at, r.sent_at, r.created_at) AS waiting_since, e.verdict,
            -- The credit was since matched, returned again or reversed, or the refund was retried.

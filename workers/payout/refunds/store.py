@@ -14,7 +14,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, case, func, select, text, update
 
-from accounting.journal.debts import OVER_NETTED, TAKEN_OFF
+from accounting.journal.debts import over_netted_sql, taken_off_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.bulk import insert_rows
@@ -28,16 +28,19 @@ from workers.payout.pauses.store import may_be_paid_sql
 from workers.payout.refunds.decisions import Returnable
 from workers.payout.transfers.instruction_store import BankInstruction, InstructionTable
 
-# The credit `c` that is returned, as its bank reported it: for a part, the whole credit.
-RETURN_OF_CREDIT: Final = """
-    json_strip_nulls(json_build_object(
-        'type', 'return_of_credit', 'bank_id', c.bank_id,
-        'statement_line', coalesce(c.part_of, c.statement_line),
-        'account', c.account, 'bank_reference', c.bank_reference,
-        'credit_amount', CASE WHEN c.part_of IS NULL THEN c.amount_minor ELSE (
-            SELECT whole.amount_minor FROM bank_credits AS whole
-            WHERE (whole.bank_id, whole.statement_line) = (c.bank_id, c.part_of)) END))
-"""
+
+def return_of_credit_sql(credit: str) -> str:
+    """SQL for the destination that returns a credit, as its bank reported it; a part names the whole."""
+    return f"""
+        json_strip_nulls(json_build_object(
+            'type', 'return_of_credit', 'bank_id', {credit}.bank_id,
+            'statement_line', coalesce({credit}.part_of, {credit}.statement_line),
+            'account', {credit}.account, 'bank_reference', {credit}.bank_reference,
+            'credit_amount', CASE WHEN {credit}.part_of IS NULL THEN {credit}.amount_minor ELSE (
+                SELECT whole.amount_minor FROM bank_credits AS whole
+                WHERE (whole.bank_id, whole.statement_line) = ({credit}.bank_id, {credit}.part_of)) END))
+    """
+
 
 # If several credits pay an order, the largest is returned.
 _RETURNED_FIRST: Final = "ORDER BY amount_minor - taken_minor DESC, credit_id LIMIT 1"
@@ -53,7 +56,7 @@ REFUNDS: Final = InstructionTable(
     open_minor = coalesce(given.returned_minor, open_minor),
     destination = CASE
         WHEN refunds.destination IS NULL AND refunds.state IN ('waiting', 'ready') AND given.state = 'sending'
-        THEN (SELECT {RETURN_OF_CREDIT} FROM bank_credits AS c
+        THEN (SELECT {return_of_credit_sql("c")} FROM bank_credits AS c
               WHERE c.payment_id = refunds.payment_id {_RETURNED_FIRST})
         ELSE refunds.destination END
     """,
@@ -69,7 +72,8 @@ _REFUNDS_BY_KEY: Final = f"""
            -- Once the credit is charged back, there is nothing to return.
            p.funded_at IS NOT NULL AND NOT {awaits_debit_sql("p")} AS may_be_sent,
            CASE WHEN r.destination IS NOT NULL THEN r.destination
-                WHEN c.credit_id IS NOT NULL AND r.state IN ('waiting', 'ready') THEN {RETURN_OF_CREDIT}
+                WHEN c.credit_id IS NOT NULL AND r.state IN ('waiting', 'ready')
+                THEN {return_of_credit_sql("c")}
                 -- An older release submitted it with this destination.
                 ELSE json_build_object('type', 'return_of_credit',
                                        'bank_reference', p.bank_reference)
@@ -453,9 +457,9 @@ def find_over_netted(connection: Connection, payment_ids: Sequence[UUID]) -> lis
     """Return the over-netted orders among these locked payments."""
     rows = connection.execute(
         text(f"""
-            SELECT p.payment_id, p.shop_id, p.order_id, CAST({OVER_NETTED} AS bigint)
+            SELECT p.payment_id, p.shop_id, p.order_id, CAST({over_netted_sql("p")} AS bigint)
             FROM ({lookup_sql("payments", "*", {"payment_id": "CAST(:ids AS uuid[])"})}) AS p
-            WHERE p.funded_at IS NOT NULL AND {OVER_NETTED} > 0
+            WHERE p.funded_at IS NOT NULL AND {over_netted_sql("p")} > 0
         """),
         {"ids": uuid_array(payment_ids)},
     )
@@ -713,7 +717,7 @@ def lock_with_payment(
                    {awaits_debit_sql("p")} AS awaits_debit, r.payment_id, p.provider IS NOT NULL AS is_card,
                    CASE WHEN p.missing_minor > 0 AND p.missing_minor = p.shared_minor
                              AND coalesce(r.open_minor, r.amount_minor) > 0
-                        THEN CAST(p.missing_minor - {TAKEN_OFF} AS bigint) ELSE 0 END AS lost_minor
+                        THEN CAST(p.missing_minor - {taken_off_sql("p")} AS bigint) ELSE 0 END AS lost_minor
             FROM refunds AS r JOIN payments AS p ON p.payment_id = r.payment_id
             WHERE r.shop_id = :shop AND r.origin = :origin AND r.refund_id = :refund
             FOR UPDATE OF r

@@ -22,8 +22,12 @@ def is_frozen_sql(shop: str, seller: str) -> str:
     )
 
 
-# For a withdrawal `w`: it waits only for a freeze to end, regardless of the reason given to its shop.
-AWAITS_UNFREEZING = "(w.state = 'pending' AND w.pending_reason <> 'cooling_off' AND w.over_limit IS NULL)"
+def awaits_unfreezing_sql(withdrawal: str) -> str:
+    """SQL for whether a withdrawal waits only for a freeze to end, whatever reason its shop was given."""
+    return (
+        f"({withdrawal}.state = 'pending' AND {withdrawal}.pending_reason <> 'cooling_off'"
+        f" AND {withdrawal}.over_limit IS NULL)"
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +78,8 @@ def find_pending(connection: Connection, shop_id: ShopId, seller_id: SellerId) -
     return connection.execute(
         text(f"""
             SELECT payout_id, withdrawal_id, amount_minor, currency, destination_id FROM withdrawals AS w
-            WHERE (w.shop_id, w.seller_id) = (:shop, :seller) AND {AWAITS_UNFREEZING} ORDER BY w.payout_id
+            WHERE (w.shop_id, w.seller_id) = (:shop, :seller) AND {awaits_unfreezing_sql("w")}
+            ORDER BY w.payout_id
         """),
         {"shop": shop_id, "seller": seller_id},
     ).all()

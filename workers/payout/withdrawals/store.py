@@ -25,7 +25,7 @@ from schemas.withdrawal_requested import WithdrawalRequested
 from workers.payout.gate.decisions import OpenTransfer
 from workers.payout.gate.store import AWAITS_REVIEW
 from workers.payout.passwords.reset_store import awaits_first_review_sql
-from workers.payout.sellers.freeze_store import AWAITS_UNFREEZING
+from workers.payout.sellers.freeze_store import awaits_unfreezing_sql
 from workers.payout.withdrawals.decisions import (
     ACCOUNT_REFUSED,
     NAME_MISMATCH,
@@ -42,13 +42,15 @@ from workers.payout.withdrawals.terms_store import deduct_holdbacks
 # one over a limit, which workers of every release leave to operators.
 PASSWORD_CHANGED: Final = "password_changed"  # noqa: S105 - a cause, not a secret
 
-# For a withdrawal `w`: the reason for waiting that its shop receives.
-REPORTED_REASON: Final = (
-    "CASE WHEN w.pending_reason = 'over_limit'"
-    f" AND w.over_limit IN ('{PASSWORD_CHANGED}', '{NAME_MISMATCH}',"
-    f" '{ACCOUNT_REFUSED}', '{NEW_AFTER_RESET}')"
-    " THEN 'under_review' ELSE w.pending_reason END"
-)
+
+def reported_reason_sql(withdrawal: str) -> str:
+    """SQL for the reason for waiting that a withdrawal's shop receives."""
+    return (
+        f"CASE WHEN {withdrawal}.pending_reason = 'over_limit'"
+        f" AND {withdrawal}.over_limit IN ('{PASSWORD_CHANGED}', '{NAME_MISMATCH}',"
+        f" '{ACCOUNT_REFUSED}', '{NEW_AFTER_RESET}')"
+        f" THEN 'under_review' ELSE {withdrawal}.pending_reason END"
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -425,8 +427,9 @@ def lock_pending(connection: Connection, payout_ids: Iterable[UUID]) -> list[Pen
     rows = connection.execute(
         text(f"""
             SELECT w.payout_id, w.shop_id, w.withdrawal_id, w.event_id, w.seller_id, w.amount_minor,
-                   w.currency, w.destination_id, w.schedule_id, {REPORTED_REASON} AS pending_reason,
-                   w.pending_until, r.verdict, r.proposed_by, {AWAITS_UNFREEZING} AS awaits_unfreezing
+                   w.currency, w.destination_id, w.schedule_id, {reported_reason_sql("w")} AS pending_reason,
+                   w.pending_until, r.verdict, r.proposed_by,
+                   {awaits_unfreezing_sql("w")} AS awaits_unfreezing
             FROM withdrawals AS w
             LEFT JOIN withdrawal_reviews AS r ON r.payout_id = w.payout_id AND r.decided_at IS NULL
             WHERE w.state = 'pending' AND w.payout_id = ANY(CAST(:ids AS uuid[])) ORDER BY w.payout_id
