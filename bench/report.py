@@ -24,6 +24,8 @@ from webhook_backlog import WebhookBacklog
 
 from holdfast.sandbox.installation import CHECKOUT
 
+_WHOLE_RATIOS_FROM = 10
+
 
 @dataclass(slots=True)
 class Results:
@@ -86,7 +88,7 @@ def render(results: Results) -> str:
         headline(results),
         origin,
         f"Failed, and so missing below: {'; '.join(results.failed)}." if results.failed else "",
-        _table("Ratios", ("ratio", "measured"), ((name, f"{ratio:.2f}") for name, ratio in _ratios(results))),
+        _table("Ratios", ("ratio", "measured"), ((name, _ratio(ratio)) for name, ratio in _ratios(results))),
         _comparison_table(results.comparison) if results.comparison else "",
         _table(
             "Order lifecycle",
@@ -126,8 +128,8 @@ def headline(results: Results) -> str:
     return (
         f"With default settings Holdfast takes **{single.per_second:,.0f} orders a second** over AMQP"
         f" from payment through bank credit to release,\nand {batched.per_second:,.0f} in batches of 100."
-        f" That is {single.per_second / baseline.per_second:.1f}"
-        f" and {batched.per_second / baseline.per_second:.1f}"
+        f" That is {_ratio(single.per_second / baseline.per_second)}"
+        f" and {_ratio(batched.per_second / baseline.per_second)}"
         f" times Dramatiq with an ORM doing the same work.\nWorkers, RabbitMQ, PostgreSQL and the clients"
         f" shared {len(os.sched_getaffinity(0))} cores."
     )
@@ -147,6 +149,11 @@ def _table(title: str, headings: Sequence[str], rows: Iterable[Sequence[str]]) -
     lines = [f"| {' | '.join(row)} |" for row in rows]
     head = [f"### {title}", "", f"| {' | '.join(headings)} |", "| --- " * len(headings) + "|"]
     return "\n".join(head + lines) if lines else ""
+
+
+def _ratio(value: float) -> str:
+    """Format a ratio with at most three digits, such as 0.37 or 13; runs differ by far more than the last."""
+    return f"{value:.2f}" if value < _WHOLE_RATIOS_FROM else f"{value:.0f}"
 
 
 def _ratios(results: Results) -> Iterator[tuple[str, float]]:
@@ -192,7 +199,7 @@ def _page_row(one: PageTime) -> Sequence[str]:
 
 def _comparison_table(one: Comparison) -> str:
     rows = (
-        (name, f"{one.theirs[name]:,.1f}", f"{ours:,.1f}", f"{ours / one.theirs[name]:.2f}")
+        (name, f"{one.theirs[name]:,.1f}", f"{ours:,.1f}", _ratio(ours / one.theirs[name]))
         for name, ours in one.ours.items()
     )
     return _table(f"Against commit `{one.commit}`", ("what", "then", "now", "now ÷ then"), rows)
