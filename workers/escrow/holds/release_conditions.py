@@ -122,7 +122,7 @@ class LeaveAlone:
 ReleaseDecision = Release | Wait | StartPeriod | AwaitClock | AwaitCredit | AwaitExposureLimit | LeaveAlone
 
 
-def decide_release(
+def decide_release(  # noqa: PLR0911 - one return for each condition
     hold: Hold,
     *,
     now: datetime,
@@ -147,8 +147,10 @@ def decide_release(
         again_at: when to retry a hold that the replay delays.
         within_limit: whether a release without a credit stays within the shop's exposure limit.
     """
-    if hold.must_start_period or hold.state is not HoldState.HELD or (hold.is_paused and hold.due_at <= now):
-        return StartPeriod(hold.hold_id) if hold.must_start_period else LeaveAlone(hold.hold_id)
+    if hold.must_start_period:
+        return StartPeriod(hold.hold_id)
+    if hold.state is not HoldState.HELD or (hold.is_paused and hold.due_at <= now):
+        return LeaveAlone(hold.hold_id)
     if now < hold.due_at:
         return Wait(hold.hold_id, until=hold.due_at)
     if due_until is not None and _due_in_replay(hold, restored_to) > due_until:
