@@ -97,7 +97,8 @@ def _where_order(status: OrderStatus, history: History, *, is_unpaid: bool) -> s
         reason = history.states["payments"][0]["reason"]
         return f"Nothing is held: the order of {total} was rejected{_because(reason)}"
     if status.state is OrderState.CANCELLED:
-        return f"Nothing is held: the order of {total} was never paid, and is cancelled"
+        cause = "was charged back" if history.states["payments"][0]["charged_back_at"] else "was never paid"
+        return f"Nothing is held: the order of {total} {cause}, and is cancelled"
     if status.state is OrderState.RECEIVED:
         return f"{total} is announced but not held yet"
     parts = [*_refunded(history), *_taken_back(history), *_for_sellers(history, is_unpaid=is_unpaid)]

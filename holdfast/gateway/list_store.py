@@ -248,6 +248,7 @@ _STORED_REFUND_STATES: Final[Mapping[str | None, Sequence[str]]] = {
     **{state: (state,) for state in RefundState},
     **dict.fromkeys(("with_provider", "partly_refunded"), (RefundState.WAITING, RefundState.READY)),
     "charged_back": (RefundState.SETTLED,),
+    "cancelled": (RefundState.CANCELLED, RefundState.WAITING),
 }
 
 

@@ -82,10 +82,13 @@ SHOWN_WITHDRAWAL: Final = f"""
 REFUND_STATES: Final = (*RefundState, "with_provider", "partly_refunded", "charged_back")
 _ADJUSTMENTS: Final = "FROM card_adjustments WHERE (payment_id, refund_key) = (r.payment_id, r.refund_key)"
 # One of `REFUND_STATES`, for a refund `r`. A card refund is paid by the provider, whose reports settle it,
-# unless a chargeback gives the buyer the money first.
+# unless a chargeback gives the buyer the money first. One that was retried after its order's payment was
+# reversed stays stored as `waiting`, for the bank's late reports, although cancelling the order has ended it.
 SHOWN_REFUND: Final = f"""
     CASE WHEN r.state = 'settled' AND EXISTS (SELECT {_ADJUSTMENTS} AND kind = 'card_refund_offset')
            THEN 'charged_back'
+         WHEN r.state = 'waiting' AND r.open_minor = 0
+          AND (SELECT cancelled_at FROM payments WHERE payment_id = r.payment_id) IS NOT NULL THEN 'cancelled'
          WHEN r.state NOT IN ('waiting', 'ready')
            OR (SELECT provider FROM payments WHERE payment_id = r.payment_id) IS NULL THEN r.state
          WHEN (SELECT sum(CASE kind WHEN 'card_refund_settled' THEN amount_minor

@@ -186,7 +186,7 @@ def _find_holds(
             LEFT JOIN seller_freezes AS f ON (f.shop_id, f.seller_id) = (h.shop_id, h.seller_id)
                 AND f.ended_at IS NULL AND (:for_operators OR NOT f.is_silent)
             LEFT JOIN LATERAL (
-                SELECT bool_or(refunds.state = 'waiting') AS waits,
+                SELECT bool_or(refunds.state = 'waiting' AND coalesce(refunds.open_minor, 1) > 0) AS waits,
                        CAST(coalesce(sum(refund_parts.amount_minor - cancelled_minor), 0) AS bigint) AS minor,
                        bool_or(refunds.state = 'failed' AND coalesce(refunds.open_minor, 1) > 0
                                OR refunds.doubted_at IS NOT NULL

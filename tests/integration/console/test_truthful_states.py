@@ -121,6 +121,15 @@ def test_rejected_requests_and_a_cancelled_order_read_as_such(ada, paying):
     ]
 
 
+def test_a_recalled_order_that_is_cancelled_is_not_said_to_be_unpaid(ada, paying):
+    shop, order = an_order(paying)
+    paying.send_bank_events(bank_debited(debit_data(order)))
+    paying.send_buyer_requests(order_cancelled(shop, order))
+    badge, headline, _ = read(ada, "order", shop, order["order_id"])
+    assert badge == "Cancelled"
+    assert headline.endswith("was charged back, and is cancelled.")
+
+
 def test_a_charged_back_order_is_not_shown_as_released(ada, paying):
     shop = paying.a_shop()
     order = paying.released_order(shop, splits={"s-1": 5_000}, currency="EUR")

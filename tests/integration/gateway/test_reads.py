@@ -15,8 +15,10 @@ from infra.postgres.roles import grant_roles, role_name
 from ledger.states import DisputeState
 from ledger.waiting import OrderState
 from tests.workflow_support import events
+from tests.workflow_support.banks import REJECTED, ScriptedBank
 from tests.workflow_support.cards import finalize
 from tests.workflow_support.commands import execute
+from workers.payout.refunds.commands import RetryRefund
 from workers.payout.sellers.commands import FreezeSeller
 from workers.query.shown_states import REFUND_STATES
 from workers.query.snapshots import Snapshots
@@ -140,6 +142,19 @@ def test_withdrawals_refunds_and_disputes_are_listed_by_state_and_seller(harness
         assert [shop.ids(name, state=state) for state in states] == [[second], [first]]
         assert shop.ids(name, seller_id=whose or seller) == ([first] if whose else [second, first])
         assert shop.ids(name, seller_id="nobody") == Shop(harness).ids(name) == []
+
+
+def test_a_retried_refund_is_listed_as_cancelled_with_its_order(make_harness):
+    finalize(harness := make_harness(ScriptedBank(submit=[REJECTED])))
+    shop = Shop(harness)
+    order = shop.holds(splits={"s-1": 100})
+    harness.send_bank_events(events.bank_credited(events.credit_data(order)))
+    shop.refunds(order, {"s-1": 10}, "r-1")
+    harness.send_bank_events(events.bank_debited(events.debit_data(order)))
+    execute(harness, RetryRefund(shop=shop.id, refund="r-1", why="again"))
+    assert (shop.ids("refunds", state="waiting"), shop.ids("refunds", state="cancelled")) == (["r-1"], [])
+    harness.send_buyer_requests(events.order_cancelled(shop.id, order))
+    assert (shop.ids("refunds", state="waiting"), shop.ids("refunds", state="cancelled")) == ([], ["r-1"])
 
 
 def test_a_cursor_of_another_list_is_refused(shop):

@@ -1,5 +1,7 @@
 """An order whose whole payment was reversed can be cancelled, whatever has happened to it before."""
 
+from itertools import permutations
+
 import pytest
 
 from accounting.actions.errors import CommandFailed
@@ -126,6 +128,23 @@ def test_only_a_refund_that_was_paid_is_the_shops_loss(harness, shop, retried, l
         execute(harness, RetryRefund(shop=shop, refund=refund, why="again"))
     assert cancels(harness, shop, order) == "order.closed"
     assert (outcome(harness, shop, order), len(harness.bank.submitted)) == (("cancelled", None, 0, loss), 1)
+
+
+@pytest.mark.parametrize("bank", [ScriptedBank(submit=[REJECTED])], ids=["rejecting"])
+@pytest.mark.parametrize("steps", list(permutations(["release", "recall", "retry"])), ids="-".join)
+def test_a_cancelled_order_waits_for_nothing_although_its_refund_was_retried(harness, shop, steps):
+    refund = refunds(harness, shop, order := held_order(harness, shop))
+    for step in steps:
+        if step == "release":
+            released_now(harness, shop, order)
+        elif step == "recall":
+            charged_back(harness, order)
+        else:
+            execute(harness, RetryRefund(shop=shop, refund=refund, why="again"))
+            harness.run()
+    assert outcome(harness, shop, order)[1] is not None
+    operators_cancel(harness, shop, order)
+    assert outcome(harness, shop, order)[1:] == (None, 0, 0)
 
 
 @pytest.mark.parametrize("bank", [ScriptedBank(submit=[PENDING], find=[SETTLED])])
