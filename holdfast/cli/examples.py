@@ -16,7 +16,7 @@ EXAMPLES: Final[Mapping[str, str]] = {
     "run": "--env-dir /etc/holdfast --scale payment=2",
     "worker": "payment --env-dir /etc/holdfast",
     "init": "--out /etc/holdfast --ca-file ca.pem --operator ada --operator ben=ben.verifier --dry-run",
-    "deploy write": "deploy --image registry.example.com/holdfast:0.5.0",
+    "deploy write": "deploy --image registry.example.com/holdfast:0.5.1",
     "audit": "--full",
     "reconcile": "--day 2026-11-23",
     "safeguarding": "--day 2026-11-23 --evidence evidence",
