@@ -82,8 +82,8 @@ SHOWN_WITHDRAWAL: Final = f"""
 REFUND_STATES: Final = (*RefundState, "with_provider", "partly_refunded", "charged_back")
 _ADJUSTMENTS: Final = "FROM card_adjustments WHERE (payment_id, refund_key) = (r.payment_id, r.refund_key)"
 # One of `REFUND_STATES`, for a refund `r`. A card refund is paid by the provider, whose reports settle it,
-# unless a chargeback gives the buyer the money first. One that was retried after its order's payment was
-# reversed stays stored as `waiting`, for the bank's late reports, although cancelling the order has ended it.
+# unless a chargeback gives the buyer the money first. A bank refund that was retried after its order's
+# payment was reversed stays stored as `waiting` when the order is cancelled, for the bank's late reports.
 SHOWN_REFUND: Final = f"""
     CASE WHEN r.state = 'settled' AND EXISTS (SELECT {_ADJUSTMENTS} AND kind = 'card_refund_offset')
            THEN 'charged_back'
