@@ -29,15 +29,15 @@ def delete_vhost(node: PrivateRabbitMQ, name: str) -> None:
     node._evaluate(f"rabbit_vhost:delete({_erlang_binary(name)}, {_erlang_binary(USER)}), ok.")
 
 
-def count_expired_messages(node: PrivateRabbitMQ, vhost: str = DEFAULT_VHOST) -> dict[str, int]:
+def count_expired_messages(node: PrivateRabbitMQ) -> dict[str, int]:
     """
     Count the messages that have expired in each delay queue but have not left it, as the runbook does.
 
     The management API has no counts here, because the nodes collect no metrics.
     """
-    command = [find_broker().folder / "rabbitmqctl", "--vhost", vhost, "--formatter", "json", "list_queues"]
+    command = [find_broker().folder / "rabbitmqctl", "--vhost", DEFAULT_VHOST, "--formatter", "json"]
     listed = subprocess.check_output(
-        [*command, "name", "messages", "messages_ready"],
+        [*command, "list_queues", "name", "messages", "messages_ready"],
         env=node._environment(remembered_ports(node._ports)),
         cwd=node.folder,
         timeout=120,
