@@ -11,14 +11,15 @@ from pydantic import ValidationError
 from sqlalchemy import Connection, Engine
 
 from banks.interface import Answer, Submitted
-from banks.iso20022 import reading_store, store
-from banks.iso20022.cancelling import recall_cancellation
-from banks.iso20022.ibans import is_iban
-from banks.iso20022.kept_files import KeptFiles
-from banks.iso20022.pain001 import Payee, is_writable
+from banks.iso20022.formats.ibans import is_iban
+from banks.iso20022.formats.pain001 import Payee, is_writable
+from banks.iso20022.payments import store
+from banks.iso20022.payments.cancelling import recall_cancellation
+from banks.iso20022.payments.schemes import Refusal, Route, choose_route
+from banks.iso20022.payments.writing import debtor_account, route_columns
 from banks.iso20022.profile import Profile
-from banks.iso20022.schemes import Refusal, Route, choose_route
-from banks.iso20022.writing import debtor_account, route_columns
+from banks.iso20022.statements import reading_store
+from banks.iso20022.transport.kept_files import KeptFiles
 from banks.wire import ReturnOfCredit, TransferRequest, conflicting_duplicate, never_seen
 from infra.crypto.encryption import DecryptionFailed, Vault
 from schemas.postal_address import PostalAddress

@@ -13,13 +13,13 @@ from pathlib import Path
 import structlog
 from sqlalchemy import Connection, Engine
 
-from banks.iso20022 import extract_store
 from banks.iso20022 import retention_store as store
-from banks.iso20022.kept_files import KeptFiles, sync_folder
-from banks.iso20022.messages import Unreadable
-from banks.iso20022.overlaps import Overlaps
-from banks.iso20022.pain001 import has_payees, without_payees
+from banks.iso20022.formats.messages import Unreadable
+from banks.iso20022.formats.pain001 import has_payees, without_payees
 from banks.iso20022.profile import Profile
+from banks.iso20022.statements import extract_store
+from banks.iso20022.statements.overlaps import Overlaps
+from banks.iso20022.transport.kept_files import KeptFiles, sync_folder
 from infra.postgres.engine import read_now
 
 log = structlog.get_logger(__name__)

@@ -5,7 +5,7 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
-from banks.iso20022.store import Row
+from banks.iso20022.payments.store import Row
 
 LINES_AT_ONCE: Final = 2_000
 

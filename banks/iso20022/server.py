@@ -24,19 +24,20 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 
 from banks.interface import TransferInterface, no_such_thing, refused
-from banks.iso20022 import statuses, store
 from banks.iso20022.book import JournalBook, reencrypt_payers
 from banks.iso20022.calendar_store import save_calendar
-from banks.iso20022.feed import JournalFeed
-from banks.iso20022.folders import BankSide, OutFolder, make_folders
-from banks.iso20022.kept_files import KeptFiles
-from banks.iso20022.pgp import Keyring
+from banks.iso20022.payments import store
+from banks.iso20022.payments.reach import describe_reach
+from banks.iso20022.payments.writing import PaymentWriter
 from banks.iso20022.profile import BadProfile, Profile, read_profile
-from banks.iso20022.reach import describe_reach
-from banks.iso20022.reading import FileReader
 from banks.iso20022.retention import RetentionPass
+from banks.iso20022.statements import statuses
+from banks.iso20022.statements.feed import JournalFeed
+from banks.iso20022.statements.reading import FileReader
+from banks.iso20022.transport.folders import BankSide, OutFolder, make_folders
+from banks.iso20022.transport.kept_files import KeptFiles
+from banks.iso20022.transport.pgp import Keyring
 from banks.iso20022.watch import report_fetches, report_holidays, report_key_expiry, report_problems
-from banks.iso20022.writing import PaymentWriter
 from banks.keys import read_signing_key
 from banks.publishing import EventPublisher
 from banks.serving import Address, Loop, Service
@@ -312,7 +313,7 @@ def _bank_side(profile: Profile) -> BankSide:
     if profile.sftp is None:
         return OutFolder(profile.folders.out)
     # Imported lazily, so that the SSH library loads only when SFTP is configured.
-    from banks.iso20022.sftp import SftpSide  # noqa: PLC0415
+    from banks.iso20022.transport.sftp import SftpSide  # noqa: PLC0415
 
     return SftpSide(profile.sftp)
 

@@ -10,11 +10,11 @@ from typing import Any
 import structlog
 from sqlalchemy import Connection, text
 
-from banks.iso20022 import reading_store
-from banks.iso20022.continuity import Break, Problem, ReadStatement, find_problems
-from banks.iso20022.gate_store import is_stopped_sql
+from banks.iso20022.payments.gate_store import is_stopped_sql
+from banks.iso20022.payments.upload_store import is_unknown_sql
 from banks.iso20022.profile import Profile
-from banks.iso20022.upload_store import is_unknown_sql
+from banks.iso20022.statements import reading_store
+from banks.iso20022.statements.continuity import Break, Problem, ReadStatement, find_problems
 from banks.settlements.fetching import find_last_successes
 from infra.observability.metrics import (
     BANK_FILES_REFUSED,

@@ -8,9 +8,9 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
-from banks.iso20022.amounts import WrongAmount, minor_units
-from banks.iso20022.formats import read_text
-from banks.iso20022.messages import Unreadable
+from banks.iso20022.formats.amounts import WrongAmount, minor_units
+from banks.iso20022.formats.detection import read_text
+from banks.iso20022.formats.messages import Unreadable
 
 _MAX_TITLE_ROWS: Final = 30
 _MAX_ROW_CHARACTERS: Final = 1 << 20

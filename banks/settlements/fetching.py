@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from banks.iso20022.kept_files import sync_folder, write_durably, write_unfinished
+from banks.iso20022.transport.kept_files import sync_folder, write_durably, write_unfinished
 from banks.settlements.reports import recognise
 
 TIMEOUT_SECONDS: Final = 60

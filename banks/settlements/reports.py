@@ -10,9 +10,9 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
-from banks.iso20022.amounts import WrongAmount, decimal_text
-from banks.iso20022.formats import PROVIDER_EXPORTS
-from banks.iso20022.messages import Unreadable
+from banks.iso20022.formats.amounts import WrongAmount, decimal_text
+from banks.iso20022.formats.detection import PROVIDER_EXPORTS
+from banks.iso20022.formats.messages import Unreadable
 from banks.settlements.csv_files import (
     Header,
     Row,

@@ -15,7 +15,7 @@ from schemas.countries import COUNTRIES
 
 
 def show_account_rules(visit: Visit) -> Response:
-    """`reach` is that of `banks.iso20022.reach`, or null where the connector does not record it."""
+    """`reach` is that of `banks.iso20022.payments.reach`, or null where the connector does not record it."""
     return json_response(
         {
             "iban_lengths": _iban_lengths(),

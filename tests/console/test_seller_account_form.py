@@ -3,9 +3,9 @@
 import pytest
 from playwright.sync_api import expect
 
+from banks.iso20022.payments.reach import describe_reach
+from banks.iso20022.payments.store import claim_journal, write_reach
 from banks.iso20022.profile import read_profile
-from banks.iso20022.reach import describe_reach
-from banks.iso20022.store import claim_journal, write_reach
 from tests.console.seller_browser import Phone
 from tests.integration.sellers.market import Bank, Market
 from tests.workflow_support.harness import Harness, database_engine

@@ -18,7 +18,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from banks.iso20022.pain001 import read_payment_file
+from banks.iso20022.formats.pain001 import read_payment_file
 from holdfast.deploy.verifiers import make_verifier
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.launcher.env_files import read_file

@@ -10,19 +10,19 @@ from typing import Any
 
 from sqlalchemy import Engine, text
 
-from banks.iso20022 import reading_store
 from banks.iso20022.book import JournalBook
-from banks.iso20022.feed import JournalFeed
-from banks.iso20022.folders import OutFolder, make_folders
-from banks.iso20022.kept_files import KeptFiles
-from banks.iso20022.pain001 import read_payment_file
-from banks.iso20022.pgp import Keyring
+from banks.iso20022.formats.pain001 import read_payment_file
+from banks.iso20022.payments.writing import PaymentWriter
 from banks.iso20022.profile import Profile, read_profile
-from banks.iso20022.reading import FileReader
 from banks.iso20022.retention import RetentionPass
-from banks.iso20022.sftp import SftpSide
+from banks.iso20022.statements import reading_store
+from banks.iso20022.statements.feed import JournalFeed
+from banks.iso20022.statements.reading import FileReader
+from banks.iso20022.transport.folders import OutFolder, make_folders
+from banks.iso20022.transport.kept_files import KeptFiles
+from banks.iso20022.transport.pgp import Keyring
+from banks.iso20022.transport.sftp import SftpSide
 from banks.iso20022.watch import statement_problems
-from banks.iso20022.writing import PaymentWriter
 from banks.wire import TransferRequest
 from infra.crypto.encryption import Vault
 from tests.workflow_support import iso_files as iso

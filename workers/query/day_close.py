@@ -18,7 +18,7 @@ from accounting.reconciliation.store import (
 from accounting.safeguarding.store import find_currencies
 from banks.iso20022.calendar_store import find_calendar
 from banks.iso20022.calendars import BankDays, StatementCalendar
-from banks.iso20022.continuity import is_gap_explained
+from banks.iso20022.statements.continuity import is_gap_explained
 from infra.postgres.engine import lift_time_outs, read_now
 
 _DAY = timedelta(days=1)

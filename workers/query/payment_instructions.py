@@ -7,9 +7,9 @@ from sqlalchemy import Connection, Row, text
 
 from accounting.reconciliation.standing_rule_store import deadline_sql, lacks_timely_credit_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql
-from banks.iso20022.amounts import decimal_text
-from banks.iso20022.ibans import is_iban
-from banks.iso20022.typed_references import is_creditor_reference
+from banks.iso20022.formats.amounts import decimal_text
+from banks.iso20022.formats.ibans import is_iban
+from banks.iso20022.formats.typed_references import is_creditor_reference
 from infra.postgres.references import comparable_sql, prefixes_sql
 from ledger.references import comparable
 from schemas.answers import PaymentInstructions

@@ -17,7 +17,7 @@ from accounting.actions.command import Facts
 from accounting.actions.store import find_actions
 from accounting.amounts import money
 from accounting.journal.balances import read_seller_balances
-from banks.iso20022.file_store import find_bank_file, find_missing_files, find_origin
+from banks.iso20022.payments.file_store import find_bank_file, find_missing_files, find_origin
 from infra.crypto.signatures import parse_ed25519_public
 from infra.keys.senders import SenderKind, key_fingerprint, list_sender_keys
 from infra.postgres import tables

@@ -14,8 +14,8 @@ from accounting.reconciliation.open_transfers import is_sent_transfer_sql
 from accounting.reconciliation.settlement_store import is_replaced_sql
 from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATORS
 from accounting.reconciliation.suspense import IS_OPEN_DEBIT
-from banks.iso20022.gate_store import is_stopped_sql
-from banks.iso20022.upload_store import is_unknown_sql
+from banks.iso20022.payments.gate_store import is_stopped_sql
+from banks.iso20022.payments.upload_store import is_unknown_sql
 from workers.payout.gate.store import AWAITS_REVIEW
 from workers.payout.passwords.reset_request_store import is_open_sql
 from workers.query.deposits import MissingDeposit, find_missing_deposits

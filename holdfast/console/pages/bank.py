@@ -7,7 +7,7 @@ from typing import Final
 from starlette.responses import Response
 
 from accounting.day_close.store import DayRecord, Kind, find_day_records, find_newest_records
-from banks.iso20022.file_store import find_bank_file, find_bank_files
+from banks.iso20022.payments.file_store import find_bank_file, find_bank_files
 from holdfast.console.web import PageError, Visit, page
 from workers.payout.pauses.store import find_pauses
 from workers.query.deposits import find_missing_deposits

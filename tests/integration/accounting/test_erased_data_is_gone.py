@@ -10,8 +10,8 @@ import pytest
 import structlog
 
 from accounting.retention.personal_data import overwrite_payees
-from banks.iso20022.feed import JournalFeed
 from banks.iso20022.profile import read_profile
+from banks.iso20022.statements.feed import JournalFeed
 from holdfast.sandbox.postgres import _server_environment
 from holdfast.sandbox.programs import find_database
 from infra.crypto.destinations import mask_iban

@@ -1,6 +1,6 @@
 """`holdfast bank files` shows what the bank holds."""
 
-from banks.iso20022.file_store import find_bank_files
+from banks.iso20022.payments.file_store import find_bank_files
 from tests.workflow_support.events import fresh
 from workers.query.bank_trail import find_files
 

@@ -5,8 +5,8 @@ from contextlib import closing
 
 import pytest
 
-from banks.iso20022.feed import JournalFeed
 from banks.iso20022.profile import read_profile
+from banks.iso20022.statements.feed import JournalFeed
 from holdfast.sandbox.bank_accounts import find_commands
 from tests.integration.cli.test_reconciling import BankOfFiles, broker_url, reconciled
 from tests.workflow_support.days import today

@@ -15,8 +15,8 @@ from accounting.reconciliation.store import find_operating_accounts
 from banks.interface import Answer
 from banks.iso20022.calendar_store import save_calendar
 from banks.iso20022.calendars import StatementCalendar
-from banks.iso20022.feed import JournalFeed
 from banks.iso20022.profile import Profile, read_profile
+from banks.iso20022.statements.feed import JournalFeed
 from banks.wire import TransferRequest
 from holdfast.sandbox.bank_accounts import find_commands
 from holdfast.sandbox.demo.mock_bank import MockBank

@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 import pytest
 
-from banks.iso20022.reading_store import write_file
+from banks.iso20022.statements.reading_store import write_file
 from banks.settlements.store import insert_parts
 from holdfast.console.app import ROUTES
 from holdfast.console.formats import money

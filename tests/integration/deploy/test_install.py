@@ -24,7 +24,7 @@ import yaml
 from pika.exceptions import ChannelClosedByBroker
 from standardwebhooks import Webhook
 
-from banks.iso20022.pain001 import read_payment_file
+from banks.iso20022.formats.pain001 import read_payment_file
 from holdfast.cli import app as cli
 from holdfast.deploy.installation import Installation, Platform, Request, locked
 from holdfast.deploy.manifests import render_files

@@ -7,8 +7,8 @@ import asyncssh
 import pytest
 
 from accounting.actions.errors import BadUsage
-from banks.iso20022 import sftp
 from banks.iso20022.profile import Sftp, read_profile
+from banks.iso20022.transport import sftp
 from holdfast.cli.broker_passwords import read_password, read_passwords
 from holdfast.cli.commands.chain import read_keys
 from tests.workflow_support.system import CHECKOUT

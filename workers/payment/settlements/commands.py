@@ -16,7 +16,7 @@ from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
-from banks.iso20022.ibans import check_iban
+from banks.iso20022.formats.ibans import check_iban
 from ledger.accounts import NO_SELLER, AccountKind
 from ledger.ids import OrderId, ShopId, derive_id
 from ledger.postings import Posting, PostingKind

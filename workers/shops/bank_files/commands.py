@@ -11,8 +11,8 @@ from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Argument, Option
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, command_line
-from banks.iso20022 import file_store
-from banks.iso20022.upload_stages import Resolution, Stage
+from banks.iso20022.payments import file_store
+from banks.iso20022.transport.upload_stages import Resolution, Stage
 from infra.postgres.deployment import PROMISES
 
 _FileArgument = Annotated[str, Argument("FILE", "The file name, as `bank files list` shows it.")]

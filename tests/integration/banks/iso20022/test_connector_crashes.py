@@ -12,7 +12,7 @@ from sqlalchemy import Engine
 
 import banks.iso20022
 from banks.iso20022.profile import read_profile
-from banks.iso20022.sftp import SftpSide
+from banks.iso20022.transport.sftp import SftpSide
 from banks.startup_errors import CannotStart
 from infra import failpoints
 from tests.workflow_support import iso_files as iso
@@ -22,7 +22,7 @@ from tests.workflow_support.sftp_server import Server
 
 PLACES = sorted(
     place
-    for path in Path(banks.iso20022.__path__[0]).glob("*.py")
+    for path in Path(banks.iso20022.__path__[0]).rglob("*.py")
     for place in re.findall(r'failpoint\("(statements: [^"]+)"\)', path.read_text())
 )
 

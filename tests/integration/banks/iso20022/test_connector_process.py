@@ -14,7 +14,7 @@ import psycopg
 import pytest
 from sqlalchemy import Engine
 
-from banks.iso20022.pain001 import read_payment_file
+from banks.iso20022.formats.pain001 import read_payment_file
 from banks.keys import make_signing_key
 from holdfast.sandbox.ports import choose_ports
 from infra.crypto.signatures import Scheme, VerifyingKey, parse_ed25519_public, verify

@@ -7,7 +7,7 @@ import zipfile
 
 import pytest
 
-from banks.iso20022.formats import MAX_FILE_BYTES
+from banks.iso20022.formats.detection import MAX_FILE_BYTES
 from infra import failpoints
 from tests.workflow_support import iso_files as iso
 

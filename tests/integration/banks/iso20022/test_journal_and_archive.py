@@ -12,13 +12,14 @@ import pytest
 from sqlalchemy import Engine
 from sqlalchemy.exc import OperationalError
 
-from banks.iso20022 import server, store
+from banks.iso20022 import server
 from banks.iso20022.book import reencrypt_payers
-from banks.iso20022.kept_files import KeptFiles
-from banks.iso20022.pain001 import read_payment_file
+from banks.iso20022.formats.pain001 import read_payment_file
+from banks.iso20022.payments import store
+from banks.iso20022.payments.writing import FilesMissing
 from banks.iso20022.profile import read_profile
 from banks.iso20022.server import ConnectorLock
-from banks.iso20022.writing import FilesMissing
+from banks.iso20022.transport.kept_files import KeptFiles
 from banks.startup_errors import CannotStart
 from banks.wire import RequestRefused
 from infra import failpoints

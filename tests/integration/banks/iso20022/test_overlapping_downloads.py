@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from banks.iso20022 import store
+from banks.iso20022.payments import store
 from tests.integration.banks.iso20022.release_0_3 import FILES, PAYOUT, credit, page
 from tests.workflow_support.downloads import Scenario, cut
 from tests.workflow_support.iso_files import DAY

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 from prometheus_client import REGISTRY
 
-from banks.iso20022.file_store import find_bank_file
+from banks.iso20022.payments.file_store import find_bank_file
 from banks.iso20022.watch import report_problems
 from tests.workflow_support import iso_files as iso
 from workers.query.bank_trail import find_files

@@ -15,9 +15,9 @@ from prometheus_client import REGISTRY
 from pydantic import ValidationError
 from structlog.testing import capture_logs
 
-from banks.iso20022 import file_store
-from banks.iso20022.pgp import Keyring
+from banks.iso20022.payments import file_store
 from banks.iso20022.profile import Pgp
+from banks.iso20022.transport.pgp import Keyring
 from banks.iso20022.watch import report_key_expiry
 from banks.startup_errors import CannotStart
 from infra import failpoints

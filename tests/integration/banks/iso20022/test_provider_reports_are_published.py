@@ -4,8 +4,8 @@ import threading
 
 import pytest
 
-from banks.iso20022.feed import JournalFeed
-from banks.iso20022.file_store import find_bank_file
+from banks.iso20022.payments.file_store import find_bank_file
+from banks.iso20022.statements.feed import JournalFeed
 from infra import failpoints
 from tests.workflow_support.provider_reports import GENERIC, STRIPE, payments
 

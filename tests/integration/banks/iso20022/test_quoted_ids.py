@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from banks.iso20022.pain001 import read_payment_file
+from banks.iso20022.formats.pain001 import read_payment_file
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.statement_files import entry, mt940, statement, tag, tx
 

@@ -7,7 +7,7 @@ import pytest
 
 from accounting.retention.personal_data import blank_bank_texts
 from banks.iso20022 import retention_store
-from banks.iso20022.feed import JournalFeed
+from banks.iso20022.statements.feed import JournalFeed
 from tests.integration.banks.iso20022.release_0_3 import FILES, credit, page
 from tests.integration.banks.iso20022.test_overlapping_downloads import released
 from tests.workflow_support import cards

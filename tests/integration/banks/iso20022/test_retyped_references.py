@@ -1,7 +1,7 @@
 """Reading references better changes no entry that is already booked."""
 
-from banks.iso20022 import statements
-from banks.iso20022.references import ReferenceFinder
+from banks.iso20022.formats.references import ReferenceFinder
+from banks.iso20022.statements import booking as statements
 from tests.workflow_support.statement_files import mt940
 
 CREDIT = ":61:2612181218C25,00NTRFNONREF"

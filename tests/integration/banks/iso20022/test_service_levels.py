@@ -6,7 +6,7 @@ import stat
 
 import pytest
 
-from banks.iso20022.pain001 import read_payment_file
+from banks.iso20022.formats.pain001 import read_payment_file
 from banks.iso20022.profile import read_profile
 from banks.wire import TransferRequest
 from tests.workflow_support import iso_files as iso

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from banks.iso20022 import store
 from banks.iso20022.book import reencrypt_payers
-from banks.iso20022.feed import JournalFeed
+from banks.iso20022.payments import store
+from banks.iso20022.statements.feed import JournalFeed
 from infra.crypto.encryption import Vault
 from tests.integration.banks.iso20022.release_0_2 import FILES, NTRY_REF
 from tests.workflow_support.iso_files import BUYERS, OURS

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from sqlalchemy import Engine
 
-from banks.iso20022.continuity import Break
 from banks.iso20022.profile import read_profile
-from banks.iso20022.reading_store import find_statements
+from banks.iso20022.statements.continuity import Break
+from banks.iso20022.statements.reading_store import find_statements
 from banks.iso20022.watch import statement_problems
 from holdfast.sandbox.demo.mock_bank import MockBank
 from tests.workflow_support.iso_connector import PROFILE, Connector

@@ -11,8 +11,9 @@ import asyncssh
 import pytest
 
 import banks.iso20022
-from banks.iso20022 import file_store, sftp, store
-from banks.iso20022.upload_stages import Resolution
+from banks.iso20022.payments import file_store, store
+from banks.iso20022.transport import sftp
+from banks.iso20022.transport.upload_stages import Resolution
 from infra import failpoints
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.iso_connector import Died, dying_at
@@ -20,7 +21,7 @@ from workers.query.tasks import Overdue, TaskKind, find_cases
 
 PLACES = sorted(
     place
-    for path in Path(banks.iso20022.__path__[0]).glob("*.py")
+    for path in Path(banks.iso20022.__path__[0]).rglob("*.py")
     for place in re.findall(r'failpoint\("(payments: [^"]+)"\)', path.read_text())
 )
 KINDS = ("ignores temporary names", "collects on close", "copies on close", "discards", "forbids renaming")
@@ -143,7 +144,7 @@ def test_a_full_archive_sends_no_second_copy(connector, server, clock, place, su
 
         def fill(reached):
             if reached == place:
-                full.setattr("banks.iso20022.kept_files.write_unfinished", no_space)
+                full.setattr("banks.iso20022.transport.kept_files.write_unfinished", no_space)
 
         full.setattr(failpoints, "_at_each", fill)
         for _ in range(3):

@@ -9,10 +9,10 @@ from zoneinfo import ZoneInfo
 import pytest
 from prometheus_client import REGISTRY
 
-from banks.iso20022.answers import read_returns
 from banks.iso20022.calendars import BankDays, easter, is_target_holiday, last_due
-from banks.iso20022.continuity import Break, ReadStatement, find_problems
+from banks.iso20022.formats.answers import read_returns
 from banks.iso20022.profile import BadProfile, read_profile
+from banks.iso20022.statements.continuity import Break, ReadStatement, find_problems
 from banks.iso20022.watch import report_holidays
 
 CHECKOUT = Path(__file__).parents[4]

@@ -5,10 +5,10 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from banks.iso20022.camt import read_statements
-from banks.iso20022.decisions import Known, OurTransfer, Rules, explain
-from banks.iso20022.messages import Unreadable
-from banks.iso20022.references import ReferenceFinder
+from banks.iso20022.formats.camt import read_statements
+from banks.iso20022.formats.messages import Unreadable
+from banks.iso20022.formats.references import ReferenceFinder
+from banks.iso20022.statements.decisions import Known, OurTransfer, Rules, explain
 from tests.workflow_support.iso_files import OURS
 from tests.workflow_support.statement_files import (
     block,

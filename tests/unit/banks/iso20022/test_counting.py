@@ -5,7 +5,7 @@ from datetime import date
 
 import pytest
 
-from banks.iso20022.counting import Extract, count_entries
+from banks.iso20022.statements.counting import Extract, count_entries
 from tests.workflow_support.downloads import Scenario, cut
 
 ROUNDS = 400

@@ -5,8 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from banks.iso20022.camt import read_statements
-from banks.iso20022.decisions import (
+from banks.iso20022.formats.camt import read_statements
+from banks.iso20022.formats.entries import Entry
+from banks.iso20022.formats.references import ReferenceFinder
+from banks.iso20022.statements.decisions import (
     BookedCredit,
     Known,
     Line,
@@ -14,9 +16,7 @@ from banks.iso20022.decisions import (
     Rules,
     explain,
 )
-from banks.iso20022.duplicates import identity_of, statement_line
-from banks.iso20022.entries import Entry
-from banks.iso20022.references import ReferenceFinder
+from banks.iso20022.statements.duplicates import identity_of, statement_line
 from tests.workflow_support import iso_files as iso
 
 OTHER_OF_THE_HOUSE = "DE02100500000054540402"

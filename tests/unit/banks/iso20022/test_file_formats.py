@@ -6,11 +6,11 @@ import zipfile
 
 import pytest
 
-from banks.iso20022 import xml_files
-from banks.iso20022.archives import unpack
-from banks.iso20022.formats import MAX_FILE_BYTES, Format, format_of
-from banks.iso20022.messages import Unreadable
-from banks.iso20022.xml_files import read_elements
+from banks.iso20022.formats import xml_files
+from banks.iso20022.formats.detection import MAX_FILE_BYTES, Format, format_of
+from banks.iso20022.formats.messages import Unreadable
+from banks.iso20022.formats.xml_files import read_elements
+from banks.iso20022.transport.archives import unpack
 
 DOCUMENT = '<?xml version="1.0" encoding="{}"?>\n<Document><Nm>Jürgen Groß</Nm></Document>\n'
 UTF8 = DOCUMENT.format("UTF-8").encode()

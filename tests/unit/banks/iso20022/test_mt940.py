@@ -4,12 +4,12 @@ from datetime import date
 
 import pytest
 
-from banks.iso20022.decisions import Known, OurTransfer, Rules, explain
-from banks.iso20022.messages import Unreadable
-from banks.iso20022.mt940 import read_statements
+from banks.iso20022.formats.messages import Unreadable
+from banks.iso20022.formats.mt940 import read_statements
+from banks.iso20022.formats.references import ReferenceFinder
 from banks.iso20022.profile import read_profile
-from banks.iso20022.references import ReferenceFinder
-from banks.iso20022.surveys import survey
+from banks.iso20022.statements.decisions import Known, OurTransfer, Rules, explain
+from banks.iso20022.statements.surveys import survey
 from tests.workflow_support.iso_connector import PROFILE
 from tests.workflow_support.iso_files import BUYERS, DAY, OURS
 from tests.workflow_support.statement_files import OTHER_BUYER, mt940

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from lxml import etree
 
-from banks.iso20022.ibans import is_iban
-from banks.iso20022.pain001 import (
+from banks.iso20022.formats.ibans import is_iban
+from banks.iso20022.formats.pain001 import (
     Payee,
     Payment,
     PaymentFile,
@@ -18,8 +18,8 @@ from banks.iso20022.pain001 import (
     sepa_text,
     write_payment_file,
 )
+from banks.iso20022.payments.schemes import Refusal, choose_route
 from banks.iso20022.profile import Account, BadProfile, Payments, read_profile
-from banks.iso20022.schemes import Refusal, choose_route
 from schemas.postal_address import PostalAddress
 from tests.workflow_support.iso_connector import PROFILE
 from tests.workflow_support.iso_files import BUYERS, OURS

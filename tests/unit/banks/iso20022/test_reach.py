@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from banks.iso20022.pain001 import Payee
+from banks.iso20022.formats.pain001 import Payee
+from banks.iso20022.payments.reach import describe_reach
+from banks.iso20022.payments.schemes import Refusal, Route, choose_route
 from banks.iso20022.profile import read_profile
-from banks.iso20022.reach import describe_reach
-from banks.iso20022.schemes import Refusal, Route, choose_route
 from schemas.postal_address import PostalAddress
 
 EXAMPLES = Path(__file__).parents[4] / "examples" / "banks"

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from banks.iso20022.duplicates import _reads_alike
-from banks.iso20022.entries import Detail, Entry
-from banks.iso20022.references import ReferenceFinder, payer_text, text_of
+from banks.iso20022.formats.entries import Detail, Entry
+from banks.iso20022.formats.references import ReferenceFinder, payer_text, text_of
+from banks.iso20022.statements.duplicates import _reads_alike
 from tests.workflow_support.iso_files import DAY
 
 ENTRY = Entry(line=1, is_credit=True, amount_minor=100, currency="EUR", booked_on=DAY)

@@ -7,12 +7,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from banks.iso20022.amounts import booked_at
-from banks.iso20022.camt import kind_of, read_statements
-from banks.iso20022.entries import Entry, Statement
-from banks.iso20022.messages import MessageKind, Unreadable
+from banks.iso20022.formats.amounts import booked_at
+from banks.iso20022.formats.camt import kind_of, read_statements
+from banks.iso20022.formats.entries import Entry, Statement
+from banks.iso20022.formats.messages import MessageKind, Unreadable
 from banks.iso20022.profile import read_profile
-from banks.iso20022.surveys import survey
+from banks.iso20022.statements.surveys import survey
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.iso_connector import PROFILE
 

@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from banks.iso20022.answers import (
+from banks.iso20022.formats.answers import (
     PaymentOutcome,
     SentPayment,
     Status,

@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl, urlsplit
 import pytest
 from prometheus_client import REGISTRY
 
-from banks.iso20022.folders import settled_files
+from banks.iso20022.transport.folders import settled_files
 from banks.iso20022.watch import report_fetches
 from banks.settlements import fetching
 from banks.settlements.reports import as_events, read_settlements, recognise

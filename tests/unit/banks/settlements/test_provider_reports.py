@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from banks.iso20022.messages import Unreadable
+from banks.iso20022.formats.messages import Unreadable
 from banks.settlements.reports import as_events, read_settlements, recognise
 from banks.settlements.row_types import ADYEN_TYPES, STRIPE_CATEGORIES
 from schemas.provider_settled import LineKind, ProviderSettled

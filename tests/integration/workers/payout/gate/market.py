@@ -9,7 +9,7 @@ from pydantic import SecretStr
 
 from accounting.actions.fields import InputFile
 from accounting.audit.run import CHECKS
-from banks.iso20022.pain001 import read_payment_file
+from banks.iso20022.formats.pain001 import read_payment_file
 from banks.iso20022.server import create_app
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.books import balance

@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from accounting.actions.errors import CommandFailed
-from banks.iso20022.folders import NothingSent
+from banks.iso20022.transport.folders import NothingSent
 from infra.rabbitmq.topology import PAYOUT_BANK
 from tests.integration.workers.payout.gate.market import (
     CREDIT_RETURN,
@@ -118,7 +118,7 @@ def commit_file(market):
     """Have the connector create its file, and fail before the first byte leaves."""
     market.submit()
     with (
-        patch("banks.iso20022.folders.OutFolder.upload", side_effect=NothingSent("away")),
+        patch("banks.iso20022.transport.folders.OutFolder.upload", side_effect=NothingSent("away")),
         pytest.raises(NothingSent),
     ):
         market.connector.write()
@@ -189,7 +189,9 @@ def test_a_stop_that_races_the_start_of_the_upload_is_told_that_it_came_too_late
                 stop.make(market)
 
     # The writer has read the verdicts, and has not recorded the start yet.
-    while_paused(market.harness.engine, "banks.iso20022.upload_store.advance", market.connector.write, make)
+    while_paused(
+        market.harness.engine, "banks.iso20022.payments.upload_store.advance", market.connector.write, make
+    )
     assert (market.go_on(), market.failures()) == (EVERYTHING, [])
     for result in results:
         assert (result.data["stopped"], reported(market, result, "may_be_at_bank")) == ([], stop.caught)

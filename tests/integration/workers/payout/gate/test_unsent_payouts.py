@@ -226,7 +226,7 @@ def test_a_cancellation_is_not_answered_before_it_is_recorded(market):
     market.submit()
     STOPS["removal"].make(market)
     with (
-        patch("banks.iso20022.kept_files.write_durably", side_effect=OSError("full")),
+        patch("banks.iso20022.transport.kept_files.write_durably", side_effect=OSError("full")),
         pytest.raises(OSError, match="full"),
     ):
         market.connector.write()

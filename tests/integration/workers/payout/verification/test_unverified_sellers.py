@@ -7,7 +7,7 @@ import pytest
 from msgspec import structs
 
 from accounting.actions.errors import CommandFailed, NotYet
-from banks.iso20022 import store as connector
+from banks.iso20022.payments import store as connector
 from tests.integration.workers.payout.verification.verification_support import (
     NOT_VERIFIED,
     UNDER_REVIEW,

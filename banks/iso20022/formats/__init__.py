@@ -1,0 +1,1 @@
+"""File formats: parsers, writers and the values they share. Nothing here uses the database."""

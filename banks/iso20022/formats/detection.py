@@ -1,0 +1,159 @@
+"""Recognises a file's format by its first bytes, and decodes text in the encodings that banks send."""
+
+import codecs
+import re
+from collections.abc import Iterator
+from enum import StrEnum
+from pathlib import Path
+from typing import IO
+
+from banks.iso20022.formats.messages import Unreadable
+
+MAX_FILE_BYTES = 4 << 30
+ASK_FOR = "ask the bank for statements as camt.053 (XML) or MT940, and status reports as pain.002"
+PROVIDER_EXPORTS = {
+    "stripe": "Stripe's itemised payout reconciliation report",
+    "adyen": "Adyen's settlement details report",
+    "generic": "the generic format in docs/bank-files.md",
+}
+_CSV_ADVICE = (
+    f"if it is from a payment provider, export {' or '.join(PROVIDER_EXPORTS.values())}; otherwise {ASK_FOR}"
+)
+
+_CHUNK_BYTES = 1 << 16
+_AS_WINDOWS_1252 = "holdfast_windows_1252"
+# By byte order mark, or by the zeros between the first characters.
+_WIDE = (
+    (rb"\xff\xfe\x00\x00|\x00\x00\xfe\xff", "utf-32"),
+    (rb"\xff\xfe|\xfe\xff", "utf-16"),
+    (rb"(?:[^\x00]\x00){2}", "utf-16-le"),
+    (rb"(?:\x00[^\x00]){2}", "utf-16-be"),
+)
+_DECLARED = re.compile(rb"""\s*<\?xml[^>]*?encoding\s*=\s*["']([A-Za-z0-9_.-]{1,40})["']""")
+
+
+class Format(StrEnum):
+    """The formats that are read."""
+
+    XML = "xml"
+    MT940 = "mt940"
+    ZIP = "zip"
+    GZIP = "gzip"
+
+
+_ARCHIVES = {b"PK\x03\x04": Format.ZIP, b"PK\x05\x06": Format.ZIP, b"\x1f\x8b": Format.GZIP}
+_OTHER_ARCHIVE = "ask the bank for plain files, zip or gzip"
+_DECRYPT = "decrypt it before it reaches the incoming folder, or add [pgp] to the profile"
+# Matched at the start of the file: the pattern, what the file looks like, and what to do.
+_BINARY = (
+    (rb"%PDF-", "a PDF document", ASK_FOR),
+    (rb"\xd0\xcf\x11\xe0", "an Excel or Word document", ASK_FOR),
+    (rb"7z\xbc\xaf", "a 7z archive", _OTHER_ARCHIVE),
+    (rb"Rar!", "a RAR archive", _OTHER_ARCHIVE),
+    (rb"BZh[1-9]", "a bzip2 archive", _OTHER_ARCHIVE),
+    (rb"\xfd7zXZ", "an xz archive", _OTHER_ARCHIVE),
+    (rb"(?s).{257}ustar[\x00 ]", "a tar archive", _OTHER_ARCHIVE),
+    (rb"(?s)-----BEGIN PGP|[\x84\xc1].\x03|[\x85\xc1]..\x03", "a PGP message", _DECRYPT),
+)
+_NOT_XML = (
+    (r"(?i)<!DOCTYPE html|<html", "an HTML page, perhaps of an error or a login"),
+    (r"OFXHEADER|<OFX>|(?:<\?xml[^>]*>\s*)?<\?OFX", "OFX"),
+)
+_OTHER_TEXT = (
+    (r"(?s).*?^:34F:", "MT942, an intraday report"),
+    (r"01,[^\n]*/\s*\n02,", "BAI2"),
+    (r"UN[AB]", "EDIFACT"),
+    (r"!Type:", "QIF"),
+    (r"0000\d{7}05[ D]", "CODA"),
+    (r"PD94bW", "XML encoded in Base64"),
+    (r'\[\s*[{"\]]|\{\s*["}]', "JSON"),
+    (r"(?:[^\n]*\n){0,10}?[^\n;,\t]*([;,\t])[^\n]*\1", "CSV"),
+)
+
+
+def _as_windows_1252(error: UnicodeError) -> tuple[str, int]:
+    if not isinstance(error, UnicodeDecodeError):
+        raise error
+    return error.object[error.start : error.end].decode("cp1252", "replace"), error.end
+
+
+codecs.register_error(_AS_WINDOWS_1252, _as_windows_1252)
+
+
+def decode(content: bytes) -> str:
+    """Decode UTF-8, and any bytes that are not UTF-8 as Windows-1252, which includes Latin-1's letters."""
+    return content.decode("utf-8", _AS_WINDOWS_1252)
+
+
+def read_text(file: IO[bytes], encoding: str | None = None) -> Iterator[str]:
+    """Yield a file's text in chunks; its bytes take precedence over the encoding that it declares."""
+    chunk = file.read(_CHUNK_BYTES)
+    encoding = encoding or _encoding(chunk)
+    errors = "replace" if encoding.startswith(("utf-16", "utf-32")) else _AS_WINDOWS_1252
+    decoder = codecs.getincrementaldecoder(encoding)(errors)
+    while chunk:
+        yield decoder.decode(chunk)
+        chunk = file.read(_CHUNK_BYTES)
+    yield decoder.decode(b"", final=True)
+
+
+def shows_encoding(path: Path) -> bool:
+    """Whether a file's first bytes leave no doubt about its encoding."""
+    with path.open("rb") as file:
+        head = file.read(4)
+    return head.startswith(codecs.BOM_UTF8) or _encoding(head) != "utf-8"
+
+
+def _encoding(head: bytes) -> str:
+    for pattern, encoding in _WIDE:
+        if re.match(pattern, head):
+            return encoding
+    declared = _DECLARED.match(head)
+    if declared is None:
+        return "utf-8"
+    try:
+        name = codecs.lookup(declared[1].decode()).name
+        # The declaration was readable as ASCII, so an encoding such as UTF-16 is not the file's.
+        is_possible = b"<?xml".decode(name) == "<?xml"
+    except (LookupError, UnicodeError):
+        return "utf-8"
+    return name if is_possible and name != "ascii" else "utf-8"
+
+
+def archive_format(path: Path) -> Format | None:
+    """Return the format of an archive, or None for any other file."""
+    with path.open("rb") as file:
+        head = file.read(4)
+    return next((found for magic, found in _ARCHIVES.items() if head.startswith(magic)), None)
+
+
+def format_of(path: Path) -> Format:
+    """
+    Return a file's format.
+
+    Raises:
+        Unreadable: it is too large, empty, or in another format; the message says what it looks like.
+    """
+    size = path.stat().st_size
+    if size > MAX_FILE_BYTES:
+        raise Unreadable(f"has {size} bytes, and the limit is {MAX_FILE_BYTES >> 30} GiB")
+    if archive := archive_format(path):
+        return archive
+    with path.open("rb") as file:
+        head = file.read(512)
+        file.seek(0)
+        text = next(read_text(file)).lstrip("\ufeff \t\r\n")[:4096].replace("\r", "\n")
+    for magic, name, advice in _BINARY:
+        if re.match(magic, head):
+            raise Unreadable(f"looks like {name}: {advice}")
+    if not text and size <= _CHUNK_BYTES:
+        raise Unreadable("is empty: ask the bank to send it again")
+    is_markup = text.startswith("<") or not text
+    if not is_markup and all(re.search(tag, text) for tag in (r"(?:^|\n|@@):25P?:", r"(?:\n|@@):60[FM]:")):
+        return Format.MT940
+    for pattern, name in _NOT_XML if is_markup else (*_NOT_XML, *_OTHER_TEXT):
+        if re.match(pattern, text, re.MULTILINE) and "\0" not in text:
+            raise Unreadable(f"looks like {name}: {_CSV_ADVICE if name == 'CSV' else ASK_FOR}")
+    if not is_markup:
+        raise Unreadable(f"is {'binary data' if chr(0) in text else 'text'} in an unknown format: {ASK_FOR}")
+    return Format.XML

@@ -1,0 +1,150 @@
+"""
+Extracts the payment reference from a payer's remittance information.
+
+Banks wrap the text anywhere, move its spaces and add tags. Holdfast compares references ignoring spaces and
+case. Guessing between two candidates could fund somebody else's order.
+"""
+
+import re
+from collections.abc import Sequence
+
+from banks.iso20022.formats.entries import Detail, Entry
+from banks.iso20022.formats.typed_references import (
+    find_creditor_references,
+    is_creditor_reference,
+    loosen,
+    unwrap,
+    without_separators,
+)
+
+# A line of one of these lengths was wrapped, so the next line joins it without a space.
+_FULL_LINES = frozenset({35, 70, 140})
+_FULL_SUBFIELD = frozenset({27})
+MAX_REFERENCE = 140
+MAX_TEXT = 500
+
+# Tags that German banks put before parts of the text; the payer's own text follows SVWZ.
+_MARKED = re.compile(r"(?:^|\s)(?:SVWZ|EREF|KREF|MREF|CRED|DEBT|ABWA|ABWE|IBAN|BIC|COAM|OAMT)(?:\+|: ?)")
+_PAYER_TEXT = re.compile(r"(?:^|\s)SVWZ(?:\+|: ?)")
+_NOT_GIVEN = frozenset({"NOTPROVIDED", "NOT PROVIDED", "NONREF", "NONE"})
+
+
+def given(reference: str) -> str:
+    """Return a payment reference, or an empty string if it is a placeholder for a missing one."""
+    return "" if reference.upper() in _NOT_GIVEN else reference
+
+
+def text_of(lines: Sequence[str]) -> str:
+    """Rejoin remittance text that the bank wrapped into several lines."""
+    joined, previous_is_full = "", False
+    for line in lines:
+        if joined and not previous_is_full:
+            joined += " "
+        joined += line
+        previous_is_full = len(line) in _FULL_LINES
+    return " ".join(joined.split())
+
+
+def payer_text(text: str) -> str:
+    """Return the payer's own remittance text, without the parts that the bank added."""
+    found = _PAYER_TEXT.search(text)
+    if found is None:
+        return text
+    rest = text[found.end() :]
+    following = _MARKED.search(rest)
+    return (rest[: following.start()] if following else rest).strip()
+
+
+def _typed_text(entry: Entry, detail: Detail) -> str:
+    """Return the payer's text with a space wherever a line or subfield ended."""
+    if entry.subfields:
+        return payer_text(unwrap(entry.subfields, _FULL_SUBFIELD))
+    return payer_text(unwrap(detail.text, _FULL_LINES))
+
+
+def _widened(reference: str, sources: Sequence[str]) -> str:
+    """Return the ISO 11649 reference that a pattern has matched a part of, or else that match."""
+    creditors = {one for source in sources for one in find_creditor_references(source)}
+    around = [one for one in creditors if reference in one]
+    return around[0] if len(around) == 1 and not reference.startswith("RF") else reference
+
+
+class ReferenceFinder:
+    """Finds the reference of a credit.
+
+    Args:
+        patterns: regular expressions for the operator's references, in capital letters and digits without
+            spaces. With none, the content of the reference fields is used as it is.
+        is_exact: recognise no retyped reference, as release 0.4.0 did not.
+        respells: also find a pattern's reference with other separators, and return it in the pattern's form.
+    """
+
+    def __init__(self, patterns: Sequence[str], *, is_exact: bool = False, respells: bool = True) -> None:
+        self._is_exact = is_exact
+        self._respells = respells
+        self._loose = [*filter(None, map(loosen, patterns))]
+        joined = "|".join(f"(?:{pattern})" for pattern in patterns)
+        self._whole = re.compile(rf"(?<![A-Z0-9])(?:{joined})(?![A-Z0-9])") if patterns else None
+        # With spaces removed the next word follows directly; only a further digit makes it another reference.
+        self._within = re.compile(rf"(?:{joined})(?![0-9])") if patterns else None
+
+    def find(self, entry: Entry, detail: Detail) -> str:
+        """Return the reference; empty if there is none or it is ambiguous."""
+        text, information = text_of(detail.text), text_of(entry.information.splitlines())
+        written = payer_text(text or information)
+        # The usual fields take precedence; the others count only if those have no reference.
+        usual = [*detail.structured, written, detail.end_to_end_id]
+        others = [*detail.other_remittance, detail.information, text, information]
+        is_exact = self._is_exact or detail.is_several
+        if found := self._matches(usual) or self._matches(others):
+            if len(found) > 1:
+                return ""
+            return (found.pop() if is_exact else _widened(found.pop(), usual))[:MAX_REFERENCE]
+        structured = {one.strip() for one in detail.structured}
+        if len(structured) > 1:
+            return ""
+        remittance = payer_text(text) or " ".join(dict.fromkeys(detail.other_remittance))
+        # The bank's own remarks count only if they are a single word.
+        remark = "" if " " in detail.information else detail.information
+        candidates = (*structured, remittance, written, detail.end_to_end_id, remark)
+        chosen = next((one for one in candidates if one), "")
+        if not is_exact:
+            typed = _typed_text(entry, detail) if chosen == payer_text(text) != "" else chosen
+            # Only the chosen field is searched, because it may be a reference of an unknown form.
+            found = self._retyped(typed)
+            if len(found) == 1:
+                return found.pop()
+        return chosen if len(chosen) <= MAX_REFERENCE else ""
+
+    @property
+    def has_patterns(self) -> bool:
+        return self._whole is not None
+
+    def is_reference(self, text: str) -> bool:
+        """Whether a text has the configured form of a reference."""
+        is_creditors = self.has_patterns and not self._is_exact and is_creditor_reference(text)
+        return is_creditors or bool(self._matches([text]))
+
+    def _retyped(self, text: str) -> set[str]:
+        creditors = find_creditor_references(text)
+        return creditors | {
+            one
+            for pattern in self._loose
+            for one in pattern.find(text)
+            if (self._respells or one in text.upper())
+            and not any(without_separators(one) in whole for whole in creditors)
+        }
+
+    def _matches(self, sources: Sequence[str]) -> set[str]:
+        if self._whole is None or self._within is None:
+            return set()
+        for pattern, blanks in ((self._whole, True), (self._within, False)):
+            found = {
+                # Use the whole match: a pattern may have groups.
+                match[0].replace(" ", "")
+                for source in sources
+                for match in pattern.finditer(source.upper() if blanks else source.upper().replace(" ", ""))
+            }
+            if found:
+                return found
+        return set()

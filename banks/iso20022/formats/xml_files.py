@@ -1,0 +1,207 @@
+"""Parses untrusted XML: streamed, limited in size and depth, without entities, DTDs or network access.
+
+Versions, namespaces and prefixes differ from bank to bank, so elements are matched by local name, and each
+subtree is returned as a flat map from path to text.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import IO
+
+from lxml import etree
+
+from banks.iso20022.formats.detection import read_text
+from banks.iso20022.formats.messages import Unreadable
+
+_FORBIDDEN = (b"<!DOCTYPE", b"<!ENTITY")
+_UNPARSED = re.compile(rb"<!(?:\[CDATA\[|--)")
+# The parser holds everything between two elements that a reader asks for, at many times its size.
+_MAX_UNREAD_BYTES = 64 << 20
+# Longer than any tag that is searched for in the bytes.
+_MAX_TAG = 128
+# XML forbids control characters, which banks copy from payers' texts. NUL stays: it is a sign of damage.
+_CONTROLS = bytes(code for code in range(1, 32) if code not in b"\t\n\r")
+_WITHOUT_CONTROLS = bytes.maketrans(_CONTROLS, b" " * len(_CONTROLS))
+_MESSAGE_END = re.compile(
+    rb"</(?:[\w.-]+:)?(BkToCstmrStmt|BkToCstmrAcctRpt|BkToCstmrDbtCdtNtfctn|CstmrPmtStsRpt|PmtRtr)(?:V\d\d)?\s*>"
+)
+# Deeper than any message nests; libxml2 itself stops at 256.
+_MAX_DEPTH = 64
+
+
+class Fields:
+    """An XML subtree's texts by path of local names; "" is the root and `path@Ccy` a currency attribute."""
+
+    __slots__ = ("_values", "line")
+
+    def __init__(self, element: etree._Element) -> None:
+        self._values: dict[str, list[str]] = {"": [element.text or ""]}
+        self.line: int | None = element.sourceline
+        self._collect(element, "", _MAX_DEPTH)
+
+    def first(self, *paths: str) -> str:
+        """Return the first non-blank text at any of these paths; empty if there is none."""
+        for path in paths:
+            for value in self._values.get(path, ()):
+                if value and not value.isspace():
+                    return value.strip()
+        return ""
+
+    def all(self, path: str) -> tuple[str, ...]:
+        return tuple(value for value in self._values.get(path, ()) if value and not value.isspace())
+
+    def has(self, path: str) -> bool:
+        """Whether an element exists at this path, even an empty one."""
+        return path in self._values
+
+    def _collect(self, element: etree._Element, above: str, depth: int) -> None:
+        if not depth:
+            raise Unreadable("nested too deeply", line=self.line)
+        values = self._values
+        for child in element:
+            tag = child.tag
+            # Comments, processing instructions and entities have no name.
+            if not isinstance(tag, str):
+                continue
+            path = above + tag[tag.rfind("}") + 1 :]
+            text = child.text or ""
+            if "\n" in text or "\t" in text:
+                text = " ".join(text.split())
+            values.setdefault(path, []).append(text)
+            currency = child.get("Ccy")
+            if currency is not None:
+                values.setdefault(f"{path}@Ccy", []).append(currency)
+            if len(child):
+                self._collect(child, f"{path}/", depth - 1)
+
+
+def _utf8_chunks(file: IO[bytes]) -> Iterator[bytes]:
+    """Yield a file as UTF-8 without trailing NUL padding, in chunks that do not end inside a short tag."""
+    rest = b""
+    for text in read_text(file):
+        chunk = rest + text.encode("utf-8", "replace").translate(_WITHOUT_CONTROLS)
+        end = len(chunk.rstrip(b"\0"))
+        tag = chunk.rfind(b"<", max(0, end - _MAX_TAG), end)
+        cut = end if tag < 0 else tag
+        rest = chunk[cut : end + 1]
+        if cut:
+            yield chunk[:cut]
+    yield rest.rstrip(b"\0")
+
+
+def _with_markup(file: IO[bytes]) -> Iterator[tuple[bytes, bytes]]:
+    """Yield each chunk, and the chunk without CDATA and comments, where a payer's text may look like tags."""
+    closing, tail = b"", b""
+    for chunk in _utf8_chunks(file):
+        text, at, markup = tail + chunk, 0, []
+        while True:
+            if closing:
+                if (end := text.find(closing, at)) < 0:
+                    break
+                at, closing = end + len(closing), b""
+            start = _UNPARSED.search(text, at)
+            markup.append(text[at : start.start() if start else None])
+            if start is None:
+                break
+            at, closing = start.end(), b"-->" if start[0] == b"<!--" else b"]]>"
+        # The closing mark may continue in the next chunk.
+        tail = text[max(at, len(text) - 2) :] if closing else b""
+        yield chunk, b" ".join(markup)
+
+
+class _Source:
+    """
+    The parser's input: a file's documents inside one added root element, since a file may have several.
+
+    Reading stops at a DOCTYPE or ENTITY declaration, which is not well-formed inside that root anyway.
+    """
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._chunks = self._wrapped(file)
+        self.unread_bytes = 0
+        self.is_at_end = False
+
+    def read(self, _size: int = -1) -> bytes:
+        return next(filter(None, self._chunks), b"")
+
+    def _wrapped(self, file: IO[bytes]) -> Iterator[bytes]:
+        yield b"<file>"
+        for chunk, markup in _with_markup(file):
+            if any(word in markup for word in _FORBIDDEN):
+                raise Unreadable("has a document type or entities, which are not allowed in bank messages")
+            self.unread_bytes += len(chunk)
+            if self.unread_bytes > _MAX_UNREAD_BYTES:
+                raise Unreadable(f"has more than {_MAX_UNREAD_BYTES >> 20} MiB in one piece, the limit")
+            # Inside the added root, an XML declaration must become an ordinary processing instruction.
+            yield chunk.replace(b"<?xml", b"<?doc")
+        self.is_at_end = True
+        yield b"</file>"
+
+
+def has_mixed_messages(path: Path) -> bool:
+    """Whether a file holds messages of several kinds, such as a statement and a status report."""
+    with path.open("rb") as file:
+        return len({name for _, markup in _with_markup(file) for name in _MESSAGE_END.findall(markup)}) > 1
+
+
+def read_documents(path: Path) -> Iterator[bytes]:
+    """
+    Yield each Document of a file as XML of its own.
+
+    Raises:
+        Unreadable: see `read_elements`; or a message is not alone in a Document.
+    """
+    outside = 0
+    with path.open("rb") as file:
+        for _, markup in _with_markup(file):
+            outside += len(_MESSAGE_END.findall(markup))
+    for _, element in read_elements(path, ("Document",)):
+        document = etree.tostring(element, encoding="utf-8", with_tail=False)
+        outside -= len(_MESSAGE_END.findall(document)) == 1
+        yield document
+    if outside:
+        raise Unreadable("has messages of several kinds that are not each in a Document of its own")
+
+
+def read_elements(path: Path, names: Sequence[str]) -> Iterator[tuple[str, etree._Element]]:
+    """Yield each element with one of these names once it is complete, and free the earlier ones.
+
+    Raises:
+        Unreadable: the file is not XML, is truncated, or has forbidden content.
+    """
+    previous: dict[str, etree._Element] = {}
+    with path.open("rb") as file:
+        source = _Source(file)
+        events = etree.iterparse(
+            source,
+            events=("end",),
+            tag=tuple(f"{{*}}{name}" for name in names),
+            resolve_entities=False,
+            load_dtd=False,
+            no_network=True,
+            huge_tree=False,
+            # lxml ends `.text` at a comment, which could truncate an amount.
+            remove_comments=True,
+            remove_pis=True,
+        )
+        try:
+            for _, element in events:
+                name = element.tag[element.tag.rfind("}") + 1 :]
+                source.unread_bytes = 0
+                yield name, element
+                element.clear(keep_tail=False)
+                # While parsing, only earlier, completed elements may be removed from the tree.
+                before, parent = previous.get(name), element.getparent()
+                if before is not None and parent is not None and before.getparent() is parent:
+                    parent.remove(before)
+                previous[name] = element
+        except etree.XMLSyntaxError as error:
+            # The parser reports a stray ampersand only when the file ends without a semicolon.
+            cause = "it ends too early" if source.is_at_end and "EntityRef" not in error.msg else error.msg
+            raise Unreadable(f"is not well-formed XML: {cause}", line=error.lineno) from None
+    if not len(events.root):
+        raise Unreadable("is not well-formed XML: it has no element")
+    for text in (events.root.text, *(document.tail for document in events.root)):
+        if text and text.strip("\ufeff \t\r\n"):
+            raise Unreadable("is not well-formed XML: it has text outside its documents")

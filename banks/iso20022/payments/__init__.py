@@ -1,0 +1,1 @@
+"""Payments out: batches transfers into payment files, and uploads each at most once."""

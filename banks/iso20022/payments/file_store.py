@@ -1,0 +1,164 @@
+"""SQL for operators' commands on the connector's bank files: list, retry, cancel, resolve and give up."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from sqlalchemy import Connection, text
+
+from banks.iso20022.payments.gate_store import is_stopped_sql
+from banks.iso20022.payments.upload_store import is_answered_sql
+from banks.iso20022.transport.upload_stages import DISCARD, Resolution
+from banks.settlements.store import find_settlements
+
+# Incoming and outgoing files in one list. Payment files in stage `decided` have no bytes yet and are omitted.
+_FILES = f"""
+    SELECT file, 'in' AS direction, CASE state WHEN 'read' THEN 'read' ELSE 'refused' END AS state,
+           CASE state WHEN 'retry' THEN 'waits to be read again' ELSE coalesce(sentence, '') END AS sentence,
+           statements, entries, received_at AS at
+    FROM connector.received_files
+    UNION ALL
+    SELECT f.message_id, 'out',
+           CASE WHEN f.upload_stage IN ('unknown', 'cancelled', 'discarded') THEN f.upload_stage
+                WHEN {is_stopped_sql("f")} THEN 'stopped'
+                WHEN f.answered_at IS NULL THEN 'written' ELSE 'answered' END,
+           CASE WHEN f.lost_at IS NOT NULL THEN 'its bytes are lost, two operators said'
+                WHEN f.missing_since IS NOT NULL THEN 'its bytes are missing from the folder of kept files'
+                WHEN f.resolution IS NOT NULL THEN 'resolved; waits for the connector'
+                WHEN f.upload_stage = 'not_started' THEN 'not uploaded yet'
+                WHEN f.upload_stage IN ('started', 'uploaded') THEN 'its upload is not complete'
+                ELSE coalesce(f.upload_problem, f.sentence, '') END,
+           0, (SELECT count(*) FROM connector.transfers AS t WHERE t.message_id = f.message_id), f.created_at
+    FROM connector.payment_files AS f WHERE f.stage <> 'decided'
+"""
+
+
+def find_bank_files(connection: Connection, *, limit: int, after: str | None = None) -> list[dict[str, Any]]:
+    """Return the newest files, outgoing and incoming; `after` names the last file of the previous page."""
+    rows = connection.execute(
+        text(f"""
+            SELECT files.* FROM ({_FILES}) AS files
+            LEFT JOIN (SELECT file, at FROM ({_FILES}) AS named WHERE file = :after LIMIT 1) AS last ON true
+            WHERE CAST(:after AS text) IS NULL
+               OR files.at < last.at OR (files.at = last.at AND files.file > last.file)
+            ORDER BY files.at DESC, files.file LIMIT :limit
+        """),
+        {"limit": limit, "after": after},
+    )
+    return [dict(row) for row in rows.mappings()]
+
+
+def find_bank_file(connection: Connection, file: str) -> dict[str, Any] | None:
+    """Return one file with its payments (outgoing) or its statements or settlements (incoming)."""
+    rows = connection.execute(
+        text(f"SELECT * FROM ({_FILES}) AS files WHERE file = :file"), {"file": file}
+    ).mappings()
+    found = next((dict(row) for row in rows), None)
+    if found is None:
+        return None
+    if found["direction"] == "out":
+        parts = """
+            SELECT end_to_end_id, amount_minor AS amount, currency, state, reason, bank_status,
+                   CASE state WHEN 'pending' THEN hold_reason END AS hold_reason
+            FROM connector.transfers WHERE message_id = :file ORDER BY seq
+        """
+    else:
+        parts = """
+            SELECT account, statement_id, first_day AS "from", last_day AS "to", currency,
+                   opening_minor AS opening, closing_minor AS closing, entries
+            FROM connector.statements WHERE file = :file ORDER BY account, last_day, page
+        """
+        if settlements := find_settlements(connection, file):
+            found["settlements"] = settlements
+    name = "payments" if found["direction"] == "out" else "told"
+    return {**found, name: [dict(row) for row in connection.execute(text(parts), {"file": file}).mappings()]}
+
+
+def find_origin(connection: Connection, bank_id: str, statement_line: str) -> tuple[str, str | None] | None:
+    """Return the file that reported an entry, and its payer's masked account if that is kept."""
+    query = """SELECT file, payer_masked FROM connector.lines WHERE statement_line = :line
+               AND NOT EXISTS (SELECT FROM connector.journal WHERE bank_id <> :bank)"""
+    row = connection.execute(text(query), {"bank": bank_id, "line": statement_line}).one_or_none()
+    return None if row is None else (row.file, row.payer_masked)
+
+
+def find_missing_files(connection: Connection) -> list[str]:
+    """Return the payment files that are missing from the connector's archive, and not yet declared lost."""
+    query = """SELECT message_id FROM connector.payment_files
+               WHERE missing_since IS NOT NULL AND lost_at IS NULL ORDER BY message_id"""
+    return list(connection.scalars(text(query)))
+
+
+def retry_bank_file(connection: Connection, file: str) -> bool:
+    """Queue a refused file to be read again; return whether there is such a file."""
+    asked = connection.execute(
+        text("UPDATE connector.received_files SET state = 'retry' WHERE file = :file AND state <> 'read'"),
+        {"file": file},
+    )
+    return asked.rowcount > 0
+
+
+def cancel_held_payments(connection: Connection, file: str, end_to_end_ids: Sequence[str]) -> list[str]:
+    """Reject those of a file's payments that the bank holds; return their ids."""
+    cancelled = connection.execute(
+        text("""
+            UPDATE connector.transfers SET state = 'rejected', reason = 'CANC', changed_at = clock_timestamp()
+            WHERE message_id = :file AND end_to_end_id = ANY(:ids)
+                AND state = 'pending' AND hold_reason IS NOT NULL
+            RETURNING end_to_end_id
+        """),
+        {"file": file, "ids": list(end_to_end_ids)},
+    )
+    return sorted(cancelled.scalars())
+
+
+def lock_unresolved_file(connection: Connection, file: str) -> dict[str, Any] | None:
+    """Lock a payment file whose outcome is unknown, or that the bank has not answered for a day."""
+    rows = connection.execute(
+        text(f"""
+            SELECT upload_stage, upload_step, upload_problem, may_resend, currency, pending.*
+            FROM connector.payment_files AS f, LATERAL (
+                SELECT count(*) AS payments, CAST(sum(amount_minor) AS bigint) AS amount_minor
+                FROM connector.transfers WHERE message_id = f.message_id AND state = 'pending'
+            ) AS pending
+            WHERE message_id = :file AND lost_at IS NULL AND resolution IS NULL AND NOT {is_answered_sql("f")}
+              AND (upload_stage = 'unknown' OR handed_over_at < clock_timestamp() - interval '1 day')
+            FOR UPDATE OF f
+        """),
+        {"file": file},
+    )
+    return next((dict(row) for row in rows.mappings()), None)
+
+
+def resolve_file(connection: Connection, file: str, resolution: Resolution) -> None:
+    """Store operators' decision, which the connector records in its archive and then applies."""
+    connection.execute(
+        text("UPDATE connector.payment_files SET resolution = :resolution WHERE message_id = :file"),
+        {"file": file, "resolution": resolution.value},
+    )
+
+
+def discard_stopped_file(connection: Connection, file: str) -> dict[str, Any] | None:
+    """Have the connector discard a file that a stop holds; return its totals, or None if no stop does."""
+    rows = connection.execute(
+        text(f"""
+            UPDATE connector.payment_files AS f SET resolution = :discard
+            FROM (SELECT count(*) AS payments, CAST(sum(amount_minor) AS bigint) AS amount
+                  FROM connector.transfers WHERE message_id = :file) AS totals
+            WHERE message_id = :file AND resolution IS NULL AND {is_stopped_sql("f")}
+            RETURNING payments, amount, currency
+        """),
+        {"file": file, "discard": DISCARD},
+    )
+    return next((dict(row) for row in rows.mappings()), None)
+
+
+def give_up_bank_files(connection: Connection) -> list[str]:
+    """Record all missing payment files as permanently lost; return their names."""
+    return [
+        *connection.execute(
+            text("""
+                UPDATE connector.payment_files SET lost_at = clock_timestamp()
+                WHERE missing_since IS NOT NULL AND lost_at IS NULL RETURNING message_id
+            """)
+        ).scalars()
+    ]

@@ -1,0 +1,92 @@
+"""SQL for the journal's copy of each payment file's upload stage."""
+
+from sqlalchemy import Connection, text
+
+from banks.iso20022.payments.store import Row
+from banks.iso20022.transport.upload_stages import Stage, Upload
+
+_SET_UPLOAD = """
+    UPDATE connector.payment_files
+    SET upload_stage = :stage, upload_step = :step, upload_problem = :problem, may_resend = :may_resend,
+        upload_changed_at = clock_timestamp(), resolution = NULL,
+        stage = CASE WHEN :is_final THEN 'handed_over' ELSE 'kept' END,
+        handed_over_at = CASE WHEN :is_submitted THEN clock_timestamp() END
+    WHERE message_id = :id AND lost_at IS NULL
+"""
+
+
+def is_answered_sql(file: str) -> str:
+    """SQL: a status report or a statement shows that the bank has this payment file."""
+    return f"""({file}.answered_at IS NOT NULL OR EXISTS (
+        SELECT FROM connector.transfers AS its
+        WHERE its.message_id = {file}.message_id AND its.state IN ('settled', 'returned')))"""
+
+
+def is_unknown_sql(file: str) -> str:
+    """SQL: the outcome of this file's upload waits for the bank's answer or for operators."""
+    return f"({file}.upload_stage = 'unknown' AND {file}.resolution IS NULL AND {file}.lost_at IS NULL)"
+
+
+def has_open_data_loss(connection: Connection) -> bool:
+    """Whether the database is unchecked since its server started, or has lost data that is not recovered."""
+    return bool(connection.execute(text("SELECT EXISTS (SELECT FROM open_data_losses)")).scalar_one())
+
+
+def find_open_uploads(connection: Connection, folder: str) -> list[Row]:
+    """Return this archive's files whose upload has not ended, or that operators have resolved."""
+    # An earlier release sets only `stage`, and does so for any file whose temporary name is absent.
+    rows = connection.execute(
+        text(f"""
+            SELECT message_id, account, service_level, execution_day, stage, upload_stage, upload_step,
+                   resolution, {is_answered_sql("f")} AS is_answered
+            FROM connector.payment_files AS f
+            WHERE folder = :folder AND lost_at IS NULL
+              AND (stage = 'kept' OR upload_stage NOT IN ('submitted', 'cancelled', 'discarded')
+                   OR resolution IS NOT NULL)
+            ORDER BY created_at
+        """),
+        {"folder": folder},
+    )
+    return [*rows.mappings()]
+
+
+def advance(connection: Connection, message_id: str, upload: Upload) -> bool:
+    """Store the next step of an upload and lock its file; False if the journal is not at the step before."""
+    statement = text(f"{_SET_UPLOAD} AND upload_step = :step - 1")
+    return connection.execute(statement, _values(message_id, upload)).rowcount > 0
+
+
+def catch_up(connection: Connection, message_id: str, upload: Upload) -> None:
+    """Store the archive's record of an upload, unless the journal has a later one."""
+    connection.execute(text(f"{_SET_UPLOAD} AND upload_step <= :step"), _values(message_id, upload))
+
+
+def _values(message_id: str, upload: Upload) -> dict[str, object]:
+    return {
+        "id": message_id,
+        "stage": upload.stage.value,
+        "step": upload.step,
+        "problem": upload.problem,
+        "may_resend": upload.may_resend,
+        "is_final": upload.stage in (Stage.SUBMITTED, Stage.CANCELLED, Stage.DISCARDED),
+        "is_submitted": upload.stage is Stage.SUBMITTED,
+    }
+
+
+def erase_payees(connection: Connection, message_id: str) -> None:
+    """Erase the payees of a file whose payments will go into no other file."""
+    connection.execute(
+        text("UPDATE connector.transfers SET payee = NULL, payee_location = NULL WHERE message_id = :id"),
+        {"id": message_id},
+    )
+
+
+def reject_payments(connection: Connection, message_id: str) -> None:
+    """Fail the pending payments of a cancelled file."""
+    connection.execute(
+        text("""
+            UPDATE connector.transfers SET state = 'rejected', reason = 'CANC', changed_at = clock_timestamp()
+            WHERE message_id = :id AND state = 'pending'
+        """),
+        {"id": message_id},
+    )

@@ -1,0 +1,245 @@
+"""Uploads archived payment files, so that the bank gets each at most once.
+
+Each stage is recorded in the folder `kept`, which no restore touches, before the step that it announces. An
+upload starts again only if the bank provably has nothing. Otherwise its outcome is unknown until the bank
+answers the file or two operators resolve it.
+"""
+
+from collections.abc import Mapping
+from typing import Any, assert_never
+
+import structlog
+from msgspec.structs import replace
+from sqlalchemy import Connection, Engine
+
+from banks.iso20022.formats.pain001 import read_payment_file
+from banks.iso20022.payments import gate_store, upload_store
+from banks.iso20022.profile import Profile
+from banks.iso20022.retention_store import find_pending
+from banks.iso20022.transport.folders import NothingSent, Refused, Session, unfinished_name
+from banks.iso20022.transport.kept_files import KeptFiles
+from banks.iso20022.transport.pgp import Keyring
+from banks.iso20022.transport.upload_stages import DISCARD, Resolution, Stage, Upload
+from infra.failpoints import failpoint
+
+log = structlog.get_logger(__name__)
+
+File = Mapping[str, Any]
+
+_VANISHED = "its temporary file has vanished, so the bank may have collected or discarded it"
+_CHANGED = "its temporary file does not have the size that was uploaded"
+
+
+class Uploader:
+    """Takes archived payment files through the stages of their upload. Not thread-safe."""
+
+    def __init__(self, engine: Engine, profile: Profile, kept: KeptFiles, keyring: Keyring | None) -> None:
+        self._keyring = keyring
+        self._engine = engine
+        self._profile = profile
+        self._kept = kept
+        # Files that the bank has, and whose record could not be written yet.
+        self._delivered: set[str] = set()
+
+    def reconcile(self) -> list[tuple[File, Upload]]:
+        """Apply the archive's records, the bank's answers and operators' decisions; needs no login.
+
+        Returns the files that wait to be sent, oldest first.
+        """
+        with self._engine.begin() as connection:
+            files = upload_store.find_open_uploads(connection, self._kept.id)
+        uploads = [(file, self._reconcile(file)) for file in files]
+        return [(file, upload) for file, upload in uploads if self._needs_the_bank(file, upload)]
+
+    def _needs_the_bank(self, file: File, upload: Upload) -> bool:
+        if upload.stage is not Stage.NOT_STARTED:
+            return upload.stage in (Stage.STARTED, Stage.UPLOADED)
+        with self._engine.begin() as connection:
+            return not gate_store.is_stopped(connection, file["message_id"])
+
+    def _reconcile(self, file: File) -> Upload:
+        message_id = file["message_id"]
+        upload = self._kept.find_upload(message_id) or self._unrecorded(file)
+        if upload.step < file["upload_step"]:
+            problem = "the folder of kept files has an older record of its upload than the database"
+            upload = replace(upload, stage=Stage.UNKNOWN, step=file["upload_step"] + 1, problem=problem)
+            self._kept.record_upload(message_id, upload)
+        resolution = file["resolution"]
+        if (upload.step, upload.stage) != (file["upload_step"], file["upload_stage"]):
+            # A decision that a restore has brought back was about an earlier step.
+            resolution = None
+            with self._engine.begin() as connection:
+                upload_store.catch_up(connection, message_id, upload)
+                self._apply(connection, message_id, upload)
+        if upload.stage in (Stage.CANCELLED, Stage.DISCARDED):
+            return upload
+        if file["is_answered"] or message_id in self._delivered:
+            return self._submitted(message_id, upload)
+        if resolution == DISCARD:
+            is_unsent = upload.stage is Stage.NOT_STARTED
+            return self._advance(message_id, upload, Stage.DISCARDED) if is_unsent else upload
+        return upload if resolution is None else self._resolve(message_id, upload, Resolution(resolution))
+
+    def _unrecorded(self, file: File) -> Upload:
+        """Return the stage of a file without a record; earlier releases archived a file after its upload."""
+        return Upload(
+            Stage.SUBMITTED if file["stage"] == "handed_over" else Stage.UPLOADED,
+            size_bytes=self._kept.path(file["message_id"]).stat().st_size,
+            may_resend=False,
+        )
+
+    def _resolve(self, message_id: str, upload: Upload, resolution: Resolution) -> Upload:
+        log.warning("payment_file_resolved", message_id=message_id, resolution=resolution)
+        match resolution:
+            case Resolution.RECEIVED:
+                return self._submitted(message_id, upload)
+            case Resolution.CANCEL:
+                return self._advance(message_id, upload, Stage.CANCELLED)
+            case Resolution.RESEND if upload.may_resend:
+                return self._advance(message_id, upload, Stage.NOT_STARTED)
+            case Resolution.RESEND:
+                return self._unknown(message_id, upload, "it has no record of its upload and is not resent")
+            case _:
+                assert_never(resolution)
+
+    def send(self, session: Session, file: File, upload: Upload) -> bool:
+        """Run the remaining stages of a file that `reconcile` returned; return whether it is submitted.
+
+        Raises:
+            OSError: the attempt was interrupted; the next one finds out how far it got.
+        """
+        if upload.stage is not Stage.NOT_STARTED:
+            upload = self._inspect(session, file, upload)
+        if upload.stage is Stage.NOT_STARTED:
+            upload = self._upload(session, file, upload)
+        if upload.stage is Stage.UPLOADED:
+            upload = self._rename(session, file, upload)
+        return upload.stage is Stage.SUBMITTED
+
+    def _inspect(self, session: Session, file: File, upload: Upload) -> Upload:
+        """Find out what an interrupted attempt has left at the bank."""
+        message_id = file["message_id"]
+        if upload.is_direct:
+            return self._unknown(message_id, upload, "its upload under the final name was interrupted")
+        try:
+            size = session.size(_temporary_name(message_id))
+            is_renamed = size is None and session.size(self._name(file)) == upload.size_bytes
+        except Refused as error:
+            return self._unknown(message_id, upload, f"the server does not show what it has ({error})")
+        if is_renamed:
+            return self._submitted(message_id, upload)
+        if size == upload.size_bytes:
+            return self._advance(message_id, upload, Stage.UPLOADED)
+        if size is not None and upload.stage is Stage.STARTED and size < upload.size_bytes:
+            # Incomplete, and the bank has not collected it.
+            return self._advance(message_id, upload, Stage.NOT_STARTED)
+        return self._unknown(message_id, upload, _VANISHED if size is None else _CHANGED)
+
+    def _upload(self, session: Session, file: File, upload: Upload) -> Upload:
+        message_id = file["message_id"]
+        content = self._kept.path(message_id).read_bytes()
+        if self._keyring is not None:
+            content = self._keyring.encrypt(content, self._name(file))
+        is_direct = self._profile.sftp is not None and self._profile.sftp.submit == "direct"
+        upload = self._start(message_id, replace(upload, is_direct=is_direct, size_bytes=len(content)))
+        if upload.stage is not Stage.STARTED:
+            return upload
+        failpoint("payments: started")
+        try:
+            session.upload(self._name(file) if is_direct else _temporary_name(message_id), content)
+        except NothingSent:
+            self._advance(message_id, upload, Stage.NOT_STARTED)
+            raise
+        failpoint("payments: prepared")
+        if is_direct:
+            return self._submitted(message_id, upload)
+        return self._advance(message_id, upload, Stage.UPLOADED)
+
+    def _start(self, message_id: str, upload: Upload) -> Upload:
+        """Pass the point of no return, unless the file may not leave now. Every attempt begins here."""
+        payments = {one.end_to_end_id for one in read_payment_file(self._kept.path(message_id)).payments}
+        with self._engine.begin() as connection:
+            # A stop either has committed and is seen here, or waits and finds the upload started.
+            gate_store.block_stops(connection)
+            if upload_store.has_open_data_loss(connection) or gate_store.is_stopped(connection, message_id):
+                return upload
+            if payments == find_pending(connection, message_id):
+                return self._record(connection, message_id, upload, Stage.STARTED)
+        return self._unknown(message_id, upload, "some of its payments have ended or are in another file")
+
+    def _rename(self, session: Session, file: File, upload: Upload) -> Upload:
+        message_id = file["message_id"]
+        failpoint("payments: uploaded")
+        try:
+            session.rename(_temporary_name(message_id), self._name(file))
+        except Refused as error:
+            problem = f"it was uploaded, but could not be renamed ({error}); the bank may have collected it"
+            return self._unknown(message_id, upload, problem)
+        failpoint("payments: released")
+        return self._submitted(message_id, upload)
+
+    def _submitted(self, message_id: str, upload: Upload) -> Upload:
+        """Record that the bank has a file: in the archive first, since the database may be unavailable."""
+        self._delivered.add(message_id)
+        upload = replace(upload, stage=Stage.SUBMITTED, step=upload.step + 1, problem=None)
+        self._kept.record_upload(message_id, upload)
+        self._delivered.discard(message_id)
+        failpoint("payments: submitted")
+        with self._engine.begin() as connection:
+            upload_store.catch_up(connection, message_id, upload)
+            self._apply(connection, message_id, upload)
+        log.info("payment_file_handed_over", message_id=message_id)
+        return upload
+
+    def _unknown(self, message_id: str, upload: Upload, problem: str) -> Upload:
+        upload = self._advance(message_id, upload, Stage.UNKNOWN, problem)
+        log.error("payment_file_outcome_unknown", message_id=message_id, problem=problem)
+        return upload
+
+    def _advance(self, message_id: str, upload: Upload, stage: Stage, problem: str | None = None) -> Upload:
+        with self._engine.begin() as connection:
+            return self._record(connection, message_id, upload, stage, problem)
+
+    def _record(
+        self,
+        connection: Connection,
+        message_id: str,
+        upload: Upload,
+        stage: Stage,
+        problem: str | None = None,
+    ) -> Upload:
+        """Record the next stage in the journal, and in the archive before the journal commits.
+
+        Raises:
+            OSError: the archive can't be written, or a restore or another connector has changed the journal.
+        """
+        upload = replace(upload, stage=stage, step=upload.step + 1, problem=problem)
+        if not upload_store.advance(connection, message_id, upload):
+            problem = "a restore or another connector changed its record during the upload"
+            self._kept.record_upload(message_id, replace(upload, stage=Stage.UNKNOWN, problem=problem))
+            raise OSError(f"payment file {message_id}: {problem}")
+        self._kept.record_upload(message_id, upload)
+        self._apply(connection, message_id, upload)
+        return upload
+
+    def _apply(self, connection: Connection, message_id: str, upload: Upload) -> None:
+        """Bring a file's payments into line with a stage that the archive has recorded."""
+        if upload.stage is Stage.CANCELLED:
+            upload_store.reject_payments(connection, message_id)
+        if upload.stage is Stage.DISCARDED:
+            gate_store.free_payments(connection, message_id)
+        if upload.stage in (Stage.SUBMITTED, Stage.CANCELLED):
+            upload_store.erase_payees(connection, message_id)
+
+    def _name(self, file: File) -> str:
+        return self._profile.folders.name.format(
+            message_id=file["message_id"],
+            account="".join(filter(str.isalnum, file["account"])),
+            day=f"{file['execution_day']:%Y%m%d}",
+            service_level=file["service_level"] or self._profile.payments.service_level or "",
+        )
+
+
+def _temporary_name(message_id: str) -> str:
+    # Independent of the final name, because the profile's name pattern may change before the rename.
+    return unfinished_name(f"{message_id}.xml")

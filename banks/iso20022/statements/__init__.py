@@ -1,0 +1,1 @@
+"""Statements in: reads the bank's statements and status reports, and books each entry once."""

@@ -1,0 +1,563 @@
+"""
+Books the statements of a file: skips entries that were booked before, and closes each statement.
+
+An account's entries are published from one format only; the others update the status of our transfers, and
+camt.054 supplies the transactions of batches. The same entry appears in several formats, and matching them
+by guesswork could book money twice.
+"""
+
+import json
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import date
+from functools import partial
+from itertools import groupby
+from pathlib import Path
+
+import structlog
+from sqlalchemy import Connection
+
+from banks.iso20022.book import payer_context
+from banks.iso20022.formats.entries import Entry, EntryFormat
+from banks.iso20022.formats.messages import Unreadable
+from banks.iso20022.formats.references import ReferenceFinder
+from banks.iso20022.payments import store
+from banks.iso20022.profile import Profile
+from banks.iso20022.statements import reading_store
+from banks.iso20022.statements.continuity import ReadStatement, adjoining, complete_statements
+from banks.iso20022.statements.decisions import Rules
+from banks.iso20022.statements.duplicates import (
+    BookedEntries,
+    BookedEntry,
+    has_bank_id,
+    identity_of,
+    references_of,
+    statement_line,
+)
+from banks.iso20022.statements.lines import FIRST_LINES, MAX_ID, LineWriter, printable, version_id
+from banks.iso20022.statements.overlaps import Overlaps, Tally, with_nearby_days
+from banks.iso20022.statements.surveys import Survey, balance_warning, read_statements, survey
+from banks.iso20022.transport.kept_files import write_durably
+from infra.crypto.encryption import DecryptionFailed, Vault
+from ledger.references import comparable
+
+log = structlog.get_logger(__name__)
+
+_BATCH = 500
+_SHOWN_WARNINGS = 5
+
+
+@dataclass(slots=True)
+class _Summary:
+    """The result of reading a file, for `bank files`."""
+
+    lines: int = 0
+    is_booked: bool = False
+    notes: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+
+    def describe(self, entries: int) -> str:
+        parts = [f"{self.lines} lines booked from {entries} entries"] if self.is_booked else []
+        parts += [*dict.fromkeys(self.notes)][:_SHOWN_WARNINGS]
+        parts += [f"warning: {warning}" for warning in self.warnings[:_SHOWN_WARNINGS]]
+        if more := len(self.warnings[_SHOWN_WARNINGS:]):
+            parts.append(f"{more} more warnings are in the log")
+        return "; ".join(parts)
+
+
+class StatementBook:
+    """Books statements in the caller's transaction."""
+
+    def __init__(self, profile: Profile, vault: Vault) -> None:
+        terms = profile.statements
+        self._profile = profile
+        self._vault = vault
+        self._rules = Rules(
+            references=ReferenceFinder(terms.references, respells=terms.ignore_separators),
+            accounts=frozenset(comparable(account.id) for account in profile.accounts),
+            charge_codes=frozenset(terms.charge_codes),
+            interest_codes=frozenset(terms.interest_codes),
+        )
+        self._files_of_0_2 = _files_of_release(profile, "0.2")
+        self._files_of_0_3 = _files_of_release(profile, "0.3")
+        self._files_of_0_4 = _files_of_release(profile, "0.4")
+        self._exact_references = ReferenceFinder(terms.references, is_exact=True)
+
+    def book(
+        self, connection: Connection, path: Path, file: str, surveys: Sequence[Survey]
+    ) -> dict[str, object]:
+        """Book a camt or MT940 file; return a summary for `bank files`."""
+        size = path.stat().st_size
+        is_of_0_2 = self._files_of_0_2.get(file) == size
+        is_of_0_3 = is_of_0_2 or self._files_of_0_3.get(file) == size
+        current = self._rules
+        if is_of_0_3 or self._files_of_0_4.get(file) == size:
+            current = replace(current, references=self._exact_references)
+        rules = replace(current, as_release_0_2=is_of_0_2, as_release_0_3=is_of_0_3)
+        overlaps = Overlaps(connection, self._profile, file)
+        if not is_of_0_3:
+            overlaps.compare(surveys)
+        summary = _Summary(notes=overlaps.notes, warnings=overlaps.warnings)
+        batches = _in_batches(read_statements(path, self._profile))
+        for position, surveyed in enumerate(surveys):
+            writer = LineWriter(connection, self._vault, rules, surveyed, file)
+            tally = overlaps.tallies[file].get(position)
+            reading = _Reading(connection, self._vault, rules, surveyed, file, writer, summary, tally)
+            reading.read(iter(batches.__next__, []))
+            summary.lines += writer.lines
+        for earlier, tallies in overlaps.tallies.items():
+            if earlier != file:
+                self._book_proven(connection, earlier, tallies, summary, current)
+        overlaps.save()
+        _complete_paged_statements(connection, summary)
+        for warning in summary.warnings:
+            log.warning("bank_statement_warning", file=file, sentence=warning)
+        entries = sum(surveyed.entries for surveyed in surveys)
+        return {"statements": len(surveys), "entries": entries, "sentence": summary.describe(entries)}
+
+    def _book_proven(
+        self, connection: Connection, file: str, tallies: Mapping[int, Tally], summary: _Summary, rules: Rules
+    ) -> None:
+        """Book the entries of an earlier file that were taken for repeats, and are now proven not to be."""
+        path, keep_alive = self._profile.folders.done / file, partial(reading_store.keep_alive, connection)
+        try:
+            surveys = survey(path, self._profile, keep_alive)
+        except (FileNotFoundError, Unreadable):
+            surveys = []
+        if any(
+            surveys[at].movements != one.extract.entries if surveys[at:] else True
+            for at, one in tallies.items()
+        ):
+            summary.warnings.append(
+                f"{file} has entries that are not booked yet, but can't be read from the folder done:"
+                " deliver a statement of its days again"
+            )
+            return
+        batches, lines = _in_batches(read_statements(path, self._profile)), 0
+        for position, surveyed in enumerate(surveys):
+            if position not in tallies:
+                for _ in iter(batches.__next__, []):
+                    keep_alive()
+                continue
+            writer = LineWriter(connection, self._vault, rules, surveyed, file)
+            reading = _Reading(
+                connection, self._vault, rules, surveyed, file, writer, _Summary(), tallies[position]
+            )
+            reading.read(iter(batches.__next__, []))
+            lines += writer.lines
+        summary.notes.append(f"{lines} lines booked from {file}, which this file shows to be no repeats")
+
+
+@dataclass(slots=True)
+class _Reading:
+    """The state of booking one statement, report or notification; amounts are minor units."""
+
+    connection: Connection
+    vault: Vault
+    rules: Rules
+    surveyed: Survey
+    file: str
+    writer: LineWriter
+    summary: _Summary
+    # Decides about the entries without a bank id; None where they are identified by their line id alone.
+    tally: Tally | None
+    # If a statement is read again with more entries, the new entries get their own statement id.
+    stored_id: str = ""
+    before: store.Row | None = None
+    nearby: Sequence[store.Row] = ()
+    # This page's row, if the file is read a second time while the page waits for others.
+    waiting_page: store.Row | None = None
+    # The account's statements of the nearby days: those that may share entries with this one, those that
+    # cannot according to the balances, and this statement's other pages.
+    overlapping: set[str] = field(default_factory=set)
+    separate: set[str] = field(default_factory=set)
+    other_pages: set[str] = field(default_factory=set)
+    booked: BookedEntries | None = None
+    net_minor: int = 0
+    # The number of entries read so far; of those, the new ones, and the repeats found by counting.
+    entries: int = 0
+    new: int = 0
+    counted: int = 0
+    # Entries booked before: their sum, their number by statement, and their ids until `booked` is loaded.
+    known_minor: int = 0
+    known: Counter[str] = field(default_factory=Counter)
+    known_names: list[str] = field(default_factory=list)
+    # Occurrences per entry identity: two identical entries are two bookings.
+    seen: Counter[bytes] = field(default_factory=Counter)
+
+    def read(self, batches: Iterator[list[Entry]]) -> None:
+        statement, book_by = self.surveyed.statement, self.surveyed.book_by
+        books = statement.format is book_by
+        closes = statement.format is (EntryFormat.STATEMENT if self._by_notifications else book_by)
+        if self.surveyed.is_ignored:
+            self.summary.notes.append(f"empty statement in {statement.currency} ignored: not in the profile")
+            books = closes = False
+        elif not books:
+            self.summary.notes.append(f"no entries booked from {statement.format}: `book_by` is {book_by}")
+        if (books or closes) and not self._begin():
+            books = closes = False
+        if not books:
+            self._apply_unbooked(batches)
+        else:
+            if self.tally is not None:
+                self.tally.is_read = True
+                # These lines are accounted for, so no other entry of this statement repeats them.
+                keys = {key for key, _ in self.tally.extract.entries}
+                self.known_names += [line for key in keys for line in self.tally.lines.get(key, ())]
+            for batch in batches:
+                self._book(batch)
+            self.summary.is_booked = True
+            self.summary.warnings += self._entry_warnings()
+        if closes:
+            self._close()
+
+    @property
+    def _by_notifications(self) -> bool:
+        return self.surveyed.book_by is EntryFormat.NOTIFICATION
+
+    def _statement_id(self, day: date | None = None) -> str:
+        """Build the stored statement id from its date: banks reuse ids and number pages inconsistently."""
+        statement = self.surveyed.statement
+        if day is not None:
+            # Lines arrive in notifications before their statement is known, so the day serves as its id.
+            return f"{day:%Y%m%d}"
+        page = f".p{statement.page}" if statement.is_paged or statement.page > 1 else ""
+        if self._by_notifications:
+            return f"{statement.last_day:%Y%m%d}{page}"
+        return f"{statement.id_day:%Y%m%d}-{printable(statement.statement_id)}{page}"[:MAX_ID]
+
+    def _as_read(self) -> ReadStatement:
+        one = self.surveyed.statement
+        return ReadStatement(
+            *(self._statement_id(), one.currency, one.first_day, one.last_day, one.sequence, one.page),
+            *(one.opening_minor, one.closing_minor, self.surveyed.net_minor),
+        )
+
+    def _begin(self) -> bool:
+        """Load the neighbouring statements; return False if these days were booked from another format."""
+        statement = self.surveyed.statement
+        self.stored_id = self._statement_id()
+        self.before = reading_store.find_statement(self.connection, statement.account, self.stored_id)
+        if self.before is not None:
+            self.stored_id = version_id(self.stored_id, self.before["versions"] + 1)
+        days = [statement.first_day, statement.last_day, *self.surveyed.days]
+        nearby = reading_store.find_statements_between(
+            self.connection, statement.account, *with_nearby_days(days)
+        )
+        self.nearby = nearby
+        own = (self.file, statement.statement_id, statement.page, True)
+        for row in nearby if self.tally is not None and self.tally.is_earlier else ():
+            if (row["file"], row["page_of"], row["page"], row["awaits_pages"]) == own:
+                self.waiting_page, self.stored_id = row, row["statement_id"]
+        self.separate = adjoining(self._as_read(), [*map(reading_store.as_read_statement, nearby)])
+        if statement.is_paged and self.before is None and not self.rules.as_release_0_2:
+            pages = [
+                row for row in nearby if row["awaits_pages"] and row["page_of"] == statement.statement_id
+            ]
+            self.other_pages = {row["statement_id"] for row in pages if row["last_day"] == statement.last_day}
+        self.overlapping = {row["statement_id"] for row in nearby} - self.separate - self.other_pages
+        self.overlapping |= {self._statement_id(day) for day in self.surveyed.days}
+        other_currency = next(
+            (r["currency"] for r in nearby if r["currency"] not in (statement.currency, "")), ""
+        )
+        if other_currency and self.surveyed.is_listed:
+            raise Unreadable(
+                f"is in {statement.currency}, and this account's earlier statements are in {other_currency}:"
+                f" list its {other_currency} account first in the profile"
+            )
+        return not self._is_booked_in_another_format(nearby)
+
+    def _is_booked_in_another_format(self, nearby: Sequence[store.Row]) -> bool:
+        """Whether this statement's days were already booked from another format, before `book_by` changed.
+
+        Entry ids differ between formats, so duplicates would go undetected. A partial overlap raises
+        `Unreadable`.
+        """
+        statement = self.surveyed.statement
+        others = [
+            row
+            for row in nearby
+            if (row["format"] == EntryFormat.MT940) != (statement.format is EntryFormat.MT940)
+            and row["statement_id"] in self.overlapping
+            and (row["entries"] or row["net_minor"])
+            and row["first_day"] <= statement.last_day
+            and statement.first_day <= row["last_day"]
+        ]
+        if not others:
+            return False
+        message = (
+            f"statement {statement.statement_id} overlaps days that were booked from {others[0]['format']}"
+        )
+        if statement.opening_minor is not None and not (
+            any(row["opening_minor"] == statement.opening_minor for row in others)
+            and any(row["closing_minor"] == statement.closing_minor for row in others)
+        ):
+            raise Unreadable(f"{message}; ask the bank for a statement of the other days only")
+        self.summary.notes.append(f"{message}, and is not booked again")
+        return True
+
+    # --- entries ---
+
+    def _book(self, entries: Sequence[Entry]) -> None:
+        tally, indexed = self.tally, dict(enumerate(entries, start=self.entries))
+        self.entries += len(entries)
+        # A long run of repeats needs no query.
+        reading_store.keep_alive(self.connection)
+        names, stored = self._identify(indexed)
+        self.known_names += [name for name in names.values() if name in stored]
+        booked = self._booked_entries(entries) if len(stored) < len(names) else None
+        new = []
+        for index, entry in indexed.items():
+            if index not in names:
+                self.counted += 1
+                self.known_minor += entry.signed_minor
+                continue
+            name = names[index]
+            earlier = stored.get(name)
+            if earlier is None and booked is not None and (repeated := booked.take(entry)) is not None:
+                earlier, name = repeated.statement_id, repeated.name
+            if tally is not None:
+                tally.record(index, name)
+            if earlier is None:
+                day = entry.booked_on if self._by_notifications else None
+                new.append((entry, name, self.stored_id if day is None else self._statement_id(day)))
+                self.net_minor += entry.signed_minor
+            else:
+                self.known[earlier] += 1
+                self.known_minor += entry.signed_minor
+        self.new += len(new)
+        with_breakdowns = self.surveyed.book_by is EntryFormat.STATEMENT and not self.rules.as_release_0_2
+        self.writer.book(new, with_breakdowns=with_breakdowns)
+
+    def _identify(self, entries: Mapping[int, Entry]) -> tuple[dict[int, str], dict[str, str]]:
+        """Return the ids of the entries not counted as repeats, and the statement id of each stored one."""
+        tally = self.tally
+        names: dict[int, str] = {}
+        stored: dict[str, str] = {}
+        pending = [*entries]
+        while pending:
+            for index in pending:
+                name = self._next_id(entries[index])
+                if tally is None or not tally.is_repeated(index):
+                    # The count has proven a further booking, so it needs an id that is still free.
+                    while tally is not None and name in tally.names:
+                        name = self._next_id(entries[index])
+                    names[index] = name
+            pending = [index for index in pending if index in names]
+            asked = [names[index] + ending for index in pending for ending in FIRST_LINES]
+            found = reading_store.find_stored(self.connection, asked)
+            stored |= {line.partition(".")[0]: found[line] for line in reversed(asked) if line in found}
+            # An identical entry on another page is a further booking, and takes the next ordinal.
+            pending = [
+                index
+                for index in pending
+                if stored.get(names[index]) in self.other_pages and not has_bank_id(entries[index])
+            ]
+        return names, {name: stored[name] for name in names.values() if name in stored}
+
+    def _next_id(self, entry: Entry) -> str:
+        surveyed, day = self.surveyed, entry.id_day
+        identity = identity_of(
+            entry, surveyed.number, surveyed.scope(day), by_entry_reference=self.rules.as_release_0_2
+        )
+        self.seen[identity] += 1
+        return statement_line(identity, day, self.seen[identity])
+
+    def _booked_entries(self, entries: Sequence[Entry]) -> BookedEntries:
+        """Return the stored entries that this statement may duplicate under another id; loaded up front."""
+        if self.booked is None:
+            references = None
+            if self.surveyed.entries <= _BATCH:
+                references = {reference for entry in entries for reference in references_of(entry)}
+            found = reading_store.find_booked_entries(
+                self.connection,
+                self.surveyed.statement.account,
+                self.overlapping,
+                days=self.surveyed.days,
+                references=references,
+            )
+            self.booked = BookedEntries(found, self._payer_of)
+        while self.known_names:
+            self.booked.remove(self.known_names.pop())
+        return self.booked
+
+    def _payer_of(self, booked: BookedEntry) -> str:
+        if booked.payer is None:
+            return ""
+        try:
+            _, account, *_ = json.loads(
+                self.vault.decrypt(booked.payer, payer_context(booked.statement_line))
+            )
+        except DecryptionFailed:
+            return ""
+        return str(account)
+
+    def _entry_warnings(self) -> Iterator[str]:
+        yield from self.surveyed.entry_warnings()
+        statement_id = self.surveyed.statement.statement_id
+        if repeated := sum(self.known[other] for other in self.separate | self.other_pages):
+            yield (
+                f"statement {statement_id}: {repeated} entries were not booked, because an adjoining"
+                " statement has entries with the same bank reference, day and amount"
+            )
+        if self.writer.unsplit:
+            yield f"statement {statement_id}: batches with missing transactions: {self.writer.unsplit}"
+
+    def _apply_unbooked(self, batches: Iterator[list[Entry]]) -> None:
+        """Process entries in a format that is not booked: settle transfers and store camt.054 details."""
+        formats = (self.surveyed.statement.format, self.surveyed.book_by)
+        has_breakdowns = (
+            formats == (EntryFormat.NOTIFICATION, EntryFormat.STATEMENT) and not self.rules.as_release_0_2
+        )
+        references: set[str] = set()
+        for batch in batches:
+            self.writer.settle(batch)
+            if has_breakdowns:
+                self.writer.keep_breakdowns(batch)
+                references |= {entry.servicer_reference for entry in batch if entry.servicer_reference}
+        if has_breakdowns and (split := self.writer.split_booked_batches(references)):
+            self.summary.notes.append(f"booked batches split into their transactions: {split}")
+
+    # --- the statement ---
+
+    def _close(self) -> None:
+        """Store the statement's header and balances, if it contains anything new."""
+        statement, before = self.surveyed.statement, self.before
+        opening = statement.opening_minor
+        if not statement.is_paged and (
+            warning := balance_warning(
+                statement.statement_id,
+                statement.currency,
+                opening,
+                statement.closing_minor,
+                self.surveyed.net_minor,
+            )
+        ):
+            self.summary.warnings.append(warning)
+        self._check_revision()
+        # After a gap it is stored even without new entries, so that the gap raises an alert.
+        is_after_gap = self.tally is not None and self.tally.is_after_gap
+        if not (self.new or is_after_gap) and (before is not None or self.known or self.counted):
+            return
+        if self.waiting_page is not None:
+            reading_store.add_to_page(
+                self.connection, statement.account, self.stored_id, self.new, self.net_minor
+            )
+            return
+        opening, closing = self._balances()
+        row = {
+            "account": statement.account,
+            "statement_id": self.stored_id,
+            "sequence": statement.sequence,
+            "page": statement.page,
+            "first_day": statement.first_day,
+            "last_day": statement.last_day,
+            "currency": statement.currency,
+            "opening_minor": opening,
+            "closing_minor": closing,
+            "net_minor": self.surveyed.net_minor if self._by_notifications else self.net_minor,
+            "entries": self.new,
+            "file": self.file,
+            "format": self.surveyed.book_by,
+            "page_of": statement.statement_id if statement.is_paged else None,
+            "is_first_page": statement.is_first_page,
+            "is_last_page": statement.is_last_page,
+            "awaits_pages": statement.is_paged,
+        }
+        store.insert_rows(self.connection, "statements", [row], returning="statement_id")
+        if statement.is_paged:
+            self.summary.notes.append(
+                f"page {statement.page} of statement {statement.statement_id}, closed once it is complete"
+            )
+
+    def _check_revision(self) -> None:
+        """Refuse a statement that the bank has issued again without some of its entries."""
+        before = self.before
+        # With adjoining balances it is another statement under the same id.
+        if before is None or before["statement_id"] in self.separate:
+            return
+        found = self.known[before["statement_id"]] + self.counted
+        if found < before["entries"] and not (self.tally is not None and self.tally.is_other_period):
+            raise Unreadable(
+                f"statement {self.surveyed.statement.statement_id} was read before, with"
+                f" {before['entries']} entries of which it now has {found}"
+            )
+
+    def _balances(self) -> tuple[int | None, int | None]:
+        """Return the balances before and after the new entries, without those that were booked before."""
+        statement = self.surveyed.statement
+        opening, closing = statement.opening_minor, statement.closing_minor
+        if opening is None:
+            return None, closing
+        usual = opening + self.known_minor
+        if self.known_minor and usual + self.net_minor == closing and not self._by_notifications:
+            # Later parts of the statement may have arrived first: the new entries then fill a gap.
+            later = [row for row in self.nearby if row["last_day"] >= statement.last_day]
+            starts = {row["opening_minor"] for row in later}
+            if usual not in {row["closing_minor"] for row in self.nearby} or usual in starts:
+                for start in (opening, *(row["closing_minor"] for row in later)):
+                    if start is not None and start not in starts and start + self.net_minor in starts:
+                        return start, start + self.net_minor
+        return usual, closing
+
+
+def _complete_paged_statements(connection: Connection, summary: _Summary) -> None:
+    """Mark each multi-page statement whose pages have all arrived as ready to publish."""
+    rows = reading_store.find_around_waiting_pages(connection)
+    message_pages = {(row["last_day"], row["page"]) for row in rows if row["page_of"] is not None}
+    for account, of_account in groupby(rows, key=lambda row: row["account"]):
+        by_id = {row["statement_id"]: row for row in of_account}
+        statements = [*map(reading_store.as_read_statement, by_id.values())]
+        for pages in complete_statements(statements, message_pages):
+            first, last = pages[0], pages[-1]
+            net_minor = sum(page.entries_minor for page in pages)
+            balances = (first.opening_minor, last.closing_minor, net_minor)
+            if warning := balance_warning(last.page_of or last.statement_id, last.currency, *balances):
+                summary.warnings.append(warning)
+            if by_id[last.statement_id]["format"] != EntryFormat.NOTIFICATION:
+                reading_store.complete_pages(connection, account, pages)
+                continue
+            # Lines from notifications name their day and no page, so the pages become one statement.
+            day = {
+                **by_id[last.statement_id],
+                "statement_id": f"{last.last_day:%Y%m%d}",
+                "awaits_pages": False,
+            }
+            day |= {
+                "first_day": first.first_day,
+                "opening_minor": first.opening_minor,
+                "net_minor": net_minor,
+            }
+            reading_store.delete_statements(connection, account, [page.statement_id for page in pages])
+            store.insert_rows(connection, "statements", [day], returning="statement_id")
+
+
+def _files_of_release(profile: Profile, release: str) -> dict[str, int]:
+    """
+    Return the sizes of the files that were in `done` when a release with newer rules first started, by name.
+
+    After a database restore these files are read again. Holdfast may still have their lines, so they must be
+    split and identified as they were the first time. The list is in `kept`, which outlives a restore.
+    """
+    note = profile.folders.kept / f".read-by-{release}.json"
+    if not note.exists():
+        sizes = {path.name: path.stat().st_size for path in profile.folders.done.iterdir()}
+        write_durably(note, json.dumps(sizes).encode())
+    return dict(json.loads(note.read_bytes()))
+
+
+def _in_batches(read: Iterator[tuple[object, Entry | None]]) -> Iterator[list[Entry]]:
+    """Yield the booked entries in batches, and an empty one at the end of each statement."""
+    batch: list[Entry] = []
+    for _, entry in read:
+        if entry is not None:
+            if entry.is_booked and entry.amount_minor:
+                batch.append(entry)
+            if len(batch) < _BATCH:
+                continue
+        if batch:
+            yield batch
+            batch = []
+        if entry is None:
+            yield []

@@ -1,0 +1,259 @@
+"""Pure rules that check the continuity of an account's statements.
+
+Each statement must open with the previous one's closing balance. If it does not, an entry is missing or was
+reported twice.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import date
+from enum import StrEnum
+from itertools import groupby
+from typing import Protocol
+
+from banks.iso20022.calendars import BankDays
+from banks.iso20022.formats.amounts import decimal_text
+
+
+class Break(StrEnum):
+    """The kinds of inconsistency between statements or within one."""
+
+    GAP = "gap"
+    OVERLAP = "overlap"
+    MISSING_DAY = "missing_day"
+    DOES_NOT_ADD_UP = "does_not_add_up"
+
+
+@dataclass(frozen=True, slots=True)
+class ReadStatement:
+    """A statement that was read; minor units, `entries_minor` is credits less debits."""
+
+    statement_id: str
+    currency: str
+    first_day: date
+    last_day: date
+    sequence: int | None
+    page: int
+    opening_minor: int | None
+    closing_minor: int | None
+    entries_minor: int
+    # For a page: the bank's statement id, its position as in `Statement`, and whether pages are missing.
+    page_of: str | None = None
+    is_first_page: bool | None = True
+    is_last_page: bool | None = True
+    awaits_pages: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    what: Break
+    statement_id: str
+    message: str
+
+
+class Extent(Protocol):
+    """A statement's days, number and balances."""
+
+    @property
+    def first_day(self) -> date: ...
+    @property
+    def last_day(self) -> date: ...
+    @property
+    def sequence(self) -> int | None: ...
+    @property
+    def opening_minor(self) -> int | None: ...
+    @property
+    def closing_minor(self) -> int | None: ...
+
+
+def is_gap_explained(before: Extent, after: Extent, *, every_business_day: bool) -> bool:
+    """
+    Whether the bank issued no statement for the business days between two statements.
+
+    The balances must continue. Consecutive numbers then prove it, and a skipped number disproves it. Numbers
+    that are absent or start again prove nothing, so the bank must be one that leaves out days.
+    """
+    balances = (before.closing_minor, after.opening_minor)
+    if None not in balances and balances[0] != balances[1]:
+        return False
+    if before.sequence is None or after.sequence is None or after.sequence <= before.sequence:
+        return not every_business_day
+    return after.sequence == before.sequence + 1
+
+
+def own_problem(statement: ReadStatement) -> Problem | None:
+    """Check that a statement's entries account for the change from its opening to its closing balance."""
+    opening, closing = statement.opening_minor, statement.closing_minor
+    if opening is None or closing is None or opening + statement.entries_minor == closing:
+        return None
+    missing = decimal_text(closing - opening - statement.entries_minor, statement.currency)
+    return Problem(
+        Break.DOES_NOT_ADD_UP,
+        statement.statement_id,
+        f"statement {statement.statement_id} of {statement.last_day}: its entries and its balances differ by"
+        f" {missing} {statement.currency}",
+    )
+
+
+def in_order(statements: Sequence[ReadStatement]) -> list[ReadStatement]:
+    """Put statements of one account in the order in which the bank made them."""
+    ordered: list[ReadStatement] = []
+    by_number = sorted(statements, key=lambda s: (s.last_day, s.first_day, s.sequence or 0, s.page))
+    for _, of_day in groupby(by_number, key=lambda s: s.last_day):
+        # Numbers are optional, so the balances decide within a day.
+        left = [*of_day]
+        while left:
+            ends = {ordered[-1].closing_minor} if ordered else _starts(left)
+            ordered.append(left.pop(next((n for n, one in enumerate(left) if one.opening_minor in ends), 0)))
+    return ordered
+
+
+def _starts(statements: Sequence[ReadStatement]) -> set[int | None]:
+    closings = {one.closing_minor for one in statements if one.closing_minor != one.opening_minor}
+    return {one.opening_minor for one in statements} - closings
+
+
+def adjoining(statement: ReadStatement, others: Sequence[ReadStatement]) -> set[str]:
+    """Return the ids of the statements that chain to this one by opening and closing balances.
+
+    They come before or after it, so they cannot contain any of its entries.
+    """
+    opening, closing = statement.opening_minor, statement.closing_minor
+    if opening is None or closing is None or opening == closing:
+        return set()
+    by_opening, by_closing = defaultdict(list), defaultdict(list)
+    for one in others:
+        overlaps = one.first_day <= statement.last_day and statement.first_day <= one.last_day
+        # A statement of the same days with the same opening or closing balance is another version of this
+        # one.
+        is_version = one.opening_minor == opening or one.closing_minor == closing
+        is_empty = one.opening_minor == one.closing_minor
+        if None not in (one.opening_minor, one.closing_minor) and not (
+            overlaps and is_version and not is_empty
+        ):
+            by_opening[one.opening_minor].append(one)
+            by_closing[one.closing_minor].append(one)
+    before, after = [statement], [statement]
+    for one in before:
+        before += [s for s in by_closing.pop(one.opening_minor, ()) if s.last_day <= one.first_day]
+    for one in after:
+        after += [s for s in by_opening.pop(one.closing_minor, ()) if one.last_day <= s.first_day]
+    return {one.statement_id for one in (*before[1:], *after[1:])}
+
+
+def complete_statements(
+    statements: Sequence[ReadStatement], message_pages: set[tuple[date, int]]
+) -> Iterator[list[ReadStatement]]:
+    """Yield the pages of each multi-page statement that has now fully arrived, with per-page balances.
+
+    Args:
+        statements: one account's waiting pages, and its statements of the days around them.
+        message_pages: the day and number of every page that was read, of any account.
+    """
+    closed = [one for one in statements if not one.awaits_pages]
+    for pages in _runs([one for one in statements if one.awaits_pages]):
+        first, last = pages[0], pages[-1]
+        opening, closing = first.opening_minor, last.closing_minor
+        adds_up = opening is not None and opening + sum(page.entries_minor for page in pages) == closing
+        begins = first.is_first_page or (first.is_first_page is None and adds_up)
+        begins = begins or any(_joins(one, first) for one in closed)
+        is_followed = (last.last_day, last.page + 1) in message_pages
+        ends = last.is_last_page or (last.is_last_page is None and adds_up and is_followed)
+        ends = ends or any(_joins(last, one) for one in closed)
+        if begins and ends:
+            yield _with_balances(pages, adds_up=adds_up)
+
+
+def _joins(before: ReadStatement, after: ReadStatement) -> bool:
+    is_joined = before.closing_minor is not None and before.closing_minor == after.opening_minor
+    return is_joined and before.last_day <= after.last_day
+
+
+def _runs(pages: Sequence[ReadStatement]) -> Iterator[list[ReadStatement]]:
+    """Group pages into consecutive sequences: by page number or, if their ids differ, by balance."""
+    ordered = sorted(pages, key=lambda s: (s.last_day, not s.is_first_page, s.page))
+    by_number, by_opening = defaultdict(list), defaultdict(list)
+    for page in ordered:
+        by_number[page.page_of, page.last_day, page.page].append(page)
+        by_opening[page.opening_minor].append(page)
+    used: set[str] = set()
+    for head in ordered:
+        run: list[ReadStatement] = []
+        current: ReadStatement | None = head
+        while current is not None and current.statement_id not in used:
+            run.append(current)
+            used.add(current.statement_id)
+            numbered = by_number[current.page_of, current.last_day, current.page + 1]
+            joined = [] if numbered else [s for s in by_opening[current.closing_minor] if _joins(current, s)]
+            following = [
+                one
+                for one in (*numbered, *joined)
+                if one.statement_id not in used and not one.is_first_page
+                if one.page_of != current.page_of or one.page <= current.page + 1
+            ]
+            current = following[0] if following and not current.is_last_page else None
+        if run:
+            yield run
+
+
+def _with_balances(pages: Sequence[ReadStatement], *, adds_up: bool) -> list[ReadStatement]:
+    """Compute the balances between pages: banks omit them, or repeat the statement's on every page."""
+    balance = pages[0].opening_minor
+    has_own = all(None not in (page.opening_minor, page.closing_minor) for page in pages)
+    if balance is None or (has_own and not adds_up):
+        return [*pages]
+    computed = []
+    for page in pages[:-1]:
+        computed.append(replace(page, opening_minor=balance, closing_minor=balance + page.entries_minor))
+        balance += page.entries_minor
+    return [*computed, replace(pages[-1], opening_minor=balance)]
+
+
+def find_problems(
+    statements: Sequence[ReadStatement], days: BankDays, *, every_business_day: bool, until: date
+) -> Iterator[Problem]:
+    """Yield the gaps and balance mismatches in one account's statements.
+
+    Args:
+        statements: all that were read, in any order.
+        days: the bank's calendar.
+        every_business_day: whether the bank issues a statement even for a day without entries.
+        until: the first day of which no statement is expected yet.
+    """
+    before: ReadStatement | None = None
+    for statement in in_order(statements):
+        problem = own_problem(statement)
+        if problem is not None:
+            yield problem
+        if before is not None:
+            yield from _between(before, statement, days, every_business_day=every_business_day)
+        before = statement
+    if before is not None and every_business_day:
+        yield from _missing(before, until, days)
+
+
+def _between(
+    before: ReadStatement, after: ReadStatement, days: BankDays, *, every_business_day: bool
+) -> Iterator[Problem]:
+    if not is_gap_explained(before, after, every_business_day=every_business_day):
+        yield from _missing(before, after.first_day, days)
+    if before.closing_minor is None or after.opening_minor is None:
+        return
+    if before.closing_minor == after.opening_minor:
+        return
+    overlaps = after.first_day <= before.last_day and after.opening_minor == before.opening_minor
+    difference = decimal_text(after.opening_minor - before.closing_minor, after.currency)
+    yield Problem(
+        Break.OVERLAP if overlaps else Break.GAP,
+        after.statement_id,
+        (
+            f"statement {after.statement_id} of {after.last_day} opens {difference} {after.currency} "
+            f"away from the closing balance of {before.statement_id} of {before.last_day}"
+        ),
+    )
+
+
+def _missing(before: ReadStatement, until: date, days: BankDays) -> Iterator[Problem]:
+    for day in days.business_days(before.last_day, until):
+        yield Problem(Break.MISSING_DAY, before.statement_id, f"the statement for {day} is missing")

@@ -1,0 +1,489 @@
+"""
+Pure rules that classify statement entries. Every entry gets exactly one classification.
+
+An entry's credit/debit indicator alone sets its sign; a flag such as 'reversal' never inverts it. An entry
+that no rule explains is published as `other` for manual review, never as the reversal of a credit.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from banks.iso20022.formats.answers import NO_REASON
+from banks.iso20022.formats.entries import Detail, Entry, Party
+from banks.iso20022.formats.ibans import is_iban
+from banks.iso20022.formats.own_ids import as_ours, file_ids_in, searched_text, transfer_ids_in
+from banks.iso20022.formats.reason_codes import reason_code
+from banks.iso20022.formats.references import MAX_REFERENCE, MAX_TEXT, ReferenceFinder, text_of
+from banks.iso20022.statements.batches import OpenBatch, Shown, not_shown, split, split_as_release_0_2
+from ledger.references import comparable
+from schemas.bank_line import CreditKind, DebitKind
+
+# ISO sub-family codes for bank charges and for interest.
+_CHARGES = frozenset({"CHRG", "COMM", "FEES", "COMI", "COME", "TAXE"})
+_INTEREST = frozenset({"INTR", "COIN", "ODFT"})
+_RETURNS = frozenset({"RRTN", "RPCR", "ARET", "UPDD", "UPCT"})
+# ISO family codes for issued and received payments; an entry in the opposite direction is a return.
+_SENT = frozenset({"ICDT", "IRCT"})
+_RECEIVED = frozenset({"RCDT", "RRCT", "IDDT"})
+# Payments and direct debits initiated by third parties, who can quote any of our transfer ids.
+_PAID_TO_US, _COLLECTED_FROM_US = frozenset({"RCDT", "RRCT"}), "RDDT"
+_MAX_ID = 64
+_MAX_REASON = 200
+_SHORTEST_ACCOUNT = 6
+
+
+_NO_PARTY = Party()
+
+
+@dataclass(frozen=True, slots=True)
+class OurTransfer:
+    """A transfer that was submitted to the connector; minor units."""
+
+    end_to_end_id: str
+    amount_minor: int
+    currency: str
+    account: str
+    # Whether its debit has been reported; that happens only once.
+    is_debited: bool = False
+    returned_minor: int = 0
+    # Whether it is in a payment file; an unsent transfer cannot be returned.
+    is_written: bool = True
+    # Whether the bank rejected it. Some banks still debit it with its batch and then credit it back.
+    is_refused: bool = False
+    # Whether the bank holds it; the rest of its file may be debited without it.
+    is_held: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class BookedCredit:
+    """A previously reported credit; minor units."""
+
+    statement_line: str
+    amount_minor: int
+
+
+@dataclass(frozen=True, slots=True)
+class Known:
+    """The stored transfers, files and credits that the entries being classified refer to."""
+
+    transfers: Mapping[str, OurTransfer] = field(default_factory=dict)
+    # The transfers of each payment file, by the file's id.
+    files: Mapping[str, Sequence[OurTransfer]] = field(default_factory=dict)
+    # By end-to-end id or the bank's id of the transaction.
+    credits: Mapping[str, Sequence[BookedCredit]] = field(default_factory=dict)
+    returns: Mapping[str, str] = field(default_factory=dict)
+    # The ids that were looked up to fill `credits`.
+    taken_back: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
+class Rules:
+    """The settings of the bank profile that affect how statement entries are classified."""
+
+    references: ReferenceFinder
+    accounts: Collection[str]
+    charge_codes: Collection[str] = ()
+    interest_codes: Collection[str] = ()
+    # For a file that release 0.2 booked first: split it into the same lines, with the same ids.
+    as_release_0_2: bool = False
+    # Likewise for a file of release 0.3.1 or earlier, which neither counted entries nor searched their text.
+    as_release_0_3: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """
+    One statement line as published to Holdfast; minor units.
+
+    `settles` and `returns` name the Holdfast transfer that this entry settles or returns.
+    """
+
+    is_credit: bool
+    amount_minor: int
+    currency: str
+    kind: CreditKind | DebitKind
+    bank_reference: str = ""
+    text: str = ""
+    end_to_end_id: str = ""
+    transaction_id: str = ""
+    entry_reference: str = ""
+    reason: str = ""
+    collection_account: str = ""
+    counter_account: str = ""
+    takes_back: str = ""
+    payer: Party = _NO_PARTY
+    # Of a debit that Holdfast did not order.
+    payee_account: str = ""
+    settles: str = ""
+    returns: str = ""
+    # Whether it covers transactions that the entry does not itemize; a camt.054 may list them.
+    is_open: bool = False
+
+    @property
+    def shown(self) -> Shown:
+        return (
+            self.amount_minor if self.is_credit else -self.amount_minor,
+            self.bank_reference,
+            self.end_to_end_id,
+        )
+
+
+def explain(entry: Entry, account: str, known: Known, rules: Rules) -> list[Line]:
+    """Classify a bank entry into the statement lines to publish: one, or one per transaction of a batch."""
+    if rules.as_release_0_3:
+        entry = entry.as_release_0_3
+    elif any(as_ours(one.end_to_end_id, known.transfers) != one.end_to_end_id for one in entry.details):
+        details = [replace(d, end_to_end_id=as_ours(d.end_to_end_id, known.transfers)) for d in entry.details]
+        entry = replace(entry, details=tuple(details))
+    return _Explanation(entry, account, known, rules).lines()
+
+
+def named_files(entry: Entry) -> list[str]:
+    """Return the content of the fields in which a bank names the payment file of a debit."""
+    names = [entry.batch_message_id, entry.batch_payment_information_id, entry.reference]
+    return names + [name for d in entry.details for name in (d.message_id, d.payment_information_id)]
+
+
+def explain_breakdown(
+    batch: OpenBatch, entries: Sequence[Entry], account: str, known: Known, rules: Rules
+) -> list[Line]:
+    """Itemise a batch from its camt.054 entries: return the lines that replace its unexplained amount.
+
+    Return no lines if the entries do not explain it.
+    """
+    lines: list[Line] = []
+    for entry in entries:
+        of_entry = explain(entry, account, known, rules)
+        known = known_after(
+            known, {str(n): one for n, one in enumerate(of_entry) if one.settles or one.returns}
+        )
+        lines += of_entry
+    if len(entries) == 1 and any(line.is_open for line in lines):
+        return []
+    if len(lines) == 1 and batch.bank_reference:
+        # Without patterns any text is a reference, and the open line may have confirmed an order with it.
+        may_have_confirmed = not (batch.breakdown_id or rules.references.has_patterns)
+        if may_have_confirmed or lines[0].bank_reference == batch.bank_reference:
+            return []
+    return [lines[position] for position in not_shown(batch, [line.shown for line in lines]) or ()]
+
+
+def known_after(known: Known, told: Mapping[str, Line]) -> Known:
+    """Return `known` updated with newly classified lines (keyed by id), so that later entries see them."""
+    transfers: dict[str, OurTransfer] = {}
+    credits_: dict[str, Sequence[BookedCredit]] = {}
+    for name, line in told.items():
+        ours = line.settles or line.returns
+        if ours in known.transfers:
+            transfer = transfers.get(ours, known.transfers[ours])
+            transfers[ours] = replace(
+                transfer,
+                # A return may appear before the debit that it returns.
+                is_debited=transfer.is_debited or bool(line.settles),
+                returned_minor=transfer.returned_minor + (line.amount_minor if line.returns else 0),
+            )
+        if line.is_credit and known.taken_back:
+            for id_ in {line.end_to_end_id, line.transaction_id} & known.taken_back:
+                before = credits_.get(id_, known.credits.get(id_, ()))
+                credits_[id_] = [*before, BookedCredit(name, line.amount_minor)]
+    settled = {line.settles for line in told.values() if line.settles}
+    files = known.files
+    if settled and files:
+        files = {
+            name: [replace(one, is_debited=one.is_debited or one.end_to_end_id in settled) for one in of_file]
+            for name, of_file in files.items()
+        }
+    if not (transfers or credits_ or settled):
+        return known
+    return replace(
+        known,
+        transfers={**known.transfers, **transfers},
+        files=files,
+        credits={**known.credits, **credits_},
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class _Explanation:
+    entry: Entry
+    account: str
+    known: Known
+    rules: Rules
+
+    def lines(self) -> list[Line]:
+        entry = self.entry
+        parts = (split_as_release_0_2 if self.rules.as_release_0_2 else split)(entry)
+        is_whole = len(parts.details) == 1
+        if not entry.is_credit and (is_whole or parts.details[-1].is_several):
+            of_file = self._settled_file()
+            if of_file:
+                return of_file
+        lines: list[Line] = []
+        named: set[str] = set()
+        for shown in parts.details:
+            of_part = self
+            if shown.is_credit is not entry.is_credit:
+                # The entry's code describes the other transactions.
+                opposite = replace(entry, is_credit=not entry.is_credit, code=shown.code, own_code="")
+                of_part = replace(self, entry=opposite)
+            part = of_part.with_quoted_id(shown, is_whole=is_whole)
+            # Only the first part with a given end-to-end id can match our transfer.
+            lines += of_part.lines_of(part, is_first=part.end_to_end_id not in named, is_whole=is_whole)
+            named.add(part.end_to_end_id)
+        if parts.charges_minor:
+            charges = self._described(
+                Detail(amount_minor=parts.charges_minor, is_several=True), is_whole=False
+            )
+            lines.append(replace(charges, is_credit=False, kind=DebitKind.CHARGE))
+        return lines
+
+    def _settled_file(self) -> list[Line]:
+        """Return a settling line for each payment in our payment file, if this entry debits their total."""
+        entry, files = self.entry, self.known.files
+        shown = {detail.end_to_end_id for detail in entry.details} - {""}
+        if len(entry.details) == 1 and not self.rules.as_release_0_3:
+            # The field may hold the file's id, or the bank's own.
+            shown &= self.known.transfers.keys()
+        is_partial = entry.batch_size > len(entry.details) and not self.rules.as_release_0_2
+        if (shown and not is_partial) or self._cost(Detail()):
+            return []
+        names = named_files(entry)
+        if not self.rules.as_release_0_3 and files:
+            names = [as_ours(name, files) for name in names]
+            if all(map(self._may_be_our_debit, entry.details or [Detail()])):
+                names += file_ids_in(searched_text(entry, entry.details))
+        of_file = next((files[name] for name in names if name in files), ())
+        left = [transfer for transfer in of_file if not transfer.is_debited and self._is_about(transfer)]
+        accepted = [transfer for transfer in left if not transfer.is_refused]
+        released = [transfer for transfer in accepted if not transfer.is_held]
+        transfers = next(
+            (some for some in (accepted, left, released) if _sum(some) == entry.amount_minor), ()
+        )
+        if not shown <= {transfer.end_to_end_id for transfer in transfers}:
+            return []
+        return [
+            Line(
+                is_credit=False,
+                amount_minor=transfer.amount_minor,
+                currency=transfer.currency,
+                kind=DebitKind.TRANSFER,
+                end_to_end_id=transfer.end_to_end_id,
+                entry_reference=entry.reference or entry.servicer_reference,
+                reason="settled in a batch",
+                settles=transfer.end_to_end_id,
+            )
+            for transfer in transfers
+        ]
+
+    def with_quoted_id(self, detail: Detail, *, is_whole: bool) -> Detail:
+        """Return a transaction with the id of the one transfer that its text shows it to settle or return."""
+        quoted = self._quoted(detail, is_whole=is_whole)
+        if self.entry.is_credit:
+            # The payee knows the id too, and can quote it in a payment of their own.
+            fitting = quoted if self._is_return(detail) or self.entry.is_reversal else []
+        else:
+            amounts = (detail.amount_minor, detail.instructed_minor) if self._may_be_our_debit(detail) else ()
+            fitting = [one for one in quoted if one.amount_minor in amounts]
+        return replace(detail, end_to_end_id=fitting[0].end_to_end_id) if len(fitting) == 1 else detail
+
+    def _quoted(self, detail: Detail, *, is_whole: bool) -> list[OurTransfer]:
+        """Return our transfers whose ids are in a transaction's text, unless its own id field names one."""
+        transfers = self.known.transfers
+        if not transfers or detail.end_to_end_id in transfers or detail.is_several:
+            return []
+        if self.rules.as_release_0_3 or self._cost(detail):
+            return []
+        ids = transfer_ids_in(searched_text(self.entry if is_whole else None, [detail]))
+        return [transfers[one] for one in ids if one in transfers and self._is_about(transfers[one])]
+
+    def _may_be_our_debit(self, detail: Detail) -> bool:
+        return not (self.entry.is_reversal or self._is_return(detail) or self._is_of_others(detail))
+
+    def lines_of(self, detail: Detail, *, is_first: bool, is_whole: bool) -> list[Line]:
+        line = self._described(detail, is_whole=is_whole)
+        # A charge carries the ids and the family code of the payment that it is for.
+        ours = self.known.transfers.get(detail.end_to_end_id) if is_first and not self._cost(detail) else None
+        if ours is not None and (
+            self._is_of_others(detail) or self._reverses_cost(detail) or not self._is_about(ours)
+        ):
+            ours = None
+        charges: list[Line] = []
+        if self.entry.is_credit:
+            line = self._credit(detail, line, ours)
+            if line.kind is CreditKind.PAYMENT and self._quoted(detail, is_whole=is_whole):
+                # It may be a return that the bank has not marked, so it must fund no order.
+                line = replace(line, kind=CreditKind.OTHER)
+        else:
+            if not self.rules.as_release_0_2 or detail.currency == self.entry.currency:
+                line, charges = _without_charges(line, detail)
+            line = self._debit(detail, line, ours)
+        if is_whole or detail.is_several:
+            line = self._marked_open(detail, line)
+        return [line, *charges]
+
+    def _marked_open(self, detail: Detail, line: Line) -> Line:
+        entry = self.entry
+        is_bare = detail.is_several or not (detail.debtor.account or detail.text or detail.structured)
+        if not is_bare or self.rules.references.is_reference(line.bank_reference):
+            return line
+        if line.kind is CreditKind.PAYMENT or line.kind is CreditKind.OTHER:
+            return replace(line, is_open=True)
+        is_batch = detail.is_several or bool(entry.breakdown_id)
+        if is_batch and line.kind in (DebitKind.OTHER, DebitKind.REVERSAL) and not line.takes_back:
+            # With a reference, this debit could reverse an unrelated credit.
+            by_reference = entry.servicer_reference and not self.rules.as_release_0_2
+            may_reverse = line.kind is DebitKind.REVERSAL or entry.breakdown_id or by_reference
+            return replace(line, is_open=True, bank_reference="" if may_reverse else line.bank_reference)
+        return line
+
+    def _described(self, detail: Detail, *, is_whole: bool) -> Line:
+        """Build a statement line with the bank entry's descriptive fields, not yet classified."""
+        entry = self.entry
+        text = text_of(detail.text) or " ".join(entry.information.split())
+        text = text or " ".join(detail.other_remittance)
+        # The text of a batch is not the reference of each of its transactions.
+        source = entry if is_whole or not entry.information else replace(entry, information="")
+        reference = self.rules.references.find(source, detail)
+        if detail.is_several and (detail.text or self.rules.references.is_reference(reference)):
+            reference = ""
+        reason = reason_code(detail.return_reason) or entry.code or entry.own_code or "debited"
+        return Line(
+            is_credit=entry.is_credit,
+            amount_minor=detail.amount_minor or 0,
+            currency=entry.currency,
+            kind=CreditKind.OTHER if entry.is_credit else DebitKind.OTHER,
+            bank_reference=reference,
+            text=text[:MAX_TEXT],
+            end_to_end_id=detail.end_to_end_id[:MAX_REFERENCE],
+            transaction_id=(detail.transaction_id or detail.servicer_reference)[:MAX_REFERENCE],
+            entry_reference=(entry.reference or entry.servicer_reference)[:MAX_REFERENCE],
+            reason=reason[:_MAX_REASON],
+        )
+
+    def _credit(self, detail: Detail, line: Line, ours: OurTransfer | None) -> Line:
+        if ours is not None and ours.returned_minor + line.amount_minor <= ours.amount_minor:
+            reason = reason_code(
+                detail.return_reason or self.known.returns.get(ours.end_to_end_id) or NO_REASON
+            )
+            back = replace(line, kind=CreditKind.TRANSFER_RETURN, bank_reference="", reason=reason)
+            return replace(back, returns=ours.end_to_end_id)
+        cost = self._cost(detail)
+        if ours is not None or self.entry.is_reversal or (self._is_return(detail) and not cost):
+            # A return that matches no open transfer of ours; it funds no order.
+            return line
+        other = detail.debtor.account
+        if self._is_operating_account(other):
+            return replace(line, kind=CreditKind.OWN_TRANSFER, counter_account=other)
+        if cost:
+            return replace(line, kind=CreditKind.INTEREST) if cost is DebitKind.INTEREST else line
+        named = detail.creditor.account
+        is_another = not _is_one_account(named, self.account)
+        collecting = named if is_another and len(named) <= _MAX_ID and named.isascii() else ""
+        return replace(
+            line, kind=CreditKind.PAYMENT, payer=self._payer(detail), collection_account=collecting.strip()
+        )
+
+    def _payer(self, detail: Detail) -> Party:
+        """Return the debtor; if it has no IBAN, with the only one that the entry shows and is not ours."""
+        ours = (self.account, *self.rules.accounts)
+        others = [
+            iban for iban in self.entry.other_ibans if not any(_is_one_account(iban, one) for one in ours)
+        ]
+        if len(others) != 1 or is_iban(detail.debtor.account):
+            return detail.debtor
+        return replace(detail.debtor, account=others[0], bank_code="")
+
+    def _debit(self, detail: Detail, line: Line, ours: OurTransfer | None) -> Line:
+        if ours is not None:
+            sent = replace(line, kind=DebitKind.TRANSFER, bank_reference="", settles=ours.end_to_end_id)
+            # A second debit or a different amount stays `other`; do not guess.
+            return sent if line.amount_minor == ours.amount_minor and not ours.is_debited else line
+        if self._is_operating_account(detail.creditor.account):
+            return replace(line, kind=DebitKind.OWN_TRANSFER, counter_account=detail.creditor.account)
+        if cost := self._cost(detail):
+            return replace(line, kind=cost)
+        if self.entry.is_reversal or self._is_return(detail):
+            return replace(line, kind=DebitKind.REVERSAL, takes_back=self._taken_back(line))
+        return replace(line, payee_account=detail.creditor.account)
+
+    def _taken_back(self, line: Line) -> str:
+        """Return the line id of the credit that a reversal undoes; empty unless exactly one matches."""
+        for name in (line.transaction_id, line.end_to_end_id):
+            told = self.known.credits.get(name, ())
+            fitting = [credit for credit in told if credit.amount_minor >= line.amount_minor]
+            if name and len(fitting) == 1:
+                return fitting[0].statement_line
+        return ""
+
+    @property
+    def _codes(self) -> tuple[str, ...]:
+        """The bank transaction code's domain, family and sub-family; each is empty if the bank omits it."""
+        return (*self.entry.code.split("/"), "", "", "")[:3]
+
+    def _is_return(self, detail: Detail) -> bool:
+        _, family, sub_family = self._codes
+        against = _SENT if self.entry.is_credit else _RECEIVED
+        return detail.is_return or sub_family in _RETURNS or family in against
+
+    def _cost(self, detail: Detail) -> DebitKind | None:
+        """Return CHARGE or INTEREST if the transaction codes say so; None otherwise, or for a reversal.
+
+        A return counts as a reversal.
+        """
+        return None if detail.is_return or self.entry.is_reversal else self._coded_cost(detail)
+
+    def _reverses_cost(self, detail: Detail) -> bool:
+        """Whether the bank takes back a charge or interest. It may quote a payout, but does not return it."""
+        is_reversal = self.entry.is_reversal and not (detail.is_return or self.rules.as_release_0_3)
+        return is_reversal and self._coded_cost(detail) is not None
+
+    def _coded_cost(self, detail: Detail) -> DebitKind | None:
+        sub_families = {code.rpartition("/")[2] for code in (self.entry.code, detail.code)}
+        if sub_families & _CHARGES or self.entry.own_code in self.rules.charge_codes:
+            return DebitKind.CHARGE
+        if sub_families & _INTEREST or self.entry.own_code in self.rules.interest_codes:
+            return DebitKind.INTEREST
+        return None
+
+    def _is_about(self, transfer: OurTransfer) -> bool:
+        """Whether the bank entry can concern this transfer, rather than a movement on another account."""
+        is_here = comparable(transfer.account) == comparable(self.account)
+        return transfer.is_written and is_here and transfer.currency == self.entry.currency
+
+    def _is_of_others(self, detail: Detail) -> bool:
+        """Whether a third party initiated the bank entry, so that a Holdfast id in it proves nothing."""
+        _, family, sub_family = self._codes
+        if not self.entry.is_credit:
+            return family in _RECEIVED or family == _COLLECTED_FROM_US
+        is_back = detail.is_return or self.entry.is_reversal or sub_family in _RETURNS
+        return family in _PAID_TO_US and not is_back and detail.end_to_end_id not in self.known.returns
+
+    def _is_operating_account(self, number: str) -> bool:
+        key = comparable(number)
+        return bool(key) and key != comparable(self.account) and key in self.rules.accounts
+
+
+def _is_one_account(one: str, other: str) -> bool:
+    """Whether two numbers identify the same account; an IBAN ends with the domestic account number."""
+    short, long = sorted((comparable(one), comparable(other)), key=len)
+    return short == long or (len(short) >= _SHORTEST_ACCOUNT and long[:2].isalpha() and long.endswith(short))
+
+
+def _sum(transfers: Sequence[OurTransfer]) -> int:
+    return sum(transfer.amount_minor for transfer in transfers)
+
+
+def _without_charges(line: Line, detail: Detail) -> tuple[Line, list[Line]]:
+    """Split the bank's charges out of a debit, if the instructed amount confirms them."""
+    charges = detail.charges_minor
+    if not 0 < charges < line.amount_minor or detail.instructed_minor != line.amount_minor - charges:
+        return line, []
+    charge = replace(
+        line,
+        amount_minor=charges,
+        kind=DebitKind.CHARGE,
+        bank_reference="",
+        end_to_end_id="",
+        transaction_id="",
+    )
+    return replace(line, amount_minor=line.amount_minor - charges), [charge]

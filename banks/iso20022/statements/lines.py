@@ -1,0 +1,435 @@
+"""Stores statement lines in the connector's journal, and updates the transfers and batches they affect."""
+
+import hashlib
+import json
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import date
+from typing import Any
+
+import msgspec
+import structlog
+from sqlalchemy import Connection
+
+from banks.iso20022.book import payer_context
+from banks.iso20022.formats.amounts import booked_at
+from banks.iso20022.formats.entries import Entry
+from banks.iso20022.formats.own_ids import as_ours, file_ids_in, searched_text, spellings, transfer_ids_in
+from banks.iso20022.formats.references import MAX_REFERENCE
+from banks.iso20022.payments import store
+from banks.iso20022.payments.schemes import is_within_sepa
+from banks.iso20022.statements import reading_store
+from banks.iso20022.statements.batches import Breakdown, OpenBatch, choose_breakdown, entries_of
+from banks.iso20022.statements.continuity import in_order
+from banks.iso20022.statements.decisions import (
+    Known,
+    Line,
+    Rules,
+    explain,
+    explain_breakdown,
+    known_after,
+    named_files,
+)
+from banks.iso20022.statements.surveys import Survey
+from banks.settlements.store import find_provider_accounts
+from infra.crypto.destinations import mask_iban
+from infra.crypto.encryption import DecryptionFailed, Vault
+from ledger.references import comparable
+from schemas.bank_line import CreditKind, DebitKind
+from schemas.fields import format_rfc3339
+
+log = structlog.get_logger(__name__)
+
+MAX_ID = 64
+# Id suffixes of an entry's first line: unsplit, split by its own details, or split by a camt.054.
+FIRST_LINES = ("", ".1", ".b1")
+_COPIED = ("account", "sequence", "page", "first_day", "last_day", "currency", "closing_minor", "format")
+
+
+@dataclass(frozen=True, slots=True)
+class _Place:
+    """The statement, dates and bank reference that all lines of one entry share, in published form."""
+
+    statement_id: str
+    booked_on: date
+    booked_at: str
+    value_date: str
+    servicer_reference: str
+
+
+class LineWriter:
+    """Writes the lines of one statement or notification, in the caller's transaction."""
+
+    def __init__(
+        self, connection: Connection, vault: Vault, rules: Rules, surveyed: Survey, file: str
+    ) -> None:
+        self._connection = connection
+        self._vault = vault
+        self._rules = rules
+        self._file = file
+        self._account = surveyed.statement.account
+        self._number = surveyed.number
+        self._message_id = surveyed.statement.message_id
+        self._provider_accounts = find_provider_accounts(connection)
+        self._known = Known()
+        self._breakdowns: dict[str, dict[str, Breakdown]] = {}
+        self._copies: Counter[str] = Counter()
+        self._rows: list[dict[str, Any]] = []
+        self._open: list[dict[str, Any]] = []
+        self._used: set[str] = set()
+        self._settled: dict[str, str | None] = {}
+        self._returns: list[dict[str, Any]] = []
+        self.lines = 0
+        # The number of batch entries that were booked without itemising all of their transactions.
+        self.unsplit = 0
+
+    def book(self, entries: Sequence[tuple[Entry, str, str]], *, with_breakdowns: bool) -> None:
+        """Classify new entries, each given with its id and statement id, and store their lines."""
+        batches = [e for e, *_ in entries if with_breakdowns and (e.servicer_reference or e.breakdown_id)]
+        self._load(
+            [entry for entry, *_ in entries],
+            references={entry.servicer_reference for entry in batches},
+            message_ids={entry.breakdown_id for entry in batches},
+        )
+        for entry, name, statement_id in entries:
+            explained = explain(entry, self._number, self._known, self._rules)
+            lines = {
+                name if len(explained) == 1 else f"{name}.{number}": line
+                for number, line in enumerate(explained, start=1)
+            }
+            batch = self._open_batch(entry, lines) if with_breakdowns else None
+            if batch is not None and (parts := self._parts(batch)):
+                del lines[batch.statement_line]
+                lines |= parts
+            elif batch is not None:
+                self._open.append(_batch_row(batch))
+            is_batch = entry.breakdown_id or max(entry.batch_size, len(entry.details)) > 1
+            self.unsplit += bool(is_batch) and any(line.is_open for line in lines.values())
+            place = _Place(
+                statement_id,
+                entry.booked_on,
+                format_rfc3339(booked_at(entry.booked_on, entry.booked_at)),
+                entry.value_date.isoformat() if entry.value_date else "",
+                entry.servicer_reference,
+            )
+            self._add(lines, place, awaits_breakdown=batch is not None)
+        self._flush()
+
+    def settle(self, entries: Sequence[Entry]) -> None:
+        """Mark the transfers that these debits pay as settled, without storing any statement lines."""
+        # A long run of credits needs no query.
+        reading_store.keep_alive(self._connection)
+        debits = [entry for entry in entries if not entry.is_credit]
+        self._load(debits)
+        for entry in debits:
+            lines = explain(entry, self._number, self._known, self._rules)
+            self._settled |= {line.settles: None for line in lines if line.settles}
+        self._flush()
+
+    # --- breakdowns ---
+
+    def keep_breakdowns(self, entries: Sequence[Entry]) -> None:
+        """Store camt.054 entries, encrypted, to itemise the batch entries of a statement later."""
+        rows = []
+        for entry in entries:
+            encoded = msgspec.json.encode(replace(entry, line=0))
+            digest = hashlib.sha256(encoded).hexdigest()[:32]
+            self._copies[digest] += 1
+            content = f"{digest}-{self._copies[digest]}"
+            id_ = hashlib.sha256(f"{self._account}\n{self._message_id}\n{content}".encode()).hexdigest()[:32]
+            rows.append(
+                {
+                    "id": id_,
+                    "content": content,
+                    "account": self._account,
+                    "message_id": self._message_id,
+                    "servicer_reference": entry.servicer_reference or None,
+                    "entry": self._vault.encrypt(encoded, payer_context(id_)),
+                }
+            )
+        store.insert_rows(self._connection, "breakdowns", rows, returning="id")
+
+    def split_booked_batches(self, references: Collection[str]) -> int:
+        """Split already stored batch entries into the transactions that this camt.054 lists; return how many.
+
+        Published lines never change, so an offsetting line cancels the batch amount and total cash is
+        unchanged.
+        """
+        rows = reading_store.find_open_batches(
+            self._connection, self._account, references=references, message_ids={self._message_id} - {""}
+        )
+        batches = [_batch_of(row) for row in rows]
+        self._load(
+            [],
+            references={batch.servicer_reference for batch in batches},
+            message_ids={batch.breakdown_id for batch in batches},
+        )
+        statement_ids: dict[str, str] = {}
+        split = 0
+        for row, batch in zip(rows, batches, strict=True):
+            if parts := self._parts(batch):
+                if row["statement_id"] not in statement_ids:
+                    statement_ids[row["statement_id"]] = self._supplement(row["statement_id"])
+                self._replace(row, parts, statement_ids[row["statement_id"]])
+                split += 1
+        self._flush()
+        return split
+
+    def _replace(self, row: store.Row, parts: Mapping[str, Line], statement_id: str) -> None:
+        name, data = row["statement_line"], row["data"]
+        offset = Line(
+            is_credit=not row["is_credit"],
+            amount_minor=row["amount_minor"],
+            currency=row["currency"],
+            kind=DebitKind.REVERSAL if row["is_credit"] else CreditKind.OTHER,
+            text=f"Offsets batch {name}, which a camt.054 has split",
+            entry_reference=data.get("entry_reference", ""),
+            reason="batch split",
+            takes_back=name if row["is_credit"] else "",
+        )
+        place = _Place(
+            statement_id,
+            row["booked_on"],
+            data["booked_at"],
+            data.get("value_date", ""),
+            row["servicer_reference"] or "",
+        )
+        offset_name = f"{name.partition('.')[0]}.b0"
+        self._add({offset_name: offset, **parts}, place)
+        reading_store.close_batch(self._connection, name, offset_line=offset_name)
+
+    def _supplement(self, statement_id: str) -> str:
+        """Return the statement id for a batch's offsetting lines; add a statement if its own is complete."""
+        connection, account = self._connection, self._account
+        own = reading_store.find_statement(connection, account, statement_id)
+        if own is None or own["awaits_pages"] or None in (own["opening_minor"], own["closing_minor"]):
+            return statement_id
+        # It follows the day's last statement, so that it leaves the day's closing balance as it is.
+        of_day = {
+            row["statement_id"]: row
+            for row in reading_store.find_statements_between(
+                connection, account, own["last_day"], own["last_day"]
+            )
+            if row["last_day"] == own["last_day"]
+            and row["closing_minor"] is not None
+            and not row["awaits_pages"]
+        }
+        last = in_order([*map(reading_store.as_read_statement, of_day.values())])[-1]
+        row = {name: of_day[last.statement_id][name] for name in _COPIED}
+        row |= {"statement_id": version_id(statement_id, own["versions"] + 1), "file": self._file}
+        row |= {"opening_minor": last.closing_minor, "net_minor": 0, "entries": 0}
+        store.insert_rows(connection, "statements", [row], returning="statement_id")
+        return str(row["statement_id"])
+
+    def _open_batch(self, entry: Entry, lines: Mapping[str, Line]) -> OpenBatch | None:
+        name = next((name for name, line in lines.items() if line.is_open), None)
+        if name is None or not (entry.servicer_reference or entry.breakdown_id):
+            return None
+        return OpenBatch(
+            statement_line=name,
+            account=self._account,
+            currency=entry.currency,
+            booked_on=entry.booked_on,
+            entry_minor=entry.signed_minor,
+            servicer_reference=entry.servicer_reference,
+            breakdown_id=entry.breakdown_id,
+            bank_reference=lines[name].bank_reference,
+            shown=[line.shown for line in lines.values() if not line.is_open],
+        )
+
+    def _parts(self, batch: OpenBatch) -> dict[str, Line]:
+        """Return the itemised lines that replace a batch's unexplained amount, by line id.
+
+        The ids are the same whether the statement or the camt.054 arrives first.
+        """
+        candidates = self._breakdowns.get(batch.servicer_reference, {}) | self._breakdowns.get(
+            batch.breakdown_id, {}
+        )
+        chosen = choose_breakdown(batch, [one for one in candidates.values() if one.id not in self._used])
+        lines = explain_breakdown(batch, entries_of(batch, chosen), self._number, self._known, self._rules)
+        if lines:
+            self._used |= {one.id for one in chosen}
+        entry_name = batch.statement_line.partition(".")[0]
+        return {f"{entry_name}.b{number}": line for number, line in enumerate(lines, start=1)}
+
+    # --- the journal ---
+
+    def _load(
+        self, entries: Sequence[Entry], *, references: Iterable[str] = (), message_ids: Iterable[str] = ()
+    ) -> None:
+        """Load the matching camt.054 entries, and the transfers and credits that they and `entries` name."""
+        self._breakdowns, listed = defaultdict(dict), []
+        references, message_ids = {*references} - {""}, {*message_ids} - {""}
+        rows = []
+        if references or message_ids:
+            rows = reading_store.find_breakdowns(
+                self._connection, self._account, references=references, message_ids=message_ids
+            )
+        for row in rows:
+            try:
+                content = self._vault.decrypt(row["entry"], payer_context(row["id"]))
+            except DecryptionFailed:
+                # Its batch stays in suspense; the rest of the statement is booked.
+                log.error("breakdown_not_readable", message_id=row["message_id"])  # noqa: TRY400 - no trace
+                continue
+            entry = msgspec.json.decode(content, type=Entry)
+            listed.append(entry)
+            for key in {entry.servicer_reference, row["message_id"]} - {""}:
+                self._breakdowns[key][row["id"]] = Breakdown(
+                    row["id"], row["content"], row["message_id"], entry
+                )
+        self._known = _find_known(self._connection, [*entries, *listed], self._account)
+
+    def _add(self, lines: Mapping[str, Line], place: _Place, *, awaits_breakdown: bool = False) -> None:
+        self._known = known_after(self._known, lines)
+        self.lines += len(lines)
+        for name, line in lines.items():
+            row = self._row(line, name, place)
+            if awaits_breakdown and line.is_open and line.kind is DebitKind.OTHER:
+                # Holdfast offsets a debit against a credit only if its kind is `reversal` or not given.
+                del row["data"]["kind"]
+            self._rows.append(row)
+            if line.settles:
+                self._settled[line.settles] = name
+            if line.returns:
+                self._returns.append(
+                    {
+                        "end_to_end_id": line.returns,
+                        "reason": line.reason,
+                        "amount_minor": line.amount_minor,
+                        "statement_line": name,
+                    }
+                )
+
+    def _flush(self) -> None:
+        connection = self._connection
+        store.insert_rows(connection, "lines", self._rows, returning="seq")
+        store.insert_rows(connection, "open_batches", self._open, returning="statement_line")
+        if self._used:
+            reading_store.use_breakdowns(connection, self._used)
+        if self._settled:
+            reading_store.settle(connection, self._settled)
+        if self._returns:
+            reading_store.book_returns(connection, self._returns)
+        self._rows, self._open, self._used, self._settled, self._returns = [], [], set(), {}, []
+
+    def _provider_account(self, line: Line) -> str:
+        """Return the other party's account if it is a provider's. Buyers' accounts are never published."""
+        account = line.payer.account if line.is_credit else line.payee_account
+        return account if comparable(account) in self._provider_accounts else ""
+
+    def _row(self, line: Line, name: str, place: _Place) -> dict[str, Any]:
+        data: dict[str, object] = {
+            "bank_reference": line.bank_reference,
+            "amount": line.amount_minor,
+            "currency": line.currency,
+            "booked_at": place.booked_at,
+            "statement_line": name,
+            "account": printable(self._account)[:MAX_ID],
+            "statement_id": place.statement_id,
+            "kind": line.kind.value,
+        }
+        optional = {
+            "reason": "" if line.is_credit else printable(line.reason),
+            "text": line.text,
+            "end_to_end_id": line.end_to_end_id,
+            "entry_reference": line.entry_reference,
+            "value_date": place.value_date,
+            "collection_account": line.collection_account,
+            "counter_account": printable(line.counter_account or self._provider_account(line))[:MAX_ID],
+            "takes_back": line.takes_back,
+        }
+        data |= {key: value for key, value in optional.items() if value}
+        if line.kind is DebitKind.REVERSAL and not line.reason:
+            data["reason"] = "reversal"
+        payer = None
+        if line.payer.account:
+            content: list[object] = [line.payer.name, line.payer.account, line.payer.bank_code]
+            # Only a refund outside SEPA needs the address.
+            if line.payer.address and not is_within_sepa(line.currency, self._number, line.payer.account):
+                content.append(dict(line.payer.address))
+            payer = self._vault.encrypt(json.dumps(content).encode(), payer_context(name))
+        return {
+            "statement_line": name,
+            "is_credit": line.is_credit,
+            "account": self._account,
+            "statement_id": place.statement_id,
+            "booked_on": place.booked_on,
+            "amount_minor": line.amount_minor,
+            "currency": line.currency,
+            "kind": line.kind.value,
+            "end_to_end_id": line.end_to_end_id or None,
+            "transaction_id": line.transaction_id or None,
+            "servicer_reference": place.servicer_reference[:MAX_REFERENCE],
+            "data": data,
+            "payer": payer,
+            "payer_masked": mask_iban(line.payer.account) if payer else None,
+            "file": self._file,
+        }
+
+
+def printable(text: str) -> str:
+    """Replace all but printable ASCII with `?`, for fields that the event contract restricts to it."""
+    return "".join(character if " " <= character <= "~" else "?" for character in text)
+
+
+def version_id(statement_id: str, version: int) -> str:
+    """Return the id of a supplementary statement, for lines added to one that is already stored."""
+    return f"{statement_id[: MAX_ID - 4]}~{version}"
+
+
+def _batch_row(batch: OpenBatch) -> dict[str, Any]:
+    return {
+        "statement_line": batch.statement_line,
+        "account": batch.account,
+        "entry_minor": batch.entry_minor,
+        "servicer_reference": batch.servicer_reference or None,
+        "breakdown_id": batch.breakdown_id or None,
+        "shown": batch.shown,
+    }
+
+
+def _batch_of(row: store.Row) -> OpenBatch:
+    return OpenBatch(
+        statement_line=row["statement_line"],
+        account=row["account"],
+        currency=row["currency"],
+        booked_on=row["booked_on"],
+        entry_minor=row["entry_minor"],
+        servicer_reference=row["servicer_reference"] or "",
+        breakdown_id=row["breakdown_id"] or "",
+        bank_reference=row["data"]["bank_reference"],
+        shown=[(amount, reference, id_) for amount, reference, id_ in row["shown"]],
+    )
+
+
+def _find_known(connection: Connection, entries: Sequence[Entry], account: str) -> Known:
+    details = [detail for entry in entries for detail in entry.details]
+    texts = [searched_text(entry, entry.details) for entry in entries]
+    quoted = {one for d in details if d.end_to_end_id for one in spellings(d.end_to_end_id)}
+    outgoing = [d for entry in entries for d in entry.details if not entry.is_credit or d.is_credit is False]
+    taken_back = {
+        name for d in outgoing for name in (d.end_to_end_id, d.transaction_id, d.servicer_reference)
+    }
+    known = reading_store.find_known(
+        connection,
+        account,
+        end_to_end_ids=quoted.union(*map(transfer_ids_in, texts)),
+        taken_back=taken_back - {""},
+    )
+    files: set[str] = set()
+    for entry, text in zip(entries, texts, strict=True):
+        # Load a file's payments, which may be many, only for debits that do not name each payment.
+        if not entry.is_credit and not _names_its_payments(entry, text, known):
+            files.update(file_ids_in(text), *map(spellings, named_files(entry)))
+    return replace(known, files=reading_store.find_files(connection, files - {""}))
+
+
+def _names_its_payments(entry: Entry, text: str, known: Known) -> bool:
+    if entry.batch_size > len(entry.details):
+        return False
+    if any(as_ours(one.end_to_end_id, known.transfers) in known.transfers for one in entry.details):
+        return True
+    quoted = [known.transfers[one] for one in transfer_ids_in(text) if one in known.transfers]
+    return any(transfer.amount_minor == entry.amount_minor for transfer in quoted)

@@ -1,0 +1,200 @@
+"""Compares a file's statements with those read before, to book each entry without a bank id once."""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, field
+from datetime import date, timedelta
+from functools import partial
+
+from sqlalchemy import Connection
+
+from banks.iso20022.formats.entries import EntryFormat, Statement
+from banks.iso20022.formats.messages import Unreadable
+from banks.iso20022.profile import Profile
+from banks.iso20022.statements import extract_store, reading_store
+from banks.iso20022.statements.counting import Extract, count_entries
+from banks.iso20022.statements.duplicates import day_of_key, identity_of, statement_line
+from banks.iso20022.statements.surveys import Survey, read_statements, survey
+
+# A statement may have entries of the days next to its own.
+_NEARBY = timedelta(days=3)
+_NAMED_AT_MOST = 3
+
+
+def with_nearby_days(days: Collection[date]) -> tuple[date, date]:
+    """Return the first and last day of the period in which statements may share entries of these days."""
+    return max(min(days), date.min + _NEARBY) - _NEARBY, min(max(days), date.max - _NEARBY) + _NEARBY
+
+
+@dataclass(slots=True)
+class Tally:
+    """Which of one statement's entries without a bank id are to be booked, by index."""
+
+    extract: Extract
+    to_book: Collection[int]
+    # The ids of the booked lines, by content key and all together; shared by the account's statements.
+    lines: dict[str, set[str]]
+    names: set[str]
+    # Whether it is a statement of an earlier file, which is read a second time.
+    is_earlier: bool
+    # Whether the statements that were read under its id show another period, rather than other entries.
+    is_other_period: bool = True
+    # Whether it has entries in doubt, and ends with a balance that no other statement shows.
+    is_after_gap: bool = False
+    is_read: bool = False
+
+    def key(self, index: int) -> str:
+        return self.extract.entries[index][0]
+
+    def is_repeated(self, index: int) -> bool:
+        return bool(self.key(index)) and index not in self.to_book
+
+    def record(self, index: int, line: str) -> None:
+        if key := self.key(index):
+            self.extract.lines.append((index, line))
+            self.lines[key].add(line)
+            self.names.add(line)
+
+
+@dataclass(slots=True)
+class Overlaps:
+    """The comparison of one file with earlier files, in the caller's transaction."""
+
+    connection: Connection
+    profile: Profile
+    file: str
+    # By file and position: this file's statements, and earlier ones with entries that it proves.
+    tallies: dict[str, dict[int, Tally]] = field(default_factory=lambda: defaultdict(dict))
+    notes: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    _accounts: dict[Extract, str] = field(default_factory=dict)
+
+    def compare(self, surveys: Sequence[Survey]) -> None:
+        """Fill `tallies` for the statements that entries are booked from."""
+        by_account = defaultdict(list)
+        for position, one in enumerate(surveys):
+            # Notifications have no balances, and none repeats another.
+            if one.statement.format is one.book_by is not EntryFormat.NOTIFICATION and not one.is_ignored:
+                by_account[one.statement.account].append(_extract(self.file, position, one))
+        for account, extracts in by_account.items():
+            self._compare(account, extracts)
+
+    def save(self) -> None:
+        """Store what the statements showed and which entries were booked from them."""
+        tallies = [tally for of_file in self.tallies.values() for tally in of_file.values() if tally.is_read]
+        extract_store.write_extracts(
+            self.connection, [(self._accounts[t.extract], t.extract) for t in tallies]
+        )
+
+    def _compare(self, account: str, new: Sequence[Extract]) -> None:
+        first, last = with_nearby_days([day for one in new for day in (one.first_day, one.last_day)])
+        days = {day_of_key(key) for one in new for key, _ in one.entries if key}
+        if days:
+            self.import_earlier_files(account, first, last, new)
+        days |= extract_store.find_days(self.connection, account, first, last)
+        old = extract_store.find_extracts(self.connection, account, first, last, days) if days else []
+        keep_alive = partial(reading_store.keep_alive, self.connection)
+        count = count_entries([*old, *new], lambda key: day_of_key(key) in days, keep_alive)
+        lines, by_name = defaultdict(set), defaultdict(list)
+        for one in old:
+            by_name[one.name].append(one)
+            for index, line in one.lines:
+                lines[one.entries[index][0]].add(line)
+        names = {line for one in old for _, line in one.lines}
+        for one in dict.fromkeys([*new, *count.to_book]):
+            tally = Tally(one, count.to_book.get(one, ()), lines, names, is_earlier=one.file != self.file)
+            if not tally.is_earlier:
+                namesakes = by_name[one.name]
+                tally.is_other_period = bool(namesakes) and not any(_revises(one, o) for o in namesakes)
+            self.tallies[one.file][one.position] = tally
+            self._accounts[one] = account
+        doubts = count.doubts
+        if doubted := [one for one in {showing[-1] for showing in doubts.values()} if one.file == self.file]:
+            balances = {balance for one in old for balance in one.balances}
+            for one in doubted:
+                is_new = one.closing_minor not in balances and not one.is_paged
+                self.tallies[one.file][one.position].is_after_gap = is_new
+        elsewhere = {key for key, showing in doubts.items() if showing[-1].file != self.file}
+        reported = count_entries(old, elsewhere.__contains__, keep_alive).doubts if elsewhere else {}
+        self._report({key: showing for key, showing in doubts.items() if key not in reported})
+
+    def _report(self, doubts: dict[str, list[Extract]]) -> None:
+        by_day = defaultdict(list)
+        for key, showing in doubts.items():
+            if _lacks_pages(showing):
+                self.notes.append("entries that equal those of another page wait for the pages between")
+            else:
+                by_day[day_of_key(key)].append(showing)
+        for day, of_day in sorted(by_day.items()):
+            files = [*dict.fromkeys(one.file for showing in of_day for one in showing)][-_NAMED_AT_MOST:]
+            self.warnings.append(
+                f"{len(of_day)} entries of {day} without a bank reference appear more than once in"
+                f" {', '.join(files)}, and may be repeats or further bookings; only the certain ones are"
+                " booked. Deliver the missing statements, or one statement of the whole day"
+            )
+
+    def import_earlier_files(self, account: str, first: date, last: date, new: Sequence[Extract]) -> None:
+        """Make the extracts of the nearby statements that were booked without one, from their files."""
+        for row in extract_store.find_files_without_extracts(self.connection, account, first, last):
+            try:
+                extracts = [*self._read_again(account, row["file"], row["format"], row["statement_ids"])]
+            except (FileNotFoundError, Unreadable):
+                if any(one.first_day <= row["last_day"] and row["first_day"] <= one.last_day for one in new):
+                    self.warnings.append(
+                        f"{row['file']} has the same days but can't be read from the folder done, so"
+                        " entries without a bank reference may be booked twice"
+                    )
+                continue
+            extract_store.write_extracts(self.connection, [(account, one) for one in extracts])
+
+    def _read_again(self, account: str, file: str, form: str, ids: Sequence[str]) -> Iterator[Extract]:
+        path, keep_alive = (
+            self.profile.folders.done / file,
+            partial(reading_store.keep_alive, self.connection),
+        )
+        surveys = survey(path, self.profile, keep_alive)
+        extracts = [_extract(file, position, one, is_bookable=False) for position, one in enumerate(surveys)]
+        is_wanted = [(one.statement.account, one.statement.format) == (account, form) for one in surveys]
+        # The entries that each line id without its ordinal may stand for.
+        places = defaultdict(list)
+        position = index = 0
+        for _, entry in read_statements(path, self.profile):
+            keep_alive()
+            if entry is None:
+                position, index = position + 1, 0
+            elif entry.is_booked and entry.amount_minor:
+                of, day = surveys[position], entry.id_day
+                if is_wanted[position] and of.movements[index][0]:
+                    for identity in {
+                        identity_of(entry, of.number, of.scope(day), by_entry_reference=by_reference)
+                        for by_reference in (False, True)
+                    }:
+                        places[statement_line(identity, day, 1)].append((extracts[position], index))
+                index += 1
+        for line in extract_store.find_entry_ids(self.connection, account, ids):
+            if same := places.get("-".join(line.split("-")[:2])):
+                extract, index = same.pop() if len(same) > 1 else same[0]
+                extract.lines.append((index, line))
+        return (extract for extract, wanted in zip(extracts, is_wanted, strict=True) if wanted)
+
+
+def _extract(file: str, position: int, surveyed: Survey, *, is_bookable: bool = True) -> Extract:
+    header = {
+        name: getattr(surveyed.statement, name) for name in Statement.__slots__ if name in Extract.__slots__
+    }
+    return Extract(file, position, **header, entries=surveyed.movements, is_bookable=is_bookable)
+
+
+def _revises(new: Extract, old: Extract) -> bool:
+    """Whether a statement under the same id is another version of it, not an earlier or other download."""
+    if new.opening_minor != old.opening_minor:
+        return False
+    if new.closing_minor == old.closing_minor:
+        return not (new.is_paged or old.is_paged) or len(new.entries) == len(old.entries)
+    return not (new.is_paged or old.is_paged) and new.entries != old.entries[: len(new.entries)]
+
+
+def _lacks_pages(showing: Sequence[Extract]) -> bool:
+    """Whether these are different pages of one statement, with others missing between them."""
+    pages = {one.page for one in showing if one.is_paged and one.statement_id == showing[0].statement_id}
+    return len(pages) == len(showing) <= max(pages, default=0) - min(pages, default=0)

@@ -1,0 +1,430 @@
+"""
+Incoming files: each is booked atomically, in one transaction, and then archived.
+
+A first pass validates the file, so an unbookable file is refused before anything is written. Entries already
+reported by any file are not published again.
+
+With PGP, a file is decrypted and verified once, on its way from the incoming folder to a private one. All
+later steps see only plaintext, so a file is read again after a restore even if its keys are gone.
+"""
+
+import hashlib
+import math
+import os
+from collections import deque
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+
+import structlog
+from sqlalchemy import Connection, Engine
+from sqlalchemy.exc import DataError, DBAPIError, IntegrityError, SQLAlchemyError
+
+from banks.iso20022.formats import answers
+from banks.iso20022.formats.camt import kind_of
+from banks.iso20022.formats.detection import MAX_FILE_BYTES, Format, archive_format, format_of
+from banks.iso20022.formats.messages import ACCOUNT_MESSAGES, MessageKind, Unreadable
+from banks.iso20022.formats.own_ids import as_ours, spellings
+from banks.iso20022.formats.xml_files import has_mixed_messages
+from banks.iso20022.payments import store
+from banks.iso20022.profile import Profile
+from banks.iso20022.statements import reading_store, statuses
+from banks.iso20022.statements.booking import StatementBook
+from banks.iso20022.statements.surveys import Survey, survey
+from banks.iso20022.transport.archives import Unpacked, unpack
+from banks.iso20022.transport.folders import (
+    BankSide,
+    claim,
+    free_path,
+    move,
+    requeue,
+    requeue_claimed,
+    safe_name,
+    settled_files,
+)
+from banks.iso20022.transport.kept_files import sync_file
+from banks.iso20022.transport.pgp import Keyring, is_armored, plain_name, starts_with_packet
+from banks.settlements import store as settlement_store
+from banks.settlements.reports import Report, as_events, provider_in_name, read_settlements, recognise
+from banks.startup_errors import CannotStart
+from infra.crypto.encryption import Vault
+from infra.failpoints import failpoint
+from infra.files import write_whole
+
+log = structlog.get_logger(__name__)
+
+_READ, _REFUSED = "read", "refused"
+_NAMED_AT_MOST = 5
+_PARTS_PER_INSERT = 256
+# The SQLSTATE class "program limit exceeded", such as a value too long for an index.
+_TOO_LARGE = "54"
+# In `kept`: the names of the files in `done`, one per line, in the order of reading.
+_READING_ORDER = ".reading-order"
+# In `done`, which neither the bank nor its client writes: the files that have passed the PGP checks.
+_VERIFIED = ".verified"
+# The kind of a file that was refused by those checks.
+_UNVERIFIED = "unverified"
+
+
+class FileReader:
+    """Reads the bank's incoming files. Not thread-safe."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        vault: Vault,
+        profile: Profile,
+        bank_side: BankSide,
+        recall_payments: Callable[[Connection], object],
+        *,
+        keyring: Keyring | None,
+    ) -> None:
+        self._engine = engine
+        self._profile = profile
+        self._folders = profile.folders
+        self._bank_side = bank_side
+        self._recall_payments = recall_payments
+        self._keyring = keyring
+        # The folder whose files are booked as they are.
+        self._inbox = self._folders.incoming if keyring is None else self._folders.done / _VERIFIED
+        self._book = StatementBook(profile, vault)
+        # The original position of each file that waits to be read again after a restore.
+        self._recalled: dict[str, int] = {}
+
+    def start(self) -> None:
+        """
+        Re-read the files that the journal lost in a restore.
+
+        Otherwise a refund whose payer is named in such a file would be refused permanently.
+        """
+        if self.recall():
+            self._read_waiting()
+
+    def read_new(self) -> int:
+        """Read every completely written file; return how many."""
+        try:
+            self._bank_side.fetch(self._folders.incoming)
+        finally:
+            # Read the files already here even if fetching from the bank's server fails.
+            count = self._read_waiting()
+        return count
+
+    def _read_waiting(self) -> int:
+        incoming = self._folders.incoming
+        self._inbox.mkdir(exist_ok=True)
+        with self._engine.begin() as connection:
+            retries = reading_store.find_retries(connection)
+        for name, kind in retries.items():
+            path = self._folders.refused / name
+            requeue(
+                path, incoming if kind == _UNVERIFIED or (path.exists() and _is_pgp(path)) else self._inbox
+            )
+        settle_seconds = self._folders.settle_seconds
+        if self._keyring is None:
+            # Left over if PGP has been switched off.
+            verified = self._folders.done / _VERIFIED
+            requeue_claimed(verified)
+            for path in verified.glob("[!.]*"):
+                requeue(path, incoming)
+            return self._take_all(incoming, settle_seconds, self._take)
+        try:
+            self._take_all(incoming, settle_seconds, partial(self._verify, self._keyring))
+        finally:
+            count = self._take_all(self._inbox, 0, self._take)
+        return count
+
+    def _take_all(self, folder: Path, settle_seconds: int, take: Callable[[Path], list[Path]]) -> int:
+        """Pass a folder's files to `take` in order, and the files that it returns; return how many."""
+        requeue_claimed(folder)
+        settled = settled_files(folder, settle_seconds)
+        waiting = deque(sorted(settled, key=lambda path: self._recalled.get(path.name, math.inf)))
+        count, failure = 0, None
+        while waiting:
+            path = waiting.popleft()
+            try:
+                waiting.extendleft(reversed(take(path)))
+                if folder == self._inbox:
+                    self._recalled.pop(path.name, None)
+                count += 1
+            except (OSError, DBAPIError) as error:
+                if isinstance(error, DBAPIError) and (error.connection_invalidated or not _sqlstate(error)):
+                    # The database is unavailable, for every file.
+                    raise
+                # The next pass tries this file again; it must not block the files behind it.
+                failure = failure or error
+        if failure is not None:
+            raise failure
+        return count
+
+    def _verify(self, keyring: Keyring, found: Path) -> list[Path]:
+        """Move a file's content to the inbox or refuse it; return the members of a plain archive."""
+        try:
+            found.open("rb").close()
+        except FileNotFoundError:
+            return []
+        path, named = claim(found), safe_name(found.name)
+        sha256, plain = digest(path), self._inbox / ".decrypting"
+        needs_signature = self._profile.pgp is not None and bool(self._profile.pgp.signers)
+        members: list[Path] = []
+        try:
+            if needs_signature and archive_format(path):
+                # Each member is checked by itself. The archive is not kept: recovery trusts all of `done`.
+                unpacked = unpack(path, named, self._folders.incoming)
+                members = unpacked.files
+                _require_intact(unpacked)
+            elif _is_pgp(path):
+                # After a crash, GnuPG may not have replaced what an earlier message left.
+                plain.unlink(missing_ok=True)
+                is_signed = keyring.decrypt(path, plain)
+                self._admit(plain, plain_name(named), path, is_trusted=is_signed or not needs_signature)
+            else:
+                self._admit(path, named, path, is_trusted=not needs_signature)
+        except Exception as error:
+            if _is_ours(error):
+                raise
+            row = {"file": self._names(named, sha256)[1], "sha256": sha256, "kind": _UNVERIFIED}
+            facts = {"statements": 0, "entries": 0, "state": _REFUSED, "sentence": _refusal_reason(error)}
+            self._refuse(path, {**row, **facts})
+            return members
+        finally:
+            plain.unlink(missing_ok=True)
+        with self._engine.begin() as connection:
+            reading_store.delete_refusal(connection, sha256)
+        path.unlink(missing_ok=True)
+        return members
+
+    def _admit(self, content: Path, name: str, arrived: Path, *, is_trusted: bool) -> None:
+        """Move a file's plaintext to the inbox; providers' reports need no signature."""
+        if not is_trusted and _as_report(content) is None:
+            raise Unreadable(
+                "has no PGP signature, which the profile requires: ask the bank to sign its files"
+            )
+        # Files are read in the order of their times.
+        modified_ns = arrived.stat().st_mtime_ns
+        if content != arrived:
+            os.utime(content, ns=(modified_ns, modified_ns))
+            with content.open("rb") as file:
+                os.fsync(file.fileno())
+        move(content, free_path(self._inbox / name))
+
+    def _take(self, found: Path) -> list[Path]:
+        """Book, unpack or refuse one incoming file; return the files extracted if it is an archive."""
+        try:
+            # Before the rename, so that a file without read permission stays where operators look for it.
+            found.open("rb").close()
+        except FileNotFoundError:
+            return []
+        # Banks reuse names: while one file is read, another may take its place.
+        path, named = claim(found), safe_name(found.name)
+        sha256 = _identity(path, named)
+        before, name = self._names(named, sha256)
+        if before is not None:
+            # Already read but not archived before a crash, or sent twice by the bank.
+            log.info("bank_file_repeated", file=named, same_as=before)
+            self._put_away(path, self._folders.done, before)
+            return []
+        row: dict[str, object] = {"file": name, "sha256": sha256, "kind": None, "statements": 0, "entries": 0}
+        try:
+            if report := _as_report(path):
+                self._read_report(report, row)
+                return []
+            form = format_of(path)
+            if form in (Format.ZIP, Format.GZIP) or (form is Format.XML and has_mixed_messages(path)):
+                return self._unpack(path, named, {**row, "kind": form})
+            self._read(path, form, row)
+        except Exception as error:
+            if _is_ours(error):
+                raise
+            self._refuse(path, {**row, "state": _REFUSED, "sentence": _refusal_reason(error)})
+        return []
+
+    def recall(self) -> int:
+        """
+        Requeue every file in `done` that the journal lost in a restore; return how many.
+
+        The re-published lines keep their ids, so consumers recognise them as duplicates.
+        """
+        with self._engine.begin() as connection:
+            known = reading_store.find_names(connection)
+        forgotten = [
+            path for path in self._folders.done.iterdir() if path.is_file() and path.name not in known
+        ]
+        # A batch gets a line of its own only if it is read before its camt.054. In another order, Holdfast
+        # could keep that line and also receive its parts, without the offset.
+        positions = self._reading_order() if forgotten else {}
+        self._inbox.mkdir(exist_ok=True)
+        forgotten.sort(key=lambda path: path.stat().st_mtime)
+        recalled = [path.name for path in forgotten if requeue(path, self._inbox)]
+        self._recalled |= {name: positions.get(name, -1) for name in recalled}
+        if recalled:
+            log.warning("bank_files_recalled", files=len(recalled))
+        return len(recalled)
+
+    def _reading_order(self) -> dict[str, int]:
+        """Return the order in which each file was first read, by name; release 0.2 did not record it."""
+        order = self._folders.kept / _READING_ORDER
+        names = order.read_bytes().splitlines() if order.exists() else []
+        return {os.fsdecode(name): position for position, name in reversed([*enumerate(names)])}
+
+    def _unpack(self, path: Path, named: str, row: dict[str, object]) -> list[Path]:
+        """Unpack an archive into the inbox; return its intact members."""
+        unpacked = unpack(path, named, self._inbox)
+        count = len(unpacked.files)
+        if reason := _describe_damage(unpacked):
+            self._refuse(path, {**row, "state": _REFUSED, "sentence": reason})
+            return unpacked.files
+        with self._engine.begin() as connection:
+            reading_store.write_file(
+                connection, {**row, "state": _READ, "sentence": f"contained {count} files"}
+            )
+        self._put_away(path, self._folders.done, str(row["file"]))
+        return unpacked.files
+
+    def _names(self, named: str, sha256: str) -> tuple[str | None, str]:
+        """Return the name of an earlier file with the same content, if any, and a unique name for this."""
+        with self._engine.begin() as connection:
+            before = reading_store.find_read(connection, sha256)
+            is_taken = reading_store.is_taken(connection, named, sha256)
+        # After a restore, the folders may hold files that the journal does not know.
+        places = (self._folders.done / named, self._folders.refused / named)
+        is_taken = is_taken or any(place.exists() and _identity(place, named) != sha256 for place in places)
+        return before, f"{Path(named).stem}.{sha256[:8]}{Path(named).suffix}" if is_taken else named
+
+    def _read(self, path: Path, form: Format, row: dict[str, object]) -> None:
+        name = str(row["file"])
+        kind = MessageKind.MT940 if form is Format.MT940 else kind_of(path)[0]
+        # Parse outside the transaction: a large file takes longer than a transaction may stay idle.
+        surveys = survey(path, self._profile) if kind in ACCOUNT_MESSAGES else []
+        zone = self._profile.days.zone
+        reports = answers.read_status_reports(path, zone) if kind is MessageKind.STATUS else []
+        with self._engine.begin() as connection:
+            # Otherwise a restored journal would not recognise our own payments.
+            self._recall_payments(connection)
+        with self._engine.begin() as connection:
+            applied = statuses.apply_reports(connection, reports) if reports else None
+            if applied is None:
+                facts = self._apply(connection, path, name, kind, surveys)
+                statuses.refresh_held_files(connection)
+            else:
+                facts = {"entries": applied.entries, "sentence": applied.summary}
+            reading_store.write_file(connection, {**row, "state": _READ, "kind": kind, **facts})
+            if applied is not None and applied.has_unmatched_rejection:
+                store.mark_unmatched_rejection(connection, name)
+            failpoint("statements: read")
+        failpoint("statements: booked")
+        log.info("bank_file_read", file=name, kind=kind, entries=facts["entries"], sentence=facts["sentence"])
+        self._put_away(path, self._folders.done, name)
+
+    def _read_report(self, report: Report, row: dict[str, object]) -> None:
+        """Store a provider's report as events, which the feed publishes."""
+        name, kind = str(row["file"]), report.layout.format.value
+        settlements = read_settlements(report, name)
+        parts = [part for settlement in settlements for part in as_events(settlement)]
+        entries = sum(len(settlement.lines) for settlement in settlements)
+        providers = ", ".join(sorted({settlement.provider for settlement in settlements})[:_NAMED_AT_MOST])
+        summary = f"settlement report of {providers}" if settlements else "settlement report without lines"
+        with self._engine.begin() as connection:
+            new = sum(
+                settlement_store.insert_parts(connection, name, parts[at : at + _PARTS_PER_INSERT])
+                for at in range(0, len(parts), _PARTS_PER_INSERT)
+            )
+            if new < len(parts):
+                summary += f"; {'some' if new else 'all'} of its settlements were read before"
+            facts = {"statements": len(settlements), "entries": entries, "sentence": summary}
+            reading_store.write_file(connection, {**row, "state": _READ, "kind": kind, **facts})
+            failpoint("statements: read")
+        failpoint("statements: booked")
+        log.info("bank_file_read", file=name, kind=kind, entries=entries, sentence=summary)
+        self._put_away(report.path, self._folders.done, name)
+
+    def _apply(
+        self, connection: Connection, path: Path, name: str, kind: MessageKind, surveys: Sequence[Survey]
+    ) -> dict[str, object]:
+        if kind is not MessageKind.RETURN:
+            return self._book.book(connection, path, name, surveys)
+        returns = answers.read_returns(path)
+        quoted = {spelling for one in returns for spelling in spellings(one.end_to_end_id)}
+        ours = reading_store.find_transfer_ids(connection, quoted)
+        reading_store.announce_returns(
+            connection, {as_ours(one.end_to_end_id, ours): one.reason for one in returns}
+        )
+        return {"entries": len(returns), "sentence": f"announces {len(returns)} returns"}
+
+    def _refuse(self, path: Path, row: dict[str, object]) -> None:
+        with self._engine.begin() as connection:
+            reading_store.write_file(connection, row)
+        log.error("bank_file_refused", file=row["file"], sentence=row["sentence"])
+        reason = self._folders.refused / f"{row['file']}.reason.txt"
+        write_whole(reason, f"{row['sentence']}\n")
+        self._put_away(path, self._folders.refused, str(row["file"]))
+
+    def _put_away(self, path: Path, folder: Path, name: str) -> None:
+        if folder == self._folders.done and not (folder / name).exists():
+            with (self._folders.kept / _READING_ORDER).open("ab") as order:
+                # The newline comes first, so that a write cut short does not damage the next name.
+                order.write(b"\n" + os.fsencode(name))
+                sync_file(order)
+        move(path, folder / name)
+        failpoint("statements: archived")
+
+
+def _describe_damage(unpacked: Unpacked) -> str | None:
+    if not unpacked.damaged:
+        return None
+    count, damaged = len(unpacked.files), "; ".join(unpacked.damaged[:_NAMED_AT_MOST])
+    return f"{damaged}; {count} of {count + len(unpacked.damaged)} members were unpacked"
+
+
+def _require_intact(unpacked: Unpacked) -> None:
+    if reason := _describe_damage(unpacked):
+        raise Unreadable(reason)
+
+
+def _is_pgp(path: Path) -> bool:
+    return is_armored(path) or (starts_with_packet(path) and _as_report(path) is None)
+
+
+def _as_report(path: Path) -> Report | None:
+    """Return the file as a provider's settlement report; None if it is a bank format or unrecognised."""
+    try:
+        format_of(path)
+    except Unreadable:
+        return recognise(path)
+    return None
+
+
+def _identity(path: Path, name: str) -> str:
+    """Return the hash that detects duplicate files.
+
+    A provider report's hash includes the provider from its file name, so a misnamed report can be resent.
+    """
+    report = _as_report(path)
+    provider = provider_in_name(report, name) if report else ""
+    return hashlib.sha256(f"{provider} {digest(path)}".encode()).hexdigest() if provider else digest(path)
+
+
+def digest(path: Path) -> str:
+    """Return the SHA-256 of a file, or of its size and first bytes if it exceeds the size limit."""
+    with path.open("rb") as file:
+        size = os.fstat(file.fileno()).st_size
+        if size > MAX_FILE_BYTES:
+            return hashlib.sha256(b"%d " % size + file.read(1 << 20)).hexdigest()
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+def _sqlstate(error: Exception) -> str:
+    return getattr(getattr(error, "orig", None), "sqlstate", None) or ""
+
+
+def _is_ours(error: Exception) -> bool:
+    """Whether an error is the connector's own failure (database, disk) rather than a defect of the file."""
+    of_content = isinstance(error, DataError | IntegrityError) or _sqlstate(error).startswith(_TOO_LARGE)
+    return isinstance(error, OSError | SQLAlchemyError | CannotStart) and not of_content
+
+
+def _refusal_reason(error: Exception) -> str:
+    """Return the reason for refusing a file; omit database messages, which quote the file's content."""
+    if not isinstance(error, Unreadable):
+        return f"can't be booked ({type(error).__name__})"
+    # The reason may quote the file, and PostgreSQL stores neither NUL nor a lone surrogate.
+    return "".join(character if character.isprintable() else " " for character in str(error))

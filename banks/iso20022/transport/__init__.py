@@ -1,0 +1,1 @@
+"""How files reach the bank and come back: folders, SFTP, OpenPGP, packed files and the `kept` folder."""

@@ -1,0 +1,182 @@
+"""The `kept` folder: an archive of sent payment files, which a database restore cannot roll back.
+
+Each file is on disk here before its first byte leaves, beside the record of its upload. The folder must be on
+a different disk from the database and be backed up; see docs/guides/banks.md.
+"""
+
+import fcntl
+import os
+import re
+import secrets
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import IO
+
+import msgspec
+
+from banks.iso20022.formats.messages import Unreadable
+from banks.iso20022.formats.pain001 import KeptFile, read_payment_file
+from banks.iso20022.transport.upload_stages import Stage, Upload
+from banks.startup_errors import CannotStart
+
+_OWNER_ONLY = 0o600
+_SUFFIX = ".xml"
+_CANCELLED = ".cancelled"
+_MESSAGE_ID = re.compile(r"[A-Za-z0-9-]{1,35}\Z")
+
+
+class Cancellation(msgspec.Struct, frozen=True):
+    """A payment that was cancelled while it was in no file, and must never be sent."""
+
+    end_to_end_id: str
+    amount_minor: int
+    currency: str
+    reason: str
+
+
+class KeptFiles:
+    """The archive of sent payment files, locked against other processes."""
+
+    def __init__(self, folder: Path) -> None:
+        """
+        Open the folder, or make one.
+
+        Raises:
+            CannotStart: another connector has it open, or it can't be written.
+        """
+        self._folder = folder
+        try:
+            folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+            self._lock = os.open(folder / ".lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, _OWNER_ONLY)
+            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            self.id = self._read_id()
+            # By end-to-end id. The lock makes this process the only one that adds any.
+            self.cancellations = self._read_cancellations()
+        except BlockingIOError:
+            raise CannotStart(f"another connector is using {folder}") from None
+        except OSError as error:
+            raise CannotStart(f"the folder of kept files can't be used: {error}") from error
+
+    def names(self) -> set[str]:
+        """Return the ids of all files that were ever written."""
+        return {
+            path.name.removesuffix(_SUFFIX)
+            for path in self._folder.iterdir()
+            if path.name.endswith(_SUFFIX) and not path.name.startswith(".")
+        }
+
+    def path(self, message_id: str) -> Path:
+        if not _MESSAGE_ID.match(message_id):
+            raise ValueError("not a payment file id")
+        return self._folder / f"{message_id}{_SUFFIX}"
+
+    def has(self, message_id: str) -> bool:
+        return self.path(message_id).exists()
+
+    def keep(self, message_id: str, content: bytes) -> None:
+        """Store a file that has not been uploaded, durably and permanently; never overwrite one."""
+        if not self.has(message_id):
+            # The record comes first, because a file without one is never uploaded.
+            self.record_upload(message_id, Upload(Stage.NOT_STARTED))
+            write_durably(self.path(message_id), content)
+
+    def find_upload(self, message_id: str) -> Upload | None:
+        """Return the record of a file's upload; None if it is missing or damaged."""
+        try:
+            return msgspec.json.decode(self._upload_path(message_id).read_bytes(), type=Upload)
+        except (FileNotFoundError, msgspec.DecodeError):
+            return None
+
+    def record_upload(self, message_id: str, upload: Upload) -> None:
+        write_durably(self._upload_path(message_id), msgspec.json.encode(upload) + b"\n")
+
+    def record_cancellations(self, cancelled: Sequence[Cancellation]) -> None:
+        """Store cancellations durably and permanently."""
+        if cancelled:
+            content = msgspec.json.encode(cancelled) + b"\n"
+            write_durably(self._folder / f"{secrets.token_hex(8)}{_CANCELLED}", content)
+            self.cancellations.update((one.end_to_end_id, one) for one in cancelled)
+
+    def _read_cancellations(self) -> dict[str, Cancellation]:
+        found: list[Cancellation] = []
+        for path in self._folder.glob(f"*{_CANCELLED}"):
+            try:
+                found += msgspec.json.decode(path.read_bytes(), type=list[Cancellation])
+            except msgspec.DecodeError as error:
+                self.close()
+                raise CannotStart(
+                    f"{path} is damaged ({error}): restore it from the folder's backup"
+                ) from None
+        return {one.end_to_end_id: one for one in found}
+
+    def _upload_path(self, message_id: str) -> Path:
+        return self.path(message_id).with_suffix(".upload")
+
+    def replace(self, message_id: str, content: bytes) -> None:
+        """
+        Replace a file, atomically, by a version with less personal data.
+
+        Raises:
+            Unreadable: a restore would not find the same payments in both; the file is unchanged.
+        """
+        path = self.path(message_id)
+        unfinished = path.with_name(f".{path.name}.blanked")
+        write_unfinished(unfinished, content)
+        try:
+            if _as_recalled(unfinished) != _as_recalled(path):
+                raise Unreadable("would lose a payment's id or amount")
+            unfinished.replace(path)
+        finally:
+            unfinished.unlink(missing_ok=True)
+        sync_folder(self._folder)
+
+    def close(self) -> None:
+        os.close(self._lock)
+
+    def _read_id(self) -> str:
+        path = self._folder / ".id"
+        if not path.exists():
+            write_durably(path, secrets.token_hex(8).encode())
+        return path.read_text(encoding="ascii").strip()
+
+
+def _as_recalled(path: Path) -> KeptFile:
+    """Return all that a restored journal takes from a kept file."""
+    file = read_payment_file(path)
+    return replace(file, payments=[replace(one, payee_account="") for one in file.payments])
+
+
+def write_durably(path: Path, content: bytes) -> None:
+    """Write a file atomically and durably."""
+    unfinished = path.with_name(f".{path.name.lstrip('.')}.part")
+    write_unfinished(unfinished, content)
+    unfinished.replace(path)
+    sync_folder(path.parent)
+
+
+def write_unfinished(path: Path, content: bytes) -> None:
+    """Write and fsync a file under its temporary name."""
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, _OWNER_ONLY)
+    try:
+        with os.fdopen(descriptor, "wb") as file:
+            file.write(content)
+            sync_file(file)
+    except OSError:
+        path.unlink(missing_ok=True)
+        raise
+
+
+def sync_file(file: IO[bytes]) -> None:
+    """Flush an open file to disk."""
+    file.flush()
+    os.fsync(file.fileno())
+
+
+def sync_folder(folder: Path) -> None:
+    """Flush a folder's directory entries to disk."""
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

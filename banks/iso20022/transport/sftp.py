@@ -1,0 +1,350 @@
+"""The bank's SFTP server: uploads payment files and downloads the bank's files.
+
+The server is authenticated only by the host key in the profile.
+"""
+
+import asyncio
+import contextlib
+import re
+import secrets
+import threading
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path, PurePosixPath
+from typing import Any, TypeVar, cast
+
+import asyncssh
+import structlog
+
+from banks.iso20022.formats.detection import MAX_FILE_BYTES
+from banks.iso20022.profile import Sftp
+from banks.iso20022.transport.folders import (
+    NothingSent,
+    Refused,
+    Session,
+    free_path,
+    is_being_written,
+    move,
+    safe_name,
+    unfinished_name,
+)
+from banks.iso20022.transport.kept_files import sync_file
+from banks.startup_errors import CannotStart
+from infra.backoff import backoff_seconds
+from infra.files import BadText, read_text
+
+log = structlog.get_logger(__name__)
+
+_CONNECT_SECONDS = 20
+_TRANSFER_SECONDS = 600
+_KEEPALIVE_SECONDS = 15
+_CHUNK_BYTES = 1 << 20
+# Every server takes a write of this size in one request.
+_WRITE_BYTES = 1 << 14
+_BACKOFF_SECONDS = {"first": 10, "most": 300}
+# Banks lock an account after a few refused logins.
+_REFUSED_BACKOFF_SECONDS = {"first": 2 * 3600, "most": 24 * 3600}
+# A download under its temporary name; earlier releases wrote no attempt's id into it.
+_DOWNLOAD = re.compile(r"\.(.+?)(?:\.[0-9a-f]{8}\.sftp)?\.part", re.DOTALL)
+
+Result = TypeVar("Result")
+_State = tuple[int | None, int | None]
+
+
+class LoginRefused(OSError):
+    """The server does not accept the key or password."""
+
+
+class _Backoff:
+    """Delays the next attempt after a failure, and meanwhile fails with its cause."""
+
+    def __init__(self) -> None:
+        self._failures = 0
+        self._until = 0.0
+        self._cause = ""
+
+    @contextmanager
+    def attempt(self) -> Iterator[None]:
+        if (left := self._until - time.monotonic()) > 0:
+            raise OSError(f"{self._cause}; the next attempt is in {left:.0f} s")
+        try:
+            yield
+        except Exception as error:
+            delays = _REFUSED_BACKOFF_SECONDS if isinstance(error, LoginRefused) else _BACKOFF_SECONDS
+            self._until = time.monotonic() + backoff_seconds(self._failures, **delays)
+            # A database error's text may quote a row.
+            self._cause = str(error) if isinstance(error, OSError) else type(error).__name__
+            self._failures += 1
+            raise
+        self._failures = 0
+
+
+class _Session:
+    """A login to the server, for synchronous callers."""
+
+    def __init__(self, runner: asyncio.Runner, sftp: asyncssh.SFTPClient, out: str) -> None:
+        self._runner = runner
+        self._sftp = sftp
+        self._out = PurePosixPath(out)
+
+    def run(self, work: Callable[[asyncssh.SFTPClient], Awaitable[Result]]) -> Result:
+        async def in_time() -> Result:
+            async with asyncio.timeout(_TRANSFER_SECONDS):
+                return await work(self._sftp)
+
+        with _as_os_error():
+            return self._runner.run(in_time())
+
+    def check_folder(self) -> None:
+        """Raise if the folder for uploads is missing; otherwise every file would seem to have vanished."""
+        with contextlib.suppress(Refused):
+            if self.run(lambda sftp: _stat(sftp, str(self._out))) is None:
+                raise OSError(f"SFTP: the server has no folder {self._out}; check sftp.out")
+
+    def upload(self, name: str, content: bytes) -> None:
+        try:
+            file = self.run(lambda sftp: sftp.open(str(self._out / name), "wb"))
+        except OSError as error:
+            raise NothingSent(str(error)) from error
+
+        async def write(at: int, _sftp: asyncssh.SFTPClient) -> None:
+            await file.write(content[at : at + _WRITE_BYTES], at)
+
+        async def close(_sftp: asyncssh.SFTPClient) -> None:
+            # Few bank servers support fsync; a file that a server loses shows up as unanswered.
+            with contextlib.suppress(asyncssh.SFTPOpUnsupported, asyncssh.SFTPPermissionDenied):
+                await file.fsync()
+            await file.close()
+
+        # One write at a time, so that a file of the full size has no hole.
+        for at in range(0, len(content), _WRITE_BYTES):
+            self.run(partial(write, at))
+        self.run(close)
+
+    def size(self, name: str) -> int | None:
+        attributes = self.run(lambda sftp: _stat(sftp, str(self._out / name)))
+        if attributes is not None and attributes.size is None:
+            raise Refused("SFTP: no size")
+        return None if attributes is None else attributes.size
+
+    def rename(self, name: str, new_name: str) -> None:
+        self.run(lambda sftp: sftp.rename(str(self._out / name), str(self._out / new_name)))
+
+
+class SftpSide:
+    """Logs in once for each poll and each round of uploads. Each of the two may have its own thread."""
+
+    def __init__(self, terms: Sftp) -> None:
+        """
+        Read the keys.
+
+        Raises:
+            CannotStart: a key or password can't be read.
+        """
+        self._terms = terms
+        self._options = _options(terms)
+        self._logging_in = threading.Lock()
+        self._logins, self._uploads = _Backoff(), _Backoff()
+        self._next_fetch = 0.0
+        self._failure: OSError | None = None
+        # Size and mtime of each remote file: at the last poll, and when it was downloaded.
+        self._seen: dict[str, _State] = {}
+        self._brought: dict[str, _State] = {}
+
+    @contextmanager
+    def login(self) -> Iterator[Session]:
+        with self._uploads.attempt(), self._connected() as session:
+            session.check_folder()
+            yield session
+
+    def fetch(self, incoming: Path) -> None:
+        """
+        Download each file completely, then delete it on the server; poll at the profile's interval.
+
+        A file changed since the last poll is still being written. An error is re-raised until a poll works.
+        Many servers delete a file once it is downloaded, so no download is discarded unless a longer one has
+        the same bytes.
+        """
+        if time.monotonic() < self._next_fetch:
+            if self._failure is not None:
+                raise self._failure
+            return
+        self._next_fetch = time.monotonic() + self._terms.every_seconds
+        try:
+            with self._connected() as session:
+                session.run(lambda sftp: self._bring(sftp, incoming))
+        except OSError as error:
+            self._failure = error
+            raise
+        self._failure = None
+
+    async def _bring(self, sftp: asyncssh.SFTPClient, incoming: Path) -> None:
+        before, self._seen = self._seen, {}
+        failure: asyncssh.SFTPError | OSError | None = None
+        names = sorted(await sftp.listdir(self._terms.incoming))
+        listed = {safe_name(name) for name in names}
+        for name, download in _unfinished_downloads(incoming):
+            if name not in listed:
+                # The only copy. If it is incomplete, the reader refuses it, which alerts.
+                move(download, free_path(incoming / name))
+        for name in names:
+            there = str(PurePosixPath(self._terms.incoming) / name)
+            try:
+                if is_being_written(name) or "/" in name or not await sftp.isfile(there):
+                    continue
+                self._seen[name] = state = await _state(sftp, there)
+                if before.get(name) == state and self._brought.get(name) != state:
+                    await self._bring_one(sftp, name, incoming, state)
+            except (asyncssh.SFTPError, OSError) as error:
+                # One failed download does not block the others.
+                log.warning("bank_file_not_fetched", file=safe_name(name), error=type(error).__name__)
+                failure = failure or error
+        self._brought = {name: state for name, state in self._brought.items() if name in self._seen}
+        if failure is not None:
+            raise failure
+
+    async def _bring_one(self, sftp: asyncssh.SFTPClient, name: str, incoming: Path, state: _State) -> None:
+        there, local = str(PurePosixPath(self._terms.incoming) / name), safe_name(name)
+        download = incoming / unfinished_name(f"{local}.{secrets.token_hex(4)}.sftp")
+        try:
+            size = await _download(sftp, there, download, state[0])
+        finally:
+            attempts = _without_prefixes(
+                [path for its, path in _unfinished_downloads(incoming) if its == local]
+            )
+        try:
+            state_after = await _state(sftp, there)
+        except (asyncssh.SFTPNoSuchFile, asyncssh.SFTPNoSuchPath):
+            state_after = None
+        if state[0] not in (None, size) and state_after is not None:
+            # The bank is still writing it.
+            return
+        for attempt in attempts:
+            move(attempt, free_path(incoming / local))
+        if state_after == state:
+            self._brought[name] = state
+            # Some banks forbid deletion and remove their files themselves.
+            with contextlib.suppress(asyncssh.SFTPPermissionDenied, asyncssh.SFTPNoSuchFile):
+                await sftp.remove(there)
+
+    @contextmanager
+    def _connected(self) -> Iterator[_Session]:
+        opened = contextlib.AsyncExitStack()
+
+        async def connect() -> asyncssh.SFTPClient:
+            terms = self._terms
+            async with asyncio.timeout(2 * _CONNECT_SECONDS):
+                connecting = asyncssh.connect(terms.host, terms.port, **self._options)
+                connection = await opened.enter_async_context(connecting)
+                return await connection.start_sftp_client(path_errors="surrogateescape")
+
+        with asyncio.Runner() as runner:
+            try:
+                with self._logging_in, self._logins.attempt(), _as_os_error():
+                    sftp = runner.run(connect())
+                yield _Session(runner, sftp, self._terms.out)
+            finally:
+                with contextlib.suppress(OSError, asyncssh.Error):
+                    runner.run(asyncio.wait_for(opened.aclose(), _CONNECT_SECONDS))
+
+
+def _read_private_key(path: Path) -> asyncssh.SSHKey:
+    try:
+        return asyncssh.read_private_key(path)
+    except asyncssh.KeyImportError:
+        # asyncssh reads binary keys too, but no text that has a byte order mark.
+        with contextlib.suppress(BadText):
+            return asyncssh.import_private_key(read_text(path))
+        raise
+
+
+def _options(terms: Sftp) -> dict[str, Any]:
+    try:
+        host_key = asyncssh.import_public_key(terms.host_key)
+        keys = None if terms.key_file is None else [_read_private_key(terms.key_file)]
+        password = None
+        if terms.password_file is not None:
+            password = read_text(terms.password_file).strip()
+    except (OSError, asyncssh.KeyImportError) as error:
+        raise CannotStart(f"sftp: a key can't be read: {error}") from None
+    except BadText as error:
+        raise CannotStart(f"sftp: {terms.password_file}: {error}") from None
+    return {
+        "username": terms.user,
+        # Ignore the user's SSH files, other keys and the SSH agent.
+        "known_hosts": ([host_key], [], []),
+        "client_keys": keys,
+        "agent_path": None,
+        "config": None,
+        "password": password,
+        "login_timeout": _CONNECT_SECONDS,
+        "connect_timeout": _CONNECT_SECONDS,
+        "keepalive_interval": _KEEPALIVE_SECONDS,
+    }
+
+
+@contextmanager
+def _as_os_error() -> Iterator[None]:
+    """Convert SSH errors to `OSError`: like a full disk, they may be transient."""
+    try:
+        yield
+    except asyncssh.PermissionDenied as error:
+        raise LoginRefused(
+            "SFTP: the server refused the login; fix the key or password and restart the connector"
+        ) from error
+    except (asyncssh.SFTPConnectionLost, asyncssh.SFTPNoConnection) as error:
+        raise OSError(f"SFTP: {type(error).__name__}: {error}") from error
+    except asyncssh.SFTPError as error:
+        # Operators see this text, and the server chooses part of it.
+        raise Refused(f"SFTP: {type(error).__name__}: {safe_name(str(error))}") from error
+    except asyncssh.Error as error:
+        raise OSError(f"SFTP: {type(error).__name__}: {error}") from error
+
+
+async def _download(sftp: asyncssh.SFTPClient, there: str, here: Path, listed_size: int | None) -> int:
+    """Copy a remote file to disk durably and return its size."""
+    too_large = OSError(
+        f"SFTP: {safe_name(PurePosixPath(there).name)} is past the limit of {MAX_FILE_BYTES >> 30} GiB"
+    )
+    if (listed_size or 0) > MAX_FILE_BYTES:
+        raise too_large
+    async with sftp.open(there, "rb") as source:
+        with here.open("wb") as target:
+            while chunk := cast("bytes", await source.read(_CHUNK_BYTES)):
+                target.write(chunk)
+                if target.tell() > MAX_FILE_BYTES:
+                    raise too_large
+            sync_file(target)
+            return target.tell()
+
+
+def _unfinished_downloads(incoming: Path) -> list[tuple[str, Path]]:
+    """Return the downloads that still have a temporary name, each with its final name."""
+    found = ((_DOWNLOAD.fullmatch(path.name), path) for path in incoming.iterdir())
+    return [(safe_name(match[1]), path) for match, path in found if match]
+
+
+def _without_prefixes(downloads: list[Path]) -> list[Path]:
+    """Delete partial downloads, whose bytes are a prefix of the longest download; return the rest."""
+    downloads = sorted(downloads, key=lambda path: path.stat().st_size, reverse=True)
+    for path in downloads[1:]:
+        with path.open("rb") as shorter, downloads[0].open("rb") as longest:
+            chunks = iter(partial(shorter.read, _CHUNK_BYTES), b"")
+            if all(longest.read(len(chunk)) == chunk for chunk in chunks):
+                path.unlink()
+    return [path for path in downloads if path.exists()]
+
+
+async def _state(sftp: asyncssh.SFTPClient, path: str) -> _State:
+    attributes = await sftp.stat(path)
+    return attributes.size, attributes.mtime
+
+
+async def _stat(sftp: asyncssh.SFTPClient, path: str) -> asyncssh.SFTPAttrs | None:
+    """Return None if a path does not exist; raise if the server gives no definite answer."""
+    try:
+        return await sftp.stat(path)
+    except (asyncssh.SFTPNoSuchFile, asyncssh.SFTPNoSuchPath):
+        return None
