@@ -13,6 +13,7 @@ from holdfast.deploy.host import Host
 from holdfast.deploy.processes import (
     BANK,
     BANK_PORT,
+    JOB_DEADLINE_HOURS,
     JOBS,
     SET_UP,
     Job,
@@ -49,6 +50,7 @@ def render_files(image: str = DEFAULT_IMAGE, host: Host | None = None) -> dict[s
         "image": image,
         "processes": PROCESSES,
         "jobs": JOBS,
+        "job_deadline_hours": JOB_DEADLINE_HOURS,
         "host": host or Host(),
         "memory_limit_mib": memory_limit_mib,
         "set_up": SET_UP,

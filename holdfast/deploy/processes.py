@@ -26,6 +26,8 @@ AUDIT: Final = Process(
     "audit", "holdfast", "runs scheduled checks", role="operator", host_port=0, has_shared_key=True
 )
 WEB_SERVERS: Final = ("api", "sellers", "console")
+# A scheduler starts no run while the last one hangs or waits for a node, so it ends that one after this time.
+JOB_DEADLINE_HOURS: Final = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,14 +43,17 @@ class Job:
     minute: int
     has_folder: bool = False
     """Whether its last argument is a folder that must last."""
+    deadline_hours: int = JOB_DEADLINE_HOURS
 
     @property
     def cron(self) -> str:
         return f"{self.minute} {self.hours} * * *"
 
 
+# Times are local. Somewhere, a clock change skips each of the hours from 23:00 to 04:00.
 JOBS: Final = (
-    Job("audit", "checks the whole ledger", ("audit", "--full"), AUDIT, "2", 30),
+    # Its duration grows with the ledger, so it may overrun two further nights.
+    Job("audit", "checks the whole ledger", ("audit", "--full"), AUDIT, "4", 30, deadline_hours=71),
     Job("reconcile", "compares the ledger with the bank", ("reconcile",), PROCESSES["exporter"], "9", 30),
     # It writes the last recorded day, so one run a day would skip a day whose statement came late.
     Job(
@@ -56,7 +61,7 @@ JOBS: Final = (
         "writes signed safeguarding evidence",
         ("safeguarding", "--evidence"),
         AUDIT,
-        "3,9,15,21",
+        "4,10,16,22",
         45,
         has_folder=True,
     ),

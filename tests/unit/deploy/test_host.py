@@ -2,7 +2,9 @@
 
 import re
 import subprocess
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -14,7 +16,7 @@ from holdfast.deploy.processes import JOBS
 from holdfast.deploy.public_addresses import add_public_addresses
 from holdfast.deploy.secret_files import SecretFiles
 from tests.integration.infra.tls.throwaway_ca import ThrowawayCa
-from tests.unit.deploy.deployment_files import WRITTEN, Unit, compose, of_kind, pod_of, units
+from tests.unit.deploy.deployment_files import WRITTEN, Unit, compose, documents, of_kind, pod_of, units
 
 CHECKOUT = Path(__file__).parents[3]
 GERMAN = (CHECKOUT / "examples" / "banks" / "german.toml").read_text()
@@ -94,6 +96,37 @@ def test_a_job_is_scheduled_everywhere_with_one_login_that_is_not_the_owners(job
     [container] = pod_of(cron_job)["containers"]
     assert container["command"] == service["command"]
     assert {one["valueFrom"]["secretKeyRef"]["name"] for one in container["env"]} == {f"holdfast-{login}"}
+
+
+@pytest.mark.parametrize(
+    "zone", ["Europe/London", "Europe/Berlin", "Europe/Helsinki", "America/New_York", "America/Santiago"]
+)
+def test_no_clock_change_skips_a_job(zone):
+    for job in JOBS:
+        for hour in job.hours.split(","):
+            first = datetime(2026, 1, 1, int(hour), job.minute, tzinfo=ZoneInfo(zone))
+            for run in (first + timedelta(days=days) for days in range(365)):
+                assert run.astimezone(UTC).astimezone(run.tzinfo).hour == run.hour, (job.name, run)
+
+
+def test_a_stuck_job_ends_within_a_day_and_an_audit_may_take_longer():
+    seconds = {
+        one.name: one.document["spec"]["jobTemplate"]["spec"]["activeDeadlineSeconds"]
+        for one in of_kind("CronJob")
+    } | {
+        name: int(Unit(text).one("Service", "TimeoutStartSec").removesuffix("h")) * 3_600
+        for name, text in WRITTEN.items()
+        if "Type=oneshot" in text
+    }
+    longer = {name for name, deadline in seconds.items() if deadline >= 86_400}
+    assert longer == {"holdfast-audit", "systemd/holdfast-audit.service"}
+
+
+@pytest.mark.parametrize("file", ["compose.yaml", "servers.yaml"])
+def test_every_containers_log_is_limited(file):
+    [document] = documents(file)
+    for service in document["services"].values():
+        assert service["logging"]["options"].keys() == {"max-size", "max-file"}
 
 
 def test_git_ignores_the_secrets_that_the_guides_write():
