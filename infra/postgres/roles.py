@@ -480,6 +480,10 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     # What the to-do list reads, for the exporter.
     "viewer": {
         "recorded_messages": ("record_id", "kind", "state", "first_seen_at"),
+        "sender_keys": (
+            *("key_id", "sender_kind", "sender_id", "scopes", "is_bearer"),
+            *("not_before", "not_after", "revoked_at", "created_at"),
+        ),
         "sellers": (
             *("shop_id", "seller_id", "password_changed_at", "failed_attempts", "locked_until"),
             "locked_by_failures",

@@ -23,6 +23,7 @@ FOR_ADMINISTRATORS = {
     TaskKind.STOPPED_PROCESSES,
     TaskKind.UNPROCESSED,
     TaskKind.MISSING_STATEMENTS,
+    TaskKind.EXPIRING_KEYS,
     TaskKind.FULL_QUEUES,
     TaskKind.WEBHOOKS,
 }

@@ -48,6 +48,7 @@ class TaskKind(StrEnum):
     SUSPENSE = "suspense"
     MISSING_STATEMENTS = "missing_statements"
     BANK_FILES = "bank_files"
+    EXPIRING_KEYS = "expiring_keys"
     DISPUTES = "disputes"
     QUARANTINE = "quarantine"
     PASSWORD_RESETS = "password_resets"  # noqa: S105 - a kind of work, not a secret
@@ -107,6 +108,7 @@ def _without_outcome(table: str, since: str, **given: str) -> str:
 
 
 _MONEY: Final = {"shop": "shop_id", "amount": "amount_minor", "currency": "currency"}
+_KEY_NOTICE: Final = "interval '30 days'"
 _IS_LIVE: Final = "expires_at > statement_timestamp()"
 # For a dispute's refund `t` of the payment `p`: the provider's newest reversal of a chargeback of the order.
 _DISPUTE_REVERSAL: Final = """
@@ -360,6 +362,26 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         detail="'payment held at the bank: ' || hold_reason",
         variant="'held'",
         target=_object(file="message_id", payment="end_to_end_id"),
+    ),
+    # Each scope needs a successor that is valid by then. A bank's key has no scopes, hence the NULL.
+    TaskKind.EXPIRING_KEYS: _cases(
+        f"""sender_keys AS k WHERE k.revoked_at IS NULL
+            AND k.not_after BETWEEN statement_timestamp() - interval '7 days'
+                                AND statement_timestamp() + {_KEY_NOTICE}
+            AND EXISTS (
+                SELECT FROM unnest(array_append(k.scopes, NULL)) AS scope WHERE NOT EXISTS (
+                    SELECT FROM sender_keys AS s
+                    WHERE (s.sender_kind, s.sender_id) = (k.sender_kind, k.sender_id)
+                      AND s.is_bearer = k.is_bearer AND (scope IS NULL OR scope = ANY(s.scopes))
+                      AND s.revoked_at IS NULL AND coalesce(s.not_after > k.not_after, true)
+                      AND s.not_before <= greatest(k.not_after, statement_timestamp())))""",
+        f"greatest(k.not_after - {_KEY_NOTICE}, k.created_at)",
+        "k.key_id",
+        shop="CASE k.sender_kind WHEN 'shop' THEN k.sender_id END",
+        detail="""CASE WHEN k.is_bearer THEN 'API key ' ELSE 'key ' END || k.key_id
+                  || ' of ' || k.sender_kind || ' ' || k.sender_id
+                  || CASE WHEN k.not_after > statement_timestamp() THEN ' expires' ELSE ' expired' END
+                  || ' on ' || CAST(k.not_after AS date)""",
     ),
     TaskKind.DISPUTES: _cases(
         """disputes WHERE state = 'open'

@@ -116,6 +116,11 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
             "held": {"bank-files-cancel": "Mark as failed"},
         },
     ),
+    TaskKind.EXPIRING_KEYS: _Wording(
+        "Replace expiring keys",
+        "Messages are refused once their key has expired. Add a new key with the same scopes, or revoke one"
+        " that is no longer used.",
+    ),
     TaskKind.DISPUTES: _Wording(
         "Follow up overdue disputes",
         "Ask the shop to resolve them, or decide for it.",

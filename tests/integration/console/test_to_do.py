@@ -6,9 +6,11 @@ import subprocess
 import time
 
 import pytest
+from sqlalchemy import text as sql
 
 from holdfast.cli.app import main
 from holdfast.launcher.catalogue import PROCESSES
+from infra.postgres.roles import role_name
 from tests.integration.console.books import ACCOUNT
 from tests.integration.console.chores import a_credit, add_suspense, unpaid_orders
 from tests.workflow_support.cards import CardShop, line
@@ -17,6 +19,7 @@ from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
 from tests.workflow_support.schemas import schema_variable
 from workers.query.deposits import find_missing_deposits
 from workers.query.suspense import SuspenseFilter, find_suspense
+from workers.query.tasks import Overdue, TaskKind, find_cases
 
 
 def missing_deposit(shop):
@@ -122,6 +125,51 @@ def test_an_item_links_to_its_list_and_goes_with_its_cause(office, ada, title, c
     assert (title in text, "Nothing is left" in text) == (True, False)
     office.harness.execute(end)
     assert title not in ada.read("/")
+
+
+_SOON = {"until": 29}
+
+
+@pytest.mark.parametrize(
+    ("key", "others", "is_listed"),
+    [
+        ({}, [], False),
+        ({"until": 31}, [], False),
+        (_SOON, [], True),
+        (_SOON | {"revoked": True}, [], False),
+        (_SOON, [{}], False),
+        (_SOON, [{"since": 28}], False),
+        (_SOON, [{"since": 30}], True),
+        (_SOON, [{"until": 28}], True),
+        (_SOON, [{"revoked": True}], True),
+        (_SOON, [{"sender": "stranger"}], True),
+        (_SOON, [{"scopes": ["orders"]}], True),
+        (_SOON, [{"scopes": ["orders"]}, {"scopes": ["sellers"]}], False),
+        (_SOON | {"bearer": True}, [{}], True),
+        (_SOON | {"bearer": True}, [{"bearer": True}], False),
+        (_SOON | {"kind": "bank", "scopes": []}, [{}], True),
+        (_SOON | {"kind": "bank", "scopes": []}, [{"kind": "bank", "scopes": []}], False),
+        ({"until": -6}, [], True),
+        ({"until": -6}, [{"since": -1}], False),
+        ({"until": -8}, [], False),
+    ],
+)
+def test_an_expiring_key_is_listed_unless_others_take_over_in_time(office, key, others, is_listed):
+    add = sql("""
+        INSERT INTO sender_keys (key_id, sender_kind, sender_id, scheme, public_key, scopes, is_bearer,
+                                 not_before, not_after, revoked_at)
+        VALUES (gen_random_uuid(), :kind, :sender, 'v1a', 'key', :scopes, :bearer,
+                now() + make_interval(days => :since), now() + make_interval(days => :until),
+                CASE WHEN :revoked THEN now() END)
+        RETURNING CAST(key_id AS text)
+    """)
+    plain = {"kind": "shop", "sender": "acme", "scopes": ["orders", "sellers"], "since": -100, "until": None}
+    plain |= {"bearer": False, "revoked": False}
+    with office.harness.engine.connect() as connection:
+        key_id, *_ = [connection.scalar(add, plain | one) for one in (key, *others)]
+        connection.execute(sql(f"SET LOCAL ROLE {role_name('viewer')}"))
+        cases = find_cases(connection, TaskKind.EXPIRING_KEYS, Overdue(1, 1), None).items
+    assert any(key_id in case["detail"] for case in cases) == is_listed
 
 
 def test_the_failed_checks_of_an_incremental_audit_are_listed_until_they_pass(office, ada, monkeypatch):
