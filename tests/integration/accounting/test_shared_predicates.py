@@ -78,11 +78,15 @@ def test_a_partial_index_serves_the_predicate(engine, table, predicate, index):
     [
         (
             r"payment_id IS NULL\s+AND \S*taken_back_at IS NULL",
-            {"accounting/reconciliation/suspense.py", "infra/postgres/tables.py"},
+            {"accounting/reconciliation/suspense.py", "infra/postgres/tables/statements.py"},
         ),
         (
             r"'sending', 'unknown', 'submitted'\)",
-            {"infra/postgres/tables.py", "accounting/audit/invariants/at_rest.py"},
+            {
+                "infra/postgres/tables/payouts.py",
+                "infra/postgres/tables/repayments.py",
+                "accounting/audit/invariants/at_rest.py",
+            },
         ),
         (r"NOT \(\S*awaits_room", {"workers/escrow/holds/release_conditions_store.py"}),
     ],

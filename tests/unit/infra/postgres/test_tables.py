@@ -1,7 +1,7 @@
 """The states that a table allows are those of an enum."""
 
 import ast
-import inspect
+from pathlib import Path
 
 from infra.postgres import tables
 
@@ -10,10 +10,11 @@ def test_every_state_check_comes_from_an_enum() -> None:
     """Reads the source: a check that is spelled by hand has the same text as one that is built."""
     checks = [
         ast.unparse(call.args[0])
-        for call in ast.walk(ast.parse(inspect.getsource(tables)))
+        for path in Path(tables.__file__).parent.glob("*.py")
+        for call in ast.walk(ast.parse(path.read_text()))
         if isinstance(call, ast.Call)
         and ast.unparse(call.func) == "CheckConstraint"
         and "name='state'" in map(ast.unparse, call.keywords)
     ]
-    assert [check for check in checks if not check.startswith("_is_one_of('state', ")] == []
+    assert [check for check in checks if not check.startswith("is_one_of('state', ")] == []
     assert len(checks) == sum("state" in table.c for table in tables.metadata.tables.values())

@@ -1,0 +1,152 @@
+"""Operators, their proposals and limits, and the logs of what they changed."""
+
+from sqlalchemy import (
+    BigInteger,
+    Boolean,
+    CheckConstraint,
+    Column,
+    Date,
+    Identity,
+    Index,
+    LargeBinary,
+    SmallInteger,
+    Table,
+    Text,
+    text,
+)
+from sqlalchemy.dialects.postgresql import ARRAY, JSONB
+
+from infra.postgres.states import ProposalState
+from infra.postgres.tables.columns import is_one_of, metadata, moment, written_by
+
+operator_actions = Table(
+    "operator_actions",
+    metadata,
+    Column("action_id", BigInteger, Identity(always=True), primary_key=True),
+    moment("acted_at", default_now=True),
+    Column("operator", Text, nullable=False),
+    Column("action", Text, nullable=False),
+    Column("subject", Text, nullable=False),
+    Column("reason", Text, nullable=False),
+    Column("details", JSONB, nullable=False),
+    # The name is self-declared until operators are known by their logins; the login is authenticated.
+    Column("database_login", Text, nullable=True),
+    # The proposal that was executed; null for immediate actions and for the owner's own commands.
+    Column("proposal_id", BigInteger, nullable=True),
+    written_by(),
+    Index("operator_actions_subject_idx", "subject"),  # `holdfast trace`
+    Index(None, "xact"),  # the action that explains a change in `safeguard_changes`
+    # Finds the last full audit.
+    Index("operator_actions_in_full_idx", "acted_at", postgresql_where=text("action = 'audited_in_full'")),
+)
+
+# Every change to a safeguard table, written by triggers: see accounting/journal/safeguard_log.py.
+safeguard_changes = Table(
+    "safeguard_changes",
+    metadata,
+    # Negative for the baseline: the rows that existed when logging began.
+    Column("change_id", BigInteger, Identity(always=True), primary_key=True),
+    moment("changed_at", default_now=True),
+    Column("table_name", Text, nullable=False),
+    Column("row_key", ARRAY(Text), nullable=False),
+    # The row without its secrets; null where it did not exist.
+    Column("before", JSONB, nullable=True),
+    Column("after", JSONB, nullable=True),
+    Column("database_login", Text, nullable=False, server_default=text("SESSION_USER")),
+    # The last operator action of the same transaction, if there is one.
+    Column("action_id", BigInteger, nullable=True),
+    written_by(),
+    Index(None, "xact"),  # finds rows that are not yet chained
+)
+
+
+# Each row is a period in which a login belonged to a person, with these roles; removal keeps the row.
+operators = Table(
+    "operators",
+    metadata,
+    Column("operator_id", BigInteger, Identity(always=True), primary_key=True),
+    Column("name", Text, nullable=False),
+    # The name, normalised by `ledger.names.person`.
+    Column("person", Text, nullable=False),
+    Column("login", Text, nullable=False),
+    Column("roles", ARRAY(Text), nullable=False),
+    moment("added_at", default_now=True),
+    Column("added_by", Text, nullable=False),
+    moment("removed_at", nullable=True),
+    Column("removed_by", Text, nullable=True),
+    CheckConstraint("cardinality(roles) > 0 AND roles <@ ARRAY['support', 'finance', 'admin']", name="roles"),
+    # Active logins and persons are unique, so two logins are always two operators.
+    Index("operators_login_key", "login", unique=True, postgresql_where=text("removed_at IS NULL")),
+    Index("operators_person_key", "person", unique=True, postgresql_where=text("removed_at IS NULL")),
+)
+
+# Operators' requests. The process `approvals` executes them, after approval where dual control applies.
+proposals = Table(
+    "proposals",
+    metadata,
+    Column("proposal_id", BigInteger, Identity(always=True), primary_key=True),
+    # The command and its options as given; `sealed` holds the encrypted content of its files.
+    Column("command", Text, nullable=False),
+    Column("content", JSONB, nullable=False),
+    Column("sealed", LargeBinary, nullable=True),
+    Column("why", Text, nullable=False),
+    Column("as_json", Boolean, nullable=False),
+    Column("state", Text, nullable=False, server_default=ProposalState.GIVEN.value),
+    Column("proposed_by", Text, nullable=False),
+    Column("proposed_login", Text, nullable=False),
+    moment("proposed_at", default_now=True),
+    # The proposal is not executed after this time.
+    moment("expires_at"),
+    # The approver needs one of these roles.
+    Column("takes_role", ARRAY(Text), nullable=True),
+    # The proposal's subject, if the maker's run was committed; see `SecondCall`.
+    Column("topic", Text, nullable=True),
+    # The actions that a dry run produced: amounts, old and new values.
+    Column("effect", JSONB, nullable=True),
+    # The earlier proposal that this request repeats, or approves by running its command.
+    Column("repeats", BigInteger, nullable=True),
+    Column("decided_by", Text, nullable=True),
+    Column("decided_login", Text, nullable=True),
+    Column("decided_why", Text, nullable=True),
+    moment("decided_at", nullable=True),
+    moment("carried_out_at", nullable=True),
+    Column("exit_code", SmallInteger, nullable=True),
+    Column("printed", Text, nullable=True),
+    Column("complained", Text, nullable=True),
+    CheckConstraint(is_one_of("state", ProposalState), name="state"),
+    CheckConstraint("length(content::text) <= 65536", name="content"),
+    CheckConstraint(
+        "decided_login <> proposed_login OR state NOT IN ('approved', 'done')", name="two_logins"
+    ),
+    # The `approvals` process polls this several times a second.
+    Index(
+        "proposals_open_idx",
+        "proposal_id",
+        postgresql_where=text("state IN ('given', 'proposed', 'approved')"),
+    ),
+)
+
+# Thresholds up to which one operator may act alone, per action and per seller and day; `*` means every other
+# currency.
+bounds = Table(
+    "bounds",
+    metadata,
+    Column("kind", Text, primary_key=True),
+    Column("currency", Text, primary_key=True),
+    Column("amount_minor", BigInteger, nullable=False),
+    Column("per_day_minor", BigInteger, nullable=False),
+    CheckConstraint("kind IN ('claims', 'refunds', 'adoptions', 'assignments')", name="kind"),
+    CheckConstraint("amount_minor >= 0 AND per_day_minor >= 0", name="amounts"),
+)
+
+# The amounts that operators moved without an approver, per seller and UTC day.
+bound_uses = Table(
+    "bound_uses",
+    metadata,
+    Column("kind", Text, primary_key=True),
+    Column("shop_id", Text, primary_key=True),
+    Column("seller_id", Text, primary_key=True),
+    Column("currency", Text, primary_key=True),
+    Column("day", Date, primary_key=True),
+    Column("amount_minor", BigInteger, nullable=False),
+)

@@ -1,0 +1,247 @@
+"""Orders, their holds and disputes."""
+
+from sqlalchemy import (
+    BigInteger,
+    Boolean,
+    CheckConstraint,
+    Column,
+    Index,
+    Integer,
+    LargeBinary,
+    SmallInteger,
+    Table,
+    Text,
+    UniqueConstraint,
+    Uuid,
+    text,
+)
+from sqlalchemy.dialects.postgresql import JSON
+
+from infra.postgres.references import comparable_sql
+from infra.postgres.tables.columns import is_one_of, metadata, minor_units, moment
+from ledger.states import DisputeState, HoldState, PaymentState
+
+payments = Table(
+    "payments",
+    metadata,
+    Column("payment_id", Uuid, primary_key=True),
+    Column("shop_id", Text, nullable=False),
+    Column("order_id", Text, nullable=False),
+    Column("event_id", Text, nullable=False),
+    Column("content_hash", LargeBinary, nullable=False),
+    Column("state", Text, nullable=False),
+    Column("reason", Text, nullable=True),
+    Column("buyer_id", Text, nullable=False),
+    Column("amount_minor", BigInteger, nullable=False),
+    Column("currency", Text, nullable=False),
+    Column("bank_reference", Text, nullable=False),
+    Column("splits", JSON, nullable=False),
+    Column("protection_days", SmallInteger, nullable=False),
+    moment("paid_at"),
+    moment("received_at"),
+    moment("funded_at", nullable=True),
+    # When the bank reversed the credit. Nothing is released, whatever the shop's policy, until the money is
+    # credited again.
+    moment("charged_back_at", nullable=True),
+    # The normalised reference; null in rows of releases that compared references literally.
+    Column("reference_key", Text, nullable=True),
+    # For a funded order: the amount that the bank has reversed, and how much of it is already deducted from
+    # holds and refunds, clawed back or written off. While the two differ, no money of the order leaves.
+    minor_units("missing_minor"),
+    minor_units("shared_minor"),
+    # The shortage: by how much its credits fell short when they funded it. The shop bore it.
+    minor_units("short_minor"),
+    # When the shop cancelled the unpaid order. It keeps its reference, and can never be funded.
+    moment("cancelled_at", nullable=True),
+    CheckConstraint("cancelled_at IS NULL OR funded_at IS NULL", name="cancelled"),
+    # For a card payment: the provider, its id of the payment, and the credit of the funding settlement.
+    Column("provider", Text, nullable=True),
+    Column("provider_reference", Text, nullable=True),
+    Column("settled_by", Uuid, nullable=True),
+    # What the provider's lines leave over: the buyer's surplus, or the shop's cost if negative. Null until
+    # the order is first booked by its totals; see `ledger.card_totals`.
+    Column("card_rest_minor", BigInteger, nullable=True),
+    # A provider's reference is unique; also finds the order of a settlement's line.
+    Index(
+        "payments_provider_reference_key",
+        "provider",
+        "provider_reference",
+        unique=True,
+        postgresql_where=text("state = 'received' AND provider IS NOT NULL"),
+    ),
+    CheckConstraint(is_one_of("state", PaymentState), name="state"),
+    CheckConstraint("funded_at IS NULL OR charged_back_at IS NULL", name="charged_back"),
+    CheckConstraint("(state = 'rejected') = (reason IS NOT NULL)", name="reason"),
+    CheckConstraint("amount_minor BETWEEN 1 AND 1000000000000000", name="amount"),
+    CheckConstraint("protection_days BETWEEN 3 AND 7", name="protection_days"),
+    UniqueConstraint("shop_id", "order_id"),  # the business key
+    # A bank reference is unique per shop; also matches a bank credit to its payment.
+    Index(
+        "payments_reference_key",
+        "reference_key",
+        "shop_id",
+        unique=True,
+        postgresql_where=text("state = 'received'"),
+    ),
+    # The same for payments of 0.1.0, which have no key.
+    Index(
+        "payments_unkeyed_reference_idx",
+        text(f"({comparable_sql('bank_reference')})"),
+        postgresql_where=text("state = 'received' AND reference_key IS NULL"),
+    ),
+    # Orders that were funded with a shortage; every audit sums them.
+    Index("payments_short_idx", "shop_id", postgresql_where=text("short_minor <> 0")),
+    # Payments received but not held: the overdue scan reads the recent end of the table.
+    Index("payments_arrival_idx", "received_at"),
+    # For standing rules. The predicate is spelled so that no other query's conditions imply it.
+    Index(
+        "payments_unpaid_idx",
+        *("shop_id", "buyer_id"),
+        postgresql_where=text(
+            "coalesce(funded_at, cancelled_at) IS NULL AND provider IS NULL AND state = 'received'"
+        ),
+    ),
+    Index("payments_cancelled_idx", "shop_id", postgresql_where=text("cancelled_at IS NOT NULL")),
+    Index("payments_rejected_idx", "shop_id", postgresql_where=text("state = 'rejected'")),  # `order list`
+    Index(
+        "payments_rejected_by_time_idx",  # the API's lists
+        *("shop_id", "received_at", "payment_id"),
+        postgresql_where=text("state = 'rejected'"),
+    ),
+)
+
+
+holds = Table(
+    "holds",
+    metadata,
+    Column("hold_id", Uuid, primary_key=True),
+    Column("payment_id", Uuid, nullable=False),
+    Column("shop_id", Text, nullable=False),
+    Column("order_id", Text, nullable=False),
+    Column("seller_id", Text, nullable=False),
+    Column("amount_minor", BigInteger, nullable=False),
+    # The amount deducted: refunds, and partial chargebacks (which are also in `taken_back_minor`).
+    Column("refunded_minor", BigInteger, nullable=False, server_default="0"),
+    minor_units("taken_back_minor"),
+    Column("fee_minor", BigInteger, nullable=False, server_default="0"),
+    Column("fee_bps", Integer, nullable=False),
+    Column("currency", Text, nullable=False),
+    Column("state", Text, nullable=False, server_default="held"),
+    Column("protection_days", SmallInteger, nullable=False),
+    Column("day_seconds", Integer, nullable=False),
+    moment("held_at"),
+    moment("release_at"),
+    moment("released_at", nullable=True),
+    moment("rearmed_at", nullable=True),
+    # Due, but the shop has reached its limit on releases without a credit.
+    Column("awaits_room", Boolean, nullable=True),
+    # Released without a bank credit, or charged back since; the payment shows whether it is funded now.
+    Column("is_unbacked", Boolean, nullable=True),
+    # The shop's funding policy when the hold was created; null if an earlier release created it.
+    Column("funding", Text, nullable=True),
+    # The split's own fee on the whole amount; it replaces `fee_bps`.
+    Column("split_fee_minor", BigInteger, nullable=True),
+    # The period starts at delivery, at the latest this many days after `held_at`. Null: it starts at once.
+    Column("delivery_days", SmallInteger, nullable=True),
+    # When the first delivery was booked. The trigger `holds_delivered` sets it, and moves `release_at`.
+    moment("delivered_at", nullable=True),
+    # For how many days after the release refunds are accepted; null means none.
+    Column("refund_days", SmallInteger, nullable=True),
+    # When something other than `release_at`, such as a resolution, last allowed the release.
+    moment("allowed_at", nullable=True),
+    # It was due but could not be released. The next attempt that finds it releasable sets `allowed_at`.
+    Column("was_blocked", Boolean, nullable=True),
+    # The period starts whenever the order becomes funded. Null for other terms, and for card orders.
+    Column("starts_at_funding", Boolean, nullable=True),
+    # The last funding after `held_at`. The trigger `holds_funded` sets it, and moves `release_at`.
+    moment("period_started_at", nullable=True),
+    CheckConstraint(
+        "CASE WHEN starts_at_funding THEN funding = 'confirmed' AND delivery_days IS NULL"
+        " ELSE period_started_at IS NULL END",
+        name="period_from_funding",
+    ),
+    CheckConstraint("split_fee_minor BETWEEN 0 AND amount_minor", name="split_fee"),
+    CheckConstraint("delivery_days BETWEEN 1 AND 90 AND delivered_at >= held_at", name="delivery"),
+    CheckConstraint(is_one_of("state", HoldState), name="state"),
+    CheckConstraint("amount_minor BETWEEN 1 AND 1000000000000000", name="amount"),
+    CheckConstraint("refunded_minor BETWEEN 0 AND amount_minor", name="refunded"),
+    CheckConstraint("fee_minor BETWEEN 0 AND amount_minor - refunded_minor", name="fee"),
+    CheckConstraint("protection_days BETWEEN 3 AND 7", name="protection_days"),
+    CheckConstraint(
+        "release_at = greatest(period_started_at, least(delivered_at,"
+        " held_at + make_interval(secs => coalesce(delivery_days, 0) * day_seconds)))"
+        " + make_interval(secs => protection_days * day_seconds)",
+        name="release_at",
+    ),
+    CheckConstraint("(state = 'released') = (released_at IS NOT NULL)", name="released_at"),
+    # The core guarantee, enforced by the database: no hold is released early.
+    CheckConstraint("released_at >= release_at", name="never_early"),
+    UniqueConstraint("payment_id", "seller_id"),  # one hold per split; an order's holds
+    # Overdue holds and the oldest due one; small, since only open holds are in it.
+    Index("holds_due_idx", "release_at", postgresql_where=text("state = 'held'")),
+    # A seller's open holds, the next release first.
+    Index(
+        "holds_of_seller_idx",
+        *("shop_id", "seller_id", "currency", "release_at"),
+        postgresql_where=text("state IN ('held', 'frozen')"),
+    ),
+    # Holds that wait for headroom under the exposure limit.
+    Index(
+        "holds_awaiting_room_idx",
+        "shop_id",
+        "currency",
+        postgresql_where=text("awaits_room AND state = 'held'"),
+    ),
+    # Holds released without a credit: a shop's exposure.
+    Index("holds_unbacked_idx", "shop_id", "currency", postgresql_where=text("is_unbacked")),
+    # The refund periods that ended last.
+    Index(
+        "holds_refund_period_idx",
+        "refund_days",
+        "day_seconds",
+        "released_at",
+        postgresql_where=text("refund_days IS NOT NULL AND released_at IS NOT NULL"),
+    ),
+    # Frozen holds; together with the held ones, the money that is still protected.
+    Index("holds_frozen_idx", "shop_id", postgresql_where=text("state = 'frozen'")),
+    Index("holds_refunded_idx", "shop_id", postgresql_where=text("state = 'refunded'")),  # `order list`
+    # The API's lists.
+    Index("holds_by_state_idx", "shop_id", "state", "held_at", "payment_id"),
+    Index("holds_by_seller_idx", "shop_id", "seller_id", "held_at", "payment_id"),
+)
+
+
+disputes = Table(
+    "disputes",
+    metadata,
+    Column("dispute_key", Uuid, primary_key=True),
+    Column("shop_id", Text, nullable=False),
+    Column("dispute_id", Text, nullable=False),
+    Column("order_id", Text, nullable=False),
+    Column("event_id", Text, nullable=False),
+    Column("content_hash", LargeBinary, nullable=False),
+    Column("complaint", Text, nullable=False),
+    Column("state", Text, nullable=False),
+    Column("reason", Text, nullable=True),
+    moment("opened_at"),
+    moment("resolved_at", nullable=True),
+    Column("resolution_hash", LargeBinary, nullable=True),
+    CheckConstraint(is_one_of("state", DisputeState), name="state"),
+    CheckConstraint("(state = 'rejected') = (reason IS NOT NULL)", name="reason"),
+    CheckConstraint("(state = 'resolved') = (resolved_at IS NOT NULL)", name="resolved_at"),
+    CheckConstraint("(resolved_at IS NULL) = (resolution_hash IS NULL)", name="resolution"),
+    UniqueConstraint("shop_id", "dispute_id"),  # the business key
+    # Unresolved disputes, oldest first, for the alert.
+    Index("disputes_open_idx", "opened_at", postgresql_where=text("state = 'open'")),
+    Index("disputes_of_order_idx", "shop_id", "order_id"),  # `holdfast trace`
+    Index("disputes_by_state_idx", "shop_id", "state", "opened_at", "dispute_key"),  # the API's lists
+)
+
+# Which holds a dispute froze. A hold is frozen while any open dispute has it.
+dispute_holds = Table(
+    "dispute_holds",
+    metadata,
+    Column("dispute_key", Uuid, primary_key=True),
+    Column("hold_id", Uuid, primary_key=True),
+    Index(None, "hold_id"),  # the other disputes of a hold
+)

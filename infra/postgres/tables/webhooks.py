@@ -1,0 +1,83 @@
+"""Webhook endpoints and deliveries."""
+
+from sqlalchemy import Boolean, Column, Computed, Index, Integer, LargeBinary, Table, Text, Uuid, text
+from sqlalchemy.dialects.postgresql import ARRAY, JSON
+
+from infra.postgres.tables.columns import metadata, moment
+
+# The shops whose queues the `webhooks` process consumes. Without a URL, it discards their messages.
+webhook_endpoints = Table(
+    "webhook_endpoints",
+    metadata,
+    Column("shop_id", Text, primary_key=True),
+    Column("url", Text, nullable=True),
+    # Empty for all types.
+    Column("types", ARRAY(Text), nullable=False),
+    # Leaves out the events that are `reply_only`.
+    Column("facts_only", Boolean, nullable=False, server_default=text("false")),
+)
+
+webhook_secrets = Table(
+    "webhook_secrets",
+    metadata,
+    Column("shop_id", Text, primary_key=True),
+    Column("secret_id", Uuid, primary_key=True),
+    Column("secret_encrypted", LargeBinary, nullable=False),
+    # Identifies the encryption key, for operators, who may not read the ciphertext.
+    Column("encrypted_under", LargeBinary, Computed("substr(secret_encrypted, 1, 9)", persisted=True)),
+    # Null for the current secret.
+    moment("not_after", nullable=True),
+)
+
+webhook_states = Table(
+    "webhook_states",
+    metadata,
+    Column("shop_id", Text, primary_key=True),
+    # The process that is sending for the shop.
+    Column("sender_id", Uuid, nullable=True),
+    Column("failure_score", Integer, nullable=False, server_default="0"),
+    # Set while the endpoint is down.
+    moment("probe_at", nullable=True),
+    Column("last_status", Text, nullable=True),
+    moment("last_attempt_at", nullable=True),
+    moment("last_delivered_at", nullable=True),
+    # Every wanted event from the endpoint's creation up to this time has had a delivery.
+    moment("checked_until"),
+    # When the shop's queue was last seen empty.
+    moment("drained_at", nullable=True),
+)
+
+webhook_deliveries = Table(
+    "webhook_deliveries",
+    metadata,
+    Column("shop_id", Text, primary_key=True),
+    Column("event_id", Uuid, primary_key=True),
+    Column("type", Text, nullable=False),
+    moment("occurred_at"),
+    Column("data", JSON, nullable=False),
+    moment("queued_at", default_now=True),
+    Column("attempts", Integer, nullable=False, server_default="0"),
+    moment("next_attempt_at"),
+    Column("last_status", Text, nullable=True),
+    # When it was delivered. A test event also ends if it fails.
+    moment("ended_at", nullable=True),
+    # A shop's next requests.
+    Index(
+        "webhook_deliveries_due_idx", "shop_id", "next_attempt_at", postgresql_where=text("ended_at IS NULL")
+    ),
+    # Rows to delete.
+    Index(
+        "webhook_deliveries_ended_idx",
+        "shop_id",
+        "occurred_at",
+        postgresql_where=text("ended_at IS NOT NULL"),
+    ),
+)
+
+# The heartbeats of running `webhooks` processes.
+webhook_processes = Table(
+    "webhook_processes",
+    metadata,
+    Column("process_id", Uuid, primary_key=True),
+    moment("seen_at"),
+)
