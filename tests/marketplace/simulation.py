@@ -4,6 +4,7 @@ import asyncio
 import os
 import shutil
 import time
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 from tests.marketplace.clock import DAY_SECONDS
@@ -44,6 +45,13 @@ class Options:
 
 def simulate(options, say):
     """Run a marketplace, and return its world. The installation's logs are kept if a promise is broken."""
+    with finished_run(options, say) as world:
+        return world
+
+
+@contextmanager
+def finished_run(options, say):
+    """Run a marketplace, and yield its world while the installation is still running."""
     plan = Plan(options.seed, options.orders, options.mix)
     if options.story:
         plan.keep_only(options.story)
@@ -55,6 +63,7 @@ def simulate(options, say):
     try:
         holdfast.start()
         world = asyncio.run(run_world(holdfast, plan, options, say))
+        yield world
     finally:
         holdfast.stop()
         if world is None or world.failures:
@@ -62,7 +71,6 @@ def simulate(options, say):
         else:
             shutil.rmtree(folder.resolve())
             folder.unlink(missing_ok=True)
-    return world
 
 
 async def run_world(holdfast, plan, options, say):
