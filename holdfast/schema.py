@@ -18,8 +18,8 @@ from infra.postgres.deployment import (
     begin_production,
     ensure_day_length,
     find_day_length,
-    is_contracted,
     is_single_operator_mode,
+    refuses_older_code,
     require_this_code,
 )
 from infra.postgres.migrate import MisplacedSchema, migrate
@@ -114,7 +114,7 @@ def upgrade_database(settings: Settings, *, finalize: bool = False, one_operator
         record_set_up(connection)
     with environment.reading() as connection:
         revision, waiting = current_revision(connection), pending_contraction(connection)
-        contracted = is_contracted(connection, head_revision())
+        contracted = refuses_older_code(connection, head_revision())
     _move_own_keys(environment)
     return Upgraded(revision, waiting, contracted, grant_privileges(environment))
 

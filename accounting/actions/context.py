@@ -17,7 +17,7 @@ from accounting.amounts import money
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.crypto.encryption import Vault
 from infra.keys.vault import open_vault
-from infra.postgres.deployment import are_logins_enforced, is_contracted, is_production
+from infra.postgres.deployment import Gate, are_logins_enforced, is_production
 from infra.postgres.rollup_horizon import foreign_ledger_problem
 from infra.settings import Settings
 from ledger.ids import SellerId, ShopId
@@ -149,13 +149,13 @@ class Context:
         if not is_registered(self.connection, "bank", bank_id):
             raise unknown("bank", bank_id)
 
-    def require_finalized(self, revision: str, what: str) -> None:
+    def require_finalized(self, gate: Gate, what: str) -> None:
         """
-        Refuse to continue while a worker older than schema `revision` may still be running.
+        Refuse to continue until the gate is open.
 
         `what` completes the error message: "workers of the previous release …".
         """
-        if not is_contracted(self.connection, revision):
+        if not gate.is_open(self.connection):
             raise CommandFailed(
                 f"workers of the previous release {what}: upgrade all of them, then run `holdfast"
                 " migrate --finalize`"

@@ -15,10 +15,8 @@ from accounting.retention.horizon_store import Kind
 from accounting.retention.personal_data import blank_bank_texts, overwrite_payees
 from accounting.retention.personal_store import find_erasures
 from accounting.retention.store import may_archive
-from infra.postgres.deployment import SELLER_FEATURES
+from infra.postgres.deployment import Gate
 
-# The migration that added archives.
-_REVISION: Final = "0077"
 _FILES_NAMED: Final = 5
 
 
@@ -74,9 +72,9 @@ def _begin(session: Session, *, erases: bool) -> datetime:
     with session.transaction() as context:
         if not may_archive(context.connection):
             raise CommandFailed("only the database owner may run retention: use the owner's login")
-        context.require_finalized(_REVISION, "leave archives out of the hash chain")
+        context.require_finalized(Gate.ARCHIVES, "leave archives out of the hash chain")
         if erases:
-            context.require_finalized(SELLER_FEATURES, "take erased data for tampering")
+            context.require_finalized(Gate.SELLER_FEATURES, "take erased data for tampering")
         # Both clocks must agree that a row is old.
         return context.work.certain_now
 

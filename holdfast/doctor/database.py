@@ -22,7 +22,7 @@ from infra.keys.own import find_own_public_keys
 from infra.keys.reencryption import count_under_other_keys
 from infra.keys.vault import open_vault
 from infra.postgres.citus import citus_problem
-from infra.postgres.deployment import find_day_length, is_contracted, is_production
+from infra.postgres.deployment import find_day_length, is_production, refuses_older_code
 from infra.postgres.engine import read_now
 from infra.postgres.namespace import schema_of
 from infra.postgres.revisions import current_revision, pending_contraction, schema_problem
@@ -160,7 +160,7 @@ def _credit_routing(connection: Connection) -> Diagnosis:
 
 def _schema(connection: Connection) -> Diagnosis:
     revision, waiting = current_revision(connection), pending_contraction(connection)
-    if waiting is None and is_contracted(connection, revision):
+    if waiting is None and refuses_older_code(connection, revision):
         return Diagnosis("schema", True, f"revision {revision}")
     if waiting is None:
         detail = f"revision {revision}; new features stay disabled until the upgrade is finalized"

@@ -16,7 +16,7 @@ from starlette.responses import Response
 from holdfast.gateway.responses import json_response
 from holdfast.sellers import store
 from holdfast.sellers.views import Document, Visit, describe_balances, describe_payouts, describe_schedules
-from infra.postgres.deployment import PROMISES, is_contracted
+from infra.postgres.deployment import Gate
 from ledger.states import ScheduleEnd, Verification
 from workers.payout.passwords.decisions import is_locked, may_enrol_again
 from workers.payout.passwords.reset_request_store import Request, find_latest
@@ -147,7 +147,7 @@ def _about_password(visit: Visit, enrolment: Row[Any] | None) -> Iterator[Notice
 
 def _about_lost_access(visit: Visit, enrolment: Row[Any], request: Request | None) -> Iterator[Notice]:
     now = visit.now
-    reset = Step.FORGOT if is_contracted(visit.connection, PROMISES) else Step.SHOP
+    reset = Step.FORGOT if Gate.PROMISES.is_open(visit.connection) else Step.SHOP
     if request is not None and max(enrolment.password_changed_at, now - _REPORTED_FOR) < request.requested_at:
         if request.is_declined:
             yield Notice(Cause.RESET_DECLINED, Step.SHOP)

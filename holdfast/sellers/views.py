@@ -24,7 +24,7 @@ from holdfast.sellers.requests import disclosed
 from infra.crypto.own_keys import KeyUse
 from infra.documents import as_csv_text
 from infra.keys.own import find_own_public_keys
-from infra.postgres.deployment import PROMISES, is_contracted
+from infra.postgres.deployment import Gate
 from ledger.money import fee_minor, hold_rate_bps
 from ledger.waiting import Why
 from schemas.currencies import CURRENCY_DIGITS
@@ -155,7 +155,7 @@ def _describe_password(visit: Visit, enrolment: Row[Any]) -> Document:
         "is_reset": is_reset,
         "is_reset_lapsed": enrolment.password_reset_until is not None and not is_reset,
         "is_reset_requested": request is not None and request.is_open(now),
-        "may_request_reset": is_contracted(visit.connection, PROMISES),
+        "may_request_reset": Gate.PROMISES.is_open(visit.connection),
     }
 
 

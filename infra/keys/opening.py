@@ -15,10 +15,9 @@ from sqlalchemy import Connection, text
 from infra.crypto.encryption import DecryptionFailed, Vault
 from infra.crypto.witnesses import is_cursor_witnessed, is_witnessed
 from infra.keys.reencryption import ENCRYPTED, OWN_KEYS, EncryptedColumn
+from infra.postgres.deployment import Gate
 
 _ROWS_AT_ONCE: Final = 1_000
-# Bank cursors are checked only once no older release runs: older code writes a cursor without a MAC.
-CHECKS_CURSORS: Final = "EXISTS (SELECT FROM deployment WHERE oldest_code >= '0049')"
 _WRITTEN_AT: Final = {
     "destinations": "added_at",
     "sender_keys": "created_at",
@@ -65,7 +64,7 @@ def prove_encrypted(connection: Connection, vault: Vault, *, since: datetime | N
 def _verify_cursors(connection: Connection, vault: Vault) -> tuple[int, Sequence[str]]:
     """Check each bank feed's cursor against the MAC that the worker stored with it."""
     rows = connection.execute(
-        text(f"SELECT feed, position, witness FROM bank_cursors WHERE {CHECKS_CURSORS}")
+        text(f"SELECT feed, position, witness FROM bank_cursors WHERE {Gate.CURSOR_MACS.sql}")
     ).all()
     return len(rows), [
         f"the cursor of the bank feed {row.feed} at {row.position} fails authentication"

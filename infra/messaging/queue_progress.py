@@ -18,13 +18,13 @@ import structlog
 from sqlalchemy import Connection, Engine, text
 from sqlalchemy.exc import SQLAlchemyError
 
+from infra.postgres.deployment import Gate
 from infra.rabbitmq.leases import DEFAULT_REQUEUE_SECONDS, ConsumerLease, lease_seconds
 from infra.rabbitmq.probes import ProbeReport
 
 log = structlog.get_logger(__name__)
 
 NEVER: Final = datetime.min.replace(tzinfo=UTC)
-_LEASES_SINCE: Final = "0076"
 
 
 def find_watermarks(connection: Connection) -> dict[str, datetime]:
@@ -48,7 +48,7 @@ def _leases_count(queue: str, since: str, until: str) -> str:
     """Return the SQL condition that the leases named every consumer of a queue between two times."""
     return f"""(
         -- Earlier releases consume without a lease.
-        EXISTS (SELECT FROM deployment WHERE oldest_code >= '{_LEASES_SINCE}')
+        {Gate.LEASES.sql}
         -- A failover or a clock step loses all leases. They count again once those would have ended.
         AND EXISTS (
             SELECT FROM consumer_leases AS oldest

@@ -1,22 +1,87 @@
 """SQL for the single `deployment` row, which holds this database's deployment-wide settings."""
 
+from enum import Enum, unique
 from typing import Final
 
 from sqlalchemy import Connection, text
 
 from infra.postgres.revisions import head_revision
 
-# Older workers know no fees per split, periods from delivery, refunds after release or cancelled orders.
-ORDER_LIFECYCLE: Final = "0068"
-# Older workers pair each refund line of a provider with a request, instead of comparing an order's totals.
-CARD_TOTALS: Final = "0078"
-# Older workers know no seller page, holdback, payout schedule, seller verification or erasure.
-SELLER_FEATURES: Final = "0085"
-# Older workers know no period from funding, paused releases, cancelled payouts, assigned losses or credits.
-PROMISES: Final = "0091"
 # SQL: true once no worker runs an old release that handles only full chargebacks and no line kinds but
 # payments and reversals. A database without the row is new.
 HAS_ENTRY_KINDS: Final = "(NOT EXISTS (SELECT FROM deployment WHERE coalesce(oldest_code, '') < '0034'))"
+
+
+@unique
+class Gate(Enum):
+    """
+    A version gate: behaviour that stays off until `migrate --finalize` has locked out older workers.
+
+    The value is the first schema revision whose code supports it. Each comment says what older workers do.
+    """
+
+    # They ignore a seller's freeze.
+    FREEZES = "0030"
+    # They ignore exposure limits, and refuse the withdrawals of a closing shop.
+    EXPOSURE_LIMITS = "0031"
+    # They know only payments and full reversals in a statement, and no collection accounts.
+    ENTRY_KINDS = "0034"
+    # They need more database rights than `least_rights` lists.
+    LEAST_RIGHTS = "0038"
+    # They quarantine `bank.statement_closed`.
+    STATEMENT_BALANCES = "0040"
+    # They know no tolerance for underpaid orders.
+    SHORTAGES = "0042"
+    # They cannot return credits, and submit a refund whole under a single id.
+    CREDIT_RETURNS = "0043"
+    # They cannot match a credit with a surplus or a shortage.
+    SURPLUSES = "0048"
+    # They write a bank cursor without a MAC.
+    CURSOR_MACS = "0049"
+    # They send the refunds of an underpaid order in full.
+    NETTED_REFUNDS = "0059"
+    # They know no removed destinations.
+    DESTINATION_REMOVALS = "0060"
+    # They know no fees per split, periods from delivery, refunds after release or cancelled orders,
+    # and quarantine `provider.settled`.
+    ORDER_LIFECYCLE = "0068"
+    # They know no card payments.
+    CARDS = "0072"
+    # They know no split credits or sellers' repayments.
+    CREDIT_PARTS = "0074"
+    # They consume without a lease.
+    LEASES = "0076"
+    # They leave archives out of the hash chain.
+    ARCHIVES = "0077"
+    # They pair each refund line of a provider with a request, instead of comparing an order's
+    # totals, and know no reversal lines or reviewed settlements.
+    CARD_TOTALS = "0078"
+    # They refuse a transfer whose destination has `bic` or `account_type`.
+    DESTINATION_DETAILS = "0079"
+    # They know no seller page, holdback, payout schedule, seller verification or erasure.
+    SELLER_FEATURES = "0085"
+    # They know no period from funding, paused releases, cancelled payouts, assigned losses or credits.
+    PROMISES = "0091"
+    # They know none of the features that release 0.6 adds.
+    RELEASE_0_6 = "0116"
+
+    @property
+    def sql(self) -> str:
+        """The SQL form of `is_open`; never null."""
+        return _refuses_older_sql(f"'{self.value}'")
+
+    def is_open(self, connection: Connection) -> bool:
+        """Whether no worker that lacks this behaviour can run."""
+        return refuses_older_code(connection, self.value)
+
+
+def _refuses_older_sql(revision: str) -> str:
+    return f"(EXISTS (SELECT FROM deployment WHERE oldest_code >= {revision}))"
+
+
+def refuses_older_code(connection: Connection, revision: str) -> bool:
+    """Whether the database refuses code that is older than a schema revision. A feature asks its `Gate`."""
+    return bool(connection.scalar(text(f"SELECT {_refuses_older_sql(':revision')}"), {"revision": revision}))
 
 
 def ensure_day_length(connection: Connection, day_seconds: int) -> int:
@@ -102,15 +167,6 @@ def require_this_code(connection: Connection) -> None:
             WHERE oldest_code IS DISTINCT FROM :head
         """),
         {"head": head_revision()},
-    )
-
-
-def is_contracted(connection: Connection, revision: str) -> bool:
-    """Whether the database already refuses code that is older than this schema revision."""
-    return bool(
-        connection.execute(
-            text("SELECT coalesce(oldest_code >= :revision, false) FROM deployment"), {"revision": revision}
-        ).scalar_one_or_none()
     )
 
 

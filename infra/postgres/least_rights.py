@@ -14,9 +14,6 @@ from infra.postgres.tables import metadata
 from ledger.postings import PostingKind
 from schemas.inbound import types_in
 
-# The first revision whose code works with these rights.
-SINCE: Final = "0038"
-
 Columns = tuple[str, ...]
 
 

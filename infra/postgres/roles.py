@@ -13,7 +13,8 @@ from sqlalchemy import Connection, text
 
 from infra.postgres.connector_rights import CONNECTOR, DECIDED_ABOUT_FILES
 from infra.postgres.definers import LOOK_AT_TEMPORARY_TABLES_LAST, TAKE_FROM_EVERYBODY
-from infra.postgres.least_rights import NARROWED, SINCE, Columns, guard_statements
+from infra.postgres.deployment import Gate
+from infra.postgres.least_rights import NARROWED, Columns, guard_statements
 from infra.postgres.namespace import per_installation, schema_of, translate
 from infra.postgres.revisions import head_revision
 from infra.postgres.tables import metadata
@@ -633,7 +634,7 @@ def is_narrowed(connection: Connection) -> bool:
                 SELECT NOT EXISTS (
                     SELECT FROM deployment WHERE oldest_code IS NULL OR oldest_code < :since)
             """),
-            {"since": SINCE},
+            {"since": Gate.LEAST_RIGHTS.value},
         ).scalar_one()
     )
 

@@ -9,6 +9,7 @@ from accounting.actions.errors import unknown
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
 from accounting.amounts import money
+from infra.postgres.deployment import Gate
 from ledger.ids import ShopId, new_id
 from schemas.outgoing import ShopClosing
 from workers.shops import store
@@ -69,7 +70,7 @@ class CloseShop(Command):
 
     def execute(self, context: Context) -> Result:
         work, shop = context.work, self.shop
-        context.require_finalized("0031", "refuse the withdrawals of a closing shop")
+        context.require_finalized(Gate.EXPOSURE_LIMITS, "refuse the withdrawals of a closing shop")
         before = store.change_state(work.connection, shop, "closing")
         if before is None:
             raise unknown("shop", shop)

@@ -9,7 +9,7 @@ from sqlalchemy import Connection
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
-from infra.postgres.deployment import PROMISES, is_contracted
+from infra.postgres.deployment import Gate
 from ledger.ids import SellerId, ShopId, key_id, loss_answer_id
 from schemas.losses import LossAssigned, LossWithdrawn
 from schemas.outgoing import LossAccepted, LossRejected
@@ -84,7 +84,7 @@ def record_loss(
         return Refused(Reason.UNKNOWN_ORDER, "order_id: no such order")
     if not order.is_card:
         return Refused(Reason.INVALID_DATA, "order_id: the order is not paid through a provider")
-    if not is_contracted(work.connection, PROMISES):
+    if not Gate.PROMISES.is_open(work.connection):
         return Refused(Reason.INVALID_DATA, "losses cannot be assigned until Holdfast's upgrade is finalized")
     return _record(work, order, data, event_id)
 

@@ -17,7 +17,7 @@ from accounting.amounts import AMOUNT_HELP, money
 from accounting.journal.debts import lock_debts
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
-from infra.postgres.deployment import CARD_TOTALS
+from infra.postgres.deployment import Gate
 from ledger.card_totals import decide_position
 from ledger.ids import derive_id, refund_clawback_id
 from ledger.postings import PostingKind
@@ -69,7 +69,7 @@ class CancelRefund(RefundCommand):
 
     def execute(self, context: Context) -> Result:
         work = context.work
-        context.require_finalized(CARD_TOTALS, "cannot read a cancelled card refund")
+        context.require_finalized(Gate.CARD_TOTALS, "cannot read a cancelled card refund")
         context.require_shop(self.shop)
         refund, order = self._lock(work)
         losses = _lock_losses(work, order.payment_id)
@@ -185,7 +185,7 @@ class CorrectCardOrder(Command):
 
     def execute(self, context: Context) -> Result:
         work = context.work
-        context.require_finalized(CARD_TOTALS, "would charge the order again")
+        context.require_finalized(Gate.CARD_TOTALS, "would charge the order again")
         context.require_shop(self.shop)
         locked = lock_orders(work.connection, [(self.shop, self.order)], exclusive=True).values()
         payment_ids = [payment.payment_id for payment in locked]

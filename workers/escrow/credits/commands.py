@@ -13,7 +13,7 @@ from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money, required_currency
 from accounting.journal.platform_balance import find_platform_balance
-from infra.postgres.deployment import PROMISES
+from infra.postgres.deployment import Gate
 from schemas.reasons import Reason
 from workers.escrow.clawbacks.store import find_owed
 from workers.escrow.credits import store
@@ -55,7 +55,7 @@ class CreditSeller(Command):
 
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
-        context.require_finalized(PROMISES, "know no credits to sellers")
+        context.require_finalized(Gate.PROMISES, "know no credits to sellers")
         currency = required_currency(self.currency, self.amount)
         credit = Credit(self.shop, self.credit, self.seller, self.amount.minor, currency, self.why)
         what = f"{money(credit.amount_minor, currency)} to seller {self.seller} of {self.shop}"

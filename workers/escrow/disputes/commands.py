@@ -20,7 +20,7 @@ from accounting.actions.result import Result
 from accounting.amounts import AMOUNT_HELP, Amount, money
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
-from infra.postgres.deployment import PROMISES
+from infra.postgres.deployment import Gate
 from ledger.ids import OrderId, SellerId, ShopId, order_closed_id
 from schemas.disputes import DisputeResolved, RefundPart, RefundRequested
 from schemas.envelope import Envelope
@@ -235,7 +235,7 @@ class CancelOrder(_DecisionForShop):
     def execute(self, context: Context) -> Result:
         work, shop, order = context.work, self.shop, self.order
         context.require_shop(shop)
-        context.require_finalized(PROMISES, "expect each cancellation to come from its shop")
+        context.require_finalized(Gate.PROMISES, "expect each cancellation to come from its shop")
         self._send(work, order_closed_id(shop, order), OrderCancelled(order_id=order))
         if any(event.type == CancellationRejected.TYPE for event in work.events):
             raise CommandFailed(f"cannot cancel order {order}: {_describe_rejection(work)}")

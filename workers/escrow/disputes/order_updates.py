@@ -8,7 +8,7 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.asked_again import copy_id
 from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
-from infra.postgres.deployment import ORDER_LIFECYCLE, PROMISES, is_contracted
+from infra.postgres.deployment import Gate
 from ledger.ids import OrderId, hold_scheduled_id, order_closed_id, refund_part_id
 from ledger.postings import Posting, PostingKind
 from ledger.states import HoldState
@@ -107,9 +107,8 @@ def _refuse_cancellation(
         # Its chargeback has ended its holds, and the provider may still reverse that.
         money = replace(money, has_credit=True)
     refused = refuse_cancellation(working_set.holds_of(order), money, by_operators=by_operators)
-    if refused is None and not is_contracted(
-        work.connection, PROMISES if money.lost_credit else ORDER_LIFECYCLE
-    ):
+    gate = Gate.PROMISES if money.lost_credit else Gate.ORDER_LIFECYCLE
+    if refused is None and not gate.is_open(work.connection):
         detail = "the order cannot be cancelled until Holdfast's upgrade is finalized"
         return Refused(Reason.INVALID_DATA, detail)
     return refused

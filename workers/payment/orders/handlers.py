@@ -12,7 +12,7 @@ from sqlalchemy import Connection
 
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.messaging.ingress import InboundEvent
-from infra.postgres.deployment import ORDER_LIFECYCLE, is_contracted
+from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import ESCROW_HOLD, PAYMENT_INTAKE
 from ledger.accounts import NO_SELLER
 from ledger.ids import OrderId, ShopId, dated_key_ids, order_answer_id, order_answer_ids
@@ -174,7 +174,7 @@ def _find_withdrawn_currencies(orders: Sequence[store.NewPayment]) -> dict[UUID,
 def _find_unsupported_fees(work: UnitOfWork, orders: Sequence[store.NewPayment]) -> dict[UUID, str]:
     """Refuse fees in splits while an older escrow worker may run; it would charge the shop's rate."""
     with_fee = [order.payment_id for order in orders if '"fee":' in order.splits]
-    if not with_fee or is_contracted(work.connection, ORDER_LIFECYCLE):
+    if not with_fee or Gate.ORDER_LIFECYCLE.is_open(work.connection):
         return {}
     return dict.fromkeys(with_fee, "splits: `fee` is not supported until Holdfast's upgrade is finalized")
 

@@ -17,6 +17,7 @@ from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from banks.iso20022.formats.ibans import check_iban
+from infra.postgres.deployment import Gate
 from ledger.accounts import NO_SELLER, AccountKind
 from ledger.ids import OrderId, ShopId, derive_id
 from ledger.postings import Posting, PostingKind
@@ -33,10 +34,6 @@ from workers.payment.settlements.decisions import (
 from workers.payment.settlements.handlers import request_booking, resume_settlements
 from workers.payment.settlements.records import BankEntry, Settlement
 
-# The first revision whose workers know card payments.
-_CARDS_SINCE: Final = "0072"
-# The first revision whose audit accepts a line's new kind, and a settlement that the shop has paid.
-_REVIEW_SINCE: Final = "0078"
 # Each line is an action that the approver is shown.
 _MAX_LINES_AT_ONCE: Final = 10_000
 _RESOLVED: Final = "settlement_line_resolved"
@@ -71,7 +68,7 @@ class AddProvider(Command):
     ] = None
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(_CARDS_SINCE, "would refund card payments by bank transfer")
+        context.require_finalized(Gate.CARDS, "would refund card payments by bank transfer")
         context.require_shop(self.shop)
         before = store.lock_provider(context.connection, self.name)
         if before is not None and before.shop_id != self.shop:
@@ -184,7 +181,7 @@ class MatchSettlement(Command):
 
 def _pay_from_shop(context: Context, settlement: Settlement) -> Result:
     """Move a locked settlement's amount from its shop's platform balance to `clearing`."""
-    context.require_finalized(_REVIEW_SINCE, "expect a bank entry for each settlement")
+    context.require_finalized(Gate.CARD_TOTALS, "expect a bank entry for each settlement")
     shop_id, currency, net_minor = settlement.shop_id, settlement.currency, settlement.net_minor
     amount = money(net_minor, currency)
     if net_minor <= 0:
@@ -336,7 +333,7 @@ class ResolveLine(Command):
                 f"line {self.line} is of kind other: add --kind with one of {', '.join(possible)},"
                 " or use --to-shop"
             )
-        context.require_finalized(_REVIEW_SINCE, "do not support --kind")
+        context.require_finalized(Gate.CARD_TOTALS, "do not support --kind")
         return self.kind
 
 
@@ -361,7 +358,7 @@ class BookDeposit(Command):
     ] = False
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(_CARDS_SINCE, "do not support deposits")
+        context.require_finalized(Gate.CARDS, "do not support deposits")
         context.require_shop(self.shop)
         entry = _lock_entry(context, self.bank, self.line, self.shop)
         if provider := store.find_paying_provider(context.connection, entry.entry_id):

@@ -20,7 +20,7 @@ from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmat
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import insert_rows
-from infra.postgres.deployment import CARD_TOTALS, PROMISES, is_contracted
+from infra.postgres.deployment import Gate
 from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables import card_adjustments, card_movements, providers, settlement_lines, settlements
@@ -342,7 +342,7 @@ _LINE_COLUMNS: Final = f"""
      WHERE (p.provider, p.provider_reference) = (l.provider, l.order_reference) AND p.state = 'received'
        AND p.currency = s.currency) AS payment_id,
     s.entry_id, s.booked_at, s.received_at, l.cancels_out,
-    CASE WHEN (SELECT oldest_code >= '{PROMISES}' FROM deployment)
+    CASE WHEN {Gate.PROMISES.sql}
          THEN l.provider || ' ' || l.order_reference END AS reference
 """
 _SETTLEMENT_OF_LINE: Final = (
@@ -502,7 +502,7 @@ _ORDERS: Final = f"""
                 THEN (SELECT json_agg(json_build_array(line_id, kind, gross_minor)) {_APPLIED_TO_PAYMENT})
            END AS applied,
            ({_SHARES_OF_PAYMENT}) AS shares,
-           (SELECT oldest_code >= '{PROMISES}' FROM deployment) AS may_be_short
+           {Gate.PROMISES.sql} AS may_be_short
     FROM ({_PAYMENTS}) AS p CROSS JOIN LATERAL ({_REFUNDS_OF_PAYMENT}) AS asked
     WHERE p.provider IS NOT NULL AND p.state = 'received'
 """
@@ -511,7 +511,7 @@ _ORDERS: Final = f"""
 def find_orders(connection: Connection, payment_ids: Collection[UUID]) -> dict[UUID, CardOrder]:
     """Read the card orders among these payments; lock them first to act on the result."""
     rows = connection.execute(text(_ORDERS), {"ids": uuid_array(payment_ids)}).all()
-    is_finalized = bool(rows) and is_contracted(connection, CARD_TOTALS)
+    is_finalized = bool(rows) and Gate.CARD_TOTALS.is_open(connection)
     return {row.payment_id: _order(row, is_finalized=is_finalized) for row in rows}
 
 
@@ -531,7 +531,7 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
         reimbursed_minor=reimbursed_minor,
         is_cancelled=row.is_cancelled,
         shares=shares,
-        may_be_short=bool(row.may_be_short),
+        may_be_short=row.may_be_short,
     )
     if applied:
         totals = add_lines(totals, ((kind, gross_minor) for _, kind, gross_minor in applied))

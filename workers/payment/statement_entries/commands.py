@@ -12,6 +12,7 @@ from accounting.actions.fields import Argument, Option
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
+from infra.postgres.deployment import Gate
 from workers.payment.statement_entries import splitting, suspense
 from workers.payment.statement_entries.part_store import Part
 from workers.payment.statement_entries.suspense import Assigned, BookedAs
@@ -19,12 +20,6 @@ from workers.payment.statement_entries.suspense_store import find_order_sellers
 from workers.payout.refunds.commands import send_credit_back
 from workers.payout.transfers.commands import BorneBy, book_difference
 
-# The first revision whose workers handle surpluses and shortages.
-_SURPLUSES_SINCE: Final = "0048"
-# The first revision whose workers return credits.
-_RETURNS_SINCE: Final = "0043"
-# The first revision whose workers know the parts of a credit and sellers' repayments.
-_PARTS_SINCE: Final = "0074"
 _MAX_SPLIT_ORDERS: Final = 500
 
 _OrderOption = Annotated[fields.Order, Option(help="The order that the credit pays.")]
@@ -105,7 +100,7 @@ class AcceptCredit(_MatchCommand):
     policy = Policy("suspense accept", Approval.TWO, "accepting a different amount")
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(_SURPLUSES_SINCE, "do not support surpluses")
+        context.require_finalized(Gate.SURPLUSES, "do not support surpluses")
         context.require_shop(self.shop)
         accepted = suspense.accept_credit(
             context.work, bank_id=self.bank, statement_line=self.line, shop_id=self.shop, order_id=self.order
@@ -144,7 +139,7 @@ class CombineCredits(Command):
             raise BadUsage("give at least two statement entries")
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(_SURPLUSES_SINCE, "do not support surpluses")
+        context.require_finalized(Gate.SURPLUSES, "do not support surpluses")
         context.require_shop(self.shop)
         combined = suspense.combine_credits(
             context.work,
@@ -223,7 +218,7 @@ class SplitCredit(_SplittingCommand):
             raise BadUsage(f"give --order for 2 to {_MAX_SPLIT_ORDERS} orders, each once")
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(_PARTS_SINCE, "cannot reverse a split credit")
+        context.require_finalized(Gate.CREDIT_PARTS, "cannot reverse a split credit")
         context.require_shop(self.shop)
         split = splitting.split_credit(
             context.work, bank_id=self.bank, statement_line=self.line, shop_id=self.shop, order_ids=self.order
@@ -259,7 +254,7 @@ class RepayDebt(_SplittingCommand):
     seller: Annotated[fields.Seller, Option(help="The seller whose debt the credit pays.")]
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(_PARTS_SINCE, "do not know repayments")
+        context.require_finalized(Gate.CREDIT_PARTS, "do not know repayments")
         context.require_shop(self.shop)
         repaid = splitting.repay_debt(
             context.work,
@@ -295,7 +290,7 @@ class ReturnCredit(_EntryCommand):
     policy = Policy("suspense return", Approval.TWO, "returning a credit")
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(_RETURNS_SINCE, "cannot return credits")
+        context.require_finalized(Gate.CREDIT_RETURNS, "cannot return credits")
         sent = send_credit_back(context.work, bank_id=self.bank, statement_line=self.line)
         details = {
             "credit_id": sent.credit_id,
@@ -322,7 +317,7 @@ class UndoMatch(_EntryCommand):
     policy = Policy("suspense undo", Approval.TWO, "undoing a match")
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(_RETURNS_SINCE, "would match the credit again")
+        context.require_finalized(Gate.CREDIT_RETURNS, "would match the credit again")
         undone = suspense.undo_match(context.work, bank_id=self.bank, statement_line=self.line)
         details = {
             "shop": undone.shop_id,

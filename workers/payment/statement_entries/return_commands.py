@@ -12,7 +12,7 @@ from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
-from infra.postgres.deployment import PROMISES
+from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import PAYOUT_BANK
 from schemas.bank_line import CreditKind
 from workers.messages import BookLines
@@ -38,7 +38,7 @@ class MatchReturn(Command):
     why: fields.RequiredWhyOption
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(PROMISES, "may not book returns from statement entries")
+        context.require_finalized(Gate.PROMISES, "may not book returns from statement entries")
         credit = return_store.lock_credit(context.connection, self.bank, self.line)
         if credit is None:
             raise CommandFailed(f"bank {self.bank} has no credit {self.line}")

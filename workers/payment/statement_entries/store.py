@@ -17,7 +17,7 @@ from accounting.reconciliation.store import lines_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import insert_rows
-from infra.postgres.deployment import HAS_ENTRY_KINDS, PROMISES
+from infra.postgres.deployment import HAS_ENTRY_KINDS, Gate
 from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql, payments_by_reference_sql
 from infra.postgres.tables import bank_credits, bank_debits, bank_statements, postings
@@ -639,7 +639,7 @@ def unsent_refunds_sql(p: str, by: str = "statement_timestamp()") -> str:
         SELECT sum(coalesce(unsent.open_minor, unsent.amount_minor)) FROM refunds AS unsent
         WHERE (unsent.shop_id, unsent.order_id) = ({p}.shop_id, {p}.order_id)
           AND {filter_sql("unsent.state IN ('waiting', 'ready')")} AND unsent.requested_at <= {by}
-          AND (SELECT oldest_code >= '{PROMISES}' FROM deployment))"""
+          AND {Gate.PROMISES.sql})"""
 
 
 def find_unsent_refunds(

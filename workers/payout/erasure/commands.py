@@ -9,7 +9,7 @@ from accounting.actions.errors import CommandFailed
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result
 from accounting.journal.balances import read_seller_balances
-from infra.postgres.deployment import SELLER_FEATURES
+from infra.postgres.deployment import Gate
 from ledger.ids import new_id
 from ledger.states import ScheduleEnd
 from schemas.outgoing import SellerErased
@@ -46,7 +46,7 @@ class EraseSeller(Command):
     def execute(self, context: Context) -> Result:
         work, key, who = context.work, (self.shop, self.seller), f"seller {self.seller} of {self.shop}"
         context.require_shop(self.shop)
-        context.require_finalized(SELLER_FEATURES, "know no erased sellers")
+        context.require_finalized(Gate.SELLER_FEATURES, "know no erased sellers")
         if find_seller(work.connection, *key) is None:
             raise CommandFailed(f"shop {self.shop} has no seller {self.seller}")
         before = lock_sellers(work.connection, [key]).get(key)

@@ -6,7 +6,7 @@ from uuid import UUID
 
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
-from infra.postgres.deployment import PROMISES, is_contracted
+from infra.postgres.deployment import Gate
 from ledger.ids import SellerId
 from schemas.outgoing import SellerResetPending
 from schemas.reasons import Reason
@@ -43,7 +43,7 @@ def book_reset_requests(
     store.lock_shops(connection, shops)
     active = find_active_shops(connection, shops)
     sellers = find_sellers(connection, (key for _, key in requests))
-    is_finalized = is_contracted(connection, PROMISES)
+    is_finalized = Gate.PROMISES.is_open(connection)
     for event, key in requests:
         refused = refuse_reset_request(
             store.count_recent(connection, *key, now=work.now),

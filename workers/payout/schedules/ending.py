@@ -5,14 +5,14 @@ from typing import Final
 from uuid import UUID
 
 from accounting.journal.unit_of_work import UnitOfWork
-from infra.postgres.deployment import PROMISES, is_contracted
+from infra.postgres.deployment import Gate
 from ledger.ids import SellerId, ShopId
 from ledger.states import ScheduleEnd
 from schemas.outgoing import SellerScheduleEnded
 from workers.payout.schedules import store
 from workers.payout.schedules.decisions import ScheduleKey, ended_event_id
 
-# Workers from before `PROMISES` cannot read a schedule that ended for one of these reasons.
+# Workers from before `Gate.PROMISES` cannot read a schedule that ended for one of these reasons.
 _NEWER_REASONS: Final = frozenset({ScheduleEnd.PAYOUT_REJECTED, ScheduleEnd.DESTINATION_CLOSED})
 
 
@@ -57,7 +57,7 @@ def end_by_key(work: UnitOfWork, reasons: Mapping[ScheduleKey, ScheduleEnd]) -> 
 
 def _end(work: UnitOfWork, keys: Iterable[ScheduleKey], reason: ScheduleEnd) -> None:
     ended = list(keys)
-    if reason in _NEWER_REASONS and not is_contracted(work.connection, PROMISES):
+    if reason in _NEWER_REASONS and not Gate.PROMISES.is_open(work.connection):
         reason = ScheduleEnd.PAYOUT_FAILED
     store.mark_ended(work.connection, ended, reason, now=work.now)
     for key in ended:

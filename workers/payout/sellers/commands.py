@@ -1,6 +1,6 @@
 """Operator actions: freeze and unfreeze a seller, and manage sellers' and shops' destinations."""
 
-from typing import Annotated, Final
+from typing import Annotated
 
 from pydantic import TypeAdapter, ValidationError
 from sqlalchemy import Connection
@@ -15,7 +15,7 @@ from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.crypto.destinations import destination_context, mask_destination
-from infra.postgres.deployment import is_contracted
+from infra.postgres.deployment import Gate
 from infra.postgres.engine import read_now
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.accounts import NO_SELLER
@@ -28,13 +28,10 @@ from workers.payout.gate.store import find_open_transfers
 from workers.payout.passwords.store import lock_sellers
 from workers.payout.pauses.store import lock_pauses
 from workers.payout.sellers import freeze_store, store
-from workers.payout.sellers.decisions import DESTINATION_DETAILS, find_destination_problem
+from workers.payout.sellers.decisions import find_destination_problem
 from workers.payout.sellers.freeze_store import ActiveFreeze
 from workers.payout.withdrawals.processing import remove_destination
 
-# The first revisions whose workers honour freezes, and know removed destinations.
-_FREEZES_SINCE: Final = "0030"
-_REMOVALS_SINCE: Final = "0060"
 _DESTINATION: TypeAdapter[IbanDestination | BankAccountDestination] = TypeAdapter(Destination)
 
 
@@ -78,7 +75,7 @@ class FreezeSeller(Command):
     def _begin(self, context: Context) -> UnitOfWork:
         context.require_shop(self.shop)
         context.require_finalized(
-            _FREEZES_SINCE,
+            Gate.FREEZES,
             f"would pay frozen sellers (`holdfast payouts pause --shop {self.shop} --why upgrade` stops all"
             " of the shop's payouts meanwhile)",
         )
@@ -156,7 +153,7 @@ class RemoveDestination(Command):
         work, key = context.work, (self.shop, self.seller, self.destination)
         context.require_shop(self.shop)
         context.require_finalized(
-            _REMOVALS_SINCE,
+            Gate.DESTINATION_REMOVALS,
             "would pay to removed destinations (`holdfast seller freeze` stops the seller's payouts"
             " meanwhile)",
         )
@@ -214,7 +211,7 @@ def register_account(
 ) -> bool:
     """Store an account that operators give; return False if it is stored under that id already."""
     vault, key = context.session.vault, (shop_id, seller_id, destination_id)
-    is_finalized = is_contracted(context.connection, DESTINATION_DETAILS)
+    is_finalized = Gate.DESTINATION_DETAILS.is_open(context.connection)
     problem = find_destination_problem(account, is_finalized=is_finalized)
     if problem is not None and not store.find_destinations(context.connection, [key]):
         raise CommandFailed(f"--file: {problem}")

@@ -10,8 +10,6 @@ from schwifty.exceptions import SchwiftyException
 from schemas.bank_numbers import find_bank_code_problem, is_bic
 from schemas.seller_enrolled import BankAccountDestination, IbanDestination
 
-# Older connectors refuse a transfer whose destination has `bic` or `account_type`.
-DESTINATION_DETAILS: Final = "0079"
 # ISO 20022's ClosedAccountNumber and ClosedCreditorAccountNumber.
 CLOSED_ACCOUNT_CODES: Final = ("AC04", "AC07")
 

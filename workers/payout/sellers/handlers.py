@@ -8,7 +8,7 @@ from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.crypto.encryption import Vault
 from infra.crypto.sealed import Opener
 from infra.messaging.ingress import InboundEvent
-from infra.postgres.deployment import PROMISES, is_contracted
+from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import PAYOUT_SELLER
 from ledger.ids import SellerId, key_id
 from ledger.states import AttemptState, Purpose
@@ -132,7 +132,7 @@ def _book_seller_requests(
     )
     locked = find_locked(work, sellers)
     # An older worker would answer a repeat without the comparison that its sender waits for.
-    compares_repeats = is_contracted(work.connection, PROMISES)
+    compares_repeats = Gate.PROMISES.is_open(work.connection)
     attempts: list[password_store.NewAttempt] = []
     for event in events:
         request = _seller_request(event)

@@ -11,7 +11,7 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.crypto.destinations import destination_context, mask_destination
 from infra.crypto.encryption import Vault
 from infra.crypto.witnesses import witness_password
-from infra.postgres.deployment import is_contracted
+from infra.postgres.deployment import Gate
 from ledger.ids import SellerId, ShopId
 from ledger.states import Purpose, ScheduleEnd
 from schemas.outgoing import SellerAccepted, SellerChange, SellerRejected
@@ -26,7 +26,7 @@ from workers.payout.passwords.reset_request_store import end_requests
 from workers.payout.schedules.ending import end_schedules
 from workers.payout.schedules.requests import set_schedule
 from workers.payout.sellers import store
-from workers.payout.sellers.decisions import DESTINATION_DETAILS, find_destination_problem
+from workers.payout.sellers.decisions import find_destination_problem
 from workers.refusals import UNKNOWN_DESTINATION, UNKNOWN_SELLER, Refused
 
 
@@ -157,7 +157,7 @@ def _accept(
 def _refuse_new(work: UnitOfWork, content: SealedEnrolment) -> Refused | None:
     """Check a destination unless it is stored already: repeating an earlier enrolment must keep working."""
     key = (ShopId(content.shop_id), SellerId(content.seller_id), content.destination_id)
-    is_finalized = is_contracted(work.connection, DESTINATION_DETAILS)
+    is_finalized = Gate.DESTINATION_DETAILS.is_open(work.connection)
     problem = find_destination_problem(content.destination, is_finalized=is_finalized)
     if problem is None or store.find_destinations(work.connection, [key]):
         return None

@@ -11,7 +11,7 @@ from sqlalchemy import Connection, text
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.crypto.encryption import Vault
 from infra.crypto.witnesses import is_cursor_witnessed, witness_cursor
-from infra.keys.opening import CHECKS_CURSORS
+from infra.postgres.deployment import Gate
 from ledger.ids import derive_id, refund_part_id
 from ledger.postings import PostingKind
 from workers.payout.refunds.store import Attempt, find_attempts
@@ -183,7 +183,8 @@ def read_cursor(connection: Connection, vault: Vault) -> int:
     """
     row = connection.execute(
         text(
-            f"SELECT position, witness, {CHECKS_CURSORS} AS checks_mac FROM bank_cursors WHERE feed = :feed"
+            f"SELECT position, witness, {Gate.CURSOR_MACS.sql} AS checks_mac"
+            " FROM bank_cursors WHERE feed = :feed"
         ),
         {"feed": _FEED},
     ).one_or_none()

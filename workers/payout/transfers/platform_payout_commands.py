@@ -25,7 +25,7 @@ from accounting.actions.result import Result
 from accounting.amounts import money, required_currency
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from accounting.journal.unit_of_work import UnitOfWork
-from infra.postgres.deployment import PROMISES
+from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.accounts import NO_SELLER
 from ledger.ids import ShopId
@@ -199,7 +199,7 @@ class RejectShopPayout(_ShopPayoutCommand):
             raise CommandFailed(
                 f"{self._name} was approved by {stored.decided_by}, and has been sent or has failed"
             )
-        context.require_finalized(PROMISES, "would send a rejected payout")
+        context.require_finalized(Gate.PROMISES, "would send a rejected payout")
         text = f"{self._name} is rejected already; nothing is changed"
         if transfer.reason is not GateReason.CANCELLED:
             text = f"{self._name} is rejected; {cancel_payout(context.work, transfer.key)}"

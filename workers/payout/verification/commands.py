@@ -13,7 +13,7 @@ from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, moment
-from infra.postgres.deployment import SELLER_FEATURES
+from infra.postgres.deployment import Gate
 from ledger.ids import new_id
 from ledger.states import Verification
 from workers.payout.gate.reports import with_stop_report
@@ -31,7 +31,7 @@ class _RecordVerdict(Command):
 
     def _begin(self, context: Context) -> None:
         context.require_shop(self.shop)
-        context.require_finalized(SELLER_FEATURES, "would pay unverified sellers")
+        context.require_finalized(Gate.SELLER_FEATURES, "would pay unverified sellers")
 
     def _result(self, context: Context, what: str, *, changed: bool = True) -> Result:
         is_required = store.find_verification(context.connection, self.shop, self.seller) is not None

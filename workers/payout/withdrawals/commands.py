@@ -16,7 +16,7 @@ from accounting.amounts import money
 from accounting.journal.netting import reserve_with_advance
 from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import UnitOfWork
-from infra.postgres.deployment import PROMISES
+from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.ids import SellerId, ShopId
 from ledger.states import TransferState, WithdrawalState
@@ -87,7 +87,7 @@ class _ReviewWithdrawal(Command):
         pending = self._lock(work.connection)
         withdrawal, draft, is_accepted = pending.withdrawal, pending.proposal, pending.transfer is not None
         if is_accepted and verdict is Verdict.REJECT:
-            context.require_finalized(PROMISES, "would send a rejected payout")
+            context.require_finalized(Gate.PROMISES, "would send a rejected payout")
         maker = context.first_approver(draft.proposed_by) if draft and draft.verdict is verdict else None
         first = None if maker is None else Proposal(verdict, maker)
         details = {

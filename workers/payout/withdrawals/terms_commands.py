@@ -10,7 +10,7 @@ from accounting.actions.context import Context
 from accounting.actions.errors import BadUsage
 from accounting.actions.result import Table
 from accounting.amounts import money
-from infra.postgres.deployment import SELLER_FEATURES
+from infra.postgres.deployment import Gate
 from ledger.ids import SellerId, ShopId
 from ledger.money import format_minor
 from workers.payout.withdrawals import terms_store as store
@@ -46,7 +46,7 @@ class TermsChange:
     def execute(self, context: Context, subject: str) -> None:
         if self.new == self.old:
             return
-        context.require_finalized(SELLER_FEATURES, "would ignore a minimum or a holdback")
+        context.require_finalized(Gate.SELLER_FEATURES, "would ignore a minimum or a holdback")
         store.write_terms(context.connection, self.shop_id, self.seller_id, self.currency, self.new)
         # The approver must see what applies, which for one seller includes the shop's values.
         before, after = (_as_details(terms, self.default) for terms in (self.old, self.new))

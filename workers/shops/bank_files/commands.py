@@ -13,7 +13,7 @@ from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, command_line
 from banks.iso20022.payments import file_store
 from banks.iso20022.transport.upload_stages import Resolution, Stage
-from infra.postgres.deployment import PROMISES
+from infra.postgres.deployment import Gate
 
 _FileArgument = Annotated[str, Argument("FILE", "The file name, as `bank files list` shows it.")]
 
@@ -143,7 +143,7 @@ class DiscardBankFile(Command):
     file: _FileArgument
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(PROMISES, "would upload a discarded file")
+        context.require_finalized(Gate.PROMISES, "would upload a discarded file")
         totals = file_store.discard_stopped_file(context.connection, self.file)
         if totals is None:
             raise CommandFailed(

@@ -13,15 +13,13 @@ from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
-from infra.postgres.deployment import is_contracted
+from infra.postgres.deployment import Gate
 from ledger.ids import ShopId
 from ledger.references import MAX_PREFIX_LENGTH, comparable, is_prefix
 from workers.shops.account_numbers import check_new_account, is_registry_iban
 from workers.shops.collection import store
 from workers.shops.store import find_bank_ids
 
-# The first revision whose workers attribute credits to shops.
-_REVISION: Final = "0034"
 _MAX_GRACE_DAYS: Final = 365
 _DEFAULT_GRACE_DAYS: Final = 30
 
@@ -218,13 +216,13 @@ class EndCollection(_CollectionCommand):
 
 def require_attribution(context: Context) -> None:
     """Refuse to register an account or a prefix while workers that would ignore it may be running."""
-    context.require_finalized(_REVISION, "would ignore collection accounts and prefixes")
+    context.require_finalized(Gate.ENTRY_KINDS, "would ignore collection accounts and prefixes")
 
 
 def refuse_second_with_neither(connection: Connection, shop: ShopId) -> None:
     """Allow only one shop without an account or prefix; with more, a credit's owner would be ambiguous."""
     others = [other for other in store.find_shops_with_neither(connection) if other != shop]
-    if others and is_contracted(connection, _REVISION):
+    if others and Gate.ENTRY_KINDS.is_open(connection):
         raise CommandFailed(
             f"shop {others[0]} has neither a reference prefix nor a collection account, and only one can:"
             f" give {shop} one with --reference-prefix or --collection-account, or first give"

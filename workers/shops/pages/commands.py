@@ -15,7 +15,7 @@ from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from infra.crypto.signatures import InvalidKey, Scheme, parse_ed25519_public
 from infra.keys.senders import TooManyKeys, add_sender_key, list_sender_keys
-from infra.postgres.deployment import SELLER_FEATURES
+from infra.postgres.deployment import Gate
 from ledger.ids import ShopId
 from schemas.event_data import AGENT_SCOPE
 from schemas.unicode_text import is_one_line
@@ -73,7 +73,7 @@ class EnablePage(Command):
     def execute(self, context: Context) -> Result:
         connection = context.connection
         context.require_shop(self.shop)
-        context.require_finalized(SELLER_FEATURES, "would not check sellers' links")
+        context.require_finalized(Gate.SELLER_FEATURES, "would not check sellers' links")
         material, known = self._choose_key(context), _find_page_keys(context, self.shop)
         try:
             key_id = add_sender_key(

@@ -13,7 +13,7 @@ from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from accounting.amounts import common_currency, money
 from accounting.journal.platform_balance import find_cost_limits
-from infra.postgres.deployment import ORDER_LIFECYCLE, PROMISES, SELLER_FEATURES
+from infra.postgres.deployment import Gate
 from infra.rabbitmq.declaring import declare_shop_queue
 from infra.rabbitmq.topology import shop_queue
 from infra.settings import Environment
@@ -303,7 +303,7 @@ class AddShop(Command):
             known.unpaid_days if self.unpaid_days is None else self.unpaid_days,
         )
         if terms.standing_rules() and not known.standing_rules():
-            context.require_finalized(PROMISES, "know no standing rules")
+            context.require_finalized(Gate.PROMISES, "know no standing rules")
         if terms.period_starts == PeriodStart.FUNDING:
             if terms.funding == Funding.ANNOUNCED:
                 raise CommandFailed(
@@ -311,11 +311,13 @@ class AddShop(Command):
                     " without one: use --funding confirmed, or another --period-starts"
                 )
             if known.period_starts != PeriodStart.FUNDING:
-                context.require_finalized(PROMISES, "would start the period before the money arrives")
+                context.require_finalized(Gate.PROMISES, "would start the period before the money arrives")
         if terms.scheduled_payouts and not known.scheduled_payouts:
-            context.require_finalized(SELLER_FEATURES, "would not know payout schedules")
+            context.require_finalized(Gate.SELLER_FEATURES, "would not know payout schedules")
         if terms.optional() and terms.optional() != known.optional():
-            context.require_finalized(ORDER_LIFECYCLE, "would ignore the terms for deliveries and refunds")
+            context.require_finalized(
+                Gate.ORDER_LIFECYCLE, "would ignore the terms for deliveries and refunds"
+            )
         if before is None:
             if not store.insert_shop(context.connection, self.shop, terms):
                 raise CommandFailed(
@@ -331,7 +333,7 @@ class AddShop(Command):
 
     def _write_exposure_limit(self, context: Context, limit_minor: int) -> None:
         connection, currency = context.connection, self._currency
-        context.require_finalized("0031", "would ignore exposure limits")
+        context.require_finalized(Gate.EXPOSURE_LIMITS, "would ignore exposure limits")
         before = store.lock_exposure_limit(connection, self.shop, currency)
         if before != limit_minor:
             store.write_exposure_limit(connection, self.shop, currency, limit_minor)
@@ -343,7 +345,7 @@ class AddShop(Command):
 
     def _write_tolerance(self, context: Context, tolerance_minor: int) -> None:
         connection, currency = context.connection, self._currency
-        context.require_finalized("0042", "do not support shortages")
+        context.require_finalized(Gate.SHORTAGES, "do not support shortages")
         before = store.lock_tolerance(connection, self.shop, currency)
         if before != tolerance_minor:
             store.write_tolerance(connection, self.shop, currency, tolerance_minor)
@@ -354,7 +356,7 @@ class AddShop(Command):
         if self.refund_advance is None and self.credit_limit is None:
             return
         connection, currency = context.connection, self._currency
-        context.require_finalized(PROMISES, "know no refund advances or credits")
+        context.require_finalized(Gate.PROMISES, "know no refund advances or credits")
         before = find_cost_limits(connection, self.shop, currency)
         after = CostLimits(
             self._limits.get("refund-advance", before.refund_advance_minor),

@@ -13,7 +13,7 @@ import pytest
 from psycopg import errors, sql
 from sqlalchemy import create_engine
 
-from infra.postgres.least_rights import SINCE
+from infra.postgres.deployment import Gate
 from infra.postgres.revisions import head_revision
 from infra.postgres.rights_check import find_missing_rights
 from infra.postgres.roles import GRANTS, NotTheOwner, RolesMissing, grant_roles, role_name
@@ -363,7 +363,7 @@ def test_until_the_switch_the_release_before_keeps_its_rights(databases: Any, mi
         connection.execute("INSERT INTO deployment (deployment_id, protection_day_seconds) VALUES (1, 1)")
         for oldest_code, refusal in (
             ("0015", errors.NotNullViolation),
-            (SINCE, errors.InsufficientPrivilege),
+            (Gate.LEAST_RIGHTS.value, errors.InsufficientPrivilege),
         ):
             connection.execute("UPDATE deployment SET oldest_code = %s", [oldest_code])
             _grant(url)
