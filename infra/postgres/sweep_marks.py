@@ -6,6 +6,8 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
+from infra.postgres.advisory_locks import AdvisoryLock, lock_key
+
 _REFUSED: Final = "refused "
 
 
@@ -18,6 +20,12 @@ class Window:
 
 
 ALL_TIME: Final = Window(datetime.min.replace(tzinfo=UTC), datetime.max.replace(tzinfo=UTC))
+
+
+def wait_for_scan_lock(connection: Connection) -> None:
+    """Take the overdue scan's lock for this transaction."""
+    key = lock_key(connection, AdvisoryLock.SWEEP)
+    connection.execute(text("SELECT pg_advisory_xact_lock(:key)"), {"key": key})
 
 
 def next_window(connection: Connection, what: str, moments_sql: str, *, rows: int) -> Window:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from datetime import timedelta
 from functools import partial
+from typing import NamedTuple
 
 import structlog
 from sqlalchemy.exc import SQLAlchemyError
@@ -69,8 +70,16 @@ _DAYS_SECONDS = 30.0
 _BANK_CALLS_A_POLL = 3
 
 
-def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[threading.Thread]:
-    """Return the relay's threads; each runs until the process stops, through any outage."""
+class Loop(NamedTuple):
+    """A periodic job. `act` runs one round, and returns whether to run the next without the pause."""
+
+    name: str
+    act: Callable[[], bool]
+    pause_seconds: float
+
+
+def plan_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[Loop]:
+    """Return every loop of a relay."""
     settings = process.settings
     depth = QueueDepth(str(settings.broker_url))
     marks = (
@@ -97,32 +106,31 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
 
     # The relay leaves a row alone until its grace period ends, so a much shorter pause gains little.
     outbox_pause = min(settings.outbox_grace_seconds, _LONGEST_OUTBOX_PAUSE_SECONDS)
-    plan: list[tuple[str, Callable[[], bool], float]] = [
+    plan = [
         # Separate loops, so that no shop's queue delays a command.
-        ("commands", lambda: publish_commands(process) > 0, outbox_pause),
-        ("events", lambda: publish_events(process) > 0, outbox_pause),
-        ("deferred", deferred.run_once, deferred_work.IDLE_SECONDS),
-        ("high_water", high_water.compare_and_mark, settings.mark_seconds),
-        ("seal", seal, _SEAL_SECONDS),
-        ("chain", partial(chain, process), min(_CHAIN_SECONDS, settings.chain_head_seconds)),
-        ("sweep", partial(scan, process, depth), settings.sweep_seconds),
-        ("returns", returns, settings.bank_poll_seconds),
-        ("report", report, _REPORT_SECONDS),
-        ("tidy", partial(tidy, process), _TIDY_SECONDS),
-        ("unrouted", partial(unrouted.publish_again, process), unrouted.INTERVAL_SECONDS),
-        ("replay", replay, _REPLAY_SECONDS),
-        ("days", Days(process.engine, settings.pause_payouts_on).record, _DAYS_SECONDS),
-        ("sealed", SealedBodies(process.engine).drop_some, _TIDY_SECONDS),
+        Loop("commands", lambda: publish_commands(process) > 0, outbox_pause),
+        Loop("events", lambda: publish_events(process) > 0, outbox_pause),
+        Loop("deferred", deferred.run_once, deferred_work.IDLE_SECONDS),
+        Loop("high_water", high_water.compare_and_mark, settings.mark_seconds),
+        Loop("seal", seal, _SEAL_SECONDS),
+        Loop("chain", partial(chain, process), min(_CHAIN_SECONDS, settings.chain_head_seconds)),
+        Loop("sweep", partial(scan, process, depth), settings.sweep_seconds),
+        Loop("returns", returns, settings.bank_poll_seconds),
+        Loop("report", report, _REPORT_SECONDS),
+        Loop("tidy", partial(tidy, process), _TIDY_SECONDS),
+        Loop("unrouted", partial(unrouted.publish_again, process), unrouted.INTERVAL_SECONDS),
+        Loop("replay", replay, _REPLAY_SECONDS),
+        Loop("days", Days(process.engine, settings.pause_payouts_on).record, _DAYS_SECONDS),
+        Loop("sealed", SealedBodies(process.engine).drop_some, _TIDY_SECONDS),
     ]
     if kept := kept_inbound(settings):
         measure = partial(stream_coverage.export_coverage, str(settings.broker_url), kept)
-        plan.append(("stream_coverage", measure, stream_coverage.INTERVAL_SECONDS))
-    return _threads(process, stopping, plan)
+        plan.append(Loop("stream_coverage", measure, stream_coverage.INTERVAL_SECONDS))
+    return plan
 
 
-def _threads(
-    process: WorkerProcess, stopping: threading.Event, plan: Sequence[tuple[str, Callable[[], bool], float]]
-) -> Sequence[threading.Thread]:
+def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[threading.Thread]:
+    """Return the relay's threads; each runs until the process stops, through any outage."""
     # A loop's suspension lasts until its next call returns. One call runs a whole replay, which waits for
     # this process's consumers to record refused messages, so that loop must never suspend them.
     return [
@@ -132,27 +140,37 @@ def _threads(
             name=name,
             daemon=True,
         )
-        for name, act, pause in plan
+        for name, act, pause in plan_loops(process, stopping)
     ]
 
 
 def scan(process: WorkerProcess, depth: QueueDepth) -> bool:
     """Run one round of the overdue scan."""
     settings = process.settings
-    sweep(
-        process.transactions,
-        grace_seconds=settings.sweep_grace_seconds,
-        # Before the transaction: a broker that hangs must not keep one open.
-        queue_depth=depth.of_all(RECONCILED_QUEUES),
-        bank_seconds=_BANK_CALLS_A_POLL * settings.bank_timeout_seconds,
-    )
+    try:
+        sweep(
+            process.transactions,
+            grace_seconds=settings.sweep_grace_seconds,
+            # Before the transaction: a broker that hangs must not keep one open.
+            queue_depth=depth.of_all(RECONCILED_QUEUES),
+            bank_seconds=_BANK_CALLS_A_POLL * settings.bank_timeout_seconds,
+        )
+    except Exception as error:
+        if not is_unavailable(error):
+            _resend_lost_events(process, depth)
+        raise
+    _resend_lost_events(process, depth)
+    return False
+
+
+def _resend_lost_events(process: WorkerProcess, depth: QueueDepth) -> None:
+    settings = process.settings
     resend_lost_events(
         process.engine,
         grace_seconds=settings.sweep_grace_seconds,
         find_empty=lambda queues: [one.queue for one in depth.look(queues) if not one.messages],
         publish=partial(process.publisher.publish, timeout_s=settings.publish_timeout_seconds),
     )
-    return False
 
 
 def chain(process: WorkerProcess) -> bool:

@@ -5,9 +5,11 @@ In a healthy system the scan finds nothing; `holdfast_swept_total` counts its fi
 queue with a backlog, because the work may be queued rather than lost.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
+from typing import Final
 from uuid import UUID
 
 import structlog
@@ -24,7 +26,7 @@ from infra.observability.metrics import (
     WITHDRAWALS_IN_REVIEW,
     begin_at_zero,
 )
-from infra.postgres.sweep_marks import note_refused
+from infra.postgres.sweep_marks import note_refused, wait_for_scan_lock
 from infra.rabbitmq.queue_depth import DepthRefused
 from infra.rabbitmq.topology import (
     ESCROW_HOLD,
@@ -65,27 +67,12 @@ from workers.payout.withdrawals.store import count_in_review
 from workers.relay import store
 from workers.relay.deposits import request_deposits
 from workers.relay.standing_rules import apply_standing_rules
+from workers.runtime.failures import is_unavailable
 
 log = structlog.get_logger(__name__)
 
 # At most this many of a kind at once; the next round takes the rest.
 _LIMIT = 5_000
-
-begin_at_zero(
-    SWEPT,
-    (
-        "unheld_payments",
-        "overdue_holds",
-        "unsettled_claims",
-        "matchable_credits",
-        "resting_attempts",
-        "resting_transfers",
-        "cooled_off_withdrawals",
-        "undecided_runs",
-        "resting_refunds",
-        "unjudged_lines",
-    ),
-)
 
 # The longest that a credit takes to arrive, including a weekend and a holiday.
 _CREDIT_PATIENCE_SECONDS = 5 * 86_400
@@ -98,6 +85,25 @@ RECONCILED_QUEUES = (ESCROW_HOLD, ESCROW_RELEASE, PAYMENT_MATCH, PAYOUT_PASSWORD
 QueueDepth = Callable[[str], int]
 
 
+@dataclass(frozen=True, slots=True)
+class Round:
+    """One round of the scan: how late work must be, and which queues are empty."""
+
+    grace_seconds: float
+    bank_seconds: float
+    is_empty: Mapping[str, bool]
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """A part of the scan. It runs while `queue` is empty; what it returns is counted as `counts`."""
+
+    name: str
+    queue: str | None
+    run: Callable[[UnitOfWork, Round], int | None]
+    counts: str | None = None
+
+
 def sweep(
     transactions: Transactions, *, grace_seconds: float, queue_depth: QueueDepth, bank_seconds: float = 60.0
 ) -> dict[str, int]:
@@ -105,39 +111,49 @@ def sweep(
     Resume work that is overdue by more than the grace period; return the count of each kind.
 
     A status poll gets `bank_seconds` more, for the bank's answer to the previous one.
+
+    The jobs share one transaction, which keeps an idle round cheap. If it fails, each job runs in its own,
+    and the first error is raised after the others have committed.
     """
+    run = partial(_run_jobs, transactions, grace_seconds, bank_seconds, queue_depth)
+    try:
+        return run(JOBS)
+    except Exception as shared_error:
+        if is_unavailable(shared_error):
+            raise
+        for job in JOBS:
+            try:
+                run([job], wait=True)
+            except Exception as error:
+                if is_unavailable(error):
+                    raise
+                log.warning("sweep_job_failed", job=job.name, error=type(error).__name__)
+        raise
+
+
+def _run_jobs(
+    transactions: Transactions,
+    grace_seconds: float,
+    bank_seconds: float,
+    queue_depth: QueueDepth,
+    jobs: Sequence[Job],
+    *,
+    wait: bool = False,
+) -> dict[str, int]:
     found: dict[str, int] = {}
     with transactions.begin("sweep") as work:
-        if not store.try_reconciler_lock(work.connection):
+        if wait:
+            # Another relay's shared transaction is failing too, so it will not do this job for us.
+            wait_for_scan_lock(work.connection)
+        elif not store.try_reconciler_lock(work.connection):
             return {}
-        quiet = {queue: _is_empty(work, queue, queue_depth) for queue in RECONCILED_QUEUES}
-        if quiet[ESCROW_HOLD]:
-            found["unheld_payments"] = _resume_payments(work, grace_seconds)
-        if quiet[ESCROW_RELEASE]:
-            found["overdue_holds"] = _resume_holds(work, grace_seconds)
-            _resume_holds_within_limit(work)
-            _resume_holds_awaiting_fee(work, grace_seconds)
-            found["unsettled_claims"] = _resume_clawbacks(work, grace_seconds)
-            _resume_card_orders(work)
-        if quiet[PAYMENT_MATCH]:
-            found["matchable_credits"] = _resume_credits(work, grace_seconds)
-            _resume_shortages(work)
-            # Not overdue: a release may have earned the fees that a settlement's lines wait for.
-            resume_settlements(work, with_lines=True)
-            request_deposits(work)
-        if quiet[PAYOUT_PASSWORD]:
-            found["resting_attempts"] = _resume_attempts(work, grace_seconds)
-        if quiet[PAYOUT_BANK]:
-            found["resting_transfers"] = _resume_transfers(work, grace_seconds, bank_seconds)
-            found["cooled_off_withdrawals"] = _resume_cooled_off(work, grace_seconds)
-            found["undecided_runs"] = _resume_runs(work, grace_seconds)
-            found["resting_refunds"] = _resume_refunds(work, grace_seconds, bank_seconds)
-            found["resting_refunds"] += _resume_returns(work, grace_seconds, bank_seconds)
-            found["unjudged_lines"] = _resume_lines(work, grace_seconds)
-            _ask_about_ended(work)
-        _answer_again(work)
-        close_statements(work.connection)
-        apply_standing_rules(work, quiet)
+        is_empty = {queue: _is_empty(work, queue, queue_depth) for queue in RECONCILED_QUEUES}
+        scan = Round(grace_seconds, bank_seconds, is_empty)
+        for job in jobs:
+            if job.queue is None or is_empty[job.queue]:
+                count = job.run(work, scan) or 0
+                if job.counts is not None:
+                    found[job.counts] = found.get(job.counts, 0) + count
     for what, count in found.items():
         if count:
             SWEPT.labels(what=what).inc(count)
@@ -185,66 +201,68 @@ def ask_for_returns(transactions: Transactions) -> None:
         work.command(PAYOUT_BANK, CollectReturns())
 
 
-def _resume_payments(work: UnitOfWork, grace_seconds: float) -> int:
-    ids = store.find_unheld_payments(work.connection, grace_seconds=grace_seconds, limit=_LIMIT)
+def _resume_payments(work: UnitOfWork, scan: Round) -> int:
+    ids = store.find_unheld_payments(work.connection, grace_seconds=scan.grace_seconds, limit=_LIMIT)
     work.command_for_each(ESCROW_HOLD, ids, lambda chunk: HoldFunds(payment_ids=chunk))
     return len(ids)
 
 
-def _resume_holds(work: UnitOfWork, grace_seconds: float) -> int:
+def _resume_holds(work: UnitOfWork, scan: Round) -> int:
     due = store.next_due_window(work.connection, rows=_LIMIT)
-    ids = store.find_overdue_holds(work.connection, grace_seconds=grace_seconds, limit=_LIMIT, due=due)
+    ids = store.find_overdue_holds(work.connection, grace_seconds=scan.grace_seconds, limit=_LIMIT, due=due)
     if ids := leave_out_deferred(work.connection, ReleaseHold.NAME, ids):
         ids = try_mark_rescheduled(work.connection, ids, now=work.now)
         work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: ReleaseHold(hold_ids=chunk))
     return len(ids)
 
 
-def _resume_holds_within_limit(work: UnitOfWork) -> None:
+def _resume_holds_within_limit(work: UnitOfWork, _scan: Round) -> None:
     """Retry holds that now fit their shop's limit on releases without a credit; these are not overdue."""
     ids = leave_out_deferred(work.connection, ReleaseHold.NAME, find_fitting_again(work.connection))
     work.command_for_each(ESCROW_RELEASE, ids[:_LIMIT], lambda chunk: ReleaseHold(hold_ids=chunk))
 
 
-def _resume_holds_awaiting_fee(work: UnitOfWork, grace_seconds: float) -> None:
+def _resume_holds_awaiting_fee(work: UnitOfWork, scan: Round) -> None:
     """Retry due holds whose commission could pay their provider's fee; these are not overdue."""
-    tried_before = work.now - timedelta(seconds=grace_seconds)
+    tried_before = work.now - timedelta(seconds=scan.grace_seconds)
     ids = find_to_retry(work.connection, now=work.now, tried_before=tried_before, limit=_LIMIT)
     if ids := leave_out_deferred(work.connection, ReleaseHold.NAME, ids):
         ids = try_mark_rescheduled(work.connection, ids, now=work.now)
         work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: ReleaseHold(hold_ids=chunk))
 
 
-def _resume_credits(work: UnitOfWork, grace_seconds: float) -> int:
+def _resume_credits(work: UnitOfWork, scan: Round) -> int:
     arrived = overdue_store.next_suspense_window(work.connection, rows=_LIMIT)
     ids = overdue_store.find_matchable_credits(
-        work.connection, grace_seconds=grace_seconds, limit=_LIMIT, arrived=arrived
+        work.connection, grace_seconds=scan.grace_seconds, limit=_LIMIT, arrived=arrived
     )
     ids += overdue_store.find_credits_of_open_debits(
-        work.connection, grace_seconds=grace_seconds, limit=_LIMIT
+        work.connection, grace_seconds=scan.grace_seconds, limit=_LIMIT
     )
     work.command_for_each(PAYMENT_MATCH, ids, lambda chunk: MatchCredits(credit_ids=chunk))
     return len(ids)
 
 
-def _resume_lines(work: UnitOfWork, grace_seconds: float) -> int:
-    ids = overdue_store.find_unreconciled_lines(work.connection, grace_seconds=grace_seconds, limit=_LIMIT)
+def _resume_lines(work: UnitOfWork, scan: Round) -> int:
+    ids = overdue_store.find_unreconciled_lines(
+        work.connection, grace_seconds=scan.grace_seconds, limit=_LIMIT
+    )
     work.command_for_each(PAYOUT_BANK, ids, lambda chunk: BookLines(line_ids=chunk))
     return len(ids)
 
 
-def _resume_attempts(work: UnitOfWork, grace_seconds: float) -> int:
-    ids = store.find_stuck_attempts(work.connection, grace_seconds=grace_seconds, limit=_LIMIT)
+def _resume_attempts(work: UnitOfWork, scan: Round) -> int:
+    ids = store.find_stuck_attempts(work.connection, grace_seconds=scan.grace_seconds, limit=_LIMIT)
     ids = leave_out_deferred(work.connection, CheckPassword.NAME, ids)
     work.command_for_each(PAYOUT_PASSWORD, ids, lambda chunk: CheckPassword(attempt_ids=chunk))
     return len(ids)
 
 
-def _resume_transfers(work: UnitOfWork, grace_seconds: float, bank_seconds: float) -> int:
+def _resume_transfers(work: UnitOfWork, scan: Round) -> int:
     stuck = store.find_stuck_transfers(
         work.connection,
-        grace_seconds=grace_seconds,
-        submitted_grace_seconds=grace_seconds + bank_seconds,
+        grace_seconds=scan.grace_seconds,
+        submitted_grace_seconds=scan.grace_seconds + scan.bank_seconds,
         limit=_LIMIT,
     )
     _send_again(
@@ -257,45 +275,45 @@ def _resume_transfers(work: UnitOfWork, grace_seconds: float, bank_seconds: floa
     return len(stuck)
 
 
-def _resume_cooled_off(work: UnitOfWork, grace_seconds: float) -> int:
+def _resume_cooled_off(work: UnitOfWork, scan: Round) -> int:
     ids = store.find_cooled_off(
-        work.connection, now=work.certain_now, grace_seconds=grace_seconds, limit=_LIMIT
+        work.connection, now=work.certain_now, grace_seconds=scan.grace_seconds, limit=_LIMIT
     )
     ids = leave_out_deferred(work.connection, ResumeWithdrawal.NAME, ids)
     work.command_for_each(PAYOUT_BANK, ids, lambda chunk: ResumeWithdrawal(payout_ids=chunk))
     return len(ids)
 
 
-def _resume_runs(work: UnitOfWork, grace_seconds: float) -> int:
-    ids = store.find_stuck_runs(work.connection, grace_seconds=grace_seconds, limit=_LIMIT)
+def _resume_runs(work: UnitOfWork, scan: Round) -> int:
+    ids = store.find_stuck_runs(work.connection, grace_seconds=scan.grace_seconds, limit=_LIMIT)
     ids = leave_out_deferred(work.connection, DecideRuns.NAME, ids)
     work.command_for_each(PAYOUT_BANK, ids, lambda chunk: DecideRuns(payout_ids=chunk))
     return len(ids)
 
 
-def _resume_clawbacks(work: UnitOfWork, grace_seconds: float) -> int:
-    ids = store.find_unsettled_clawbacks(work.connection, grace_seconds=grace_seconds, limit=_LIMIT)
+def _resume_clawbacks(work: UnitOfWork, scan: Round) -> int:
+    ids = store.find_unsettled_clawbacks(work.connection, grace_seconds=scan.grace_seconds, limit=_LIMIT)
     work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: SettleClawbacks(payment_ids=chunk))
     return len(ids)
 
 
-def _resume_card_orders(work: UnitOfWork) -> None:
+def _resume_card_orders(work: UnitOfWork, _scan: Round) -> None:
     """Retry the losses that wait for a shop's platform balance; they are not overdue."""
     ids = store.find_orders_to_rebook(work.connection, limit=_LIMIT)
     work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: SettleClawbacks(payment_ids=chunk))
 
 
-def _resume_shortages(work: UnitOfWork) -> None:
+def _resume_shortages(work: UnitOfWork, _scan: Round) -> None:
     """Match the short credits that later refunds cover; the escrow worker cannot ask for that itself."""
     ids = overdue_store.find_refunded_shortages(work.connection, limit=_LIMIT)
     work.command_for_each(PAYMENT_MATCH, ids, lambda chunk: MatchCredits(credit_ids=chunk))
 
 
-def _resume_refunds(work: UnitOfWork, grace_seconds: float, bank_seconds: float) -> int:
+def _resume_refunds(work: UnitOfWork, scan: Round) -> int:
     stuck = store.find_stuck_refunds(
         work.connection,
-        grace_seconds=grace_seconds,
-        submitted_grace_seconds=grace_seconds + bank_seconds,
+        grace_seconds=scan.grace_seconds,
+        submitted_grace_seconds=scan.grace_seconds + scan.bank_seconds,
         limit=_LIMIT,
     )
     keys = set(leave_out_deferred(work.connection, SubmitRefund.NAME, [one.key for one in stuck]))
@@ -310,11 +328,11 @@ def _resume_refunds(work: UnitOfWork, grace_seconds: float, bank_seconds: float)
     return len(stuck)
 
 
-def _resume_returns(work: UnitOfWork, grace_seconds: float, bank_seconds: float) -> int:
+def _resume_returns(work: UnitOfWork, scan: Round) -> int:
     stuck = store.find_stuck_returns(
         work.connection,
-        grace_seconds=grace_seconds,
-        submitted_grace_seconds=grace_seconds + bank_seconds,
+        grace_seconds=scan.grace_seconds,
+        submitted_grace_seconds=scan.grace_seconds + scan.bank_seconds,
         limit=_LIMIT,
     )
     _send_again(
@@ -327,7 +345,7 @@ def _resume_returns(work: UnitOfWork, grace_seconds: float, bank_seconds: float)
     return len(stuck)
 
 
-def _ask_about_ended(work: UnitOfWork) -> None:
+def _ask_about_ended(work: UnitOfWork, _scan: Round) -> None:
     """Poll the bank about instructions that operators resolved manually; these are not overdue."""
     due = take_resolved_to_check(
         work.connection, every_seconds=_ASK_ENDED_EVERY_SECONDS, for_days=_ASK_ENDED_FOR_DAYS, limit=_LIMIT
@@ -341,7 +359,7 @@ def _ask_about_ended(work: UnitOfWork) -> None:
         work.command_for_each(PAYOUT_BANK, [one.key for one in due if one.kind == kind], check)
 
 
-def _answer_again(work: UnitOfWork) -> None:
+def _answer_again(work: UnitOfWork, _scan: Round) -> None:
     """Publish answers for repeated requests that arrived before the answer existed."""
     for shop_id, event_id, answer_ids in take_answered(work.connection, limit=_LIMIT):
         work.answer_again(answer_ids, shop_id=shop_id, event_id=event_id)
@@ -363,3 +381,39 @@ def _send_again(
     for tries in sorted({one.tries for one in stuck if one.sent}):
         keys = [one.key for one in stuck if one.sent and one.tries == tries]
         work.command_for_each(PAYOUT_BANK, keys, partial(check, tries=tries))
+
+
+def _resume_settlements(work: UnitOfWork, _scan: Round) -> None:
+    """Retry the lines that wait for fees, which a release may have earned; they are not overdue."""
+    resume_settlements(work, with_lines=True)
+
+
+def _close_statements(work: UnitOfWork, _scan: Round) -> None:
+    close_statements(work.connection)
+
+
+JOBS: Final = (
+    Job("payments", ESCROW_HOLD, _resume_payments, "unheld_payments"),
+    Job("holds", ESCROW_RELEASE, _resume_holds, "overdue_holds"),
+    Job("holds_within_limit", ESCROW_RELEASE, _resume_holds_within_limit),
+    Job("holds_awaiting_fee", ESCROW_RELEASE, _resume_holds_awaiting_fee),
+    Job("clawbacks", ESCROW_RELEASE, _resume_clawbacks, "unsettled_claims"),
+    Job("card_orders", ESCROW_RELEASE, _resume_card_orders),
+    Job("credits", PAYMENT_MATCH, _resume_credits, "matchable_credits"),
+    Job("shortages", PAYMENT_MATCH, _resume_shortages),
+    Job("settlements", PAYMENT_MATCH, _resume_settlements),
+    Job("deposits", PAYMENT_MATCH, lambda work, _: request_deposits(work)),
+    Job("password_attempts", PAYOUT_PASSWORD, _resume_attempts, "resting_attempts"),
+    Job("transfers", PAYOUT_BANK, _resume_transfers, "resting_transfers"),
+    Job("withdrawals", PAYOUT_BANK, _resume_cooled_off, "cooled_off_withdrawals"),
+    Job("scheduled_payouts", PAYOUT_BANK, _resume_runs, "undecided_runs"),
+    Job("refunds", PAYOUT_BANK, _resume_refunds, "resting_refunds"),
+    Job("credit_returns", PAYOUT_BANK, _resume_returns, "resting_refunds"),
+    Job("statement_entries", PAYOUT_BANK, _resume_lines, "unjudged_lines"),
+    Job("resolved_transfers", PAYOUT_BANK, _ask_about_ended),
+    Job("repeated_requests", None, _answer_again),
+    Job("statements", None, _close_statements),
+    Job("standing_rules", None, lambda work, scan: apply_standing_rules(work, scan.is_empty)),
+)
+
+begin_at_zero(SWEPT, [job.counts for job in JOBS if job.counts])

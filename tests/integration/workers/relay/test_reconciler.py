@@ -6,6 +6,8 @@ from unittest import mock
 import pika.exceptions
 import pytest
 from pika.adapters.blocking_connection import BlockingChannel
+from sqlalchemy.exc import ProgrammingError
+from structlog.testing import capture_logs
 
 from holdfast.doctor.reconciler import check_reconciler
 from infra.observability.metrics import QUEUE_LOOK_REFUSED, SWEPT
@@ -76,6 +78,22 @@ def test_stuck_work_is_found_counted_and_resumed_through_the_same_code(
     harness.run()
     assert event in [emitted.type for emitted in harness.emitted]
     assert what not in found(harness)
+
+
+def test_a_failing_job_stops_neither_earlier_nor_later_ones(harness: Harness) -> None:
+    a_payout_nobody_sends(harness, harness.a_shop())
+    harness.commands = []
+    a_due_hold_without_timer(harness, harness.a_shop())
+    harness.commands, harness.delayed, harness.emitted = [], [], []
+    harness.execute("ALTER TABLE password_attempts RENAME counted_at TO renamed")
+    try:
+        with capture_logs() as logs, pytest.raises(ProgrammingError, match="counted_at"):
+            found(harness)
+    finally:
+        harness.execute("ALTER TABLE password_attempts RENAME renamed TO counted_at")
+    assert [line["job"] for line in logs if line["event"] == "sweep_job_failed"] == ["password_attempts"]
+    harness.run()
+    assert {"hold.released", "payout.settled"} <= {emitted.type for emitted in harness.emitted}
 
 
 def test_recently_re_enqueued_work_is_left_alone(harness: Harness) -> None:
