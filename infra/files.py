@@ -2,14 +2,16 @@
 
 import codecs
 import contextlib
+import itertools
 import json
 import os
 import secrets
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 _OWNER_ONLY = 0o600
+_CHUNK_BYTES = 64 * 1024
 # UTF-32 comes first: its little-endian mark begins with that of UTF-16.
 _MARKED_ENCODINGS = (
     ((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE), "utf-32"),
@@ -29,7 +31,7 @@ def decode_text(raw: bytes) -> str:
     Raises:
         BadText: the bytes are in another encoding.
     """
-    encoding = next((name for marks, name in _MARKED_ENCODINGS if raw.startswith(marks)), "utf-8")
+    encoding = _encoding_of(raw)
     try:
         text = raw.decode(encoding)
     except UnicodeDecodeError as error:
@@ -37,6 +39,28 @@ def decode_text(raw: bytes) -> str:
     if "\x00" in text:
         raise BadText("contains NUL bytes, like UTF-16 without a byte order mark; save the file as UTF-8")
     return text.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
+
+
+def _encoding_of(raw: bytes) -> str:
+    return next((name for marks, name in _MARKED_ENCODINGS if raw.startswith(marks)), "utf-8")
+
+
+def stream_lines(path: Path | None) -> Iterator[str]:
+    """Yield the lines of a text of any size, from a file or standard input; otherwise like `read_text`."""
+    if path is None and not hasattr(sys.stdin, "buffer"):
+        yield from sys.stdin
+        return
+    with path.open("rb") if path else contextlib.nullcontext(sys.stdin.buffer) as file:
+        first = file.read(_CHUNK_BYTES)
+        encoding, rest = _encoding_of(first), ""
+        chunks = itertools.chain([first], iter(lambda: file.read(_CHUNK_BYTES), b""))
+        try:
+            for text in codecs.iterdecode(chunks, encoding.replace("utf-8", "utf-8-sig")):
+                *lines, rest = (rest + text).splitlines(keepends=True)
+                yield from lines
+        except UnicodeDecodeError:
+            raise BadText(f"is not {encoding.upper()} text; save the file as UTF-8") from None
+        yield rest
 
 
 def read_text(path: Path, *, max_bytes: int | None = None) -> str:

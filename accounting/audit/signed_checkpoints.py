@@ -28,7 +28,6 @@ from infra.crypto.encryption import DecryptionFailed, Vault
 from infra.crypto.own_keys import KeyUse, OwnKey
 from infra.keys.own import find_all_public_signing_keys, find_own_keys
 
-_HEADS_AT_ONCE: Final = 1_000
 # An interrupted run loses at most this much signature checking, plus its longest portion.
 KEEP_SECONDS: Final = 10.0
 
@@ -64,7 +63,7 @@ def prove_heads(connection: Connection, mark: Checkpoint | None) -> HeadsProof:
     newest = None if mark is None else mark.head
     above, count = 0 if mark is None else mark.head.link_id, 0
     broken: list[str] = []
-    while heads := find_signed_heads(connection, above=above, limit=_HEADS_AT_ONCE):
+    while heads := find_signed_heads(connection, above=above):
         above, count = heads[-1].head.link_id, count + len(heads)
         for signed in heads:
             if is_signed_by(signed, keys):

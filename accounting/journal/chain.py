@@ -25,6 +25,7 @@ from infra.postgres.engine import lift_time_outs
 
 _POSTINGS_A_LINK: Final = 5_000
 POSTINGS_AT_ONCE: Final = 50_000
+HEADS_AT_ONCE: Final = 2_000
 # Each search by id rereads everything that is already chained.
 _TIMES_MORE_BY_ID: Final = 20
 # Higher than any real transaction id: as the progress value, it forces a search by id for unchained rows.
@@ -272,7 +273,9 @@ def find_unsigned_head(connection: Connection, *, older_than: timedelta) -> Head
         text("""
             SELECT link_id, hash, total_postings FROM chain_links
             WHERE link_id > (SELECT coalesce(max(link_id), 0) FROM chain_heads)
-              AND NOT EXISTS (SELECT FROM chain_heads WHERE signed_at > clock_timestamp() - :pause)
+              AND NOT EXISTS (
+                  SELECT FROM (SELECT signed_at FROM chain_heads ORDER BY link_id DESC LIMIT 1) AS newest
+                  WHERE signed_at > clock_timestamp() - :pause)
             ORDER BY link_id DESC LIMIT 1
         """),
         {"pause": older_than},
@@ -298,10 +301,8 @@ def write_signed_head(connection: Connection, signed: SignedHead) -> None:
     )
 
 
-def find_signed_heads(
-    connection: Connection, *, above: int = 0, limit: int | None = None
-) -> list[SignedHead]:
-    """Return the signed hash chain heads with a link id over `above`, oldest first, up to `limit` if any."""
+def find_signed_heads(connection: Connection, *, above: int = 0) -> list[SignedHead]:
+    """Return the next page of signed heads with a link id over `above`, oldest first."""
     return [
         SignedHead(
             Head(row.link_id, bytes(row.hash), row.total_postings),
@@ -314,7 +315,7 @@ def find_signed_heads(
                 SELECT link_id, hash, total_postings, signed_at, kid, signature FROM chain_heads
                 WHERE link_id > :above ORDER BY link_id LIMIT :limit
             """),
-            {"above": above, "limit": limit},
+            {"above": above, "limit": HEADS_AT_ONCE},
         )
     ]
 

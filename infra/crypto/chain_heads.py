@@ -7,14 +7,15 @@ the database's owner is untrusted.
 
 import base64
 import binascii
+import codecs
 import fcntl
 import json
 import os
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
@@ -23,6 +24,8 @@ from joserfc.jwk import thumbprint
 from infra.crypto.own_keys import OwnKey, decode_base64url
 
 EXPORT_FILE: Final = "chain-heads.jsonl"
+# About 230 lines. A longer line is malformed.
+_BYTES_AT_ONCE: Final = 64 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,16 +99,16 @@ def write_line(signed: SignedHead) -> str:
     )
 
 
-def read_lines(lines: Iterable[str]) -> list[SignedHead]:
+def read_lines(lines: Iterable[str]) -> Iterator[SignedHead]:
     """Parse the lines of an exported file into signed chain heads; empty lines are skipped.
 
     Raises:
         BadHeadFile: a line is not a signed head.
     """
-    return [_read(line, number) for number, line in enumerate(lines, 1) if line.strip()]
+    return (_read(line, f"line {number}") for number, line in enumerate(lines, 1) if line.strip())
 
 
-def _read(line: str, number: int) -> SignedHead:
+def _read(line: str | bytes, place: str) -> SignedHead:
     try:
         given = json.loads(line)
         return SignedHead(
@@ -115,29 +118,72 @@ def _read(line: str, number: int) -> SignedHead:
             base64.b64decode(given["signature"], validate=True),
         )
     except (ValueError, KeyError, TypeError, binascii.Error) as error:
-        raise BadHeadFile(f"line {number} is not a signed head ({type(error).__name__})") from None
+        raise BadHeadFile(f"{place} is not a signed head ({type(error).__name__})") from None
 
 
 def export_heads(folder: Path, find_above: Callable[[SignedHead | None], Sequence[SignedHead]]) -> int:
     """
     Append heads to the folder's file and sync it to disk; return how many.
 
-    `find_above` receives the file's last head and returns the later ones. Several relays may share a folder.
+    `find_above` receives the file's last head and returns the next ones, until there are none. Several relays
+    may share a folder.
 
     Raises:
-        BadHeadFile: the file has a malformed line; it is left as it is.
+        BadHeadFile: the file's last line is malformed; it is left as it is.
         OSError: the folder can't be written.
     """
     with (folder / EXPORT_FILE).open("a+b") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
-        file.seek(0)
         # A process may have died mid-line; keep only lines that end in a newline.
-        whole = b"".join(line for line in file if line.endswith(b"\n"))
-        kept = read_lines(whole.decode("utf-8-sig").splitlines())
-        heads = find_above(kept[-1] if kept else None)
-        if heads:
-            file.truncate(len(whole))
-            file.write("".join(write_line(signed) + "\n" for signed in heads).encode("utf-8"))
+        end = _line_start(file, file.seek(0, os.SEEK_END))
+        last, count = _last_head(file, end), 0
+        while heads := find_above(last):
+            file.truncate(end)
+            end += file.write("".join(write_line(signed) + "\n" for signed in heads).encode("utf-8"))
             file.flush()
             os.fsync(file.fileno())
-        return len(heads)
+            last, count = heads[-1], count + len(heads)
+        return count
+
+
+def check_exported(folder: Path, position: int) -> int:
+    """
+    Parse a few lines of the folder's file from a byte position; return where to go on, 0 after the last.
+
+    Raises:
+        BadHeadFile: one of them is malformed.
+    """
+    with (folder / EXPORT_FILE).open("a+b") as file:
+        fcntl.flock(file, fcntl.LOCK_SH)
+        end = _line_start(file, file.seek(0, os.SEEK_END))
+        # The file may have been replaced since the last call.
+        first = position = file.seek(_line_start(file, position) if position < end else 0)
+        while position < min(end, first + _BYTES_AT_ONCE):
+            _next_head(file)
+            position = file.tell()
+        return position if position < end else 0
+
+
+def _line_start(file: BinaryIO, position: int) -> int:
+    """Return the position after the last newline before `position`, or 0."""
+    while position:
+        start = file.seek(max(0, position - _BYTES_AT_ONCE))
+        if after := file.read(position - start).rfind(b"\n") + 1:
+            return start + after
+        position = start
+    return 0
+
+
+def _last_head(file: BinaryIO, end: int) -> SignedHead | None:
+    while end:
+        end = file.seek(_line_start(file, end - 1))
+        if signed := _next_head(file):
+            return signed
+    return None
+
+
+def _next_head(file: BinaryIO) -> SignedHead | None:
+    """Read one line; return None if it is empty."""
+    place = f"the line at byte {file.tell()}"
+    line = file.readline(_BYTES_AT_ONCE).removeprefix(codecs.BOM_UTF8)
+    return _read(line, place) if line.strip() else None

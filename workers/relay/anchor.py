@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from datetime import UTC, timedelta
+from pathlib import Path
 
 import structlog
 
@@ -15,7 +16,7 @@ from accounting.journal.chain import (
     find_unsigned_head,
     write_signed_head,
 )
-from infra.crypto.chain_heads import BadHeadFile, SignedHead, export_heads, sign_head
+from infra.crypto.chain_heads import BadHeadFile, SignedHead, check_exported, export_heads, sign_head
 from infra.crypto.own_keys import KeyUse
 from infra.keys.own import find_own_keys
 from infra.observability.metrics import CHAIN_REWRITTEN
@@ -23,6 +24,9 @@ from infra.postgres.engine import read_now
 from workers.runtime.process import WorkerProcess
 
 log = structlog.get_logger(__name__)
+
+# How far each export file has been checked for damage. A round checks one part: three years take a day.
+_checked_until: dict[Path, int] = {}
 
 
 def extend_chain(process: WorkerProcess) -> bool:
@@ -83,6 +87,7 @@ def _export_heads(process: WorkerProcess) -> bool:
             return find_signed_heads(connection, above=last.head.link_id)
 
     try:
+        _checked_until[folder] = check_exported(folder, _checked_until.get(folder, 0))
         export_heads(folder, find_above)
     except BadHeadFile as error:
         log.critical("chain_export_damaged", folder=str(folder), problem=str(error))

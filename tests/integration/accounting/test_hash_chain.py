@@ -271,7 +271,7 @@ def signed_head(link: int = 1) -> SignedHead:
 
 
 def test_a_signed_head_survives_being_written_and_read() -> None:
-    assert read_lines([write_line(signed_head())]) == [signed_head()]
+    assert list(read_lines([write_line(signed_head())])) == [signed_head()]
     assert is_signed_by(signed_head(), PUBLIC)
 
 
@@ -301,7 +301,7 @@ def test_heads_are_exported_once_and_a_half_written_line_is_written_again(tmp_pa
         return [head for head in heads if head.head.link_id > last.head.link_id]
 
     assert export_heads(tmp_path, above) == 2
-    assert read_lines(file.read_text(encoding="utf-8").splitlines()) == heads
+    assert list(read_lines(file.read_text(encoding="utf-8").splitlines())) == heads
 
 
 def test_only_the_newest_link_is_signed_and_not_before_its_time(books: Engine, chained: list[UUID]) -> None:
