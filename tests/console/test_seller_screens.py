@@ -7,7 +7,7 @@ from playwright.sync_api import expect
 
 from tests.console.browser import inspect
 from tests.console.seller_browser import CATALOGUES, PHONE, Phone
-from tests.integration.sellers.market import SECOND_ACCOUNT, Bank, Market, finalize
+from tests.integration.sellers.market import SECOND_ACCOUNT, Bank, Market
 from tests.workflow_support.banks import PENDING, REJECTED
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import WRONG_PASSWORD, dispute_opened, fresh
@@ -29,7 +29,6 @@ def market(database_url):
 
 
 def fill(market):
-    finalize(market.harness)
     market.harness.execute("UPDATE shops SET scheduled_payouts = true")
     market.enrol("ada")
     market.limit("ada", 100_000)

@@ -17,7 +17,6 @@ from accounting.journal.unit_of_work import Transactions
 from infra.failpoints import CRASH_EXIT_CODE
 from infra.keys.own import ensure_own_keys
 from infra.messaging.outbox_publisher import OutboxPublisher
-from infra.postgres.deployment import ensure_day_length
 from infra.rabbitmq import declaring, topology
 from infra.rabbitmq.publisher import Publisher
 from tests.crash.bank_at_edge import BankAtEdge
@@ -43,8 +42,6 @@ def scratch(databases: Any, migrated_template: str) -> Iterator[str]:
 @pytest.fixture
 def harness(scratch: str) -> Iterator[Harness]:
     with database_engine(scratch) as engine:
-        with engine.begin() as connection:
-            ensure_day_length(connection, DAY_SECONDS)
         harness = Harness(engine)
         yield harness
         harness.close()

@@ -3,7 +3,6 @@
 import secrets
 import threading
 from pathlib import Path
-from typing import Any
 
 import psycopg
 import pytest
@@ -91,8 +90,6 @@ def test_a_ledger_from_a_dump_is_noticed_and_counts_right_once_it_is_resealed(
     with database_engine(target) as engine:
         with engine.connect() as connection:
             assert belongs_to_another_server(connection)
-        with engine.begin() as connection:
-            _store_day(connection)
         assert what_objects(engine) == {"worker start", "running worker", "command", "doctor"}
         harness = Harness(engine)
         harness.released_order(shop, splits={"s-1": 10_000})
@@ -111,7 +108,6 @@ def test_a_ledger_from_a_dump_is_noticed_and_counts_right_once_it_is_resealed(
             (balance,) = read_seller_balances(connection, shop)
             assert balance.available == 30_005
             connection.execute(text("UPDATE outbox SET published_at = clock_timestamp()"))
-            _store_day(connection)
             assert [finding.check.name for finding in run_audit(connection) if not finding.ok] == []
             counted = connection.execute(
                 text("SELECT count(*) FROM operator_actions WHERE action = 'ledger_resealed'")
@@ -120,7 +116,7 @@ def test_a_ledger_from_a_dump_is_noticed_and_counts_right_once_it_is_resealed(
 
 
 @pytest.mark.timeout(240)
-def test_a_reseal_is_the_owners_and_leaves_nothing_unproven(  # noqa: PLR0915 - one story
+def test_a_reseal_is_the_owners_and_leaves_nothing_unproven(
     database_url: str, young_server: PrivatePostgres, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each has a login of their own, and the young server outgrows the old one before the relay comes."""
@@ -146,7 +142,6 @@ def test_a_reseal_is_the_owners_and_leaves_nothing_unproven(  # noqa: PLR0915 - 
     monkeypatch.setenv("HOLDFAST_PROTECTION_DAY_SECONDS", str(DAY_SECONDS))
     with database_engine(logins["owner"]) as owner, owner.begin() as connection:
         grant_roles(connection)
-        _store_day(connection)
         connection.execute(text("UPDATE outbox SET published_at = clock_timestamp()"))
     reseal = ("recover", "reseal", "--why", "moved", "--operator", "ada")
     for login, exit_code in (("operator", 1), ("relay", 1), ("payout", 1), ("owner", 0)):
@@ -192,16 +187,6 @@ def young_logins(server: PrivatePostgres) -> dict[str, str]:
             urls[kind] = server.url_of(login, password, "holdfast")
         connection.execute(b"ALTER DATABASE holdfast OWNER TO hf_owner")
     return urls
-
-
-def _store_day(connection: Any) -> None:
-    connection.execute(
-        text(
-            "INSERT INTO deployment (deployment_id, protection_day_seconds) VALUES (1, :d)"
-            " ON CONFLICT DO NOTHING"
-        ),
-        {"d": DAY_SECONDS},
-    )
 
 
 _GROW_OLD = f"""

@@ -50,19 +50,10 @@ def loss_withdrawn(shop, order, loss_id, **event):
     return an_event(f"/shops/{shop}", "loss.withdrawn", data, **event)
 
 
-def finalize(harness):
-    """Mark the database as one that no older release uses."""
-    harness.execute(
-        "INSERT INTO deployment (deployment_id, protection_day_seconds, oldest_code, signed_since)"
-        " VALUES (1, 86400, '9999', clock_timestamp()) ON CONFLICT DO NOTHING"
-    )
-
-
 class CardShop:
     """A new shop with a provider. `on_entries` is added to every bank entry."""
 
     def __init__(self, harness, *, currency="CNY", payer=None, on_entries=None, refund_days=0, **terms):
-        finalize(harness)
         self.harness, self.currency, self.provider = harness, currency, fresh("psp")
         self.on_entries = on_entries or {}
         self.id = harness.a_shop(**terms)

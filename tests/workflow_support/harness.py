@@ -2,7 +2,8 @@
 Handlers on a real database, with RabbitMQ left out: what they would publish is collected.
 
 `run()` handles the commands that are not delayed until none is left; delayed ones wait in `delayed`.
-Each handler runs under the database role of its worker.
+Each handler runs under the database role of its worker. The database is finalized, as a new one is;
+`unfinalized` gives the state during a rolling upgrade.
 """
 
 import base64
@@ -28,6 +29,7 @@ from infra.messaging.ingress import InboundEvent
 from infra.messaging.outbox import CommandRow, EventsRow, OutboxRow, lease_commands, lease_events
 from infra.messaging.queue_progress import NEVER
 from infra.postgres.clock import DatabaseClock
+from infra.postgres.deployment import ensure_day_length
 from infra.postgres.engine import create_database_engine
 from infra.settings import Settings
 from ledger.references import comparable
@@ -105,6 +107,7 @@ class Harness:
         self, engine: Engine, *, bank: Bank | None = None, clock_max_offset_seconds: float = A_CENTURY_SECONDS
     ) -> None:
         self.engine = engine
+        ensure_deployment(engine)
         self.vault = Vault(ENCRYPTION_KEY)
         self.keys = KeyStore(engine, self.vault, cache_seconds=1.0)
         self.bank = bank or ScriptedBank()
@@ -405,6 +408,26 @@ class Harness:
 
     def value(self, statement: str, **values: object) -> Any:
         return self.execute(statement, **values)[0][0]
+
+
+def ensure_deployment(engine: Engine) -> None:
+    """Add the `deployment` row that `holdfast migrate` gives a new database, unless there is one."""
+    with engine.begin() as connection:
+        ensure_day_length(connection, DAY_SECONDS)
+
+
+@contextmanager
+def unfinalized(engine: Engine, oldest_code: str | None) -> Iterator[None]:
+    """Allow workers of this schema revision during the block, as before `migrate --finalize`."""
+    allow = text("UPDATE deployment SET oldest_code = :revision")
+    with engine.begin() as connection:
+        before = connection.execute(text("SELECT oldest_code FROM deployment")).scalar_one()
+        connection.execute(allow, {"revision": oldest_code})
+    try:
+        yield
+    finally:
+        with engine.begin() as connection:
+            connection.execute(allow, {"revision": before})
 
 
 def ask_about_ended(harness: Harness) -> None:

@@ -26,6 +26,7 @@ from banks.iso20022.watch import statement_problems
 from banks.wire import TransferRequest
 from infra.crypto.encryption import Vault
 from tests.workflow_support import iso_files as iso
+from tests.workflow_support.harness import ensure_deployment
 
 PROFILE = f"""
 [bank]
@@ -69,6 +70,7 @@ class Connector:
     keyring: Keyring | None = None
 
     def __post_init__(self) -> None:
+        ensure_deployment(self.engine)
         make_folders(self.profile.folders)
         self.open()
 

@@ -20,7 +20,6 @@ from tests.integration.accounting.retention_support import catch_up, sign_chain
 from tests.integration.cli.data_losses import record_a_loss
 from tests.integration.cli.forgotten_transfers import ListingBank
 from tests.integration.cli.proven import runner
-from tests.workflow_support import cards
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.canaries import spellings
 from tests.workflow_support.commands import execute
@@ -157,7 +156,6 @@ def installation(
     monkeypatch.setenv("HOLDFAST_ARCHIVE_FOLDER", str(archive))
     for name in _RETAINED:
         monkeypatch.setenv(f"HOLDFAST_RETAIN_{name}_DAYS", "30")
-    cards.finalize(harness)
     one = Installation(
         harness,
         database_url,

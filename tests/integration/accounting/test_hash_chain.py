@@ -27,7 +27,7 @@ from infra.crypto.own_keys import KeyUse, generate_own_key
 from ledger.ids import new_id
 from ledger.postings import Posting, PostingKind
 from tests.workflow_support.events import fresh
-from tests.workflow_support.harness import DAY_SECONDS, database_engine
+from tests.workflow_support.harness import database_engine, ensure_deployment
 
 NOW = datetime(2026, 11, 25, tzinfo=UTC)
 _CHECKS = (
@@ -44,11 +44,7 @@ def books(databases: object, migrated_template: str) -> Iterator[Engine]:
     """A ledger of its own, since these tests break it for good."""
     name = databases.create(template=migrated_template)  # type: ignore[attr-defined]
     with database_engine(databases.url(name)) as engine:  # type: ignore[attr-defined]
-        with engine.begin() as connection:
-            connection.execute(
-                text("INSERT INTO deployment (deployment_id, protection_day_seconds) VALUES (1, :day)"),
-                {"day": DAY_SECONDS},
-            )
+        ensure_deployment(engine)
         yield engine
     databases.drop(name)  # type: ignore[attr-defined]
 

@@ -160,10 +160,9 @@ def _live_through_every_type(shop, clock):
 def old(database_url, tmp_path_factory):
     """A shop with every type of event 500 days ago, and one order of today."""
     with stepped_clock(database_url) as clock, database_engine(database_url) as engine:
-        harness = Harness(engine)
         clock.run()
         clock.step(-500 * DAY_SECONDS)
-        cards.finalize(harness)
+        harness = Harness(engine)
         shop = Shop(harness)
         orders = _live_through_every_type(shop, clock)
         catch_up(harness)

@@ -15,7 +15,6 @@ from accounting.retention.archive import list_files
 from accounting.retention.archiving import apply_retention
 from accounting.retention.horizon_store import Kind
 from tests.integration.accounting.retention_support import catch_up, sign_chain
-from tests.workflow_support import cards
 from tests.workflow_support.events import (
     bank_credited,
     bank_debited,
@@ -37,7 +36,6 @@ def folder(tmp_path_factory):
 @pytest.fixture
 def run(harness, folder):
     """Return a function that applies retention to all that existed at the last call of its `age`."""
-    cards.finalize(harness)
     harness.platform(harness.a_shop())
     cutoffs = {}
 

@@ -30,7 +30,7 @@ from tests.workflow_support.events import (
     order_paid,
     refund_requested,
 )
-from tests.workflow_support.harness import Harness
+from tests.workflow_support.harness import Harness, unfinalized
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.payment.statement_entries.commands import ReturnCredit
 from workers.payout.instructions import BankStatus
@@ -322,14 +322,11 @@ def a_provider(world):
 
 @case("provider correct")
 def a_refund_that_0_3_charged_twice(world):
-    shop, [(release,)] = CardShop(world.harness), world.harness.execute("SELECT oldest_code FROM deployment")
-    world.harness.execute("UPDATE deployment SET oldest_code = '0077'")
-    try:
+    shop = CardShop(world.harness)
+    with unfinalized(world.harness.engine, "0077"):
         shop.settle(line("payment", order := shop.order()))
         shop.settle(line("refund", order, -3_000))
         world.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 3_000}))
-    finally:
-        world.harness.execute("UPDATE deployment SET oldest_code = :release", release=release)
     return shop.id, order["order_id"]
 
 

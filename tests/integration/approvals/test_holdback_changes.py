@@ -3,6 +3,7 @@
 import pytest
 
 from tests.integration.approvals.cases import World
+from tests.workflow_support.harness import unfinalized
 
 OF_SHOP = "--minimum 50 --holdback 1000 --holdback-bps 500 --holdback-days 30"
 OF_SELLER = "s-1 --holdback 2000 --holdback-bps 600"
@@ -83,10 +84,6 @@ def test_invalid_terms_and_terms_before_the_upgrade_is_finalized_are_refused(sta
     }.items():
         ran = limits.run(options)
         assert (ran.exit_code, problem in ran.err) == (2, True), ran.err
-    finalized = staff.harness.value("SELECT oldest_code FROM deployment")
-    staff.harness.execute("UPDATE deployment SET oldest_code = '0084'")
-    try:
+    with unfinalized(staff.harness.engine, "0084"):
         assert "migrate --finalize" in limits.run("--holdback 100").err
-    finally:
-        staff.harness.execute("UPDATE deployment SET oldest_code = :code", code=finalized)
     assert limits.of() == [None] * 4

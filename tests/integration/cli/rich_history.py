@@ -38,7 +38,7 @@ from tests.workflow_support.events import (
     statement_closed,
     statement_data,
 )
-from tests.workflow_support.harness import DAY_SECONDS, Harness
+from tests.workflow_support.harness import Harness
 from tests.workflow_support.links import add_link, enable_page
 from tests.workflow_support.schedules import a_run, allow_schedules
 from tests.workflow_support.shop_costs import allow_costs
@@ -349,11 +349,6 @@ def _other_safeguards(harness: Harness) -> None:
 def history(engine: Engine) -> Iterator[Engine]:
     """Return a database in which everything that the audit judges has happened."""
     harness = Harness(engine)
-    harness.execute(
-        "INSERT INTO deployment (deployment_id, protection_day_seconds, oldest_code, signed_since)"
-        " VALUES (1, :day, '9999', clock_timestamp())",
-        day=DAY_SECONDS,
-    )
     shop = harness.a_shop(fee_bps=250)
     _orders(harness, shop, harness.a_shop(funding="announced"))
     _recourse(harness, shop)

@@ -11,7 +11,7 @@ from infra.keys.own import ensure_own_keys
 from tests.integration.cli.command_runs import Holdfast
 from tests.integration.cli.marks_of_audits import a_relay
 from tests.workflow_support.events import register_signers
-from tests.workflow_support.harness import DAY_SECONDS, Harness
+from tests.workflow_support.harness import Harness
 from workers.relay.anchor import extend_chain, sign_and_export_head
 
 
@@ -26,10 +26,6 @@ def test_audit_resumes_from_the_signed_checkpoint(
     sign_and_export_head(relay)
     with harness.engine.begin() as connection:
         register_signers(connection)
-        connection.execute(
-            text("INSERT INTO deployment (deployment_id, protection_day_seconds) VALUES (1, :day)"),
-            {"day": DAY_SECONDS},
-        )
         link = connection.execute(text("SELECT max(link_id) FROM chain_heads")).scalar_one()
 
     def what_it_went_on_from() -> object:

@@ -3,15 +3,15 @@
 from tests.integration.cli.test_safeguarding import BY_TWO
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import refund_requested
+from tests.workflow_support.harness import unfinalized
 
 
 def test_two_operators_correct_an_overcharge_and_cancel_the_rest_of_its_refund(set_up, harness):
     shop = CardShop(harness, currency="EUR")
-    harness.execute("UPDATE deployment SET oldest_code = '0077'")
-    shop.settle(line("payment", order := shop.order()))
-    shop.settle(line("refund", order, -3_000))
-    harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 5_000}, refund_id="r-1"))
-    harness.execute("UPDATE deployment SET oldest_code = '9999'")
+    with unfinalized(harness.engine, "0077"):
+        shop.settle(line("payment", order := shop.order()))
+        shop.settle(line("refund", order, -3_000))
+        harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 5_000}, refund_id="r-1"))
 
     assert set_up("provider", "overcharges", "--json").json == [
         {"shop": shop.id, "order": order["order_id"], "currency": "EUR", "amount": 10_000}

@@ -22,9 +22,9 @@ def archive(tmp_path_factory):
 @pytest.fixture(scope="module")
 def _old_order(database_url):
     with stepped_clock(database_url) as clock, database_engine(database_url) as engine:
-        harness = Harness(engine)
         clock.run()
         clock.step(-60 * DAY_SECONDS)
+        harness = Harness(engine)
         shop = harness.a_shop()
         harness.platform(shop)
         harness.released_order(shop)

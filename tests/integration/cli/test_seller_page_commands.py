@@ -3,6 +3,7 @@
 import pytest
 
 from tests.integration.cli.command_runs import a_public_key, actions_on
+from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.links import add_link
 from workers.payout.links.store import find_live_link
 
@@ -69,12 +70,8 @@ def test_a_bad_option_is_named(set_up, shop, options, error):
 
 
 def test_the_page_cannot_be_enabled_while_the_previous_release_may_run(set_up, harness, shop):
-    oldest = harness.value("SELECT oldest_code FROM deployment")
-    harness.execute("UPDATE deployment SET oldest_code = '0084'")
-    try:
+    with unfinalized(harness.engine, "0084"):
         refused = set_up(*ENABLE, shop, "--name", "Acme", "--ed25519", a_public_key())
-    finally:
-        harness.execute("UPDATE deployment SET oldest_code = :oldest", oldest=oldest)
     assert (refused.exit_code, "migrate --finalize" in refused.err) == (1, True)
 
 

@@ -8,7 +8,7 @@ import pytest
 from banks.iso20022.formats.ibans import is_iban
 from tests.integration.cli.command_runs import Holdfast, a_public_key
 from tests.workflow_support.events import bank_credited, credit_data, fresh, order_data, order_paid
-from tests.workflow_support.harness import Harness
+from tests.workflow_support.harness import Harness, unfinalized
 
 IBAN = "DE75 5121 0800 1245 1261 99"
 
@@ -158,9 +158,7 @@ def test_payouts_of_a_currency_leave_from_one_account(ready: Holdfast) -> None:
 
 def test_nothing_is_registered_while_a_release_before_may_run(ready: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
-    newest = harness.value("SELECT oldest_code FROM deployment")
-    harness.execute("UPDATE deployment SET oldest_code = NULL")
-    try:
+    with unfinalized(harness.engine, None):
         for command in (
             ("shop", "collection", "add", shop, "--reference-prefix", a_prefix()),
             ("bank", "account", "add", "sim", fresh("ACC"), "--currency", "EUR", "--purpose", "clients"),
@@ -168,8 +166,6 @@ def test_nothing_is_registered_while_a_release_before_may_run(ready: Holdfast, h
             refused = ready(*command)
             assert (refused.exit_code, "migrate --finalize" in refused.err) == (1, True)
         assert "migrate --finalize" in ready("migrate").out
-    finally:
-        harness.execute("UPDATE deployment SET oldest_code = :newest", newest=newest)
 
 
 def test_trace_shows_no_credit_of_another_shop_with_the_same_reference(

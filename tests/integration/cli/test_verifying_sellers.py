@@ -4,6 +4,7 @@ import pytest
 
 from tests.integration.cli.command_runs import a_public_key
 from tests.integration.workers.payout.verification.verification_support import accept_only, ago
+from tests.workflow_support.harness import unfinalized
 
 WHY = ("--why", "ticket 1")
 BOB = ("--second-operator", "bob")
@@ -60,9 +61,7 @@ def test_reviewers_see_that_the_holder_is_another(set_up, harness, platform):
 
 def test_nothing_is_enabled_while_the_previous_release_may_run(set_up, harness, platform):
     seller = harness.a_seller(platform)
-    finalized = harness.value("SELECT oldest_code FROM deployment")
-    harness.execute("UPDATE deployment SET oldest_code = '0084'")
-    try:
+    with unfinalized(harness.engine, "0084"):
         for command in (
             ("shop", "add", platform.shop, "--verification", "required"),
             ("shop", "key", "add", platform.shop, "--scope", "compliance", "--ed25519", a_public_key()),
@@ -71,5 +70,3 @@ def test_nothing_is_enabled_while_the_previous_release_may_run(set_up, harness, 
         ):
             ran = set_up(*command)
             assert (ran.exit_code, "migrate --finalize" in ran.err) == (1, True), command
-    finally:
-        harness.execute("UPDATE deployment SET oldest_code = :code", code=finalized)

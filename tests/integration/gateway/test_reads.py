@@ -16,7 +16,6 @@ from ledger.states import DisputeState
 from ledger.waiting import OrderState
 from tests.workflow_support import events
 from tests.workflow_support.banks import REJECTED, ScriptedBank
-from tests.workflow_support.cards import finalize
 from tests.workflow_support.commands import execute
 from workers.payout.refunds.commands import RetryRefund
 from workers.payout.sellers.commands import FreezeSeller
@@ -67,7 +66,6 @@ class Shop:
 
 @pytest.fixture
 def shop(harness):
-    finalize(harness)
     return Shop(harness, fee_bps=100)
 
 
@@ -145,7 +143,7 @@ def test_withdrawals_refunds_and_disputes_are_listed_by_state_and_seller(harness
 
 
 def test_a_retried_refund_is_listed_as_cancelled_with_its_order(make_harness):
-    finalize(harness := make_harness(ScriptedBank(submit=[REJECTED])))
+    harness = make_harness(ScriptedBank(submit=[REJECTED]))
     shop = Shop(harness)
     order = shop.holds(splits={"s-1": 100})
     harness.send_bank_events(events.bank_credited(events.credit_data(order)))
@@ -187,7 +185,6 @@ def test_a_seller_profile_says_why_they_cannot_withdraw(harness, shop):
 
 def test_no_read_shows_a_silent_freeze(harness, shop):
     seller = harness.a_seller(shop.platform, available=10_000)
-    finalize(harness)
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     shop.holds(splits={seller: 100})
     unpaid = shop.holds(splits={seller: 100}, currency="EUR")

@@ -149,10 +149,3 @@ def forget_everything(engine: Engine) -> None:
             text("DELETE FROM safeguard_changes WHERE table_name <> ALL(:kept)"), {"kept": list(KEPT)}
         )
         connection.execute(text("SET LOCAL session_replication_role = origin"))
-        connection.execute(
-            text(
-                "INSERT INTO deployment (deployment_id, protection_day_seconds, oldest_code)"
-                " VALUES (1, :day, '9999') ON CONFLICT DO NOTHING"
-            ),
-            {"day": DAY_SECONDS},
-        )

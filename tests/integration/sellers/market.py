@@ -1,19 +1,10 @@
 """A shop with a seller page, and short ways to give its sellers a history in euros."""
 
-from infra.postgres.revisions import head_revision
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.events import bank_credited, credit_data, fresh, order_data, order_paid
 from tests.workflow_support.links import add_link, enable_page
 
 SECOND_ACCOUNT = {"type": "iban", "iban": "NL91ABNA0417164300", "holder_name": "Ada Seller"}
-
-
-def finalize(harness):
-    harness.execute(
-        "INSERT INTO deployment (deployment_id, protection_day_seconds, oldest_code) VALUES (1, 86400, :head)"
-        " ON CONFLICT DO NOTHING",
-        head=head_revision(),
-    )
 
 
 class Bank(ScriptedBank):

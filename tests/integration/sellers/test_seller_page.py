@@ -13,7 +13,7 @@ from holdfast.sellers.app import SITE, VIEWS
 from holdfast.sellers.requests import read_request
 from schemas.outgoing import FreezeReason
 from schemas.seller_link_requested import link_id_of
-from tests.integration.sellers.market import SECOND_ACCOUNT, Bank, Market, finalize
+from tests.integration.sellers.market import SECOND_ACCOUNT, Bank, Market
 from tests.workflow_support.banks import REJECTED
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import WRONG_PASSWORD, dispute_opened, fresh
@@ -322,7 +322,6 @@ def test_a_payout_that_is_not_paid_has_a_notice_until_the_seller_withdraws_again
 
 def test_a_forgotten_password_has_a_notice_at_each_stage(market, ada):
     harness = market.harness
-    finalize(harness)
     harness.execute("UPDATE sellers SET locked_by_failures = true WHERE shop_id = :shop", shop=market.shop)
     locked = ("locked_for_good", "forgot")
     assert notices(ada) == [locked]
@@ -343,7 +342,6 @@ def test_a_forgotten_password_has_a_notice_at_each_stage(market, ada):
 
 def test_stops_and_balances_that_allow_no_payout_have_notices(market, ada):
     harness = market.harness
-    finalize(harness)
     market.sell("ada", 10_000)
     execute(harness, FreezeSeller(shop=market.shop, seller="ada", reason=FreezeReason.REVIEW))
     execute(harness, PausePayouts(shop=market.shop, why="incident"))
@@ -393,7 +391,6 @@ def test_nothing_reveals_a_silent_freeze_or_a_reason_in_words(market, ada):
 
     before = everything()
     assert "FRAD" not in str(before)
-    finalize(market.harness)
     execute(
         market.harness, FreezeSeller(shop=market.shop, seller="ada", reason=FreezeReason.LEGAL, silent=True)
     )

@@ -7,6 +7,7 @@ import pytest
 from banks.iso20022.payments.file_store import find_bank_file
 from banks.iso20022.statements.feed import JournalFeed
 from infra import failpoints
+from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.provider_reports import GENERIC, STRIPE, payments
 
 
@@ -88,24 +89,14 @@ def test_a_report_that_a_restore_lost_is_published_again_under_the_same_ids(conn
 
 
 def test_reports_wait_while_workers_of_an_earlier_release_may_run(connector):
-    connector.execute(
-        "INSERT INTO deployment (deployment_id, protection_day_seconds, oldest_code) VALUES (1, 1, '0067')"
-    )
-    try:
+    with unfinalized(connector.engine, "0067"):
         connector.receive("report.csv", GENERIC.encode())
         assert publish(connector) == []
-    finally:
-        connector.execute("DELETE FROM deployment")
     assert len(publish(connector)) == 1
 
 
 def test_only_parts_with_a_new_kind_of_line_wait_for_the_previous_release_to_stop(connector):
-    connector.execute(
-        "INSERT INTO deployment (deployment_id, protection_day_seconds, oldest_code) VALUES (1, 1, '0077')"
-    )
-    try:
+    with unfinalized(connector.engine, "0077"):
         connector.receive("report.csv", (GENERIC + "cards,s-2,x,refund_reversal,p,5.00,0,5.00,EUR").encode())
         assert [event.data["settlement_id"] for event in publish(connector)] == ["s-1"]
-    finally:
-        connector.execute("DELETE FROM deployment")
     assert [event.data["settlement_id"] for event in publish(connector)] == ["s-2"]

@@ -10,7 +10,6 @@ from banks.iso20022 import retention_store
 from banks.iso20022.statements.feed import JournalFeed
 from tests.integration.banks.iso20022.release_0_3 import FILES, credit, page
 from tests.integration.banks.iso20022.test_overlapping_downloads import released
-from tests.workflow_support import cards
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.banks import NO_ANSWER, REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.commands import execute
@@ -152,7 +151,6 @@ class Payments:
     def __init__(self, bank, make_harness):
         self.bank, self.make_harness, self.lines = bank, make_harness, {}
         self.harness = make_harness(ScriptedBank())
-        cards.finalize(self.harness)
 
     def order(self, amount=10_000, *, refund_days=0, shop=None):
         shop = shop or self.harness.a_shop()

@@ -8,7 +8,7 @@ import pytest
 from holdfast.gateway.feed import FeedQuery, read_page
 from ledger.ids import new_id
 from schemas.outgoing import SellerFrozen, SellerUnfrozen
-from tests.workflow_support.cards import CardShop, finalize, line
+from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
@@ -41,7 +41,6 @@ GUIDE = Path(__file__).parents[4] / "docs" / "guides" / "shops.md"
 
 @pytest.fixture
 def shop(harness):
-    finalize(harness)
     shop = harness.a_shop(fee_bps=1_000)
     harness.execute("UPDATE shops SET refund_days = 30 WHERE shop_id = :shop", shop=shop)
     allow_costs(harness, shop, refund_advance=10_000, credit_limit=10_000)

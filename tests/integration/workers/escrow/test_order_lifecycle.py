@@ -13,7 +13,6 @@ from accounting.actions.store import Action, record_actions
 from accounting.audit.invariants import effects, evidence, orders, protection, refunds, witnesses
 from accounting.journal.platform_balance import find_platform_balance
 from accounting.safeguarding.store import read_requirement
-from infra.postgres.deployment import ensure_day_length
 from infra.rabbitmq.delay_lanes import MAX_DELAY_MS
 from ledger.waiting import OrderState
 from tests.integration.workers.escrow.disputes.dispute_support import (
@@ -45,7 +44,7 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from tests.workflow_support.harness import DAY_SECONDS as DAY
-from tests.workflow_support.harness import database_engine
+from tests.workflow_support.harness import database_engine, unfinalized
 from tests.workflow_support.races import while_paused
 from tests.workflow_support.stepped_clock import stepped_clock
 from workers.escrow.clawbacks.commands import AddClawback
@@ -71,8 +70,6 @@ def clock(database_url):
 def engine(database_url, clock):
     assert clock
     with database_engine(database_url) as engine:
-        with engine.begin() as connection:
-            ensure_day_length(connection, DAY)
         yield engine
 
 
@@ -207,17 +204,13 @@ def test_nothing_new_is_accepted_while_older_workers_may_run(harness):
     shop = a_shop(harness)
     unpaid, order = held_order(harness, shop, funded=False), order_data()
     order["splits"][0]["fee"] = 1
-    oldest = harness.value("SELECT oldest_code FROM deployment")
-    harness.execute("UPDATE deployment SET oldest_code = '0067'")
-    try:
+    with unfinalized(harness.engine, "0067"):
         assert refusal(harness.send_orders(order_paid(shop, order))) == ("order.rejected", "invalid_data")
         emitted = harness.send_buyer_requests(order_cancelled(shop, unpaid))
         assert refusal(emitted) == ("cancellation.rejected", "invalid_data")
         for terms in ({"period_starts": "delivery"}, {"refund_days": 1}):
             with pytest.raises(CommandFailed, match="migrate --finalize"):
                 execute(harness, AddShop(shop=shop, **terms))
-    finally:
-        harness.execute("UPDATE deployment SET oldest_code = :oldest", oldest=oldest)
     assert types(harness.send_orders(order_paid(shop, order))) == ["order.held"]
 
 

@@ -12,7 +12,7 @@ from holdfast.gateway.reads import READS
 from holdfast_client import creditor_reference
 from infra.postgres.roles import role_name
 from tests.integration.workers.query.test_queries import _ask, _tools
-from tests.workflow_support.cards import CardShop, finalize
+from tests.workflow_support.cards import CardShop
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     bank_credited,
@@ -35,7 +35,6 @@ HOLDER = "Müller & Söhne <Treuhand>"
 
 @pytest.fixture(autouse=True)
 def _accounts(harness):
-    finalize(harness)
     harness.execute("INSERT INTO banks (bank_id) VALUES ('haus'), ('sim') ON CONFLICT DO NOTHING")
     harness.execute("UPDATE bank_accounts SET receives_currency = NULL")
     register(harness, OURS)

@@ -148,10 +148,6 @@ def test_a_balance_has_its_holdback_and_next_release_whether_frozen_or_not(harne
     assert balance(seller_id=seller) == balance() == expected
     assert balance(seller_id=seller, as_of=_now(harness)) == {}
 
-    harness.execute(
-        "INSERT INTO deployment (deployment_id, protection_day_seconds, oldest_code)"
-        " VALUES (1, 86400, '9999') ON CONFLICT DO NOTHING"
-    )
     execute(harness, FreezeSeller(shop=shop, seller=seller, silent=True, reason="legal", why="a court order"))
     assert balance(seller_id=seller) == expected
     harness.execute("UPDATE withdrawal_terms SET holdback_minor = 50000 WHERE shop_id = :shop", shop=shop)

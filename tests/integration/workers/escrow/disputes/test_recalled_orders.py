@@ -19,7 +19,7 @@ from tests.integration.workers.escrow.disputes.dispute_support import (
 )
 from tests.workflow_support.banks import PENDING, REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.books import balance
-from tests.workflow_support.cards import CardShop, audit_findings, finalize, line
+from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     fresh,
@@ -28,6 +28,7 @@ from tests.workflow_support.events import (
     refund_requested,
     register_signers,
 )
+from tests.workflow_support.harness import unfinalized
 from workers.escrow.disputes.commands import CancelOrder
 from workers.payment.statement_entries.commands import ReturnCredit, UndoMatch
 from workers.payout.refunds.commands import RetryRefund
@@ -50,8 +51,7 @@ def bank():
 
 @pytest.fixture
 def harness(make_harness, bank):
-    finalize(harness := make_harness(bank))
-    return harness
+    return make_harness(bank)
 
 
 @pytest.fixture
@@ -216,10 +216,6 @@ def test_a_card_order_is_cancelled_unless_a_chargeback_has_ended_it(harness, how
 
 def test_a_recalled_order_waits_while_older_workers_may_run(harness, shop):
     charged_back(harness, order := held_order(harness, shop))
-    code = harness.value("SELECT oldest_code FROM deployment")
-    harness.execute("UPDATE deployment SET oldest_code = '0090'")
-    try:
+    with unfinalized(harness.engine, "0090"):
         assert cancels(harness, shop, order) == "invalid_data"
-    finally:
-        harness.execute("UPDATE deployment SET oldest_code = :code", code=code)
     assert cancels(harness, shop, order) == "order.closed"

@@ -7,12 +7,11 @@ import pytest
 from prometheus_client import REGISTRY
 
 from accounting.audit.invariants import conditions as audit
-from infra.postgres.deployment import ensure_day_length
 from ledger.waiting import Why
 from tests.integration.workers.escrow.disputes.dispute_support import disputed, held_order, state_of
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import bank_credited, credit_data
-from tests.workflow_support.harness import DAY_SECONDS, database_engine
+from tests.workflow_support.harness import database_engine
 from tests.workflow_support.stepped_clock import stepped_clock
 from workers.escrow.holds.exposure_store import find_fitting_again
 from workers.escrow.interruptions.commands import PauseReleases, ResumeReleases
@@ -34,8 +33,6 @@ def clock(database_url):
 @pytest.fixture(scope="module")
 def engine(database_url, clock):
     with database_engine(database_url) as engine:
-        with engine.begin() as connection:
-            ensure_day_length(connection, DAY_SECONDS)
         yield engine
 
 

@@ -33,6 +33,7 @@ from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_delivered, order_paid
 from tests.workflow_support.harness import DAY_SECONDS as DAY
+from tests.workflow_support.harness import unfinalized
 from workers.payment.statement_entries.commands import AssignCredit
 from workers.payment.statement_entries.handlers import receive_bank_events
 from workers.recovery.replay.store import find_due_holds
@@ -248,10 +249,5 @@ def test_announced_funding_is_refused_in_either_order(harness, shop):
 
 
 def test_the_option_waits_for_the_end_of_an_upgrade(harness):
-    oldest = harness.value("SELECT oldest_code FROM deployment")
-    harness.execute("UPDATE deployment SET oldest_code = '0090'")
-    try:
-        with pytest.raises(CommandFailed, match="migrate --finalize"):
-            a_shop(harness, period_starts="funding")
-    finally:
-        harness.execute("UPDATE deployment SET oldest_code = :oldest", oldest=oldest)
+    with unfinalized(harness.engine, "0090"), pytest.raises(CommandFailed, match="migrate --finalize"):
+        a_shop(harness, period_starts="funding")

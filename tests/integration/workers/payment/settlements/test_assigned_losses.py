@@ -19,6 +19,7 @@ from tests.integration.workers.payment.settlements.test_card_totals_in_any_order
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line, loss_assigned, loss_withdrawn
 from tests.workflow_support.events import fresh, order_data, order_paid, refund_requested
+from tests.workflow_support.harness import unfinalized
 from workers.escrow.card_orders.commands import AssignLoss, CancelRefund, WithdrawLoss
 from workers.query.deposits import find_missing_deposits
 from workers.query.order_history import trace_order
@@ -255,14 +256,11 @@ def test_repeats_change_nothing_and_a_rejection_does_not_use_up_the_id(shop):
 
 def test_nothing_new_is_booked_while_older_workers_may_run(shop):
     order, short = cart(shop), shop.order()
-    shop.harness.execute("UPDATE deployment SET oldest_code = '0090'")
-    try:
+    with unfinalized(shop.harness.engine, "0090"):
         assert answers(shop.assign(order, "dp_1", {"s-1": 1})) == [("loss.rejected", "invalid_data")]
         request(shop, short, 4_000)
         shop.settle(line("payment", short, 6_000))
         assert shop.credited(short) == [0]
-    finally:
-        shop.harness.execute("UPDATE deployment SET oldest_code = '9999'")
     scan(shop)
     assert shop.credited(short) == [10_000]
 

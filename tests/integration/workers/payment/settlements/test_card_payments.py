@@ -14,7 +14,7 @@ from accounting.safeguarding.store import read_requirement
 from infra.postgres.roles import grant_roles, role_name
 from infra.rabbitmq.topology import ESCROW_DISPUTE
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
-from tests.workflow_support.cards import CardShop, audit_findings, finalize, line, parts_of, provider_settled
+from tests.workflow_support.cards import CardShop, audit_findings, line, parts_of, provider_settled
 from tests.workflow_support.days import today, yesterday
 from tests.workflow_support.events import (
     an_event,
@@ -618,7 +618,6 @@ def test_the_bank_events_role_may_book_every_kind_of_line(harness, database_url,
     ],
 )
 def test_the_audit_finds_a_changed_row(harness, statement):
-    finalize(harness)
     shop = CardShop(harness)
     shop.deposit(10)
     shop.order()

@@ -14,7 +14,7 @@ from tests.workflow_support.books import balance, find_violations
 from tests.workflow_support.cards import audit_findings, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import an_event, fresh, order_data, order_paid, refund_requested
-from tests.workflow_support.harness import Harness, database_engine
+from tests.workflow_support.harness import Harness, database_engine, unfinalized
 from workers.escrow.card_orders.commands import CancelRefund, CorrectCardOrder
 from workers.escrow.clawbacks.booking import make_clawbacks
 from workers.escrow.clawbacks.store import Clawback
@@ -301,17 +301,6 @@ def test_the_shop_can_pay_the_rest_of_a_partly_settled_refund_itself(shop):
     assert (of(shop), shop.surplus()) == ({"held": 4_000}, 0)
 
 
-@pytest.fixture
-def before_finalize(harness):
-    """Return a function that turns the rule of the previous release on or off."""
-
-    def switch(is_on):
-        harness.execute("UPDATE deployment SET oldest_code = :code", code="0077" if is_on else "9999")
-
-    yield switch
-    switch(False)
-
-
 def overcharges(shop):
     with shop.harness.engine.connect() as connection:
         return [(row["twice"], row["remedy"]) for row in find_overcharges(connection, shop.id)]
@@ -329,25 +318,22 @@ _PAIRED = {
 
 
 @pytest.mark.parametrize("case", _PAIRED)
-def test_an_order_that_pairing_charged_twice_is_listed_and_corrected_by_operators(
-    shop, before_finalize, case
-):
+def test_an_order_that_pairing_charged_twice_is_listed_and_corrected_by_operators(shop, case):
     steps, had, twice, right = _PAIRED[case]
-    before_finalize(True)
-    order, correct_one = paid(shop), paid(shop, s_2=10_000)
-    shop.settle(line("chargeback", correct_one, -1_000))
-    for kind, minor in steps:
-        if kind == "request":
-            request(shop, order, minor)
-        elif kind == "release":
-            shop.release(order)
-        else:
-            shop.settle(line(kind, order, -minor))
-    correct = CorrectCardOrder(shop=shop.id, order=order["order_id"], why="not compensated")
-    with pytest.raises(CommandFailed, match="--finalize"):
-        shop.command(correct)
+    with unfinalized(shop.harness.engine, "0077"):
+        order, correct_one = paid(shop), paid(shop, s_2=10_000)
+        shop.settle(line("chargeback", correct_one, -1_000))
+        for kind, minor in steps:
+            if kind == "request":
+                request(shop, order, minor)
+            elif kind == "release":
+                shop.release(order)
+            else:
+                shop.settle(line(kind, order, -minor))
+        correct = CorrectCardOrder(shop=shop.id, order=order["order_id"], why="not compensated")
+        with pytest.raises(CommandFailed, match="--finalize"):
+            shop.command(correct)
 
-    before_finalize(False)
     shop.scan()
     sweep(shop.harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)
     shop.harness.run()
@@ -366,28 +352,28 @@ def test_an_order_that_pairing_charged_twice_is_listed_and_corrected_by_operator
 
 
 @pytest.mark.parametrize("account", ["held", "available"])
-def test_a_shop_that_has_compensated_its_seller_gets_the_overcharge(new_shop, before_finalize, account):
+def test_a_shop_that_has_compensated_its_seller_gets_the_overcharge(new_shop, account):
     shop = new_shop(refund_days=30)
-    before_finalize(True)
-    order = paid(shop)
-    if account == "available":
-        shop.release(order)
-    shop.settle(line("refund", order, -3_000))
-    refund_id = request(shop, order, 3_000)
-    before_finalize(False)
+    with unfinalized(shop.harness.engine, "0077"):
+        order = paid(shop)
+        if account == "available":
+            shop.release(order)
+        shop.settle(line("refund", order, -3_000))
+        refund_id = request(shop, order, 3_000)
     with pytest.raises(CommandFailed, match="provider overcharges"):
         cancel(shop, refund_id)
     shop.command(SettleRefund(shop=shop.id, refund=refund_id, why="the shop paid the seller"))
     assert (of(shop), shop.balances()["fees"], overcharges(shop)) == ({account: 4_000}, 3_000, [])
 
 
-def test_what_pairing_left_waiting_continues_after_finalize(shop, before_finalize):
-    before_finalize(True)
-    lost, captured, failed = paid(shop), shop.order(splits={"s-2": 10_000}), paid(shop, s_3=10_000)
-    shop.settle(line("chargeback", lost, -10_000), *(line("payment", captured, n) for n in (6_000, 4_001)))
-    shop.settle(line("refund", failed, -3_000), line("other", failed, 3_000), line("fee", gross=1))
-    assert (of(shop), shop.credited(captured)) == ({"held": 10_000}, [0])
-    before_finalize(False)
+def test_what_pairing_left_waiting_continues_after_finalize(shop):
+    with unfinalized(shop.harness.engine, "0077"):
+        lost, captured, failed = paid(shop), shop.order(splits={"s-2": 10_000}), paid(shop, s_3=10_000)
+        shop.settle(
+            line("chargeback", lost, -10_000), *(line("payment", captured, n) for n in (6_000, 4_001))
+        )
+        shop.settle(line("refund", failed, -3_000), line("other", failed, 3_000), line("fee", gross=1))
+        assert (of(shop), shop.credited(captured)) == ({"held": 10_000}, [0])
     shop.scan()
     sweep(shop.harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)
     shop.harness.run()

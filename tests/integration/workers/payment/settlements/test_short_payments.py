@@ -17,6 +17,7 @@ from tests.workflow_support.banks import ScriptedBank
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
+from tests.workflow_support.harness import unfinalized
 from workers.query.settlements import find_open_lines
 
 __all__ = ["new_shop", "shop"]
@@ -48,9 +49,8 @@ def test_the_overdue_scan_funds_an_order_whose_refund_completed_it_earlier(shop)
     order = shop.order()
     shop.settle(line("payment", order))
     shop.settle(line("capture_reversal", order, -4_000))
-    shop.harness.execute("UPDATE deployment SET oldest_code = '0090'")
-    request(shop, order, 4_000)
-    shop.harness.execute("UPDATE deployment SET oldest_code = '9999'")
+    with unfinalized(shop.harness.engine, "0090"):
+        request(shop, order, 4_000)
     assert (shop.credited(order), audit_findings(shop.harness.engine)) == ([0], {})
     scan(shop)
     shop.release(order)

@@ -7,7 +7,6 @@ import pytest
 
 from accounting.actions.errors import CommandFailed
 from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATORS
-from infra.postgres.deployment import ensure_day_length
 from infra.rabbitmq.topology import PAYMENT_BANK
 from ledger.ids import derive_id
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
@@ -56,8 +55,6 @@ def clock(database_url):
 @pytest.fixture(scope="module")
 def engine(database_url, clock):
     with database_engine(database_url) as engine:
-        with engine.begin() as connection:
-            ensure_day_length(connection, DAY_SECONDS)
         yield engine
         assert audit_findings(engine) == {}
 

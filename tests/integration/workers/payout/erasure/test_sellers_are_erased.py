@@ -13,11 +13,11 @@ from banks.iso20022.retention_store import erase_payers
 from infra.keys.opening import prove_encrypted
 from infra.keys.reencryption import count_under_other_keys
 from infra.postgres.roles import grant_roles, role_name
-from tests.workflow_support import cards
 from tests.workflow_support.banks import PENDING, SETTLED, ScriptedBank
 from tests.workflow_support.books import balance
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import PASSWORD, fresh, order_data, order_paid
+from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.links import add_link
 from tests.workflow_support.schedules import allow_schedules
 from workers.escrow.clawbacks.commands import AddClawback
@@ -31,9 +31,7 @@ NEW_PASSWORD = "an entirely new one"
 
 @pytest.fixture
 def harness(make_harness):
-    harness = make_harness(ScriptedBank(submit=[SETTLED]))
-    cards.finalize(harness)
-    return harness
+    return make_harness(ScriptedBank(submit=[SETTLED]))
 
 
 def erase(harness, platform, seller):
@@ -146,22 +144,12 @@ def test_open_business_is_named_and_nothing_is_erased(harness, platform, prepare
 
 def test_erasure_waits_for_the_upgrade_and_for_a_replay(harness, platform):
     seller = harness.a_seller(platform)
-    for change, undo, message in (
-        (
-            "UPDATE deployment SET oldest_code = '0084'",
-            "UPDATE deployment SET oldest_code = '9999'",
-            "finalize",
-        ),
-        (
-            "INSERT INTO replays (since, asked_by, why, reached_at) VALUES (now(), 'ada', '', now())",
-            "DELETE FROM replays",
-            "recovery from a data loss",
-        ),
-    ):
-        harness.execute(change)
-        with pytest.raises(CommandFailed, match=message):
-            erase(harness, platform, seller)
-        harness.execute(undo)
+    with unfinalized(harness.engine, "0084"), pytest.raises(CommandFailed, match="finalize"):
+        erase(harness, platform, seller)
+    harness.execute("INSERT INTO replays (since, asked_by, why, reached_at) VALUES (now(), 'ada', '', now())")
+    with pytest.raises(CommandFailed, match="recovery from a data loss"):
+        erase(harness, platform, seller)
+    harness.execute("DELETE FROM replays")
     with pytest.raises(CommandFailed, match="has no seller"):
         erase(harness, platform, fresh("s"))
 

@@ -2,17 +2,11 @@ import pytest
 
 from banks.iso20022.profile import read_profile
 from tests.integration.workers.payout.gate.market import Market
-from tests.workflow_support.harness import DAY_SECONDS
 from tests.workflow_support.iso_connector import PROFILE, Connector
 
 
 @pytest.fixture
 def market(harness, tmp_path):
-    harness.execute(
-        "INSERT INTO deployment (deployment_id, protection_day_seconds, oldest_code) VALUES (1, :day, '9999')"
-        " ON CONFLICT (deployment_id) DO UPDATE SET oldest_code = '9999'",
-        day=DAY_SECONDS,
-    )
     (tmp_path / "bank.toml").write_text(PROFILE)
     connector = Connector(harness.engine, read_profile(tmp_path / "bank.toml"))
     connector.forget_everything()

@@ -11,6 +11,7 @@ from tests.integration.workers.payout.gate.test_stops_hold import STOPS, commit_
 from tests.integration.workers.payout.verification.verification_support import ago
 from tests.workflow_support.banks import NEVER_SEEN, SETTLED, ScriptedBank
 from tests.workflow_support.commands import execute
+from tests.workflow_support.harness import unfinalized
 from workers.payout.pauses.commands import ResumePayouts
 from workers.payout.sellers.commands import UnfreezeSeller
 from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal, ResolveWithdrawal
@@ -147,12 +148,11 @@ def test_the_end_of_a_stop_records_what_will_leave_for_its_approver(market, stop
 def test_nothing_is_cancelled_at_the_connector_before_the_upgrade_is_finalized(market):
     market.withdraw()
     market.submit()
-    market.harness.execute("UPDATE deployment SET oldest_code = '0090'")
-    with pytest.raises(CommandFailed, match="--finalize"):
-        market.run(review(market, RejectWithdrawal))
-    STOPS["removal"].make(market)
-    assert (market.go_on(), market.failures()) == (set(), [])
-    market.harness.execute("UPDATE deployment SET oldest_code = '9999'")
+    with unfinalized(market.harness.engine, "0090"):
+        with pytest.raises(CommandFailed, match="--finalize"):
+            market.run(review(market, RejectWithdrawal))
+        STOPS["removal"].make(market)
+        assert (market.go_on(), market.failures()) == (set(), [])
     assert (market.go_on(), market.failures()) == (set(), ["destination_removed"])
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from accounting.actions.errors import CommandFailed
-from tests.integration.sellers.market import SECOND_ACCOUNT, Bank, Market, finalize
+from tests.integration.sellers.market import SECOND_ACCOUNT, Bank, Market
 from tests.workflow_support.banks import REJECTED
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD, fresh
@@ -22,7 +22,6 @@ THIEF = {"type": "iban", "iban": "GB82WEST12345698765432", "holder_name": "Ada S
 @pytest.fixture
 def market(make_harness):
     market = Market(make_harness(Bank()))
-    finalize(market.harness)
     market.sell(market.enrol("ada"), 100_000)
     return market
 

@@ -10,7 +10,6 @@ from sqlalchemy import text
 from accounting.actions.errors import CommandFailed
 from accounting.audit.run import CHECKS, run_audit
 from infra.messaging.outbox import CommandRow
-from infra.postgres.deployment import ensure_day_length
 from infra.rabbitmq.topology import PAYMENT_BANK, PAYOUT_SELLER
 from schemas.outgoing import FreezeReason
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
@@ -35,7 +34,7 @@ from tests.workflow_support.events import (
     refund_requested,
     register_signers,
 )
-from tests.workflow_support.harness import DAY_SECONDS
+from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.links import by_agent
 from tests.workflow_support.races import side_by_side
 from tests.workflow_support.schedules import a_run, allow_schedules
@@ -58,8 +57,6 @@ BLOCKED = TransferAnswer(BankStatus.REJECTED, "AC06")
 
 @pytest.fixture(scope="module", autouse=True)
 def _audit_passes(engine):
-    with engine.begin() as connection:
-        ensure_day_length(connection, DAY_SECONDS)
     yield
     with engine.begin() as connection:
         register_signers(connection)
@@ -511,12 +508,11 @@ def test_the_option_of_the_shop(harness, platform, seller):
     def add(**options):
         return execute(harness, AddShop(shop=platform.shop, **options))
 
-    harness.execute("UPDATE deployment SET oldest_code = '0084'")
-    assert "scheduled_payouts" not in add(scheduled_payouts=False).data
-    assert runs(harness, platform, seller) == [("withdrawal.rejected", "schedules_disabled")]
-    with pytest.raises(CommandFailed, match="migrate --finalize"):
-        add(scheduled_payouts=True)
-    harness.execute("UPDATE deployment SET oldest_code = '9999'")
+    with unfinalized(harness.engine, "0084"):
+        assert "scheduled_payouts" not in add(scheduled_payouts=False).data
+        assert runs(harness, platform, seller) == [("withdrawal.rejected", "schedules_disabled")]
+        with pytest.raises(CommandFailed, match="migrate --finalize"):
+            add(scheduled_payouts=True)
     assert add(scheduled_payouts=True).warning is None
     assert add(fee_bps=0).data["scheduled_payouts"] is True
     assert runs(harness, platform, seller) == [ACCEPTED]

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from infra.crypto.destinations import destination_context
-from infra.postgres.revisions import head_revision
 from tests.workflow_support.events import DESTINATION, WRONG_PASSWORD, fresh
+from tests.workflow_support.harness import unfinalized
 
 AMERICAN = {
     "type": "bank_account",
@@ -23,18 +23,6 @@ def enrol(harness, platform, seller, destination, **more):
     return emitted.data.get("detail", "accepted")
 
 
-@pytest.fixture
-def upgrading(harness):
-    """The database allows release 0.3.1."""
-    harness.execute(
-        "INSERT INTO deployment (deployment_id, protection_day_seconds, oldest_code)"
-        " VALUES (1, 86400, '0077')"
-    )
-    yield
-    harness.execute("DELETE FROM deployment")
-
-
-@pytest.mark.usefixtures("upgrading")
 @pytest.mark.parametrize(
     "destination",
     [DESTINATION | {"bic": "COBADEFFXXX"}, AMERICAN | {"account_type": "savings"}],
@@ -42,8 +30,8 @@ def upgrading(harness):
 )
 def test_details_are_accepted_once_no_older_connector_can_run_and_reach_it(harness, platform, destination):
     seller = fresh("s")
-    assert enrol(harness, platform, seller, destination).endswith("upgrade is finalized")
-    harness.execute("UPDATE deployment SET oldest_code = :head", head=head_revision())
+    with unfinalized(harness.engine, "0077"):
+        assert enrol(harness, platform, seller, destination).endswith("upgrade is finalized")
     assert enrol(harness, platform, seller, destination) == "accepted"
     harness.released_order(platform.shop, splits={seller: 500})
     harness.seller_withdraws(platform.withdraws(seller, 500))

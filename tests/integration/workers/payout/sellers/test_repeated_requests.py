@@ -5,7 +5,6 @@ from psycopg import sql
 
 from holdfast.gateway.answers import find_progress, sent_of
 from infra.postgres.roles import role_name
-from tests.workflow_support.cards import finalize
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import DESTINATION, PASSWORD, WRONG_PASSWORD
 from workers.payout.erasure.commands import EraseSeller
@@ -17,7 +16,6 @@ CONFLICT = "conflicting_duplicate"
 
 @pytest.fixture
 def platform(harness):
-    finalize(harness)
     return harness.platform(harness.a_shop())
 
 

@@ -255,10 +255,6 @@ def test_a_return_is_booked_though_somebody_moved_the_place_in_the_banks_list(pa
     payout = pay_out(ScriptedBank())
     payout.bank.sends_back(payout.bank.submitted[0].end_to_end_id)
     payout.harness.execute("""
-        INSERT INTO deployment (deployment_id, protection_day_seconds, oldest_code) VALUES (1, 1, '9999')
-        ON CONFLICT DO NOTHING
-    """)
-    payout.harness.execute("""
         INSERT INTO bank_cursors (feed, position) VALUES ('returns', 1000000)
         ON CONFLICT (feed) DO UPDATE SET position = 1000000
     """)

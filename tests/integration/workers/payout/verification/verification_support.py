@@ -6,7 +6,7 @@ from pydantic import SecretStr
 
 from accounting.audit.run import CHECKS
 from tests.workflow_support.commands import execute
-from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
+from tests.workflow_support.harness import ENCRYPTION_KEY
 from workers.payout.verification.store import find_verification
 from workers.shops.terms.commands import AddShop
 
@@ -29,12 +29,7 @@ def ahead(seconds):
 
 
 def run(harness, command, **more):
-    """Execute an operator's command on a finalized database, and handle what follows."""
-    harness.execute(
-        "INSERT INTO deployment (deployment_id, protection_day_seconds, oldest_code)"
-        " VALUES (1, :day, '9999') ON CONFLICT DO NOTHING",
-        day=DAY_SECONDS,
-    )
+    """Execute an operator's command, and handle what follows."""
     result = execute(harness, command, encryption_key=SecretStr(ENCRYPTION_KEY), **more)
     harness.run()
     return result

@@ -5,7 +5,6 @@ import pytest
 from accounting.audit.run import run_audit
 from holdfast.cli import app as cli
 from infra.messaging.outbox import CommandRow
-from infra.postgres.deployment import ensure_day_length
 from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYMENT_BANK, PAYMENT_INTAKE, PAYOUT_SELLER
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     ACCEPTED,
@@ -29,7 +28,6 @@ from tests.workflow_support.events import (
     order_paid,
     register_signers,
 )
-from tests.workflow_support.harness import DAY_SECONDS
 from workers.ordering.handlers import record_failure
 from workers.query.gauges import read_gauges
 
@@ -38,8 +36,6 @@ INSUFFICIENT_FUNDS = ("withdrawal.rejected", "insufficient_funds")
 
 @pytest.fixture(autouse=True)
 def _audit_passes(engine):
-    with engine.begin() as connection:
-        ensure_day_length(connection, DAY_SECONDS)
     yield
     with engine.begin() as connection:
         register_signers(connection)

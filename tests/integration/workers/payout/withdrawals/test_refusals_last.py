@@ -1,10 +1,11 @@
 """A payout that operators rejected, or that found its account closed, is not simply made again."""
 
+from contextlib import nullcontext
+
 import pytest
 from msgspec.structs import replace
 
 from accounting.audit.run import run_audit
-from infra.postgres.deployment import ensure_day_length
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     ACCEPTED,
     COOLING_OFF,
@@ -17,7 +18,7 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
 from tests.workflow_support.banks import REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import fresh, register_signers
-from tests.workflow_support.harness import DAY_SECONDS
+from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.races import side_by_side
 from tests.workflow_support.schedules import a_run, allow_schedules
 from workers.payout.pauses.commands import submit_waiting
@@ -35,8 +36,6 @@ NATIONAL |= {"holder_name": "Ada Seller"}
 
 @pytest.fixture(scope="module", autouse=True)
 def _audit_passes(engine):
-    with engine.begin() as connection:
-        ensure_day_length(connection, DAY_SECONDS)
     yield
     with engine.begin() as connection:
         register_signers(connection)
@@ -95,12 +94,8 @@ def test_a_rejected_run_ends_its_schedule(harness, platform, seller, finalized, 
     seller.sends(platform.sets_schedule(seller.id))
     run = a_run(platform.shop, seller.id, 10_000)
     assert withdrawal_answers(harness.seller_withdraws(run)) == [OVER_LIMIT]
-    code = harness.value("SELECT oldest_code FROM deployment")
-    harness.execute("UPDATE deployment SET oldest_code = :code", code=code if finalized else "0090")
-    try:
+    with nullcontext() if finalized else unfinalized(harness.engine, "0090"):
         seller.reviewed(RejectWithdrawal, run.data.withdrawal_id)
-    finally:
-        harness.execute("UPDATE deployment SET oldest_code = :code", code=code)
     assert (seller.endings(), money(harness, platform, seller.id)) == ([reason], (10_000, 0))
 
     seller.sends(platform.sets_schedule(seller.id, schedule_id="sch-2"))

@@ -7,7 +7,6 @@ import pytest
 
 from accounting.audit.run import run_audit
 from holdfast.cli import app as cli
-from infra.postgres.deployment import ensure_day_length
 from infra.rabbitmq.topology import PAYOUT_SELLER
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     ACCEPTED,
@@ -21,7 +20,6 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
 )
 from tests.workflow_support.banks import NEVER_SEEN, NO_ANSWER, SETTLED, ScriptedBank
 from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD
-from tests.workflow_support.harness import DAY_SECONDS
 from tests.workflow_support.races import side_by_side
 from workers.messages import SubmitTransfer
 from workers.payout.transfers.handlers import submit_transfers
@@ -36,8 +34,6 @@ REMOVED = ("withdrawal.rejected", "unknown_destination")
 
 @pytest.fixture(autouse=True)
 def _audit_passes(engine) -> Iterator[None]:
-    with engine.begin() as connection:
-        ensure_day_length(connection, DAY_SECONDS)
     yield
     with engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
         subjects = (
