@@ -14,9 +14,8 @@ import pytest
 
 from infra.postgres.migrate import migrate
 from tests.crash.bank_at_edge import BankAtEdge
-from tests.crash.crash_places import Place
+from tests.crash.crash_places import Place, begin, causes, diagnose, end
 from tests.crash.crash_sites import open_site
-from tests.crash.test_failovers import begin, causes, diagnose, end
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import fresh
 from tests.workflow_support.postgres_pair import Member

@@ -5,12 +5,10 @@ Two real servers, whose URL names both; a process with all workers. Every order 
 counted against any, and nothing waits for people.
 """
 
-import json
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -18,14 +16,12 @@ from holdfast.sandbox.ports import choose_ports
 from infra.postgres.migrate import migrate
 from infra.postgres.roles import grant_roles, role_name
 from tests.crash.bank_at_edge import BankAtEdge
-from tests.crash.crash_places import Place
+from tests.crash.crash_places import ORDERS, Place, begin, causes, diagnose, end
 from tests.crash.crash_sites import open_site
 from tests.workflow_support.child_processes import Child, wait_until
 from tests.workflow_support.outsider import fresh
 from tests.workflow_support.postgres_pair import PostgresPair
-from tests.workflow_support.system import Terminal
 
-ORDERS = 60
 # A statement's deadline is ten seconds more, on our side.
 SHORT_STATEMENTS = {"statement_timeout_ms": "2000", "lock_timeout_ms": "1000"}
 
@@ -69,40 +65,6 @@ def place(pair: PostgresPair, make_vhost: Callable[[], str], tmp_path: Path) -> 
         yield Place(site)
 
 
-def begin(place: Place, **settings: str) -> tuple[Child, list[str]]:
-    """Start the workers and have them at work; return the process, and what was ordered."""
-    child = place.site.start(**settings)
-    place.site.wait_until_ready()
-    orders = place.orders(ORDERS)
-    wait_until(lambda: place.held(orders) > 0, what="the work has begun", log=place.site.read_log)
-    return child, orders
-
-
-def end(place: Place, child: Child, orders: list[str]) -> None:
-    """Everything that was ordered is held, and nobody was blamed."""
-    # Whoever looks from here must not look at a server that was left.
-    place.site.engine.dispose()
-    place.wait_until_held(orders)
-    place.nothing_was_blamed_on_a_message()
-    assert not child.ended.done(), "it waited, and did not die of it"
-    wait_until(
-        lambda: len(place.site.logged("work_resumed")) == len(place.site.logged("work_suspended")),
-        what="the process works again",
-        log=place.site.read_log,
-    )
-    place.site.check_audit()
-
-
-def diagnose(place: Place) -> dict[str, dict[str, Any]]:
-    """Return what `holdfast doctor` says, by the name of the line."""
-    terminal = Terminal(place.site.environment | {"HOLDFAST_DATABASE_URL": place.site.database_url})
-    try:
-        _, said = terminal.run(["doctor", "--json"])
-    finally:
-        terminal.close()
-    return {check["name"]: check for check in json.loads(said)["checks"]}
-
-
 def doctor_finds_the_primary(place: Place) -> None:
     """`holdfast doctor` finds the server that takes writes, and nothing wrong with writing there."""
     # A frozen host takes half of the time that `doctor` gives itself, and a busy machine may take the rest.
@@ -112,10 +74,6 @@ def doctor_finds_the_primary(place: Place) -> None:
             break
     assert found["database"]["ok"], found["database"]
     assert found["writes"]["ok"], found["writes"]
-
-
-def causes(place: Place) -> set[str]:
-    return {str(line["cause"]) for line in place.site.logged("work_suspended")}
 
 
 def test_a_primary_that_is_killed_costs_no_order_when_its_standby_is_promoted(

@@ -10,7 +10,7 @@ import psycopg
 
 from tests.recovery.archived_postgres import ArchivedPostgres
 from tests.workflow_support.outsider import Shop, fresh, order_data
-from tests.workflow_support.system import System
+from tests.workflow_support.system import WORKERS, System
 
 ADA, BEN = "s-ada", "s-ben"
 REFUND = 4_000
@@ -113,3 +113,22 @@ def is_recovered(system: System) -> bool:
         losses = connection.execute("SELECT state FROM forgotten").fetchall()
     # Where nothing is unknown, payouts go on by themselves, and that ends it.
     return bool(losses) and {state for (state,) in losses} <= {"replayed", "ended"}
+
+
+def back_to(system: System, postgres: ArchivedPostgres, moment: datetime) -> None:
+    """Kill all workers, restore the database to an earlier moment, start them again; the broker stays."""
+    postgres.archive_all()
+    for name in WORKERS:
+        system.processes[name].kill()
+    postgres.restore(moment)
+    for name in WORKERS:
+        system.processes[name].start()
+    for name in WORKERS:
+        system.processes[name].wait_until_ready()
+
+
+def replay(system: System, moment: datetime) -> dict[str, Any]:
+    emitted: dict[str, Any] = system.holdfast_json(
+        "recover", "replay", "--since", moment.isoformat(), "--why", "restored to an earlier moment"
+    )
+    return emitted

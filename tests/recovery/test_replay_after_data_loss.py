@@ -1,7 +1,6 @@
 """PostgreSQL loses its last minutes; the inbound messages that RabbitMQ retained are replayed."""
 
 from collections.abc import Collection
-from datetime import datetime
 from typing import Any
 
 import pytest
@@ -13,39 +12,22 @@ from tests.recovery.restored_system import (
     a_held_order,
     a_refund,
     an_order,
+    back_to,
     database_time,
     emitted_for_holds,
     enrol,
     fund,
     ids_at_bank,
     is_recovered,
+    replay,
     report,
     settled,
 )
 from tests.workflow_support.outsider import Shop, fresh, order_data
 from tests.workflow_support.postgres_pair import eventually
-from tests.workflow_support.system import WORKERS, System
+from tests.workflow_support.system import System
 
 LATE = "s-late"
-
-
-def back_to(system: System, postgres: ArchivedPostgres, moment: datetime) -> None:
-    """Kill all workers, restore the database to an earlier moment, start them again; the broker stays."""
-    postgres.archive_all()
-    for name in WORKERS:
-        system.processes[name].kill()
-    postgres.restore(moment)
-    for name in WORKERS:
-        system.processes[name].start()
-    for name in WORKERS:
-        system.processes[name].wait_until_ready()
-
-
-def replay(system: System, moment: datetime) -> dict[str, Any]:
-    emitted: dict[str, Any] = system.holdfast_json(
-        "recover", "replay", "--since", moment.isoformat(), "--why", "restored to an earlier moment"
-    )
-    return emitted
 
 
 def many_orders(system: System, shop: Shop, count: int) -> None:

@@ -6,13 +6,14 @@ from tests.recovery.restored_system import (
     ADA,
     BEN,
     an_order,
+    back_to,
     database_time,
     enrol,
     ids_at_bank,
     is_recovered,
+    replay,
     report,
 )
-from tests.recovery.test_replay_after_data_loss import back_to, replay
 from tests.workflow_support.postgres_pair import eventually
 from tests.workflow_support.schedules import set_schedule
 from tests.workflow_support.seller_page import running_page

@@ -4,16 +4,12 @@ import ast
 import re
 import tomllib
 from fnmatch import fnmatch
-from functools import cache
-from pathlib import Path
 
 import pytest
 
 from infra.postgres import tables
+from tests.workflow_support.sources import ROOT, sources, texts
 
-ROOT = Path(__file__).parents[2]
-PACKAGES = ("accounting", "banks", "holdfast", "infra", "ledger", "schemas", "workers")
-MIGRATIONS = "infra/postgres/migrations/"
 # The package that writes each table; a new table needs an entry.
 OWNERS = {
     "accounting/actions/": "bound_uses bounds operator_actions",
@@ -97,25 +93,6 @@ _WRITE = re.compile(
 _STATEMENT = re.compile(r"\b(SELECT\s+\S|INSERT\s+INTO\s|UPDATE\s+\S+\s+(AS\s+\w+\s+)?SET\s|DELETE\s+FROM\s)")
 _BUILDERS = {"select", "insert", "update", "delete", "text", "exists"}
 _WRITERS = re.compile(r"(insert|update|delete|upsert|copy)(_\w+)?")
-
-
-@cache
-def sources():
-    paths = sorted(path for package in PACKAGES for path in (ROOT / package).rglob("*.py"))
-    named = {path.relative_to(ROOT).as_posix(): path for path in paths}
-    return {
-        name: ast.parse(path.read_text()) for name, path in named.items() if not name.startswith(MIGRATIONS)
-    }
-
-
-def texts(tree):
-    """Yield the string literals, except docstrings; the placeholders of an f-string become `{}`."""
-    skipped = {id(node.value) for node in ast.walk(tree) if isinstance(node, ast.Expr)}
-    for node in ast.walk(tree):
-        if isinstance(node, ast.JoinedStr):
-            yield "".join(part.value if isinstance(part, ast.Constant) else "{}" for part in node.values)
-        elif isinstance(node, ast.Constant) and isinstance(node.value, str) and id(node) not in skipped:
-            yield node.value
 
 
 def imported(tree):

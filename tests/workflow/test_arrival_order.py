@@ -15,11 +15,13 @@ from tests.workflow_support.outsider import (
     Amqp,
     Ed25519Key,
     Message,
+    an_order,
+    dispute_of,
     fresh,
     now,
-    order_data,
     signed,
 )
+from tests.workflow_support.system import sql
 
 
 @contextmanager
@@ -35,23 +37,9 @@ def stopped(system, *names, await_ready=True):
             system.processes[name].wait_until_ready()
 
 
-def sql(system, statement, *values):
-    with psycopg.connect(system.environment["HOLDFAST_DATABASE_URL"], autocommit=True) as connection:
-        cursor = connection.execute(statement, values or None)
-        return cursor.fetchall() if cursor.description is not None else []
-
-
-def dispute_of(order):
-    return {"dispute_id": fresh("d"), "order_id": order["order_id"], "reason": "it never came"}
-
-
 def refund_of(order, amount=1_000):
     refunds = [{"seller_id": "s", "amount": amount}]
     return {"refund_id": fresh("r"), "order_id": order["order_id"], "refunds": refunds}
-
-
-def an_order():
-    return order_data(splits={"s": 10_000})
 
 
 def bank_debits(system, order):

@@ -3,12 +3,9 @@
 import asyncio
 import base64
 import json
-import signal
 import ssl
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from os import kill
 from pathlib import Path
 
 import httpx
@@ -25,10 +22,19 @@ from infra.messaging.signed_messages import unpack
 from schemas.examples import EXAMPLES
 from tests.integration.console.certificates import a_certificate
 from tests.workflow_support.child_processes import wait_until
-from tests.workflow_support.http_api import Api, HttpShop, add_api_key, an_http_shop, running_api
+from tests.workflow_support.http_api import (
+    ACCOUNT,
+    Api,
+    HttpShop,
+    add_api_key,
+    an_http_shop,
+    post_signed,
+    problem,
+    running_api,
+    stalled,
+)
 from tests.workflow_support.outsider import PASSWORD, Ed25519Key, fresh, signed
-
-ACCOUNT = {"type": "iban", "iban": "DE89370400440532013000", "holder_name": "Ada Seller"}
+from tests.workflow_support.system import sql
 
 
 @pytest.fixture(scope="module")
@@ -52,20 +58,6 @@ def signer(shops):
     return shops[1]
 
 
-def sql(system, statement, *values):
-    with psycopg.connect(system.environment["HOLDFAST_DATABASE_URL"], autocommit=True) as connection:
-        cursor = connection.execute(statement, values)
-        return cursor.fetchall() if cursor.description else None
-
-
-def problem(response, status):
-    assert (response.status_code, response.headers["content-type"]) == (status, "application/problem+json"), (
-        response.text
-    )
-    assert response.json()["status"] == status
-    return response.json()
-
-
 def answer(response, type_):
     assert response.status_code == 200, response.text
     assert response.json()["type"] == type_
@@ -77,22 +69,6 @@ def published(system, shop):
     answer(shop.ask("order.paid", shop.order(), fresh("last")), "order.held")
     seen = sql(system, "SELECT event_id FROM inbox WHERE source ~ '^/shops/' AND event_id !~ '^last-'")
     return set(seen), sql(system, "SELECT count(*) FROM recorded_messages")
-
-
-def post_signed(api, message):
-    headers = message.headers | {"Content-Type": message.content_type}
-    return httpx.post(
-        f"{api.url}/v1/events", content=message.body, headers=headers, timeout=60, trust_env=False
-    )
-
-
-@contextmanager
-def stalled(process):
-    kill(process.pid, signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        kill(process.pid, signal.SIGCONT)
 
 
 def every_request(client):

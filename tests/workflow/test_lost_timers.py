@@ -7,10 +7,9 @@ from contextlib import closing, contextmanager
 import pika
 
 from infra.rabbitmq.delay_lanes import BASE, RUNGS, ladder_lane, period_lanes
-from tests.workflow.test_arrival_order import dispute_of, sql
 from tests.workflow_support.child_processes import wait_until
-from tests.workflow_support.outsider import order_data
-from tests.workflow_support.system import DAY_SECONDS
+from tests.workflow_support.outsider import dispute_of, order_data
+from tests.workflow_support.system import DAY_SECONDS, sql
 
 ORDERS, DISPUTED = 60, 20
 

@@ -10,14 +10,12 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
-from datetime import UTC, datetime
 from urllib.parse import urlsplit
 
 import pytest
 
 from holdfast_client import (
     BadSignature,
-    Client,
     NoAnswer,
     Refused,
     Rejected,
@@ -28,6 +26,7 @@ from holdfast_client import (
 )
 from infra.rabbitmq.access import shop_user
 from tests.chaos.cables import Cable
+from tests.workflow.python_shop import ACCOUNT, Shop, python_blocks, until
 from tests.workflow_support.broker_gate import Gate
 from tests.workflow_support.canaries import plant
 from tests.workflow_support.harness import database_engine
@@ -36,48 +35,6 @@ from tests.workflow_support.system import CHECKOUT
 from workers.payout.links.store import find_live_link
 
 README = CHECKOUT / "clients" / "python" / "README.md"
-ACCOUNT = {"type": "iban", "iban": "DE89370400440532013000", "holder_name": "Seller One"}
-
-
-class Shop:
-    """A registered shop with its files in a folder."""
-
-    def __init__(self, system, folder, leaving):
-        self.id, self.folder, self._system, self._leaving = (
-            f"py{secrets.token_hex(4)}",
-            folder,
-            system,
-            leaving,
-        )
-        self.holdfast_keys = folder / "holdfast-keys.json"
-        self.holdfast_keys.write_text(system.holdfast("keys", "public", "--json"))
-        terms = ("--protection-days", "3", "--funding", "announced", "--reference-prefix", self.id)
-        system.holdfast("shop", "add", self.id, *terms)
-        self.add_key("--ed25519", generate_key(folder / f"{self.id}.key"))
-
-    def add_key(self, *how):
-        self._system.holdfast("shop", "key", "add", self.id, "--scope", "orders", "--scope", "sellers", *how)
-
-    def client(self, url=None, **changes):
-        options = {
-            "shop": self.id,
-            "key": self.folder / f"{self.id}.key",
-            "holdfast_keys": self.holdfast_keys,
-            "store": self.folder / "events.sqlite3",
-            "timeout_seconds": PATIENCE_SECONDS,
-        }
-        return self._leaving.enter_context(Client(url or self._system.broker_url, **options | changes))
-
-    def order(self, order_id="o-1", amount=1000):
-        return {
-            "order_id": order_id,
-            "buyer_id": "b-1",
-            "amount": amount,
-            "currency": "EUR",
-            "paid_at": datetime.now(UTC),
-            "bank_reference": f"{self.id} {order_id}",
-            "splits": [{"seller_id": "s-1", "amount": amount}],
-        }
 
 
 @pytest.fixture
@@ -91,20 +48,6 @@ def cable(system):
     broker = urlsplit(system.broker_url)
     with closing(Cable(lambda: [(broker.hostname, broker.port)], random.Random(1))) as cable:  # noqa: S311
         yield cable
-
-
-def until(client, type_):
-    """Handle events up to the first of a type, which is left unhandled; return them."""
-    seen = []
-    for event in client.events(idle_seconds=PATIENCE_SECONDS):
-        seen.append(event)
-        if event.type == type_:
-            return seen
-    raise AssertionError(f"no {type_} in {seen}")
-
-
-def python_blocks(page):
-    return re.findall(r"^```python\n(.*?)^```", page.read_text(), flags=re.DOTALL | re.MULTILINE)
 
 
 def run_program(system, shop, program):

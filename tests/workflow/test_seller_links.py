@@ -10,11 +10,20 @@ import pytest
 from schemas.examples import EXAMPLES
 from schemas.inbound import INBOUND
 from schemas.seller_link_requested import link_id_of
-from tests.workflow.test_http_api import ACCOUNT, post_signed, problem, sql, stalled
 from tests.workflow_support.canaries import plant
 from tests.workflow_support.child_processes import wait_until
-from tests.workflow_support.http_api import HttpShop, add_api_key, an_http_shop, running_api
+from tests.workflow_support.http_api import (
+    ACCOUNT,
+    HttpShop,
+    add_api_key,
+    an_http_shop,
+    post_signed,
+    problem,
+    running_api,
+    stalled,
+)
 from tests.workflow_support.outsider import PASSWORD, Ed25519Key, Message, fresh, signed
+from tests.workflow_support.system import sql
 
 PAGE_URL = "https://payouts.example.com"
 RETURN_URL = "https://acme.example.com/account?tab=payouts"

@@ -9,8 +9,9 @@ import pytest
 
 from infra.rabbitmq.exchange_names import ROUTING_EXCHANGE
 from infra.rabbitmq.topology import ESCROW_DISPUTE
-from tests.workflow.test_arrival_order import an_order, dispute_of, sql
 from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.outsider import an_order, dispute_of
+from tests.workflow_support.system import sql
 
 
 def two_held_orders(system):

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 import pytest
 
 from holdfast_client import Rejected, generate_key
-from tests.workflow.test_python_client import ACCOUNT, Shop, python_blocks, until
+from tests.workflow.python_shop import ACCOUNT, Shop, python_blocks, until
 from tests.workflow_support.http_api import HttpShop, add_api_key, running_api
 from tests.workflow_support.outsider import now
 from tests.workflow_support.system import CHECKOUT

@@ -2,9 +2,11 @@
 
 import json
 import secrets
+import signal
 import sys
 import time
 from contextlib import contextmanager
+from os import kill
 
 import httpx
 import psycopg
@@ -14,6 +16,8 @@ from infra.postgres.roles import role_name
 from tests.workflow_support.canaries import plant
 from tests.workflow_support.outsider import PATIENCE_SECONDS, fresh, order_data
 from tests.workflow_support.system import Process
+
+ACCOUNT = {"type": "iban", "iban": "DE89370400440532013000", "holder_name": "Ada Seller"}
 
 
 class Api(Process):
@@ -101,3 +105,27 @@ def an_http_shop(system, api, *terms, days=7):
     """Register a shop; return it as an HTTP client, and as an AMQP client with a signing key of its own."""
     shop = system.a_shop(*terms, days=days)
     return HttpShop(api.url, add_api_key(system, shop.id)[1], prefix=shop.prefix), shop
+
+
+def problem(response, status):
+    assert (response.status_code, response.headers["content-type"]) == (status, "application/problem+json"), (
+        response.text
+    )
+    assert response.json()["status"] == status
+    return response.json()
+
+
+def post_signed(api, message):
+    headers = message.headers | {"Content-Type": message.content_type}
+    return httpx.post(
+        f"{api.url}/v1/events", content=message.body, headers=headers, timeout=60, trust_env=False
+    )
+
+
+@contextmanager
+def stalled(process):
+    kill(process.pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        kill(process.pid, signal.SIGCONT)

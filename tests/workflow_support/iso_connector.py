@@ -2,7 +2,7 @@
 
 import json
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -10,8 +10,10 @@ from typing import Any
 
 from sqlalchemy import Engine, text
 
+from banks.interface import Answer
 from banks.iso20022.book import JournalBook
 from banks.iso20022.formats.pain001 import read_payment_file
+from banks.iso20022.payments.file_store import find_bank_file
 from banks.iso20022.payments.writing import PaymentWriter
 from banks.iso20022.profile import Profile, read_profile
 from banks.iso20022.retention import RetentionPass
@@ -27,6 +29,7 @@ from banks.wire import TransferRequest
 from infra.crypto.encryption import Vault
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.harness import ensure_deployment
+from workers.payout.instructions import BankStatus, ReturnedTransfer, TransferAnswer, TransferInstruction
 
 PROFILE = f"""
 [bank]
@@ -190,3 +193,55 @@ class Bank(Connector):
             rows = reading_store.find_statements(connection, days=100_000)
         now = datetime(iso.DAY.year, iso.DAY.month, iso.DAY.day, tzinfo=UTC)
         return [problem.what for problem in statement_problems(rows, self.profile, now)]
+
+
+def written(connector, *ids):
+    """Pay these ids in one new file and return the file's id."""
+    before = connector.kept.names()
+    for name in ids:
+        connector.pay(name)
+    connector.write()
+    [message_id] = connector.kept.names() - before
+    return message_id
+
+
+def shown(connector, file):
+    with connector.engine.begin() as connection:
+        return find_bank_file(connection, file)
+
+
+def publish(connector):
+    feed, stopped, events = JournalFeed(connector.engine), threading.Event(), []
+    stopped.set()
+    while batch := feed.wait(stopped, 256, 0):
+        feed.mark_published(batch, "message")
+        events += batch
+    return events
+
+
+class BankOfFiles:
+    """The connector as the payout worker sees it, without HTTP between them."""
+
+    def __init__(self, connector: Connector) -> None:
+        self._book = connector.book
+
+    def submit(self, instruction: TransferInstruction) -> TransferAnswer:
+        said = {
+            "end_to_end_id": instruction.end_to_end_id,
+            "amount": instruction.amount_minor,
+            "currency": instruction.currency,
+            "destination_id": instruction.destination_id,
+            "destination": dict(instruction.destination),
+            "from_account": instruction.from_account,
+        }
+        return _word(self._book.submit(TransferRequest.model_validate_json(json.dumps(said))).answer)
+
+    def find(self, end_to_end_id: str) -> TransferAnswer:
+        return _word(self._book.find(end_to_end_id))
+
+    def returns_after(self, _position: int, _limit: int) -> Sequence[ReturnedTransfer]:
+        return []
+
+
+def _word(answer: Answer) -> TransferAnswer:
+    return TransferAnswer(BankStatus(str(answer["state"])), None if answer["reason"] is None else "refused")

@@ -361,3 +361,11 @@ def _public_key(jwk: Mapping[str, str]) -> Ed25519PublicKey:
 
 def _has(data: Mapping[str, Any], wanted: Mapping[str, Any]) -> bool:
     return all(data.get(name) == value for name, value in wanted.items())
+
+
+def dispute_of(order):
+    return {"dispute_id": fresh("d"), "order_id": order["order_id"], "reason": "it never came"}
+
+
+def an_order():
+    return order_data(splits={"s": 10_000})

@@ -324,3 +324,9 @@ class Terminal:
 
     def close(self) -> None:
         self._folder.cleanup()
+
+
+def sql(system, statement, *values):
+    with psycopg.connect(system.environment["HOLDFAST_DATABASE_URL"], autocommit=True) as connection:
+        cursor = connection.execute(statement, values or None)
+        return cursor.fetchall() if cursor.description is not None else []

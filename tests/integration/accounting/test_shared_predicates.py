@@ -17,7 +17,7 @@ from accounting.reconciliation.suspense import (
     is_unmatched_or_booked_sql,
 )
 from ledger.states import RefundState, TransferState
-from tests.unit.test_architecture import sources, texts
+from tests.workflow_support.sources import sources, texts
 
 _STATES = ", ".join(f"('{state}')" for state in sorted({*TransferState, *RefundState}))
 

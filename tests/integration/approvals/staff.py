@@ -19,6 +19,7 @@ from tests.workflow_support.schemas import in_schema
 
 ROLES = ["support", "finance", "admin"]
 [_TWO_LOGINS] = [check for check in CHECKS if check.name == "two_logins_agreed"]
+KEY = "HOLDFAST_ENCRYPTION_KEY"
 
 
 class Terminal(StringIO):
@@ -100,3 +101,16 @@ class Staff:
         """Return the findings of the audit's `two_logins_agreed`."""
         found = f"SELECT example FROM ({_TWO_LOGINS.statement}) AS one WHERE broken IS NOT FALSE"
         return {row.example for row in self.harness.execute(in_schema(found))}
+
+
+def logged(staff, action):
+    query = "SELECT operator, subject FROM operator_actions WHERE action = :action ORDER BY action_id"
+    return [tuple(row) for row in staff.harness.execute(query, action=action)]
+
+
+def is_stored(staff, text):
+    return staff.harness.value(
+        "SELECT EXISTS (SELECT FROM proposals AS p WHERE strpos(p::text, :text) > 0)"
+        " OR EXISTS (SELECT FROM operator_actions AS a WHERE strpos(a::text, :text) > 0)",
+        text=text,
+    )

@@ -1,7 +1,7 @@
 """Reviewers without the encryption key see both names, and nothing keeps them."""
 
 from tests.integration.approvals.cases import World
-from tests.integration.approvals.test_without_the_key import KEY, is_stored, logged
+from tests.integration.approvals.staff import KEY, is_stored, logged
 from tests.integration.workers.payout.verification.verification_support import require
 from tests.workflow_support.events import DESTINATION
 

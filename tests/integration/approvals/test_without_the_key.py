@@ -8,10 +8,10 @@ import pytest
 from accounting.day_close.checks import Verdict
 from accounting.day_close.store import DayRecord, Kind, write_record
 from tests.integration.approvals.cases import World
+from tests.integration.approvals.staff import KEY, is_stored, logged
 from tests.workflow_support.events import DESTINATION
 from tests.workflow_support.harness import ENCRYPTION_KEY
 
-KEY = "HOLDFAST_ENCRYPTION_KEY"
 WHY = ("--why", "ticket 1")
 
 
@@ -20,19 +20,6 @@ def _no_key(staff, monkeypatch):
     """The `approvals` process of `staff` has read it already."""
     assert staff
     monkeypatch.delenv(KEY)
-
-
-def logged(staff, action):
-    query = "SELECT operator, subject FROM operator_actions WHERE action = :action ORDER BY action_id"
-    return [tuple(row) for row in staff.harness.execute(query, action=action)]
-
-
-def is_stored(staff, text):
-    return staff.harness.value(
-        "SELECT EXISTS (SELECT FROM proposals AS p WHERE strpos(p::text, :text) > 0)"
-        " OR EXISTS (SELECT FROM operator_actions AS a WHERE strpos(a::text, :text) > 0)",
-        text=text,
-    )
 
 
 def test_any_operator_gets_signed_evidence(staff, tmp_path):

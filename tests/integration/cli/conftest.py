@@ -1,9 +1,10 @@
 """The `holdfast` command on real services."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from io import StringIO
 
+import psycopg
 import pytest
 from sqlalchemy import Engine
 
@@ -11,6 +12,7 @@ from holdfast.cli import app as cli
 from infra.rabbitmq import declaring
 from tests.integration.cli.command_runs import Holdfast, Ran
 from tests.integration.cli.forgotten_transfers import ListingBank
+from tests.integration.cli.proven import ROLES, House, Team, approvals, runner
 from tests.integration.cli.terminal import Logins, Terminal
 from tests.workflow_support.events import SellersPlatform
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness
@@ -84,3 +86,34 @@ def bank(monkeypatch: pytest.MonkeyPatch) -> ListingBank:
     monkeypatch.setenv("HOLDFAST_BANK_URL", "http://127.0.0.1:9")
     monkeypatch.setattr(restore_reconciliation, "HttpBank", lambda *_given, **_named: bank)
     return bank
+
+
+@pytest.fixture
+def run(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Callable[..., Ran]:
+    return runner(monkeypatch, capsys)
+
+
+@pytest.fixture
+def house(staff: House, database_url: str) -> Iterator[House]:
+    """Run the process `approvals`, too."""
+    with approvals(database_url):
+        yield staff
+
+
+@pytest.fixture
+def staff(set_up: Holdfast, database_url: str, run: Callable[..., Ran]) -> Iterator[House]:
+    """Prove who acts."""
+    team = Team(database_url, run)
+    owner, ada, ben = team.owner(), team.login("ada"), team.login("ben")
+    for name in [row["operator"] for row in owner("operator", "list", "--json").json]:
+        owner("operator", "remove", name)
+    assert owner("topology", "apply").exit_code == 0
+    for person in (ada, ben):
+        added = owner("operator", "add", person.name, "--login", person.login, *ROLES)
+        assert added.exit_code == 0, added.err
+    contracted = owner("migrate", "--contract")
+    assert contracted.exit_code == 0, contracted.err
+    yield House(owner, ada, ben, team)
+    with psycopg.connect(database_url) as connection:
+        connection.execute("UPDATE operators SET removed_at = now() WHERE removed_at IS NULL")
+    team.dismiss()

@@ -2,6 +2,10 @@
 
 from dataclasses import dataclass
 
+from sqlalchemy import Connection, text
+
+from accounting.audit.run import CHECKS
+
 # Rows that are alike in every run: one of two splits that is held, and a seller's only hold, released.
 A_HELD = (
     "(SELECT hold_id FROM holds WHERE state = 'held' AND (seller_id, amount_minor) = ('s-2', 700) LIMIT 1)"
@@ -253,3 +257,13 @@ OF_THE_BOOKS: tuple[Corruption, ...] = (
         "SELECT 'postings'",
     ),
 )
+
+
+def violations(connection: Connection, *names: str) -> list[str]:
+    """Return the examples of the first of these checks that fails; of all checks without names."""
+    for check in CHECKS:
+        if check.name in names or not names:
+            statement = f"SELECT example FROM ({check.statement}) AS checked WHERE broken IS NOT FALSE"
+            if found := list(connection.scalars(text(statement))):
+                return found
+    return []

@@ -2,6 +2,7 @@
 
 import secrets
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -21,6 +22,8 @@ from infra.postgres.roles import role_name
 from infra.settings import load_settings
 from tests.integration.cli.command_runs import Ran
 from tests.workflow_support.harness import Harness, database_engine
+
+ROLES = ("--role", "support", "--role", "finance", "--role", "admin")
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,3 +122,30 @@ def two_authenticated_operators(harness: Harness) -> None:
         INSERT INTO operator_actions (operator, action, subject, reason, details, database_login, proposal_id)
         SELECT 'ada', 'shop_added', 'new', '', '{}', 'ada_login', proposal_id FROM proposal
     """)
+
+
+@dataclass(frozen=True, slots=True)
+class House:
+    """Two operators with all roles, the owner of the tables, and whoever else gets a login."""
+
+    owner: Person
+    ada: Person
+    ben: Person
+    team: Team
+
+
+def claim(shop: str, seller: str, amount: int, name: str) -> tuple[str, ...]:
+    named = ("--shop", shop, "--seller", seller, "--amount", str(amount), "--currency", "CNY", "--id", name)
+    return ("claim", "add", *named, "--why", "fraud")
+
+
+def wait_until_judged(url: str, proposal: int) -> str:
+    with psycopg.connect(url, autocommit=True) as connection:
+        for _ in range(3_000):
+            row = connection.execute(
+                "SELECT state FROM proposals WHERE proposal_id = %s", [proposal]
+            ).fetchone()
+            if row and row[0] != "given":
+                return str(row[0])
+            time.sleep(0.01)
+    raise AssertionError("nobody has judged it")

@@ -12,8 +12,8 @@ from holdfast.doctor.diagnosis import merge_by_name
 from holdfast.doctor.operators import check_operators
 from ledger.ids import derive_id
 from schemas.outgoing import FreezeReason, SellerFrozen
-from tests.integration.cli.test_authenticated_operators import claim, house, run, staff, wait_until_judged
-from tests.integration.cli.test_quarantine_decisions import a_message, record, rows
+from tests.integration.cli.proven import claim, wait_until_judged
+from tests.integration.cli.recorded_messages import a_message, record, rows
 from tests.workflow_support.events import DESTINATION, fresh
 from tests.workflow_support.harness import database_engine
 from workers.payout.pauses.store import find_frozen
@@ -21,7 +21,6 @@ from workers.payout.pauses.store import find_frozen
 # These tests register their own operators, and enforce logins themselves.
 pytestmark = pytest.mark.typed_names
 
-__all__ = ["house", "run", "staff"]
 
 WHY = ("--why", "ticket 1")
 

@@ -5,9 +5,7 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 from typing import Any
 
 import psycopg
@@ -15,60 +13,19 @@ import pytest
 from psycopg import errors
 
 from infra.failpoints import CRASH_EXIT_CODE
-from tests.integration.cli.command_runs import Holdfast, Ran, a_public_key
-from tests.integration.cli.proven import Person, Team, approvals, runner
+from tests.integration.cli.command_runs import a_public_key
+from tests.integration.cli.proven import (
+    ROLES,
+    House,
+    Person,
+    approvals,
+    claim,
+    wait_until_judged,
+)
 from tests.workflow_support.harness import Harness
 
 # These tests register their own operators, and enforce logins themselves.
 pytestmark = pytest.mark.typed_names
-
-ROLES = ("--role", "support", "--role", "finance", "--role", "admin")
-
-
-@dataclass(frozen=True, slots=True)
-class House:
-    """Two operators with all roles, the owner of the tables, and whoever else gets a login."""
-
-    owner: Person
-    ada: Person
-    ben: Person
-    team: Team
-
-
-@pytest.fixture
-def run(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Callable[..., Ran]:
-    return runner(monkeypatch, capsys)
-
-
-@pytest.fixture
-def house(staff: House, database_url: str) -> Iterator[House]:
-    """Run the process `approvals`, too."""
-    with approvals(database_url):
-        yield staff
-
-
-@pytest.fixture
-def staff(set_up: Holdfast, database_url: str, run: Callable[..., Ran]) -> Iterator[House]:
-    """Prove who acts."""
-    team = Team(database_url, run)
-    owner, ada, ben = team.owner(), team.login("ada"), team.login("ben")
-    for name in [row["operator"] for row in owner("operator", "list", "--json").json]:
-        owner("operator", "remove", name)
-    assert owner("topology", "apply").exit_code == 0
-    for person in (ada, ben):
-        added = owner("operator", "add", person.name, "--login", person.login, *ROLES)
-        assert added.exit_code == 0, added.err
-    contracted = owner("migrate", "--contract")
-    assert contracted.exit_code == 0, contracted.err
-    yield House(owner, ada, ben, team)
-    with psycopg.connect(database_url) as connection:
-        connection.execute("UPDATE operators SET removed_at = now() WHERE removed_at IS NULL")
-    team.dismiss()
-
-
-def claim(shop: str, seller: str, amount: int, name: str) -> tuple[str, ...]:
-    named = ("--shop", shop, "--seller", seller, "--amount", str(amount), "--currency", "CNY", "--id", name)
-    return ("claim", "add", *named, "--why", "fraud")
 
 
 def waiting(person: Person, command: str) -> list[dict[str, Any]]:
@@ -182,18 +139,6 @@ def test_a_guard_is_not_passed_by_saying_the_same_in_another_shape(house: House)
         assert wait_until_judged(house.ada.url, row[0]) in {"refused", "proposed"}, content
     with psycopg.connect(house.owner.url) as connection:
         assert connection.execute("SELECT production FROM deployment").fetchone() == (True,)
-
-
-def wait_until_judged(url: str, proposal: int) -> str:
-    with psycopg.connect(url, autocommit=True) as connection:
-        for _ in range(3_000):
-            row = connection.execute(
-                "SELECT state FROM proposals WHERE proposal_id = %s", [proposal]
-            ).fetchone()
-            if row and row[0] != "given":
-                return str(row[0])
-            time.sleep(0.01)
-    raise AssertionError("nobody has judged it")
 
 
 def test_in_production_only_raising_a_limit_needs_an_approver(house: House, harness: Harness) -> None:

@@ -8,10 +8,10 @@ import pytest
 from banks.iso20022.profile import read_profile
 from banks.iso20022.statements.feed import JournalFeed
 from holdfast.sandbox.bank_accounts import find_commands
-from tests.integration.cli.test_reconciling import BankOfFiles, broker_url, reconciled
+from tests.integration.cli.client_accounts import broker_url, reconciled
 from tests.workflow_support.days import today
 from tests.workflow_support.events import an_event, fresh, order_data, order_paid
-from tests.workflow_support.iso_connector import PROFILE, Connector
+from tests.workflow_support.iso_connector import PROFILE, BankOfFiles, Connector
 from tests.workflow_support.iso_files import DAY, OURS
 from tests.workflow_support.statement_files import block, camt053, camt054, entry, tag, tx
 

@@ -1,6 +1,6 @@
 """`holdfast refund cancel`, `provider overcharges` and `provider correct`."""
 
-from tests.integration.cli.test_safeguarding import BY_TWO
+from tests.integration.cli.client_accounts import BY_TWO
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import refund_requested
 from tests.workflow_support.harness import unfinalized

@@ -9,7 +9,7 @@ from accounting.actions.context import Request, Session
 from accounting.actions.errors import ApprovalRequired, CommandFailed
 from accounting.operators.commands import SetApprovalLimit
 from infra.settings import Settings
-from tests.integration.cli.test_quarantine_decisions import a_message, record
+from tests.integration.cli.recorded_messages import a_message, record
 from tests.workflow_support.commands import execute
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.quarantine.commands import DiscardMessages, ReplayMessages

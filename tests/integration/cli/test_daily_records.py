@@ -17,8 +17,8 @@ from accounting.day_close.store import DayRecord, Kind
 from accounting.reconciliation import store as reconciliation
 from infra.postgres.roles import role_name
 from infra.settings import PausePayoutsOn
+from tests.integration.cli.client_accounts import DAYS_LATER, a_day_passes, an_account, relay_looks
 from tests.integration.cli.command_runs import Holdfast
-from tests.integration.cli.test_safeguarding import an_account
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.days import today, yesterday
 from tests.workflow_support.events import (
@@ -36,33 +36,7 @@ from tests.workflow_support.harness import Harness
 from workers.payment.statement_entries.store import close_statements
 from workers.relay.days import Days, must_pause
 
-# Only days that have ended are recorded: the relay looks as if it were days later.
-_DAYS_LATER = -10 * 86_400.0
 WHY = ("--why", "paid in")
-
-
-def a_day_passes(
-    harness: Harness, account: str, day: date, opening: int, *amounts: int, currency: str
-) -> int:
-    """Have a bank tell a day's lines, what it takes as charges, and its statement; return what is left."""
-    emitted = {"account": account, "statement_id": fresh("st"), "booked_at": f"{day}T12:00:00Z"}
-    for amount in amounts:
-        line = credit_data(order_data(splits={"s-1": abs(amount)}, currency=currency), **emitted)
-        if amount > 0:
-            harness.send_bank_events(bank_credited(line))
-        else:
-            harness.send_bank_events(
-                bank_debited(line | {"bank_reference": "", "reason": "fee", "kind": "charge"})
-            )
-    closed = statement_data(account, str(day), opening, *amounts, currency=currency)
-    harness.send_bank_events(statement_closed(closed | {"statement_id": emitted["statement_id"]}))
-    return opening + sum(amounts)
-
-
-def relay_looks(harness: Harness, pause_on: PausePayoutsOn = PausePayoutsOn.SHORTFALL) -> None:
-    with harness.engine.begin() as connection:
-        close_statements(connection)
-    Days(harness.engine, pause_on, settled_seconds=_DAYS_LATER).record()
 
 
 def recorded(holdfast: Holdfast, command: str, *more: str) -> list[Any]:
@@ -295,7 +269,7 @@ def test_a_relay_records_and_pauses_with_its_own_rights_alone(
         close_statements(connection)
     url = "postgresql+psycopg://" + database_url.split("://", 1)[1]
     engine = create_engine(url, connect_args={"options": f"-c role={role_name('relay')}"})
-    Days(engine, PausePayoutsOn.SHORTFALL, settled_seconds=_DAYS_LATER).record()
+    Days(engine, PausePayoutsOn.SHORTFALL, settled_seconds=DAYS_LATER).record()
     engine.dispose()
     assert [one["verdict"] for one in recorded(set_up, "reconcile", "--account", account)] == ["ok"]
     assert len(pauses(set_up)) == 1

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 from sqlalchemy import Connection, Engine, text
 
-from accounting.audit.run import CHECKS
 from accounting.journal.safeguard_log import SAFEGUARDS
 from infra.postgres.tables import metadata
+from tests.integration.cli.corruptions import violations
 from tests.integration.cli.rich_history import history
 
 __all__ = ["history"]
@@ -126,16 +126,6 @@ def corrupt(connection: Connection, table: str, kind: str) -> None:
         "insertion": f"INSERT INTO {table} OVERRIDING SYSTEM VALUE SELECT * FROM copied",
     }[kind]
     assert connection.exec_driver_sql(statement).rowcount == 1
-
-
-def violations(connection: Connection, *names: str) -> list[str]:
-    """Return the examples of the first of these checks that fails; of all checks without names."""
-    for check in CHECKS:
-        if check.name in names or not names:
-            statement = f"SELECT example FROM ({check.statement}) AS checked WHERE broken IS NOT FALSE"
-            if found := list(connection.scalars(text(statement))):
-                return found
-    return []
 
 
 def test_the_history_passes(history: Engine) -> None:

@@ -1,6 +1,7 @@
 """Carts of A 60.00 and B 40.00 with 10 % commission, paid in Stripe's reports that the connector reads."""
 
-from tests.integration.cli.test_a_month_of_card_payments import STRIPE, bank, environment, stripe_report
+from tests.integration.banks.iso20022.connector_process import environment
+from tests.integration.cli.connected_bank import STRIPE, bank, stripe_report
 from tests.workflow_support.books import balance
 from tests.workflow_support.cards import CardShop, audit_findings
 from tests.workflow_support.events import refund_requested

@@ -5,13 +5,11 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from tests.integration.cli.command_runs import Holdfast, Ran, books_are_right
-from tests.integration.workers.payout.transfers.test_entries_confirm_transfers import line
+from tests.integration.workers.payout.transfers.transfer_entries import BY_TWO, line
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.books import balance, find_violations
 from tests.workflow_support.events import bank_credited, fresh
 from tests.workflow_support.harness import Harness
-
-BY_TWO = ("--why", "the bank's letter", "--operator", "ada", "--second-operator", "grace", "--json")
 
 
 class Payout:

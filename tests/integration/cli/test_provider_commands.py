@@ -1,6 +1,6 @@
 """`holdfast provider` and `holdfast shop deposit`, with reconciliation and safeguarding after each step."""
 
-from tests.integration.cli.test_safeguarding import BY_TWO, an_account, safeguarded
+from tests.integration.cli.client_accounts import BY_TWO, an_account, safeguarded
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.days import today
 from tests.workflow_support.events import fresh, refund_requested, statement_closed, statement_data

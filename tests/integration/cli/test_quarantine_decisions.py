@@ -1,56 +1,21 @@
 """Operators inspect, replay or discard quarantined messages; each action is recorded."""
 
-from collections.abc import Callable, Sequence
-from datetime import UTC, datetime
-from typing import Any
+from collections.abc import Callable
 
 import pytest
 from sqlalchemy import Engine, text
 
-from infra.messaging.recorded_messages import RecordedMessage, record_messages
 from infra.rabbitmq import declaring
 from tests.integration.cli.broker_access import take_all
 from tests.integration.cli.command_runs import Holdfast
+from tests.integration.cli.recorded_messages import HEADERS, a_message, record, rows
 from tests.workflow_support.events import fresh
 from tests.workflow_support.harness import DAY_SECONDS
-
-HEADERS = {"webhook-id": "e-1", "webhook-timestamp": "1", "webhook-signature": "v1a,AAAA"}
 
 
 @pytest.fixture(scope="module", autouse=True)
 def _topology(broker_url: str) -> None:
     declaring.apply(broker_url, DAY_SECONDS)
-
-
-def a_message(**changes: Any) -> RecordedMessage:
-    values: dict[str, Any] = {
-        "kind": "quarantine",
-        "queue": "payment.intake",
-        "exchange": "",
-        "routing_key": "order.paid",
-        "body": fresh("body").encode(),
-        "reason": fresh("reason"),
-        "detail": "no signature matches an active key",
-        "content_type": "application/cloudevents+json",
-        "headers": dict(HEADERS),
-    }
-    return RecordedMessage(**values | changes)
-
-
-def record(engine: Engine, *messages: RecordedMessage) -> None:
-    with engine.begin() as connection:
-        record_messages(connection, messages, now=datetime.now(UTC))
-
-
-def rows(engine: Engine, reason: str) -> Sequence[Any]:
-    with engine.connect() as connection:
-        return connection.execute(
-            text("""
-                SELECT record_id, state, times_seen, closed_at IS NOT NULL AS closed FROM recorded_messages
-                WHERE reason = :reason ORDER BY record_id
-            """),
-            {"reason": reason},
-        ).all()
 
 
 def actions(engine: Engine, why: str) -> list[tuple[str, str, str]]:

@@ -1,8 +1,7 @@
 """Reconcile the bank's closed statements with the ledger's cash, account by account."""
 
-import json
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import closing
 from datetime import date
 from pathlib import Path
@@ -12,15 +11,14 @@ import pytest
 from sqlalchemy import Engine
 
 from accounting.reconciliation.store import find_operating_accounts
-from banks.interface import Answer
 from banks.iso20022.calendar_store import save_calendar
 from banks.iso20022.calendars import StatementCalendar
 from banks.iso20022.profile import Profile, read_profile
 from banks.iso20022.statements.feed import JournalFeed
-from banks.wire import TransferRequest
 from holdfast.sandbox.bank_accounts import find_commands
 from holdfast.sandbox.demo.mock_bank import MockBank
 from ledger.references import comparable
+from tests.integration.cli.client_accounts import broker_url, reconciled
 from tests.integration.cli.command_runs import Holdfast, books_are_right
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.days import today, yesterday
@@ -37,18 +35,13 @@ from tests.workflow_support.events import (
     statement_data,
 )
 from tests.workflow_support.harness import Harness
-from tests.workflow_support.iso_connector import PROFILE, Connector
+from tests.workflow_support.iso_connector import PROFILE, BankOfFiles, Connector
 from tests.workflow_support.iso_files import OURS
 from workers.payout.bank import Bank
-from workers.payout.instructions import BankStatus, ReturnedTransfer, TransferAnswer, TransferInstruction
 from workers.query.day_close import reconcile_accounts
 from workers.query.tasks import Overdue, TaskKind, find_cases
 
-
-@pytest.fixture
-def broker_url() -> str:
-    """No command here asks a broker, so none is started."""
-    return "amqp://nobody@127.0.0.1/"
+__all__ = ["broker_url"]
 
 
 @pytest.fixture
@@ -60,12 +53,6 @@ def account(set_up: Holdfast, harness: Harness) -> str:
     assert set_up.approved("bank", "account", "add", "sim", account, *terms).exit_code == 0
     assert set_up("bank", "account", "payouts", "sim", account).exit_code == 0
     return account
-
-
-def reconciled(holdfast: Holdfast, account: str, *more: str, exit_code: int = 0) -> Any:
-    ran = holdfast("reconcile", "--account", account, "--json", *more)
-    assert ran.exit_code == exit_code, ran.out + ran.err
-    return ran.json
 
 
 def test_outgoing_and_incoming_money_is_on_the_account_the_bank_names(
@@ -198,34 +185,6 @@ def test_cash_from_before_an_account_was_registered_is_in_transit_to_it(
     found = reconciled(set_up, account)
     assert (found["ledger"], found["ok"]) == (0, True)
     assert found["in_transit"] == [{"what": "credit", "amount": 10_000, "id": line["statement_line"]}]
-
-
-class BankOfFiles:
-    """The connector as the payout worker sees it, without HTTP between them."""
-
-    def __init__(self, connector: Connector) -> None:
-        self._book = connector.book
-
-    def submit(self, instruction: TransferInstruction) -> TransferAnswer:
-        said = {
-            "end_to_end_id": instruction.end_to_end_id,
-            "amount": instruction.amount_minor,
-            "currency": instruction.currency,
-            "destination_id": instruction.destination_id,
-            "destination": dict(instruction.destination),
-            "from_account": instruction.from_account,
-        }
-        return _word(self._book.submit(TransferRequest.model_validate_json(json.dumps(said))).answer)
-
-    def find(self, end_to_end_id: str) -> TransferAnswer:
-        return _word(self._book.find(end_to_end_id))
-
-    def returns_after(self, _position: int, _limit: int) -> Sequence[ReturnedTransfer]:
-        return []
-
-
-def _word(answer: Answer) -> TransferAnswer:
-    return TransferAnswer(BankStatus(str(answer["state"])), None if answer["reason"] is None else "refused")
 
 
 def test_an_order_goes_from_credit_to_payout_at_a_bank_that_nobody_here_wrote(

@@ -1,7 +1,7 @@
 """After a restore, only refunds that the bank accepted are expected in its list of transfers."""
 
-from tests.integration.cli.test_combined_credits import Order
-from tests.integration.workers.escrow.clawbacks.test_partial_debits import comes_again, paid_order, taken
+from tests.integration.cli.order_in_parts import Order
+from tests.integration.workers.escrow.disputes.dispute_support import comes_again, paid_order, taken
 from tests.workflow_support.banks import REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import refund_requested

@@ -3,8 +3,7 @@
 import pytest
 
 from tests.integration.cli.command_runs import books_are_right
-from tests.integration.cli.test_partial_payout_returns import BY_TWO
-from tests.integration.workers.payout.transfers.test_entries_confirm_transfers import line
+from tests.integration.workers.payout.transfers.transfer_entries import BY_TWO, line
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.books import balance, find_violations
 from tests.workflow_support.events import bank_credited

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
+from tests.integration.cli.client_accounts import BY_TWO, an_account, safeguarded
 from tests.integration.cli.command_runs import Holdfast
 from tests.integration.cli.requirement_in_full import assert_equal_on_each_day
 from tests.workflow_support.banks import PENDING, SETTLED, ScriptedBank
@@ -22,24 +23,6 @@ from tests.workflow_support.events import (
 from tests.workflow_support.harness import Harness
 from workers.payment.orders import handlers as orders
 from workers.payment.statement_entries import handlers as statement_entries
-
-BY_TWO = ("--why", "as the statement says", "--operator", "ada", "--second-operator", "grace")
-
-
-def an_account(holdfast: Holdfast, harness: Harness, currency: str, *more: str) -> str:
-    """Register an account for clients' money; each test has a currency of its own."""
-    harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
-    account = fresh("ACC")
-    terms = ("--currency", currency, "--purpose", "clients", *more)
-    assert holdfast.approved("bank", "account", "add", "sim", account, *terms).exit_code == 0
-    return account
-
-
-def safeguarded(holdfast: Holdfast, currency: str, *more: str) -> Any:
-    ran = holdfast("safeguarding", "--json", *more)
-    found = ran.json if isinstance(ran.json, list) else [ran.json]
-    assert ran.exit_code == (0 if all(one["ok"] for one in found) else 1), ran.err
-    return next(one for one in found if one["currency"] == currency)
 
 
 def test_money_in_every_state_adds_up_to_what_is_there(

@@ -8,8 +8,8 @@ import pytest
 from accounting.actions.errors import CommandFailed
 from accounting.actions.store import Action, record_actions
 from infra.failpoints import CRASH_EXIT_CODE
+from tests.integration.cli.client_accounts import an_account, safeguarded
 from tests.integration.cli.command_runs import books_are_right
-from tests.integration.cli.test_safeguarding import an_account, safeguarded
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.child_processes import start_process, wait_until

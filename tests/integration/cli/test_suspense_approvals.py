@@ -3,7 +3,6 @@
 import pytest
 
 from tests.integration.cli.forgotten_transfers import forgotten_payout
-from tests.integration.cli.test_authenticated_operators import house, run, staff
 from tests.workflow_support.events import (
     bank_credited,
     bank_debited,
@@ -16,8 +15,6 @@ from tests.workflow_support.events import (
 
 # These tests register their own operators, and enforce logins themselves.
 pytestmark = pytest.mark.typed_names
-
-__all__ = ["house", "run", "staff"]
 
 
 def approved(house, *arguments):

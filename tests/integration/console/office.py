@@ -1,5 +1,6 @@
 """A running console with its database, three operators and the `approvals` process."""
 
+import csv
 import html
 import re
 import secrets
@@ -7,6 +8,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
+from io import StringIO
 
 import httpx
 import psycopg
@@ -201,3 +203,9 @@ def pages_of(books):
         "shop": "/shop?id=lantern",
         "reports": "/reports",
     }
+
+
+def download(browser, path):
+    response = browser.get(path)
+    assert response.headers["content-type"].startswith("text/csv"), text_of(response)
+    return [*csv.DictReader(StringIO(response.content.decode("utf-8-sig")))]

@@ -1,12 +1,10 @@
 """The console's lists, a shop's page, and the reports, against the database and the command line."""
 
-import csv
 import html
 import re
 from collections import Counter
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
-from io import StringIO
 
 import httpx
 import pytest
@@ -15,7 +13,7 @@ from holdfast.console import downloads
 from holdfast.console.formats import number
 from holdfast.console.pages import lists, reports
 from tests.integration.console.books import SHOP, an_order
-from tests.integration.console.office import text_of
+from tests.integration.console.office import download, text_of
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.events import dispute_opened, order_paid
 from workers.query.exports import Export
@@ -32,12 +30,6 @@ def other_shop(office):
     order = an_order("o-1000", {FORMULA: 1_234}, bank_reference="OTHER-1")
     office.harness.send_orders(order_paid("other", order))
     office.harness.send_buyer_requests(dispute_opened("other", order, dispute_id="d-2", reason=COMPLAINT))
-
-
-def download(browser, path):
-    response = browser.get(path)
-    assert response.headers["content-type"].startswith("text/csv"), text_of(response)
-    return [*csv.DictReader(StringIO(response.content.decode("utf-8-sig")))]
 
 
 def file_name(browser, path):

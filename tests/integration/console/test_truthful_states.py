@@ -4,8 +4,7 @@ import re
 
 import pytest
 
-from tests.integration.console.office import text_of
-from tests.integration.console.test_lists_and_reports import download
+from tests.integration.console.office import download, text_of
 from tests.workflow_support.banks import REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute

@@ -43,7 +43,7 @@ from infra.postgres.revisions import deferred_contractions
 from infra.rabbitmq.amqp import connect
 from infra.rabbitmq.management import ManagementApi, ManagementUnavailable
 from infra.rabbitmq.topology import MAX_MESSAGE_BYTES
-from tests.integration.deploy.install_page import commands_under
+from tests.integration.deploy.install_page import PROFILE, commands_under
 from tests.integration.deploy.plain_servers import HOST, PlainServers
 from tests.integration.infra.tls.throwaway_ca import ThrowawayCa
 from tests.workflow_support import iso_files, outsider
@@ -53,22 +53,6 @@ from tests.workflow_support.system import Process
 
 PASSWORDS = {"ada": "ada's own pass phrase", "ben": "ben's own pass phrase"}
 BIN = Path(sys.executable).parent
-PROFILE = f"""
-[bank]
-id = "hausbank"
-time_zone = "UTC"
-[[accounts]]
-id = "{iso_files.OURS}"
-currency = "EUR"
-holder = "The House"
-[payments]
-initiating_party = "The House"
-every_seconds = 1
-[statements]
-every_business_day = false
-[folders]
-settle_seconds = 0
-"""
 
 
 @pytest.fixture(scope="module")

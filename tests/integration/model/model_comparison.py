@@ -1,5 +1,6 @@
 """Run the real handlers beside the reference ledger: the harness, its bank, timers and step helpers."""
 
+import os
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -31,6 +32,10 @@ PICK = st.integers(0, 10**6)
 KEPT = {"chain_progress", "deployment", "holdfast_keys", "seal"}
 
 Method = TypeVar("Method", bound=Callable[..., None])
+EXAMPLES = int(os.environ.get("HOLDFAST_MODEL_EXAMPLES", "15"))
+STEPS = int(os.environ.get("HOLDFAST_MODEL_STEPS", "25"))
+SEED = int(os.environ.get("HOLDFAST_MODEL_SEED", "1"))
+IS_LONG_RUN = "HOLDFAST_MODEL_EXAMPLES" in os.environ
 
 
 @dataclass(frozen=True, slots=True)

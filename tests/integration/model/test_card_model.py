@@ -9,8 +9,17 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from accounting.actions.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
-from tests.integration.model.model_comparison import AMOUNTS, PICK, forget_everything, step, steps_of
-from tests.integration.model.test_workflow_model import EXAMPLES, IS_LONG_RUN, SEED, STEPS
+from tests.integration.model.model_comparison import (
+    AMOUNTS,
+    EXAMPLES,
+    IS_LONG_RUN,
+    PICK,
+    SEED,
+    STEPS,
+    forget_everything,
+    step,
+    steps_of,
+)
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cached_plans import run_audit_with_cached_plans
 from tests.workflow_support.cards import CardShop, audit_findings, line, parts_of, provider_settled

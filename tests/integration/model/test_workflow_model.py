@@ -1,6 +1,5 @@
 """Model-based test of the whole workflow; `make model` runs it longer and with a new seed."""
 
-import os
 from collections.abc import Iterator
 from typing import Any
 
@@ -10,17 +9,12 @@ from hypothesis.stateful import run_state_machine_as_test
 from msgspec.structs import replace
 from sqlalchemy import Engine
 
-from tests.integration.model.model_comparison import PERIOD_SECONDS
+from tests.integration.model.model_comparison import EXAMPLES, IS_LONG_RUN, PERIOD_SECONDS, SEED, STEPS
 from tests.integration.model.workflow_machine import Workflow
 from tests.workflow_support.harness import database_engine
 from tests.workflow_support.stepped_clock import SteppedClock, stepped_clock
 from workers.escrow.holds import handlers
 from workers.escrow.holds.release_conditions import Hold, Release, ReleaseDecision, decide_release
-
-EXAMPLES = int(os.environ.get("HOLDFAST_MODEL_EXAMPLES", "15"))
-STEPS = int(os.environ.get("HOLDFAST_MODEL_STEPS", "25"))
-SEED = int(os.environ.get("HOLDFAST_MODEL_SEED", "1"))
-IS_LONG_RUN = "HOLDFAST_MODEL_EXAMPLES" in os.environ
 
 
 @pytest.fixture(scope="module")

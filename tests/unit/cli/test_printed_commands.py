@@ -4,7 +4,7 @@ import ast
 import re
 
 from tests.unit.docs.test_commands_in_docs import problem_of
-from tests.unit.test_architecture import sources
+from tests.workflow_support.sources import sources
 
 _QUOTED = re.compile(r"`(holdfast [^`]+)`")
 _VALUE = "\0"

@@ -14,8 +14,10 @@ from holdfast.launcher.catalogue import BY_NAME, python_command
 from holdfast.launcher.fork_server import ForkServer, can_fork
 from holdfast.launcher.process_records import record_of
 from holdfast.launcher.supervisor import Plan
-from tests.unit.sandbox.test_supervise import pid_of, supervise  # noqa: F401 - a fixture
+from tests.unit.sandbox.supervisors import pid_of, supervise
 from tests.workflow_support.child_processes import wait_until
+
+__all__ = ["supervise"]
 
 LIBRARY = """
 import os
@@ -66,7 +68,7 @@ def report_of(plan, name):
     return json.loads(Path(plan.variables[name]["REPORT"]).read_text())
 
 
-def test_processes_share_imports_and_only_their_own_settings(plan, supervise):  # noqa: F811
+def test_processes_share_imports_and_only_their_own_settings(plan, supervise):
     running = supervise(plan)
     pid = pid_of(running.wait_ready("first.1", "second.1"), "second.1")
     first, second = report_of(plan, "first"), report_of(plan, "second")
@@ -83,7 +85,7 @@ def test_processes_share_imports_and_only_their_own_settings(plan, supervise):  
     assert running.folders.instance_log("second.1").read_text() == "ended\n"
 
 
-def test_a_restart_loads_new_code(plan, supervise, tmp_path):  # noqa: F811
+def test_a_restart_loads_new_code(plan, supervise, tmp_path):
     running = supervise(plan)
     pid = pid_of(running.wait_ready("first.1", "second.1"), "first.1")
     (tmp_path / "library.py").write_text(LIBRARY.format(version=22))
@@ -92,7 +94,7 @@ def test_a_restart_loads_new_code(plan, supervise, tmp_path):  # noqa: F811
     assert [report_of(plan, name)["version"] for name in ("first", "second")] == [22, 1]
 
 
-def test_a_module_that_cannot_be_imported_stops_no_other(plan, supervise, tmp_path):  # noqa: F811
+def test_a_module_that_cannot_be_imported_stops_no_other(plan, supervise, tmp_path):
     (tmp_path / "first.py").write_text("import missing_library")
     running = supervise(plan)
     running.wait(lambda states: states and states["second.1"]["state"] == "ready")

@@ -5,7 +5,7 @@ import sys
 from datetime import timedelta
 
 from banks.keys import make_signing_key
-from tests.integration.banks.iso20022.test_connector_process import START_SECONDS, environment, take
+from tests.integration.banks.iso20022.connector_process import START_SECONDS, environment, take
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.books import balance, find_violations
 from tests.workflow_support.cards import CardShop, provider_settled

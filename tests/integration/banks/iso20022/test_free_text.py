@@ -3,9 +3,8 @@
 import pytest
 from structlog.testing import capture_logs
 
-from tests.integration.banks.iso20022.test_payment_statuses import shown, written
 from tests.workflow_support import iso_files as iso
-from tests.workflow_support.iso_connector import TABLES
+from tests.workflow_support.iso_connector import TABLES, shown, written
 from tests.workflow_support.statement_files import entry, statement, tag, tx
 
 TEXT = "Otto Fern DE89370400440532013000"

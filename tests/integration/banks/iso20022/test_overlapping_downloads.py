@@ -1,14 +1,11 @@
 """Entries without a bank id on a real journal: counted across files, and unchanged by an upgrade."""
 
-import json
 from collections import Counter
 from operator import itemgetter
-from pathlib import Path
 
 import pytest
 
-from banks.iso20022.payments import store
-from tests.integration.banks.iso20022.release_0_3 import FILES, PAYOUT, credit, page
+from tests.integration.banks.iso20022.release_0_3 import FILES, credit, page
 from tests.workflow_support.downloads import Scenario, cut
 from tests.workflow_support.iso_files import DAY
 from tests.workflow_support.statement_files import entry, mt940, statement, tx
@@ -127,22 +124,6 @@ def test_growing_intraday_reports_book_their_booked_entries_once(bank):
 
 
 # --- release 0.3.1 ---
-
-
-@pytest.fixture
-def released(bank):
-    """The journal and folders as release 0.3.1 left them, after the upgrade; returns the journal's lines."""
-    journal = json.loads(Path(__file__).with_name("release_0_3.json").read_text())
-    bank.pay(PAYOUT, 2500)
-    bank.write()
-    with bank.engine.begin() as connection:
-        for table, rows in journal.items():
-            store.insert_rows(connection, table, rows, returning="1")
-    for name, content in FILES.items():
-        (bank.profile.folders.done / name).write_bytes(content)
-    (bank.profile.folders.kept / ".read-by-0.3.json").unlink()
-    bank.configure('book_by = "mt940"\nmt940_encoding = "cp1250"')
-    return [row["data"] for row in journal["lines"]]
 
 
 @pytest.mark.parametrize("has_files", [True, False], ids=["done kept", "done emptied"])

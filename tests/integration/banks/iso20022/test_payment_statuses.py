@@ -5,25 +5,10 @@ from datetime import UTC, datetime
 import pytest
 from prometheus_client import REGISTRY
 
-from banks.iso20022.payments.file_store import find_bank_file
 from banks.iso20022.watch import report_problems
 from tests.workflow_support import iso_files as iso
+from tests.workflow_support.iso_connector import shown, written
 from workers.query.bank_trail import find_files
-
-
-def written(connector, *ids):
-    """Pay these ids in one new file and return the file's id."""
-    before = connector.kept.names()
-    for name in ids:
-        connector.pay(name)
-    connector.write()
-    [message_id] = connector.kept.names() - before
-    return message_id
-
-
-def shown(connector, file):
-    with connector.engine.begin() as connection:
-        return find_bank_file(connection, file)
 
 
 def gauge(connector, name):

@@ -1,23 +1,12 @@
 """The connector turns a provider's report into events once, whatever is repeated or interrupted."""
 
-import threading
-
 import pytest
 
 from banks.iso20022.payments.file_store import find_bank_file
-from banks.iso20022.statements.feed import JournalFeed
 from infra import failpoints
 from tests.workflow_support.harness import unfinalized
+from tests.workflow_support.iso_connector import publish
 from tests.workflow_support.provider_reports import GENERIC, STRIPE, payments
-
-
-def publish(connector):
-    feed, stopped, events = JournalFeed(connector.engine), threading.Event(), []
-    stopped.set()
-    while batch := feed.wait(stopped, 256, 0):
-        feed.mark_published(batch, "message")
-        events += batch
-    return events
 
 
 def listed(connector, name):

@@ -1,8 +1,8 @@
 """A provider's CSV goes through the connector's events and one bank credit to funded orders."""
 
-from tests.integration.banks.iso20022.test_provider_reports_are_published import publish
 from tests.workflow_support.cards import CardShop, line, provider_settled
 from tests.workflow_support.events import bank_credited, bank_debited
+from tests.workflow_support.iso_connector import publish
 from tests.workflow_support.iso_files import BUYERS, Entry, statement
 from tests.workflow_support.provider_reports import generic
 

@@ -9,7 +9,6 @@ from accounting.retention.personal_data import blank_bank_texts
 from banks.iso20022 import retention_store
 from banks.iso20022.statements.feed import JournalFeed
 from tests.integration.banks.iso20022.release_0_3 import FILES, credit, page
-from tests.integration.banks.iso20022.test_overlapping_downloads import released
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.banks import NO_ANSWER, REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.commands import execute
@@ -25,8 +24,6 @@ from tests.workflow_support.events import (
 from tests.workflow_support.statement_files import entry, statement, tx
 from workers.payment.statement_entries.commands import SplitCredit
 from workers.query.proposal_records import read_records
-
-__all__ = ["released"]
 
 A = "ACME-100001"
 

@@ -6,18 +6,23 @@ import secrets
 import time
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 
+import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from sqlalchemy import Engine, text
 
 from infra.crypto.encryption import Vault
 from infra.crypto.signatures import Scheme, sign_v1, sign_v1a
-from infra.keys.senders import add_sender_key
+from infra.keys.senders import KeyStore, add_sender_key
 from infra.messaging.ingress import Ingress
+from infra.postgres.clock import DatabaseClock
 from infra.rabbitmq import topology
 from infra.rabbitmq.messages import Delivery
+from workers.ordering.messages import earliest_arrivals
 
 VAULT = Vault(base64.b64encode(bytes(range(32))).decode())
+HOUR = 3_600
 
 
 @dataclass
@@ -90,4 +95,18 @@ def order_from(
         content_type="application/cloudevents+json",
         headers=sign_v1(key, *signed) if isinstance(key, bytes) else sign_v1a(key, *signed),
         attempt=attempt,
+    )
+
+
+@pytest.fixture
+def ingress(engine):
+    """It only authenticates, so it needs no publisher."""
+    return Ingress(
+        KeyStore(engine, VAULT, cache_seconds=0),
+        None,
+        now=DatabaseClock(engine, max_offset_seconds=30).now,
+        max_age_seconds=24 * HOUR,
+        max_ahead_seconds=300,
+        publish_timeout_seconds=1,
+        earliest_arrivals=partial(earliest_arrivals, engine),
     )

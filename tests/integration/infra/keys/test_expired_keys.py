@@ -1,7 +1,5 @@
 """A key that expired, and was not revoked, verifies the messages that may have arrived before its expiry."""
 
-from functools import partial
-
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from msgspec.structs import replace
@@ -9,15 +7,12 @@ from sqlalchemy import text
 
 from accounting.audit.inbox_signatures import prove_inbox
 from accounting.journal.unit_of_work import Transactions
-from infra.keys.senders import KeyStore
-from infra.messaging.ingress import Ingress
-from infra.postgres.clock import DatabaseClock
-from tests.integration.infra.keys.gates import VAULT, Gate, order_from
-from workers.ordering.messages import earliest_arrivals, keep_pending
+from tests.integration.infra.keys.gates import HOUR, Gate, ingress, order_from
+from workers.ordering.messages import keep_pending
 from workers.ordering.store import find_awaited_queues
 from workers.payment.orders.handlers import receive_orders
 
-HOUR = 3_600
+__all__ = ["ingress"]
 
 
 def sql(engine, statement, **values):
@@ -29,20 +24,6 @@ def processed_until(engine, hours_ago):
     sql(engine, "DELETE FROM queue_progress")
     statement = "INSERT INTO queue_progress VALUES ('payment.intake', now() - :hours * interval '1 hour')"
     sql(engine, statement, hours=hours_ago)
-
-
-@pytest.fixture
-def ingress(engine):
-    """It only authenticates, so it needs no publisher."""
-    return Ingress(
-        KeyStore(engine, VAULT, cache_seconds=0),
-        None,
-        now=DatabaseClock(engine, max_offset_seconds=30).now,
-        max_age_seconds=24 * HOUR,
-        max_ahead_seconds=300,
-        publish_timeout_seconds=1,
-        earliest_arrivals=partial(earliest_arrivals, engine),
-    )
 
 
 @pytest.fixture

@@ -1,6 +1,6 @@
 """Fees per split, periods that start at delivery, refunds after release, and cancelled orders."""
 
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from types import SimpleNamespace
 
 import pytest
@@ -10,7 +10,6 @@ from sqlalchemy.exc import IntegrityError
 
 from accounting.actions.errors import CommandFailed
 from accounting.actions.store import Action, record_actions
-from accounting.audit.invariants import effects, evidence, orders, protection, refunds, witnesses
 from accounting.journal.platform_balance import find_platform_balance
 from accounting.safeguarding.store import read_requirement
 from infra.rabbitmq.delay_lanes import MAX_DELAY_MS
@@ -30,7 +29,18 @@ from tests.integration.workers.escrow.disputes.dispute_support import (
     the,
     types,
 )
-from tests.workflow_support.books import balance
+from tests.integration.workers.escrow.lifecycle_support import (
+    a_shop,
+    available,
+    change_terms,
+    clock,
+    engine,
+    noticed_by,
+    now,
+    passes,
+    release_at,
+    timeline,
+)
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     bank_credited,
@@ -44,61 +54,18 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from tests.workflow_support.harness import DAY_SECONDS as DAY
-from tests.workflow_support.harness import database_engine, unfinalized
+from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.races import while_paused
-from tests.workflow_support.stepped_clock import stepped_clock
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.escrow.disputes.commands import LostRefund, adopt_refund
 from workers.escrow.disputes.handlers import receive_recourse
 from workers.payment.statement_entries.commands import AssignCredit
 from workers.payment.statement_entries.overdue_store import find_matchable_credits
-from workers.query.order_history import trace_order
 from workers.query.orders import list_orders
 from workers.query.status import find_order_statuses
 from workers.shops.terms.commands import AddShop
 
-
-@pytest.fixture(scope="module")
-def clock(database_url):
-    """It stands years ahead, so that the audit, which goes by the real time, finds nothing overdue."""
-    with stepped_clock(database_url) as clock:
-        clock.set(datetime.now(UTC).replace(hour=12, microsecond=0) + timedelta(days=3_000))
-        yield clock
-
-
-@pytest.fixture(scope="module")
-def engine(database_url, clock):
-    assert clock
-    with database_engine(database_url) as engine:
-        yield engine
-
-
-def a_shop(harness, **terms):
-    shop = fresh("shop")
-    execute(harness, AddShop(shop=shop, protection_days=3, **terms))
-    return shop
-
-
-def change_terms(harness, shop, **terms):
-    execute(harness, AddShop(shop=shop, **terms))
-    # The column's default is PostgreSQL's own clock.
-    harness.execute("""
-        UPDATE operator_actions SET acted_at = clock_timestamp()
-        WHERE action_id = (SELECT max(action_id) FROM operator_actions)
-    """)
-
-
-def now(harness):
-    return harness.value("SELECT clock_timestamp()")
-
-
-def release_at(event):
-    return datetime.fromisoformat(event.data["release_at"])
-
-
-def passes(harness, clock, seconds):
-    clock.step(seconds)
-    return harness.fire_timers("release_hold")
+__all__ = ["clock", "engine"]
 
 
 def with_fee(harness, shop, amount, fee):
@@ -118,10 +85,6 @@ def refusal(emitted):
     return answer.type, answer.data["reason"]
 
 
-def available(harness, shop, seller=SELLER):
-    return balance(harness.engine, shop, seller).get("available", 0)
-
-
 def platform(harness, shop):
     with harness.engine.connect() as connection:
         return find_platform_balance(connection, shop, "CNY")
@@ -132,30 +95,9 @@ def status(harness, shop, order):
         return find_order_statuses(connection, [(shop, order["order_id"])])[shop, order["order_id"]]
 
 
-def timeline(harness, shop, order):
-    with harness.engine.connect() as connection:
-        history = trace_order(connection, shop, order["order_id"], outbox=False)
-    return {entry.what: entry.detail for entry in history.timeline()}
-
-
 def client_money(harness, day):
     with harness.engine.connect() as connection:
         return read_requirement(connection, "CNY", day).minor
-
-
-def noticed_by(harness, corruption, **values):
-    """Return the audit checks that report a change made with the triggers disabled; it is rolled back."""
-    checks = [
-        c for module in (effects, evidence, orders, protection, refunds, witnesses) for c in module.CHECKS
-    ]
-    with harness.engine.connect() as connection:
-        connection.execute(text("SET LOCAL session_replication_role = replica"))
-        connection.execute(text(corruption), values)
-        return {
-            check.name
-            for check in checks
-            if connection.scalar(text(f"SELECT bool_or(broken IS NOT FALSE) FROM ({check.statement}) AS x"))
-        }
 
 
 # Fees per split.

@@ -11,7 +11,7 @@ from holdfast.gateway.problems import Problem
 from holdfast.gateway.reads import READS
 from holdfast_client import creditor_reference
 from infra.postgres.roles import role_name
-from tests.integration.workers.query.test_queries import _ask, _tools
+from tests.integration.workers.query.query_support import query_tools, send_query
 from tests.workflow_support.cards import CardShop
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
@@ -57,7 +57,9 @@ def place(harness, shop, **changes):
 
 
 def status(harness, shop, order):
-    return _ask(harness, _tools(harness), shop, "order.status_requested", order_id=order["order_id"]).data
+    return send_query(
+        harness, query_tools(harness), shop, "order.status_requested", order_id=order["order_id"]
+    ).data
 
 
 def get(harness, shop, order):

@@ -1,15 +1,15 @@
 """Platforms' queries are answered from one snapshot, with current or historical balances."""
 
-import json
 from datetime import UTC, datetime, timedelta
 from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from sqlalchemy import Connection, Engine, event
+from sqlalchemy import Engine, event
 
 from infra.messaging.outbox import delete_old_answers
-from infra.postgres.roles import grant_roles, role_name
+from infra.postgres.roles import grant_roles
+from tests.integration.workers.query.query_support import query_tools, send_query
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     an_event,
@@ -22,46 +22,16 @@ from tests.workflow_support.events import (
     order_data,
     order_paid,
 )
-from tests.workflow_support.harness import EmittedEvent, Harness
+from tests.workflow_support.harness import Harness
 from workers.payout.sellers.commands import FreezeSeller
 from workers.query import store
-from workers.query.handlers import QueryTools, answer_questions
-from workers.query.snapshots import Snapshots
+from workers.query.handlers import answer_questions
 
 
 @pytest.fixture(scope="module", autouse=True)
 def _roles(engine: Engine) -> None:
     with engine.begin() as connection:
         grant_roles(connection)
-
-
-def _tools(harness: Harness, *, per_minute: int = 10_000) -> QueryTools:
-    """Read and count with the rights of the process alone."""
-    engine = harness.engine.execution_options()
-    event.listen(engine, "begin", _take_role)
-    snapshots = Snapshots(engine, engine, max_age_seconds=30)
-    snapshots.look()
-    return QueryTools(engine, harness.transactions, snapshots, per_minute)
-
-
-def _take_role(connection: Connection) -> None:
-    connection.exec_driver_sql(f"SET LOCAL ROLE {role_name('query')}")
-
-
-def _ask(harness: Harness, tools: QueryTools, shop: str, type_: str, **question: Any) -> EmittedEvent:
-    """Ask one question; return its answer."""
-    event_id = question.pop("event_id", None) or fresh("e")
-    data = {"request_id": fresh("q")} | question
-    answer_questions(tools, [an_event(f"/shops/{shop}", type_, data, event_id=event_id)])
-    emitted = harness.emitted[-1]
-    assert (emitted.shop, emitted.data["request_id"], emitted.data["event_id"]) == (
-        shop,
-        data["request_id"],
-        event_id,
-    )
-    assert set(emitted.data["position"]) == {"link", "hash"}
-    assert len(json.dumps(emitted.data, separators=(",", ":"))) <= 48 * 1024
-    return emitted
 
 
 def _now(harness: Harness) -> str:
@@ -71,7 +41,7 @@ def _now(harness: Harness) -> str:
 def test_seller_gets_the_balance_and_its_history(harness: Harness) -> None:
     """Released, withdrawn, charged back and owed: the statement adds up to the balance."""
     shop = harness.a_shop(fee_bps=100)
-    platform, tools = harness.platform(shop), _tools(harness)
+    platform, tools = harness.platform(shop), query_tools(harness)
     before = _now(harness)
     seller = harness.a_seller(platform)
     order = harness.released_order(shop, splits={seller: 10_000})
@@ -84,7 +54,7 @@ def test_seller_gets_the_balance_and_its_history(harness: Harness) -> None:
     harness.send_orders(order_paid(shop, waiting))
 
     def ask(type_: str, **question: Any) -> dict[str, Any]:
-        return _ask(harness, tools, shop, type_, **question).data
+        return send_query(harness, tools, shop, type_, **question).data
 
     [now] = ask("balance.requested", seller_id=seller)["balances"]
     assert (now["held"], now["available"], now["owed"]) == (3_000, 0, 4_000)
@@ -124,11 +94,11 @@ def test_seller_gets_the_balance_and_its_history(harness: Harness) -> None:
 
 
 def test_a_balance_has_its_holdback_and_next_release_whether_frozen_or_not(harness):
-    shop, tools = harness.a_shop(fee_bps=100), _tools(harness)
+    shop, tools = harness.a_shop(fee_bps=100), query_tools(harness)
     seller = harness.a_seller(harness.platform(shop), available=10_000)
 
     def balance(**question):
-        [found] = _ask(harness, tools, shop, "balance.requested", **question).data["balances"]
+        [found] = send_query(harness, tools, shop, "balance.requested", **question).data["balances"]
         return {name: value for name, value in found.items() if name.startswith(("held_", "next_"))}
 
     assert balance(seller_id=seller) == {"held_back": 0}
@@ -142,7 +112,7 @@ def test_a_balance_has_its_holdback_and_next_release_whether_frozen_or_not(harne
     harness.send_buyer_requests(dispute_opened(shop, disputed, dispute_id="d-1"))
     harness.send_bank_events(bank_credited(credit_data(charged_back)))
     harness.send_bank_events(bank_debited(debit_data(charged_back)))
-    status = _ask(harness, tools, shop, "order.status_requested", order_id=due[0]["order_id"])
+    status = send_query(harness, tools, shop, "order.status_requested", order_id=due[0]["order_id"])
     release_at = status.data["holds"][0]["release_at"]
     expected = {"held_back": 990, "next_release_at": release_at, "next_release_amount": 2_970}
     assert balance(seller_id=seller) == balance() == expected
@@ -155,10 +125,10 @@ def test_a_balance_has_its_holdback_and_next_release_whether_frozen_or_not(harne
 
 
 def test_a_query_about_something_unknown_or_invalid_is_rejected(harness):
-    shop, tools = harness.a_shop(), _tools(harness)
+    shop, tools = harness.a_shop(), query_tools(harness)
 
     def ask(type_, **question):
-        return _ask(harness, tools, shop, type_, **question).data
+        return send_query(harness, tools, shop, type_, **question).data
 
     unknown = {
         "balance.requested": ({"seller_id": "nobody"}, "unknown_seller"),
@@ -173,7 +143,7 @@ def test_a_query_about_something_unknown_or_invalid_is_rejected(harness):
 
 def test_questions_that_come_together_share_their_statements_and_not_their_answers(harness: Harness) -> None:
     """Two shops have a seller and an order of one name."""
-    amounts, tools = {harness.a_shop(): 100, harness.a_shop(): 200}, _tools(harness)
+    amounts, tools = {harness.a_shop(): 100, harness.a_shop(): 200}, query_tools(harness)
     for shop, amount in amounts.items():
         harness.send_orders(order_paid(shop, order_data(splits={"s-1": amount}) | {"order_id": "o-1"}))
     about = {"balance.requested": {"seller_id": "s-1"}, "order.status_requested": {"order_id": "o-1"}}
@@ -201,20 +171,20 @@ def _in_days(harness: Harness, days: int) -> str:
 
 
 def test_pages_are_all_as_of_the_first_and_hold_everybody_once(harness: Harness) -> None:
-    shop, tools = harness.a_shop(funding="announced"), _tools(harness)
+    shop, tools = harness.a_shop(funding="announced"), query_tools(harness)
     orders = [
         order_data(splits={f"s-{number:03}": 1_000 for number in range(first, first + 64)})
         for first in range(0, 320, 64)
     ]
     harness.send_orders(*[order_paid(shop, order) for order in orders])
-    past = _ask(harness, tools, shop, "balance.requested", as_of=_now(harness)).data
+    past = send_query(harness, tools, shop, "balance.requested", as_of=_now(harness)).data
     assert len(past["balances"]) == 256
     # With their next releases, the balances reach the page's size first.
-    first = _ask(harness, tools, shop, "balance.requested").data
+    first = send_query(harness, tools, shop, "balance.requested").data
     assert 200 < len(first["balances"]) < 256
     more = order_data(splits={"s-300": 500})
     harness.send_orders(order_paid(shop, more))
-    last = _ask(harness, tools, shop, "balance.requested", cursor=first["next"]).data
+    last = send_query(harness, tools, shop, "balance.requested", cursor=first["next"]).data
     assert "next" not in last
     assert last["as_of"] == first["as_of"]
     emitted = {one["seller_id"]: one["held"] for one in (*first["balances"], *last["balances"])}
@@ -229,8 +199,8 @@ def test_pages_are_all_as_of_the_first_and_hold_everybody_once(harness: Harness)
         harness.pass_protection(shop, order["order_id"])
     harness.fire_timers()
     period = {"from": _in_days(harness, -100), "to": _in_days(harness, 1)}
-    page = _ask(harness, tools, shop, "statement.requested", seller_id=seller, **period).data
-    rest = _ask(
+    page = send_query(harness, tools, shop, "statement.requested", seller_id=seller, **period).data
+    rest = send_query(
         harness, tools, shop, "statement.requested", seller_id=seller, cursor=page["next"], **period
     ).data
     movements = [*page["movements"], *rest["movements"]]
@@ -244,20 +214,20 @@ def test_pages_are_all_as_of_the_first_and_hold_everybody_once(harness: Harness)
 
 
 def test_events_come_again_in_their_order_and_then_their_number(harness: Harness) -> None:
-    shop, tools = harness.a_shop(), _tools(harness)
+    shop, tools = harness.a_shop(), query_tools(harness)
     since = _now(harness)
     order = harness.released_order(shop)
     first = [emitted for emitted in harness.emitted if emitted.shop == shop]
     assert [emitted.type for emitted in first] == ["order.held", "order.funded", "hold.released"]
-    _ask(harness, tools, shop, "balance.requested")
+    send_query(harness, tools, shop, "balance.requested")
     before = len(harness.emitted)
-    answer = _ask(harness, tools, shop, "events.requested", since=since)
+    answer = send_query(harness, tools, shop, "events.requested", since=since)
     assert [emitted.event_id for emitted in harness.emitted[before:]] == [
         *(t.event_id for t in first),
         answer.event_id,
     ]
     assert (answer.type, answer.data["count"]) == ("events.repeated", 3), "answers are not among them"
-    one = _ask(harness, tools, shop, "events.requested", since=since, types=["order.funded"])
+    one = send_query(harness, tools, shop, "events.requested", since=since, types=["order.funded"])
     assert one.data["count"] == 1
     assert harness.emitted[-2].data["order_id"] == order["order_id"]
 
@@ -266,12 +236,12 @@ def test_one_query_scans_a_limited_number_of_events_however_few_match(
     harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(store, "_LOOKED_AT", 2)
-    shop, tools = harness.a_shop(), _tools(harness)
+    shop, tools = harness.a_shop(), query_tools(harness)
     question = {"since": _now(harness), "types": ["hold.released"]}
     harness.released_order(shop)
-    first = _ask(harness, tools, shop, "events.requested", **question)
+    first = send_query(harness, tools, shop, "events.requested", **question)
     assert first.data["count"] == 0
-    second = _ask(harness, tools, shop, "events.requested", cursor=first.data["next"], **question)
+    second = send_query(harness, tools, shop, "events.requested", cursor=first.data["next"], **question)
     assert (second.data["count"], "next" in second.data) == (1, False)
 
 
@@ -279,14 +249,14 @@ def test_repeated_query_gets_the_same_answer_for_a_week_and_a_new_query_a_new_on
     harness: Harness,
 ) -> None:
     """Suspended or not; and a shop that asks too much hears so."""
-    shop, tools = harness.a_shop(state="suspended"), _tools(harness, per_minute=3)
+    shop, tools = harness.a_shop(state="suspended"), query_tools(harness, per_minute=3)
     question = {"request_id": "q-1", "order_id": "none", "event_id": fresh("e")}
-    emitted = _ask(harness, tools, shop, "order.status_requested", **question)
-    again = _ask(harness, tools, shop, "order.status_requested", **question)
+    emitted = send_query(harness, tools, shop, "order.status_requested", **question)
+    again = send_query(harness, tools, shop, "order.status_requested", **question)
     assert again == emitted
-    anew = _ask(harness, tools, shop, "order.status_requested", **question | {"event_id": fresh("e")})
+    anew = send_query(harness, tools, shop, "order.status_requested", **question | {"event_id": fresh("e")})
     assert (anew.event_id != emitted.event_id, anew.data["reason"]) == (True, "unknown_order")
-    conflict = _ask(harness, tools, shop, "order.status_requested", **question | {"order_id": "other"})
+    conflict = send_query(harness, tools, shop, "order.status_requested", **question | {"order_id": "other"})
     assert conflict.data["reason"] == "conflicting_duplicate"
     event = an_event(f"/shops/{shop}", "balance.requested", {"request_id": "q-2", "as_of": 1}, active=False)
     answer_questions(tools, [event])

@@ -1,8 +1,7 @@
 """Data loss is detected at once when the database is behind the high-water mark kept in the broker."""
 
 import time
-from collections.abc import Iterator
-from datetime import datetime, timedelta
+from datetime import timedelta
 from typing import Any
 from uuid import UUID
 
@@ -15,55 +14,18 @@ from accounting.actions.store import Action, record_actions
 from infra.messaging.queue_progress import store_report
 from infra.postgres.engine import read_now
 from infra.rabbitmq import declaring
-from infra.rabbitmq.mark_stream import MarksInMemory, MarkStream
+from infra.rabbitmq.mark_stream import MarksInMemory
 from infra.rabbitmq.probes import Probe, ProbeReport
+from tests.integration.workers.relay.database_copies import Copies, losses, newest
 from tests.workflow_support.events import order_data, order_paid
-from tests.workflow_support.harness import DAY_SECONDS, Harness, database_engine
+from tests.workflow_support.harness import DAY_SECONDS, Harness
 from tests.workflow_support.wal_functions import refuse_wal_function
 from workers.payout.pauses.store import may_have_lost_data
 from workers.recovery.data_loss_detection import HighWater
-from workers.recovery.data_loss_store import Loss, end_losses, find_losses
+from workers.recovery.data_loss_store import end_losses
 from workers.recovery.high_water_store import find_forgotten_actions, find_newest
 from workers.recovery.replay.coverage import request_automatically
 from workers.relay.deferred_work import resume_commands
-
-
-class Copies:
-    """Databases, each a copy of another as it was at some moment."""
-
-    def __init__(self, databases: Any, first: str, broker_url: str) -> None:
-        self._databases = databases
-        self._broker_url = broker_url
-        self._streams: list[MarkStream] = []
-        self.names = [first]
-
-    def copy(self, name: str) -> str:
-        self.names.append(self._databases.create(template=name))
-        return self.names[-1]
-
-    def engine(self, name: str) -> Any:
-        return database_engine(self._databases.url(name))
-
-    def relay(self, engine: Engine) -> HighWater:
-        self._streams.append(MarkStream(self._broker_url))
-        return HighWater(engine, self._streams[-1])
-
-    def close(self) -> None:
-        for stream in self._streams:
-            stream.close()
-        for name in self.names:
-            self._databases.drop(name)
-
-
-@pytest.fixture
-def copies(databases: Any, migrated_template: str, make_vhost: Any) -> Iterator[Copies]:
-    broker_url = make_vhost()
-    declaring.apply(broker_url, DAY_SECONDS)
-    made = Copies(databases, databases.create(template=migrated_template), broker_url)
-    try:
-        yield made
-    finally:
-        made.close()
 
 
 def work(engine: Engine) -> None:
@@ -78,18 +40,6 @@ def work(engine: Engine) -> None:
 def an_operator_acts(engine: Engine, subject: str) -> None:
     with engine.begin() as connection:
         record_actions(connection, [Action("ada", "shop_key_revoked", subject, "stolen")])
-
-
-def losses(engine: Engine) -> list[Loss]:
-    with engine.connect() as connection:
-        return find_losses(connection)
-
-
-def newest(engine: Engine) -> datetime:
-    with engine.connect() as connection:
-        mark = find_newest(connection)
-    assert mark is not None
-    return mark.at
 
 
 def is_stopped(engine: Engine) -> bool:

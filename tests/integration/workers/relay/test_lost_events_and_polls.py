@@ -8,8 +8,7 @@ from msgspec.structs import replace
 
 from infra.rabbitmq.exchange_names import ROUTING_EXCHANGE
 from infra.rabbitmq.messages import PublishOutcome, dead_letter_message, dead_letter_queue, delivery_from_wire
-from tests.integration.infra.keys.gates import Gate, order_from
-from tests.integration.infra.keys.test_expired_keys import ingress
+from tests.integration.infra.keys.gates import Gate, ingress, order_from
 from tests.workflow_support.banks import PENDING, ScriptedBank
 from tests.workflow_support.events import dispute_opened, order_data
 from workers.ordering.message_store import delete_finished_messages

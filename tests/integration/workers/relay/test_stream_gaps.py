@@ -1,7 +1,5 @@
 """A data loss names the period in which the broker may have restarted, unless its events are processed."""
 
-# ruff: noqa: F811
-
 from datetime import timedelta
 
 import pytest
@@ -9,7 +7,7 @@ from sqlalchemy import text
 
 from infra.postgres.engine import read_now
 from infra.rabbitmq.topology import RETAINED_QUEUES
-from tests.integration.workers.relay.test_high_water import copies, losses  # noqa: F401
+from tests.integration.workers.relay.database_copies import losses
 from workers.recovery.restore_reconciliation import describe_unresolved_loss
 
 

@@ -10,12 +10,9 @@ import yaml
 
 from holdfast.deploy.manifests import DEFAULT_IMAGE, write_files
 from tests.unit.infra.observability.metric_names import known_series, labels_in, names_in
-from tests.unit.infra.observability.promtool import promtool
+from tests.unit.infra.observability.promtool import CHECKOUT, RULES, promtool, write_yaml
 from tools.metrics_page import registered_metrics
 
-CHECKOUT = Path(__file__).parents[4]
-OBSERVABILITY = CHECKOUT / "holdfast" / "deploy" / "files" / "monitoring"
-RULES = sorted((OBSERVABILITY / "alerts").glob("*.yaml"))
 SCENARIOS = Path(__file__).parent / "alerts"
 RUNBOOK = CHECKOUT / "docs" / "runbook.md"
 
@@ -37,11 +34,6 @@ class _AsWritten(yaml.CBaseLoader):
 
 def read_yaml(path: Path) -> Any:
     return yaml.load(path.read_text(encoding="utf-8"), Loader=_AsWritten)  # noqa: S506
-
-
-def write_yaml(path: Path, document: Any) -> Path:
-    path.write_text(yaml.dump(document, Dumper=yaml.CSafeDumper), encoding="utf-8")
-    return path
 
 
 @functools.cache

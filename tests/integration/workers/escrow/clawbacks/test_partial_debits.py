@@ -7,12 +7,15 @@ import pytest
 from accounting.actions.errors import CommandFailed
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
+    comes_again,
     due,
     held_order,
     is_funded,
     owed_by,
+    paid_order,
     released_now,
     state_of,
+    taken,
     the,
     types,
 )
@@ -25,34 +28,15 @@ from tests.workflow_support.events import (
     credit_data,
     debit_data,
     fresh,
-    order_data,
-    order_paid,
     refund_requested,
 )
-from tests.workflow_support.harness import EmittedEvent, Harness
+from tests.workflow_support.harness import Harness
 from tests.workflow_support.races import met_at_a_lock
 from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
 from workers.payment.statement_entries import handlers as payment
 from workers.payment.statement_entries.suspense import decide_debit
 from workers.payout.refunds.commands import retry_refund
 from workers.relay.reconciler import sweep
-
-
-def paid_order(harness: Harness, shop: str, **order: Any) -> tuple[dict[str, Any], str]:
-    """An order that is held and confirmed, and the statement line that paid it."""
-    data = order_data(**order)
-    line = fresh("line")
-    harness.send_orders(order_paid(shop, data))
-    harness.send_bank_events(bank_credited(credit_data(data, statement_line=line)))
-    return data, line
-
-
-def taken(harness: Harness, order: dict[str, Any], line: str, amount: int) -> list[EmittedEvent]:
-    return harness.send_bank_events(bank_debited(debit_data(order, amount=amount, takes_back=line)))
-
-
-def comes_again(harness: Harness, order: dict[str, Any], amount: int) -> list[EmittedEvent]:
-    return harness.send_bank_events(bank_credited(credit_data(order, amount=amount)))
 
 
 def test_partial_debit_reduces_open_holds_and_the_rest_is_released_with_its_fee(harness: Harness) -> None:

@@ -142,3 +142,20 @@ def _of_hold(harness: Harness, order: dict[str, Any], seller: str, column: str) 
         order=order["order_id"],
         seller=seller,
     )
+
+
+def paid_order(harness: Harness, shop: str, **order: Any) -> tuple[dict[str, Any], str]:
+    """An order that is held and confirmed, and the statement line that paid it."""
+    data = order_data(**order)
+    line = fresh("line")
+    harness.send_orders(order_paid(shop, data))
+    harness.send_bank_events(bank_credited(credit_data(data, statement_line=line)))
+    return data, line
+
+
+def taken(harness: Harness, order: dict[str, Any], line: str, amount: int) -> list[EmittedEvent]:
+    return harness.send_bank_events(bank_debited(debit_data(order, amount=amount, takes_back=line)))
+
+
+def comes_again(harness: Harness, order: dict[str, Any], amount: int) -> list[EmittedEvent]:
+    return harness.send_bank_events(bank_credited(credit_data(order, amount=amount)))

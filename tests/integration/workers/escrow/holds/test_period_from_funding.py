@@ -17,7 +17,7 @@ from tests.integration.workers.escrow.disputes.dispute_support import (
     the,
     types,
 )
-from tests.integration.workers.escrow.test_order_lifecycle import (
+from tests.integration.workers.escrow.lifecycle_support import (
     a_shop,
     available,
     change_terms,

@@ -11,11 +11,20 @@ from sqlalchemy import text
 from accounting.actions.errors import CommandFailed
 from accounting.audit.run import run_audit
 from tests.integration.accounting.retention_support import catch_up
+from tests.integration.cli.corruptions import violations
 from tests.integration.cli.marks_of_audits import mark_of_now
-from tests.integration.cli.test_every_table_is_audited import violations
-from tests.integration.workers.payment.settlements.test_card_payments import emitted, new_shop, payable
-from tests.integration.workers.payment.settlements.test_card_refunds import of, paid, refunds, request, send
-from tests.integration.workers.payment.settlements.test_card_totals_in_any_order import SIGNS, sellers_of
+from tests.integration.workers.payment.settlements.card_support import (
+    SIGNS,
+    emitted,
+    of,
+    paid,
+    payable,
+    refunds,
+    request,
+    scan,
+    sellers_of,
+    send,
+)
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line, loss_assigned, loss_withdrawn
 from tests.workflow_support.events import fresh, order_data, order_paid, refund_requested
@@ -24,9 +33,6 @@ from workers.escrow.card_orders.commands import AssignLoss, CancelRefund, Withdr
 from workers.query.deposits import find_missing_deposits
 from workers.query.order_history import trace_order
 from workers.query.tasks import Overdue, TaskKind, find_cases
-from workers.relay.reconciler import sweep
-
-__all__ = ["new_shop"]
 
 PAID, A_BACK = ("payment", 10_000), ("chargeback", 6_000)
 A, B = ("assign", "x", {"a": 6_000}), ("assign", "y", {"b": 4_000})
@@ -56,11 +62,6 @@ STORIES = {
     "capture reversed": ([PAID, ("capture_reversal", 4_000), ("request", {"b": 4_000})], 6_000, 0, 0),
     "short and charged back": ([("payment", 7_000), ("request", {"b": 3_000}), A_BACK, A], 0, 1_000, 0),
 }
-
-
-def scan(shop):
-    sweep(shop.harness.transactions, grace_seconds=3_600, queue_depth=lambda _: 0)
-    shop.harness.run()
 
 
 def play(shop, runs):

@@ -13,7 +13,7 @@ from accounting.journal.platform_balance import find_platform_balance
 from accounting.safeguarding.store import read_requirement
 from infra.postgres.roles import grant_roles, role_name
 from infra.rabbitmq.topology import ESCROW_DISPUTE
-from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
+from tests.integration.workers.payment.settlements.card_support import emitted, payable, read
 from tests.workflow_support.cards import CardShop, audit_findings, line, parts_of, provider_settled
 from tests.workflow_support.days import today, yesterday
 from tests.workflow_support.events import (
@@ -38,34 +38,10 @@ from workers.query.suspense import SuspenseFilter, find_suspense
 from workers.relay.reconciler import sweep
 
 PAYER = "DE02120300000000202051"
-# Safeguarding is by currency, so each shop has its own.
-_CURRENCIES = iter(sorted(CURRENCY_DIGITS.keys() - WITHDRAWN_CURRENCIES - {"CNY"}))
-
-
-@pytest.fixture
-def new_shop(harness):
-    return lambda **terms: CardShop(harness, **{"currency": next(_CURRENCIES)} | terms)
-
-
-@pytest.fixture
-def shop(new_shop):
-    """Return a shop that has paid in 10.00."""
-    shop = new_shop()
-    shop.deposit(1_000)
-    return shop
-
-
-def read(shop, find):
-    with shop.harness.engine.connect() as connection:
-        return find(connection, shop.id, limit=100)
 
 
 def states(shop):
     return sorted(row["state"] for row in read(shop, find_settlements))
-
-
-def emitted(shop, type_):
-    return [one.data for one in shop.harness.emitted if (one.shop, one.type) == (shop.id, type_)]
 
 
 def test_a_new_shop_funds_its_orders_only_as_far_as_it_covers_their_fees(new_shop):
@@ -276,11 +252,6 @@ def test_a_refund_that_the_shop_paid_itself_goes_to_the_shop_and_costs_the_selle
         shop.command(ResolveLine(**named, order=order["order_id"], why="x"))
     shop.command(ResolveLine(**named, to_shop=True, why="x"))
     assert (shop.balances(), shop.surplus()) == ({"bank_cash": -18_000, "held": 17_000, "fees": 1_000}, 0)
-
-
-def payable(shop):
-    with shop.harness.engine.connect() as connection:
-        return find_platform_balance(connection, shop.id, shop.currency).payable_minor("fees")
 
 
 @pytest.mark.parametrize("days", [13, 15])

@@ -9,8 +9,16 @@ from sqlalchemy import event, text
 from accounting.actions.errors import CommandFailed
 from accounting.audit.invariants import settlements as audit
 from infra.postgres.roles import grant_roles, role_name
-from tests.integration.workers.payment.settlements.test_card_payments import emitted, new_shop, payable, shop
-from tests.workflow_support.books import balance, find_violations
+from tests.integration.workers.payment.settlements.card_support import (
+    emitted,
+    of,
+    paid,
+    payable,
+    refunds,
+    request,
+    send,
+)
+from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import an_event, fresh, order_data, order_paid, refund_requested
@@ -24,37 +32,6 @@ from workers.query.card_overcharges import find_overcharges
 from workers.query.order_history import trace_order
 from workers.query.status import find_order_statuses
 from workers.relay.reconciler import sweep
-
-__all__ = ["new_shop", "shop"]
-
-
-def paid(shop, **splits):
-    order = shop.order(
-        splits={name.replace("_", "-"): minor for name, minor in splits.items()} or {"s-1": 10_000}
-    )
-    shop.settle(line("payment", order))
-    return order
-
-
-def request(shop, order, parts):
-    """Request a refund, from `s-1` if `parts` is an amount; return its id."""
-    refund_id, parts = fresh("r"), {"s-1": parts} if isinstance(parts, int) else parts
-    shop.harness.send_buyer_requests(refund_requested(shop.id, order, parts, refund_id=refund_id))
-    return refund_id
-
-
-def send(shop, type_, **data):
-    return shop.harness.send_buyer_requests(an_event(f"/shops/{shop.id}", type_, data))
-
-
-def of(shop, seller="s-1"):
-    found = balance(shop.harness.engine, shop.id, seller, currency=shop.currency)
-    return {name: found[name] for name in ("held", "available", "refundable", "receivable") if name in found}
-
-
-def refunds(shop):
-    query = "SELECT state, open_minor FROM refunds WHERE shop_id = :shop ORDER BY requested_at"
-    return [tuple(row) for row in shop.harness.execute(query, shop=shop.id)]
 
 
 def status(shop, order):

@@ -9,13 +9,13 @@ from fractions import Fraction
 import pytest
 
 from accounting.journal.platform_balance import find_platform_balance
+from tests.integration.workers.payment.settlements.card_support import SIGNS, sellers_of
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.events import an_event, fresh, order_paid, refund_requested
 
 ONE, THREE = {"a": 10_000}, {"a": 5_000, "b": 3_333, "c": 1_667}
 RELEASE = ("release", None)
-SIGNS = {"payment": 1, "chargeback_reversal": 1, "refund_reversal": 1}
 SIGNS |= {"capture_reversal": -1, "chargeback": -1, "refund": -1}
 PAID = ("payment", 10_000)
 
@@ -132,15 +132,6 @@ def play(shop, runs):
         assert shop.surplus() == 0
     shop.scan()
     return credits_
-
-
-def sellers_of(shop):
-    """Return each seller's accounts; credit balances are positive."""
-    found = defaultdict(Counter)
-    query = "SELECT seller_id, account, sum(net_minor) FROM balance_lines WHERE shop_id = :shop GROUP BY 1, 2"
-    for seller_id, account, minor in shop.harness.execute(query, shop=shop.id):
-        found[seller_id][account] = int(minor)
-    return found
 
 
 @pytest.mark.timeout(900)

@@ -10,7 +10,7 @@ from accounting.journal.platform_balance import find_platform_balance
 from infra.postgres.roles import grant_roles, role_name
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
 from schemas.provider_settled import SIGN_OF_KIND
-from tests.integration.workers.query.test_queries import _ask, _tools
+from tests.integration.workers.query.query_support import query_tools, send_query
 from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import an_event, register_signers
@@ -136,7 +136,9 @@ def test_a_late_order_is_funded_while_a_deduction_is_covered(shop):
 def test_the_shop_and_operators_are_told_why_a_card_order_waits(shop, payment, others, why):
     order, harness = shop.order(), shop.harness
     settle(shop, line(**{"kind": "payment", "order": order} | payment), *others)
-    answer = _ask(harness, _tools(harness), shop.id, "order.status_requested", order_id=order["order_id"])
+    answer = send_query(
+        harness, query_tools(harness), shop.id, "order.status_requested", order_id=order["order_id"]
+    )
     assert (answer.data["why"], answer.data["holds"][0]["why"]) == (why, why)
     with harness.engine.connect() as connection:
         listed = find_order_ids(connection, shop.id, seller_id=None, state=None, why=why, after="", limit=9)

@@ -4,23 +4,21 @@ import itertools
 
 import pytest
 
-from tests.integration.workers.payment.settlements.test_assigned_losses import scan
-from tests.integration.workers.payment.settlements.test_card_payments import (
+from tests.integration.workers.payment.settlements.card_support import (
     emitted,
-    new_shop,
+    of,
     payable,
     read,
-    shop,
+    refunds,
+    request,
+    scan,
 )
-from tests.integration.workers.payment.settlements.test_card_refunds import of, refunds, request
 from tests.workflow_support.banks import ScriptedBank
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
 from tests.workflow_support.harness import unfinalized
 from workers.query.settlements import find_open_lines
-
-__all__ = ["new_shop", "shop"]
 
 
 def test_a_later_capture_reserves_the_refund_again_without_failing_it(shop):

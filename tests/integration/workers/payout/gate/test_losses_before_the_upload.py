@@ -10,7 +10,7 @@ from tests.integration.workers.payout.gate.market import (
     SHOP_PAYOUT,
     WITHDRAWAL,
 )
-from tests.integration.workers.payout.gate.test_stops_hold import STOPS, commit_file, discard_file
+from tests.integration.workers.payout.gate.stops import STOPS, commit_file, discard_file
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.events import (
     bank_credited,

@@ -1,134 +1,18 @@
 """Every stop, at every stage of every kind of transfer, as the bank's files show it."""
 
-from collections.abc import Callable
-from dataclasses import dataclass
-from unittest.mock import patch
-
 import pytest
 
 from accounting.actions.errors import CommandFailed
-from banks.iso20022.transport.folders import NothingSent
-from infra.rabbitmq.topology import PAYOUT_BANK
 from tests.integration.workers.payout.gate.market import (
     CREDIT_RETURN,
     EVERYTHING,
     OF_SHOP,
-    REFUND,
     REFUND_PARTS,
-    SHOP_PAYOUT,
     SPLIT_REFUND,
     WITHDRAWAL,
-    Market,
 )
+from tests.integration.workers.payout.gate.stops import STOPS, commit_file, discard_file
 from tests.workflow_support.races import while_paused
-from workers.messages import SendCreditBack
-from workers.payout.pauses.commands import PausePayouts, ResumePayouts, submit_waiting
-from workers.payout.sellers.commands import FreezeSeller, RemoveDestination, UnfreezeSeller
-from workers.payout.transfers.platform_payout_commands import RejectShopPayout
-from workers.payout.verification.commands import UnverifySeller, VerifySeller
-from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal
-from workers.shops.bank_files.commands import DiscardBankFile
-
-
-@dataclass(frozen=True)
-class Stop:
-    """What a stop catches, and how it ends: by `lift`, or with failures for these reasons."""
-
-    make: Callable[[Market], object]
-    caught: set[int]
-    lift: Callable[[Market], object] | None = None
-    failures: tuple[str, ...] = ()
-    reports: bool = True
-
-
-def _review(market, verdict):
-    return verdict(shop=market.shop, withdrawal=f"w-{WITHDRAWAL}", why="x")
-
-
-def _lose_data(market):
-    market.harness.execute(
-        "INSERT INTO forgotten (forgotten_id, forgotten_until, server)"
-        " VALUES (gen_random_uuid(), now(), '{}')"
-    )
-
-
-def _recover(market):
-    market.harness.execute("UPDATE forgotten SET state = 'ended', ended_at = now(), ended_by = 'ada'")
-    with market.harness.transactions.begin("recover") as work:
-        submit_waiting(work, market.shop)
-    _resend_return(market)
-
-
-def _resume_all(market):
-    market.run(ResumePayouts(why="x"))
-    _resend_return(market)
-
-
-def _resend_return(market):
-    """As the overdue scan does."""
-    waiting = market.harness.execute("SELECT return_id FROM credit_returns WHERE state = 'ready'")
-    with market.harness.transactions.begin("sweep") as work:
-        work.command_for_each(
-            PAYOUT_BANK, [id_ for (id_,) in waiting], lambda ids: SendCreditBack(return_ids=ids)
-        )
-
-
-STOPS = {
-    "pause": Stop(
-        lambda m: m.run(PausePayouts(shop=m.shop, why="x")),
-        OF_SHOP,
-        lambda m: m.run(ResumePayouts(shop=m.shop, why="x")),
-    ),
-    "pause of all": Stop(lambda m: m.run(PausePayouts(why="x")), EVERYTHING, _resume_all, reports=False),
-    "data loss": Stop(_lose_data, EVERYTHING, _recover, reports=False),
-    "freeze": Stop(
-        lambda m: m.run(FreezeSeller(**m.whom, reason="legal")),
-        {WITHDRAWAL},
-        lambda m: m.run(UnfreezeSeller(**m.whom)),
-    ),
-    "unverify": Stop(
-        lambda m: m.run(UnverifySeller(**m.whom)),
-        {WITHDRAWAL},
-        lambda m: m.run(VerifySeller(**m.whom, reference="r")),
-    ),
-    "reset": Stop(Market.reset_password, {WITHDRAWAL}, lambda m: m.by_two(_review(m, ApproveWithdrawal))),
-    "removal": Stop(
-        lambda m: m.run(RemoveDestination(**m.whom, destination="d-1")),
-        {WITHDRAWAL},
-        failures=("destination_removed",),
-    ),
-    "rejection": Stop(
-        lambda m: m.by_two(_review(m, RejectWithdrawal)), {WITHDRAWAL}, failures=("cancelled",), reports=False
-    ),
-    "shop's rejection": Stop(
-        lambda m: m.run(RejectShopPayout(shop=m.shop, reference="fees", why="x")),
-        {SHOP_PAYOUT},
-        reports=False,
-    ),
-    "debt": Stop(
-        lambda m: m.charge_back(m.order), {WITHDRAWAL}, failures=("insufficient_funds",), reports=False
-    ),
-    "chargeback": Stop(
-        lambda m: m.charge_back(m.refunded, "haus"), {REFUND}, failures=("charged_back",), reports=False
-    ),
-}
-
-
-def commit_file(market):
-    """Have the connector create its file, and fail before the first byte leaves."""
-    market.submit()
-    with (
-        patch("banks.iso20022.transport.folders.OutFolder.upload", side_effect=NothingSent("away")),
-        pytest.raises(NothingSent),
-    ):
-        market.connector.write()
-
-
-def discard_file(market):
-    [file] = market.connector.query(
-        "SELECT message_id FROM connector.payment_files WHERE upload_stage = 'not_started'"
-    )
-    return market.run(DiscardBankFile(file=file, why="x"))
 
 
 def reported(market, result, key):

@@ -7,7 +7,7 @@ import pytest
 
 from accounting.actions.errors import CommandFailed
 from tests.integration.workers.payout.gate.market import WITHDRAWAL
-from tests.integration.workers.payout.gate.test_stops_hold import STOPS, commit_file, discard_file
+from tests.integration.workers.payout.gate.stops import STOPS, commit_file, discard_file
 from tests.integration.workers.payout.verification.verification_support import ago
 from tests.workflow_support.banks import NEVER_SEEN, SETTLED, ScriptedBank
 from tests.workflow_support.commands import execute

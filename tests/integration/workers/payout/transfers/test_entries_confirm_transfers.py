@@ -1,10 +1,10 @@
 """`transfer` and `transfer_return` entries confirm our transfers; each is booked once."""
 
 from collections.abc import Callable, Iterator
-from typing import Any
 
 import pytest
 
+from tests.integration.workers.payout.transfers.transfer_entries import line
 from tests.workflow_support.banks import NO_ANSWER, PENDING, REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.books import balance
 from tests.workflow_support.events import (
@@ -49,12 +49,6 @@ def cash_on(harness: Harness, account: str | None) -> int:
             a=account and f"sim/{account.upper()}",
         )
     )
-
-
-def line(kind: str, account: str, end_to_end_id: str, amount: int, **more: Any) -> dict[str, Any]:
-    emitted = {"bank_reference": "", "amount": amount, "currency": "CNY", "booked_at": "2026-11-23T08:00:00Z"}
-    emitted |= {"statement_line": fresh("line"), "account": account, "kind": kind}
-    return emitted | {"end_to_end_id": end_to_end_id} | more
 
 
 def left(harness: Harness, account: str, end_to_end_id: str, amount: int) -> list[EmittedEvent]:

@@ -1,0 +1,65 @@
+"""A shop that uses `holdfast-client`."""
+
+import re
+import secrets
+from datetime import UTC, datetime
+
+from holdfast_client import Client, generate_key
+from tests.workflow_support.outsider import PATIENCE_SECONDS
+
+ACCOUNT = {"type": "iban", "iban": "DE89370400440532013000", "holder_name": "Seller One"}
+
+
+class Shop:
+    """A registered shop with its files in a folder."""
+
+    def __init__(self, system, folder, leaving):
+        self.id, self.folder, self._system, self._leaving = (
+            f"py{secrets.token_hex(4)}",
+            folder,
+            system,
+            leaving,
+        )
+        self.holdfast_keys = folder / "holdfast-keys.json"
+        self.holdfast_keys.write_text(system.holdfast("keys", "public", "--json"))
+        terms = ("--protection-days", "3", "--funding", "announced", "--reference-prefix", self.id)
+        system.holdfast("shop", "add", self.id, *terms)
+        self.add_key("--ed25519", generate_key(folder / f"{self.id}.key"))
+
+    def add_key(self, *how):
+        self._system.holdfast("shop", "key", "add", self.id, "--scope", "orders", "--scope", "sellers", *how)
+
+    def client(self, url=None, **changes):
+        options = {
+            "shop": self.id,
+            "key": self.folder / f"{self.id}.key",
+            "holdfast_keys": self.holdfast_keys,
+            "store": self.folder / "events.sqlite3",
+            "timeout_seconds": PATIENCE_SECONDS,
+        }
+        return self._leaving.enter_context(Client(url or self._system.broker_url, **options | changes))
+
+    def order(self, order_id="o-1", amount=1000):
+        return {
+            "order_id": order_id,
+            "buyer_id": "b-1",
+            "amount": amount,
+            "currency": "EUR",
+            "paid_at": datetime.now(UTC),
+            "bank_reference": f"{self.id} {order_id}",
+            "splits": [{"seller_id": "s-1", "amount": amount}],
+        }
+
+
+def until(client, type_):
+    """Handle events up to the first of a type, which is left unhandled; return them."""
+    seen = []
+    for event in client.events(idle_seconds=PATIENCE_SECONDS):
+        seen.append(event)
+        if event.type == type_:
+            return seen
+    raise AssertionError(f"no {type_} in {seen}")
+
+
+def python_blocks(page):
+    return re.findall(r"^```python\n(.*?)^```", page.read_text(), flags=re.DOTALL | re.MULTILINE)
