@@ -9,6 +9,7 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
+from accounting.facts import left_of_hold_sql
 from accounting.journal.postings import SellerCurrency, key_arrays
 from infra.postgres.advisory_locks import lock_names
 
@@ -31,7 +32,7 @@ def _clawed_back_sql(hold: str, column: str) -> str:
 
 def unrecovered_sql(hold: str) -> str:
     """SQL for the minor units that a released hold paid its seller, less all clawbacks; may be negative."""
-    paid = f"{hold}.amount_minor - {hold}.refunded_minor - {hold}.fee_minor"
+    paid = f"{left_of_hold_sql(hold)} - {hold}.fee_minor"
     return f"({paid} - {_clawed_back_sql(hold, 'amount_minor')})"
 
 

@@ -10,6 +10,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, func, select, text
 
+from accounting.facts import is_funded_sql, is_unfunded_sql, left_of_hold_sql, left_of_refund_sql
 from accounting.journal.card_refunds import reimbursed_sql
 from accounting.journal.debts import over_netted_sql
 from infra.postgres.advisory_locks import lock_names
@@ -19,7 +20,7 @@ from infra.postgres.tables import receivables, shop_cost_limits
 from ledger.ids import ShopId
 from ledger.platform_balance import CostLimits, PlatformBalance
 
-_PLATFORM_BALANCE: Final = """
+_PLATFORM_BALANCE: Final = f"""
     WITH balances AS (
         SELECT coalesce(sum(net_minor) FILTER (WHERE account = 'fees'), 0) AS fees,
                coalesce(sum(net_minor) FILTER (WHERE account = 'recovered'), 0) AS recovered,
@@ -33,23 +34,23 @@ _PLATFORM_BALANCE: Final = """
         FROM balance_lines WHERE (shop_id, currency) = (:shop, :currency)
     ),
     protected AS (
-        SELECT coalesce(sum(h.amount_minor - h.refunded_minor), 0) AS minor
-        FROM {holds} AS h {payment_of_hold}
+        SELECT coalesce(sum({left_of_hold_sql("h")}), 0) AS minor
+        FROM {{holds}} AS h {{payment_of_hold}}
         WHERE (h.shop_id, h.currency) = (:shop, :currency) AND (h.state = 'held' OR h.state = 'frozen')
-          AND p.funded_at IS NULL
+          AND {is_unfunded_sql("p")}
     ),
     -- A newly received order has no holds yet.
     received AS (
-        SELECT coalesce(sum(p.amount_minor), 0) AS minor FROM {payments} AS p
+        SELECT coalesce(sum(p.amount_minor), 0) AS minor FROM {{payments}} AS p
         WHERE (p.shop_id, p.currency) = (:shop, :currency) AND p.state = 'received'
-          AND p.funded_at IS NULL AND p.received_at > statement_timestamp() - interval '1 hour'
+          AND {is_unfunded_sql("p")} AND p.received_at > statement_timestamp() - interval '1 hour'
           AND NOT EXISTS (SELECT FROM holds AS h WHERE h.payment_id = p.payment_id)
     ),
     going_back AS (
-        SELECT coalesce(sum(coalesce(r.open_minor, r.amount_minor)), 0) AS minor
+        SELECT coalesce(sum({left_of_refund_sql("r")}), 0) AS minor
         FROM refunds AS r JOIN payments AS p ON p.payment_id = r.payment_id
         WHERE (r.shop_id, r.currency) = (:shop, :currency) AND r.state NOT IN ('settled', 'rejected')
-          AND p.funded_at IS NULL
+          AND {is_unfunded_sql("p")}
     ),
     off AS (
         SELECT coalesce(sum(t.amount_minor), 0) AS minor
@@ -64,15 +65,15 @@ _PLATFORM_BALANCE: Final = """
     SELECT fees, recovered, owed, reserve, overdrawn,
            incoming - protected.minor - received.minor - going_back.minor - off.minor AS lost,
            charged_back.minor AS charged_back,
-           CASE WHEN has_netted THEN {over_netted} ELSE 0 END AS over_netted,
-           {unbooked} AS unbooked, CASE WHEN has_reimbursed THEN {reimbursed} ELSE 0 END AS reimbursed
+           CASE WHEN has_netted THEN {{over_netted}} ELSE 0 END AS over_netted,
+           {{unbooked}} AS unbooked, CASE WHEN has_reimbursed THEN {{reimbursed}} ELSE 0 END AS reimbursed
     FROM balances, protected, received, going_back, off, charged_back
 """
 _OVER_NETTED: Final = f"""(
     SELECT coalesce(sum(greatest({over_netted_sql("p")}, 0)), 0)
     FROM (SELECT DISTINCT payment_id FROM bank_debits WHERE payment_id IS NOT NULL) AS d
     CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = d.payment_id {FENCE}) AS p
-    WHERE (p.shop_id, p.currency) = (:shop, :currency) AND p.funded_at IS NOT NULL
+    WHERE (p.shop_id, p.currency) = (:shop, :currency) AND {is_funded_sql("p")}
 )"""
 # The provider has kept this money, and the shop bears it unless operators find its order.
 _UNBOOKED: Final = f"""(

@@ -6,6 +6,7 @@ Each function takes the aliases of the caller's tables.
 
 from typing import Final
 
+from accounting.facts import is_unsent_refund_sql, left_of_refund_sql
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
 
@@ -84,7 +85,7 @@ def awaits_reversal_sql(p: str) -> str:
                           WHERE (other.provider, other.settlement_id) = (s.provider, s.settlement_id)
                             AND other.booked_at IS NOT NULL AND other.settlement_key <> s.settlement_key)
         HAVING bool_or(l.kind <> 'refund') OR -sum(l.gross_minor) > (
-            SELECT coalesce(sum(coalesce(asked.open_minor, asked.amount_minor))
-                            FILTER (WHERE asked.state IN ('waiting', 'ready')), 0)
+            SELECT coalesce(sum({left_of_refund_sql("asked")})
+                            FILTER (WHERE {is_unsent_refund_sql("asked")}), 0)
             FROM refunds AS asked WHERE (asked.shop_id, asked.order_id) = ({p}.shop_id, {p}.order_id))
         {FENCE}))"""

@@ -6,6 +6,7 @@ The overdue scan finds work with these conditions, and the handlers test them ag
 
 from typing import Final
 
+from accounting.facts import is_funded_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql, could_reverse_sql, is_open_reversal_sql
 from accounting.reconciliation.settlement_store import is_from_provider_sql
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, is_unmatched_credit_sql
@@ -90,7 +91,7 @@ def lacks_timely_credit_sql(p: str) -> str:
     a replay cannot fund an order that had expired.
     """
     return f"""CASE WHEN NOT {any_shop_sql("unpaid_days > 0")} THEN false
-        WHEN {p}.funded_at IS NOT NULL OR {p}.charged_back_at IS NOT NULL OR {deadline_sql(p)} IS NULL
+        WHEN {is_funded_sql(p)} OR {p}.charged_back_at IS NOT NULL OR {deadline_sql(p)} IS NULL
             THEN false
         ELSE NOT EXISTS (
                 SELECT FROM {credits_like_sql(p)} AS timely
@@ -139,9 +140,9 @@ _HAS_BOUNCED: Final = """(
     OR EXISTS (SELECT FROM credit_returns WHERE end_to_end_id = c.end_to_end_id)
     OR EXISTS (SELECT FROM refunds WHERE end_to_end_id = c.end_to_end_id))"""
 # After a chargeback or a release without a credit, the money may be what the shop or a seller lacks.
-_NEEDS_NO_MONEY: Final = """(
+_NEEDS_NO_MONEY: Final = f"""(
     p.provider IS NULL AND p.missing_minor = 0 AND p.charged_back_at IS NULL
-    AND (p.funded_at IS NOT NULL OR p.cancelled_at IS NOT NULL AND NOT EXISTS (
+    AND ({is_funded_sql("p")} OR p.cancelled_at IS NOT NULL AND NOT EXISTS (
         SELECT FROM holds WHERE payment_id = p.payment_id AND state = 'released')))"""
 
 

@@ -13,6 +13,7 @@ from typing import Final
 from sqlalchemy import Connection, text
 
 from accounting.audit.invariants.check import attempt_suffix, derived_id, has_prefix, prefix_of
+from accounting.facts import left_of_credit_sql, left_of_refund_sql
 from accounting.reconciliation.open_transfers import is_sent_transfer_sql
 from accounting.reconciliation.statement_store import HAS_ALL_LINES
 from accounting.reconciliation.suspense import (
@@ -219,7 +220,8 @@ def lines_sql(which: str, *, among: str | None = None) -> str:
                    CASE WHEN part_of IS NULL THEN amount_minor ELSE 0 END AS minor, booked_as,
                    cash_account, CAST(booked_at AT TIME ZONE 'UTC' AS date) AS booked_on,
                    CASE WHEN {is_unmatched_credit_sql("bank_credits")}
-                        THEN amount_minor - taken_minor ELSE nullif(surplus_minor, 0) END AS lying_minor
+                        THEN {left_of_credit_sql("bank_credits")}
+                        ELSE nullif(surplus_minor, 0) END AS lying_minor
             FROM bank_credits WHERE {of_credits}
             UNION ALL
             SELECT debit_id, 'debit', bank_id, {comparable_sql("account")},
@@ -371,7 +373,7 @@ _CASH: Final = f"""
         FROM transfers AS t JOIN payouts AS p ON p.payout_id = t.payout_id
         WHERE t.cash_account = :cash_account AND {is_sent_transfer_sql("t")}
         UNION ALL
-        SELECT 'open', 'refund', end_to_end_id, -coalesce(open_minor, amount_minor),
+        SELECT 'open', 'refund', end_to_end_id, -{left_of_refund_sql("refunds")},
                {_day_of("requested_at")}
         FROM refunds
         WHERE cash_account = :cash_account AND {is_sent_transfer_sql("refunds")}

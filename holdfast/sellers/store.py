@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, Engine, Row, RowMapping, Select, and_, case, func, or_, select, text
 
+from accounting.facts import is_open_hold_sql
 from infra.postgres.tables import destinations, holds, sellers, transfers, withdrawals
 from ledger.postings import RELEASES
 from ledger.states import TransferState, WithdrawalState
@@ -65,7 +66,7 @@ def find_holds(connection: Connection, link: LiveLink, currency: str, after: str
     ).where(
         *(h.shop_id == link.shop_id, h.seller_id == link.seller_id, h.currency == currency),
         # The predicate of `holds_of_seller_idx`.
-        text("state IN ('held', 'frozen')"),
+        text(is_open_hold_sql("h")),
     )
     return read_page(connection, query, ("release_at", "hold_id"), after, size=_PAGE_SIZE)
 

@@ -8,6 +8,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.facts import is_unfunded_sql, left_of_hold_sql
 from accounting.journal.platform_balance import find_platform_balance
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE
 from infra.postgres.lookups import FENCE
@@ -23,8 +24,8 @@ _COSTS: Final = f"""
            sum(cost + reserve + CASE WHEN fee > 0 AND l.kind = 'payment' AND EXISTS (
                SELECT FROM payments AS p JOIN holds AS h USING (payment_id)
                WHERE (p.provider, p.provider_reference) = (l.provider, l.order_reference)
-                 AND p.state = 'received' AND p.provider IS NOT NULL AND p.funded_at IS NULL
-                 AND h.state = 'released' AND h.amount_minor - h.refunded_minor >= fee
+                 AND p.state = 'received' AND p.provider IS NOT NULL AND {is_unfunded_sql("p")}
+                 AND h.state = 'released' AND {left_of_hold_sql("h")} >= fee
                {FENCE}) THEN 0 ELSE fee END) AS from_cash
     FROM (
         SELECT *, state = 'review' AND NOT is_for_shop AS in_review FROM settlement_lines

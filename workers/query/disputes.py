@@ -3,8 +3,9 @@
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from sqlalchemy import Connection, and_, func, select
+from sqlalchemy import BigInteger, Connection, and_, func, literal_column, select
 
+from accounting.facts import left_of_hold_sql
 from infra.postgres.tables import dispute_holds, disputes, holds, payments
 from ledger.ids import OrderId, SellerId, ShopId
 from ledger.states import DisputeState
@@ -44,7 +45,7 @@ def find_disputes(
     d = disputes.c
     is_open = d.state == DisputeState.OPEN.value
     is_overdue = and_(is_open, d.opened_at < func.statement_timestamp() - timedelta(seconds=overdue_seconds))
-    remaining = holds.c.amount_minor - holds.c.refunded_minor
+    remaining = literal_column(left_of_hold_sql("holds"), BigInteger)
     frozen = (
         select(func.jsonb_object_agg(holds.c.seller_id, remaining))
         .join_from(dispute_holds, holds, holds.c.hold_id == dispute_holds.c.hold_id)

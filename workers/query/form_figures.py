@@ -4,8 +4,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import fields
 from typing import Any
 
-from sqlalchemy import Connection, Row, func, select, text
+from sqlalchemy import BigInteger, Connection, Row, func, literal_column, select, text
 
+from accounting.facts import left_of_hold_sql, left_of_refund_sql
 from accounting.reconciliation.settlement_store import awaits_bank_entry_sql
 from infra.postgres.tables import bank_accounts, dispute_holds, disputes, holds, payments, refunds, shops
 from ledger.ids import ShopId
@@ -28,7 +29,7 @@ def find_disputed_holds(
     connection: Connection, shop_id: ShopId, dispute_id: str
 ) -> Sequence[Row[*tuple[Any, ...]]]:
     """Return the holds that a dispute froze, with what each can still refund as `held_minor`."""
-    held_minor = (holds.c.amount_minor - holds.c.refunded_minor).label("held_minor")
+    held_minor = literal_column(left_of_hold_sql("holds"), BigInteger).label("held_minor")
     query = (
         select(disputes.c.order_id, disputes.c.complaint, holds.c.seller_id, holds.c.currency, held_minor)
         .join_from(disputes, dispute_holds, disputes.c.dispute_key == dispute_holds.c.dispute_key)
@@ -44,7 +45,9 @@ def find_refund(
     """Return a refund's order, currency and `open_minor`: the amount less what was charged back."""
     of = refunds.c
     query = select(
-        of.order_id, of.currency, func.coalesce(of.open_minor, of.amount_minor).label("open_minor")
+        of.order_id,
+        of.currency,
+        literal_column(left_of_refund_sql("refunds"), BigInteger).label("open_minor"),
     )
     return connection.execute(query.filter_by(shop_id=shop_id, origin=origin, refund_id=refund_id)).first()
 

@@ -10,6 +10,7 @@ from prometheus_client.core import GaugeMetricFamily
 from sqlalchemy import Connection, text
 
 from accounting.day_close.store import NEWEST_RECORDS
+from accounting.facts import is_unsent_refund_sql, owes_money_sql
 from accounting.reconciliation.open_transfers import is_open_transfer_sql
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE, is_replaced_sql
 from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATORS
@@ -259,7 +260,7 @@ GAUGES = (
         ("what",),
         f"""
         SELECT 'refunds', count(*) FROM refunds AS r JOIN payments AS p ON p.payment_id = r.payment_id
-        WHERE r.state IN ('waiting', 'ready') AND coalesce(r.open_minor, 1) > 0 AND p.provider IS NOT NULL
+        WHERE {is_unsent_refund_sql("r")} AND {owes_money_sql("r")} AND p.provider IS NOT NULL
           AND p.charged_back_at IS NULL AND r.requested_at < statement_timestamp() - interval '14 days'
         UNION ALL
         SELECT 'settlements', count(*) FROM settlements AS s LEFT JOIN providers AS v USING (provider)

@@ -2,6 +2,7 @@
 
 from sqlalchemy import Connection, text
 
+from accounting.facts import owes_money_sql
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from infra.postgres.names import is_same_person
 from ledger.ids import ShopId
@@ -135,7 +136,7 @@ def count_unresolved(connection: Connection) -> tuple[int, int]:
     row = connection.execute(
         text(f"""
             SELECT (SELECT count(*) FROM refunds
-                    WHERE state = 'failed' AND coalesce(open_minor, 1) > 0) AS refunds,
+                    WHERE state = 'failed' AND {owes_money_sql("refunds")}) AS refunds,
                    (SELECT count(*) FROM bank_credits WHERE {IS_OPEN_CREDIT})
                    + (SELECT count(*) FROM bank_debits WHERE {IS_OPEN_DEBIT}) AS lines
         """)

@@ -14,6 +14,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
+from accounting.facts import left_of_hold_sql, left_of_refund_sql
 from accounting.journal.balances import SellerBalance, read_seller_balances
 from ledger.ids import SellerId, ShopId
 from ledger.states import DisputeState
@@ -153,7 +154,7 @@ REFUND_COLUMNS: Final = f"""
     r.requested_at, r.shop_id AS shop, r.refund_id, r.origin, r.order_id, r.amount_minor AS amount,
     r.currency, {SHOWN_REFUND} AS state, r.reason, r.end_to_end_id, r.ended_at,
     CASE WHEN r.state IN ('settled', 'rejected', 'cancelled') THEN 0
-         ELSE coalesce(r.open_minor, r.amount_minor) END AS outstanding,
+         ELSE {left_of_refund_sql("r")} END AS outstanding,
     ARRAY(SELECT seller_id FROM refund_parts WHERE refund_key = r.refund_key ORDER BY 1) AS sellers
     FROM refunds AS r
 """
@@ -184,7 +185,7 @@ DISPUTE_COLUMNS: Final = f"""
     d.opened_at, d.shop_id AS shop, d.dispute_id, d.order_id, d.complaint, d.reason, d.resolved_at,
     CASE WHEN {_IS_OVERDUE} THEN 'overdue' ELSE d.state END AS state,
     ARRAY(SELECT h.seller_id {_DISPUTED} ORDER BY 1) AS sellers,
-    (SELECT CAST(coalesce(sum(h.amount_minor - h.refunded_minor), 0) AS bigint) {_DISPUTED}
+    (SELECT CAST(coalesce(sum({left_of_hold_sql("h")}), 0) AS bigint) {_DISPUTED}
      AND h.state = 'frozen' AND d.state = 'open') AS frozen,
     (SELECT currency FROM payments AS p WHERE (p.shop_id, p.order_id) = (d.shop_id, d.order_id)) AS currency
     FROM disputes AS d

@@ -7,6 +7,7 @@ from typing import Final
 
 from sqlalchemy import Connection, and_, literal_column, or_, select, text
 
+from accounting.facts import is_unfunded_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from accounting.reconciliation.settlement_store import awaits_cover_sql, has_line_in_review_sql
 from infra.postgres.lookups import FENCE
@@ -61,7 +62,7 @@ _UNHELD: Final = _of_shop(
 _BESIDE_RELEASED: Final = f"""EXISTS (
     SELECT FROM holds AS other WHERE other.payment_id = h.payment_id AND other.state = 'released' {FENCE})"""
 _IS_ANNOUNCED: Final = f"{funding_sql('h', 's')} = 'announced'"
-_UNFUNDED: Final = f"CASE WHEN {_IS_ANNOUNCED} THEN false ELSE {_has_payment('p.funded_at IS NULL')} END"
+_UNFUNDED: Final = f"CASE WHEN {_IS_ANNOUNCED} THEN false ELSE {_has_payment(is_unfunded_sql('p'))} END"
 _IS_NOT_DUE: Final = f"{due_at_sql('h')} > statement_timestamp()"
 # Candidate orders per filter, found by indexes that exclude the shop's history. Narrowest first.
 _AMONG: Final[Mapping[OrderState | Why, str]] = {
@@ -83,7 +84,7 @@ _AMONG: Final[Mapping[OrderState | Why, str]] = {
     OrderState.HELD: _open(),
 }
 _IS_RELEASED: Final = _has_hold("h.state = 'released'")
-_LACKS_CREDIT: Final = "p.funded_at IS NULL AND NOT " + _has_hold(_IS_ANNOUNCED)
+_LACKS_CREDIT: Final = f"{is_unfunded_sql('p')} AND NOT " + _has_hold(_IS_ANNOUNCED)
 _CREDIT_UNMATCHED: Final = f"""({has_line_in_review_sql("p")} OR EXISTS (
     SELECT FROM bank_credits AS c WHERE c.payment_id IS NULL
         AND {comparable_sql("c.bank_reference")} = {comparable_sql("p.bank_reference")}))"""

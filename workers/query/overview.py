@@ -10,6 +10,7 @@ from sqlalchemy import Connection, text
 
 from accounting.day_close.checks import Verdict
 from accounting.day_close.store import DayRecord, find_newest_records
+from accounting.facts import is_open_hold_sql, is_unfunded_sql, left_of_hold_sql
 from accounting.journal.account_statements import final_from
 from accounting.reconciliation.store import find_operating_accounts
 from infra.postgres.engine import read_now
@@ -77,13 +78,13 @@ def read_awaited_elsewhere(connection: Connection) -> dict[str, int]:
 
     It was released before its credit, or is to be refunded. New orders and their credits do not change it.
     """
-    query = """
+    query = f"""
         SELECT currency, sum(minor) FROM (
             SELECT currency, -net_minor AS minor FROM balance_lines WHERE account = 'incoming'
             UNION ALL
             SELECT h.currency, h.refunded_minor - h.amount_minor
             FROM holds AS h JOIN payments AS p USING (payment_id)
-            WHERE h.state IN ('held', 'frozen') AND p.funded_at IS NULL
+            WHERE {is_open_hold_sql("h")} AND {is_unfunded_sql("p")}
         ) AS parts GROUP BY currency
     """
     return {currency: int(minor) for currency, minor in connection.execute(text(query))}
@@ -184,8 +185,8 @@ def read_due(connection: Connection) -> Daily:
     """Return the held money by the day on which it falls due; money that is already due has `date.min`."""
     due: Daily = defaultdict(Counter)
     for row in connection.execute(
-        text("""
-            SELECT currency, sum(amount_minor - refunded_minor) AS amount,
+        text(f"""
+            SELECT currency, sum({left_of_hold_sql("holds")}) AS amount,
                    CASE WHEN release_at > statement_timestamp()
                         THEN CAST(release_at AT TIME ZONE 'UTC' AS date) END AS day
             FROM holds WHERE state = 'held' GROUP BY currency, day

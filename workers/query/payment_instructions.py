@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, Row, text
 
+from accounting.facts import is_unpaid_sql, left_of_credit_sql
 from accounting.reconciliation.standing_rule_store import deadline_sql, lacks_timely_credit_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql
 from banks.iso20022.formats.amounts import decimal_text
@@ -41,7 +42,7 @@ _ACCOUNT: Final = f"""
     ORDER BY rank LIMIT 1
 """
 _CREDITED: Final = f"""(
-    SELECT sum(c.amount_minor - c.taken_minor) FROM bank_credits AS c
+    SELECT sum({left_of_credit_sql("c")}) FROM bank_credits AS c
     CROSS JOIN LATERAL (SELECT * FROM credit_owners WHERE credit_id = c.credit_id LIMIT 1) AS owner
     WHERE {comparable_sql("c.bank_reference")} = {_REFERENCE} AND c.currency = p.currency
       AND {is_unmatched_credit_sql("c")} AND coalesce(c.kind, 'payment') = 'payment'
@@ -70,7 +71,7 @@ def find_payment_instructions(
                 FROM shops WHERE shop_id = p.shop_id
             ) AS terms
             CROSS JOIN LATERAL ({_ACCOUNT}) AS account
-            WHERE p.state = 'received' AND p.funded_at IS NULL AND p.cancelled_at IS NULL
+            WHERE p.state = 'received' AND {is_unpaid_sql("p")}
               AND p.provider IS NULL
               AND NOT ({lacks_timely_credit_sql("p")} AND {deadline_sql("p")} < statement_timestamp())
         """),

@@ -7,6 +7,7 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
+from accounting.facts import is_unpaid_sql
 from infra.postgres.references import payments_by_reference_sql
 from ledger.ids import OrderId, ShopId
 from ledger.references import comparable
@@ -18,8 +19,8 @@ _SHORTEST: Final = 4
 _LONGEST: Final = 64
 _ORDERS: Final = payments_by_reference_sql(
     "CAST(:references AS text[])",
-    """shop_id, order_id, bank_reference, amount_minor, currency,
-       funded_at IS NULL AND cancelled_at IS NULL AS is_unpaid""",
+    f"""shop_id, order_id, bank_reference, amount_minor, currency,
+       {is_unpaid_sql("payments")} AS is_unpaid""",
 )
 
 

@@ -7,8 +7,9 @@ from functools import partial
 from typing import Final, TypedDict
 from uuid import UUID
 
-from sqlalchemy import Connection, select, text, union_all
+from sqlalchemy import BigInteger, Connection, literal_column, select, text, union_all
 
+from accounting.facts import left_of_hold_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.tables import holds
 from ledger.ids import SellerId, ShopId, derive_id
@@ -52,7 +53,7 @@ def find_open_holds(
         h.hold_id,
         h.order_id,
         h.currency,
-        (h.amount_minor - h.refunded_minor).label("left"),
+        literal_column(left_of_hold_sql("holds"), BigInteger).label("left"),
     )
     # Each state has its own index.
     of_seller = union_all(

@@ -6,6 +6,7 @@ from typing import Any
 from sqlalchemy import Connection, func, literal_column, select, text
 
 from accounting.actions.store import is_agreed_sql
+from accounting.facts import is_unfunded_sql, left_of_hold_sql
 from infra.postgres.tables import disputes, seller_payouts, shop_payouts, shop_tolerances, shops, transfers
 from ledger.ids import ShopId
 from workers.payout.transfers.store import shop_payout_state_sql
@@ -91,12 +92,12 @@ def find_exposure(connection: Connection, shop_id: ShopId) -> list[dict[str, Any
     return [
         dict(row)
         for row in connection.execute(
-            text("""
+            text(f"""
                 SELECT coalesce(b.currency, w.currency) AS currency, b.bound_minor AS bound,
                        coalesce(w.waiting, 0) AS waiting
                 FROM (SELECT * FROM exposure_bounds WHERE shop_id = :shop) AS b
                 FULL JOIN (
-                    SELECT currency, CAST(sum(amount_minor - refunded_minor) AS bigint) AS waiting
+                    SELECT currency, CAST(sum({left_of_hold_sql("holds")}) AS bigint) AS waiting
                     FROM holds WHERE awaits_room AND state = 'held' AND shop_id = :shop GROUP BY currency
                 ) AS w ON w.currency = b.currency
                 ORDER BY 1
@@ -111,12 +112,12 @@ def find_unbacked_holds(connection: Connection, shop_id: ShopId, *, limit: int) 
     return [
         dict(row)
         for row in connection.execute(
-            text("""
+            text(f"""
                 SELECT h.order_id, h.seller_id AS seller, h.currency,
-                       h.amount_minor - h.refunded_minor AS amount, h.released_at,
+                       {left_of_hold_sql("h")} AS amount, h.released_at,
                        p.charged_back_at IS NOT NULL AS charged_back
                 FROM holds AS h JOIN payments AS p ON p.payment_id = h.payment_id
-                WHERE h.is_unbacked AND h.shop_id = :shop AND p.funded_at IS NULL
+                WHERE h.is_unbacked AND h.shop_id = :shop AND {is_unfunded_sql("p")}
                 ORDER BY h.released_at, h.hold_id LIMIT :limit
             """),
             {"shop": shop_id, "limit": limit},

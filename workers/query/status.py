@@ -12,6 +12,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
+from accounting.facts import is_funded_sql, is_unfunded_sql, owes_money_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from accounting.reconciliation.settlement_store import awaits_cover_sql, has_line_in_review_sql
 from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
@@ -120,7 +121,7 @@ def find_order_statuses(
     payments = connection.execute(
         text(f"""
             SELECT p.payment_id, p.shop_id, p.order_id, p.amount_minor, p.currency,
-                   p.state = 'rejected' AS is_rejected, p.funded_at IS NOT NULL AS is_funded,
+                   p.state = 'rejected' AS is_rejected, {is_funded_sql("p")} AS is_funded,
                    p.charged_back_at IS NOT NULL AS is_charged_back,
                    {is_backed_sql("h", "p", "s")} AS is_backed,
                    {awaits_debit_sql("p")} AS awaits_debit, {awaits_cover_sql("p")} AS awaits_cover,
@@ -143,7 +144,7 @@ def find_order_statuses(
                   AND coalesce(c.booked_as, '') NOT IN ('split', 'repayment')
                   AND {comparable_sql("c.bank_reference")} = {comparable_sql("p.bank_reference")}
                   AND coalesce(owner.shop_id, p.shop_id) = p.shop_id
-            ) AS lying ON p.funded_at IS NULL AND p.state = 'received' AND p.provider IS NULL
+            ) AS lying ON {is_unfunded_sql("p")} AND p.state = 'received' AND p.provider IS NULL
         """),
         {
             "shops": [shop for shop, _ in keys],
@@ -186,9 +187,9 @@ def _find_holds(
             LEFT JOIN seller_freezes AS f ON (f.shop_id, f.seller_id) = (h.shop_id, h.seller_id)
                 AND f.ended_at IS NULL AND (:for_operators OR NOT f.is_silent)
             LEFT JOIN LATERAL (
-                SELECT bool_or(refunds.state = 'waiting' AND coalesce(refunds.open_minor, 1) > 0) AS waits,
+                SELECT bool_or(refunds.state = 'waiting' AND {owes_money_sql("refunds")}) AS waits,
                        CAST(coalesce(sum(refund_parts.amount_minor - cancelled_minor), 0) AS bigint) AS minor,
-                       bool_or(refunds.state = 'failed' AND coalesce(refunds.open_minor, 1) > 0
+                       bool_or(refunds.state = 'failed' AND {owes_money_sql("refunds")}
                                OR refunds.doubted_at IS NOT NULL
                                   AND refunds.state IN ('unknown', 'submitted'))
                            AS needs_people

@@ -20,6 +20,7 @@ from sqlalchemy import (
     union_all,
 )
 
+from accounting.facts import is_unpaid_sql
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables import (
@@ -63,11 +64,11 @@ _TWIN: Final = f"""
 
 
 # All amounts in one pass over the orders of that time.
-_WAITING: Final = """
+_WAITING: Final = f"""
     SELECT shop_id, order_id, bank_reference, amount_minor, currency, received_at,
            row_number() OVER (PARTITION BY shop_id, amount_minor, currency ORDER BY received_at) AS place
     FROM payments
-    WHERE state = 'received' AND funded_at IS NULL AND cancelled_at IS NULL
+    WHERE state = 'received' AND {is_unpaid_sql("payments")}
       AND (amount_minor, currency) IN (SELECT amount_minor, currency FROM open_ WHERE kind = 'credit')
       AND received_at >= (SELECT min(received_at) FROM open_) - CAST(:apart AS interval)
       AND received_at >= :since
@@ -87,7 +88,7 @@ _WITH_HINTS: Final = f"""
             UNION
             SELECT shop_id, order_id, bank_reference, amount_minor, received_at FROM payments
             WHERE reference_key = {comparable_sql("open_.bank_reference")}
-              AND state = 'received' AND funded_at IS NULL AND cancelled_at IS NULL
+              AND state = 'received' AND {is_unpaid_sql("payments")}
               AND currency = open_.currency
             ORDER BY received_at LIMIT 200
         ) AS found

@@ -13,6 +13,14 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.facts import (
+    is_funded_sql,
+    is_open_hold_sql,
+    is_unfunded_sql,
+    is_unsent_refund_sql,
+    left_of_refund_sql,
+    owes_money_sql,
+)
 from accounting.journal.debts import CHARGEBACKS, makes_a_clawback_sql, over_netted_sql
 from accounting.reconciliation.open_transfers import is_open_refund_sql, is_open_transfer_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
@@ -201,10 +209,10 @@ def find_stuck_refunds(
                 WHERE {is_open_refund_sql("r")}
                   AND NOT r.by_credits AND p.provider IS NULL
                   AND (r.state <> 'waiting'
-                       OR (p.funded_at IS NOT NULL AND NOT {awaits_debit_sql("p")}
-                           AND coalesce(r.open_minor, 1) > 0))
+                       OR ({is_funded_sql("p")} AND NOT {awaits_debit_sql("p")}
+                           AND {owes_money_sql("r")}))
                   AND {_is_late_sql("r")}
-                  AND NOT (r.state IN ('waiting', 'ready') AND EXISTS (
+                  AND NOT ({is_unsent_refund_sql("r")} AND EXISTS (
                         SELECT FROM stopped_payouts AS stopped WHERE stopped.shop_id IN ('*', r.shop_id)))
                 ORDER BY r.touched_at LIMIT :limit
             """),
@@ -262,10 +270,10 @@ def find_unsettled_clawbacks(connection: Connection, *, grace_seconds: float, li
                 JOIN payments AS p ON p.payment_id = d.payment_id
                 JOIN holds AS h ON h.payment_id = p.payment_id
                 WHERE CASE
-                    WHEN p.funded_at IS NULL
+                    WHEN {is_unfunded_sql("p")}
                         THEN p.charged_back_at < statement_timestamp() - make_interval(secs => :grace)
                              AND (h.state = 'released' AND {makes_a_clawback_sql("h")}
-                                  OR h.state IN ('held', 'frozen') AND {_CARD_WENT_BACK})
+                                  OR {is_open_hold_sql("h")} AND {_CARD_WENT_BACK})
                     WHEN p.missing_minor <> p.shared_minor
                         THEN d.received_at < statement_timestamp() - make_interval(secs => :grace)
                     WHEN {over_netted_sql("p")} > 0
@@ -293,10 +301,10 @@ def find_orders_to_rebook(connection: Connection, *, limit: int) -> list[UUID]:
             WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
               AND l.kind IN ('payment', 'capture_reversal') AND l.state = 'applied' AND NOT l.is_for_shop
         ) AS paid
-        WHERE r.state IN ('waiting', 'ready') AND p.funded_at IS NULL AND p.card_rest_minor IS NOT NULL
+        WHERE {is_unsent_refund_sql("r")} AND {is_unfunded_sql("p")} AND p.card_rest_minor IS NOT NULL
           AND {Gate.PROMISES.sql} AND paid.minor > 0
         GROUP BY p.payment_id, paid.minor
-        HAVING paid.minor + sum(coalesce(r.open_minor, r.amount_minor)) >= p.amount_minor
+        HAVING paid.minor + sum({left_of_refund_sql("r")}) >= p.amount_minor
         LIMIT :limit
     """)
     return list(connection.scalars(query, {"limit": limit}))

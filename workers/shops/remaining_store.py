@@ -4,6 +4,7 @@ from typing import Any
 
 from sqlalchemy import Connection, text
 
+from accounting.facts import is_funded_sql, left_of_hold_sql, left_of_refund_sql
 from accounting.journal.platform_balance import find_platform_balance
 from ledger.accounts import AccountKind
 from ledger.ids import ShopId
@@ -11,17 +12,17 @@ from ledger.ids import ShopId
 _PLATFORM_ACCOUNTS = (AccountKind.FEES, AccountKind.RECOVERED)
 
 # Remaining balances. Counts money that is at the bank, not orders that the shop has only announced.
-_REMAINING = """
-    SELECT h.seller_id, 'held' AS what, h.currency, sum(h.amount_minor - h.refunded_minor) AS amount
+_REMAINING = f"""
+    SELECT h.seller_id, 'held' AS what, h.currency, sum({left_of_hold_sql("h")}) AS amount
     FROM holds AS h
     -- By key: a join reads all payments that there ever were.
     JOIN LATERAL (SELECT funded_at FROM payments WHERE payment_id = h.payment_id LIMIT 1) AS p
-        ON p.funded_at IS NOT NULL
+        ON {is_funded_sql("p")}
     WHERE h.shop_id = :shop AND (h.state = 'held' OR h.state = 'frozen') GROUP BY h.seller_id, h.currency
     UNION ALL
-    SELECT part.seller_id, 'refundable', r.currency, sum(coalesce(part.open_minor, part.amount_minor))
+    SELECT part.seller_id, 'refundable', r.currency, sum({left_of_refund_sql("part")})
     FROM refunds AS r JOIN refund_parts AS part ON part.refund_key = r.refund_key
-    JOIN payments AS p ON p.payment_id = r.payment_id AND p.funded_at IS NOT NULL
+    JOIN payments AS p ON p.payment_id = r.payment_id AND {is_funded_sql("p")}
     WHERE r.shop_id = :shop AND r.state NOT IN ('rejected', 'settled') GROUP BY part.seller_id, r.currency
     UNION ALL
     SELECT CASE WHEN account IN ('available', 'in_payout') THEN seller_id ELSE '' END, account, currency,

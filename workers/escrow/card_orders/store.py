@@ -9,6 +9,7 @@ from uuid import UUID
 from sqlalchemy import Connection, text
 from sqlalchemy.dialects.postgresql import insert
 
+from accounting.facts import is_unfunded_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import lookup_sql
 from infra.postgres.tables import losses
@@ -86,7 +87,7 @@ def find_orders_to_rebook(connection: Connection, payment_ids: Collection[UUID])
         text(f"""
             SELECT shop_id, order_id FROM ({_PAYMENTS}) AS p
             WHERE p.provider IS NOT NULL AND (
-                p.funded_at IS NULL AND p.card_rest_minor IS NOT NULL
+                {is_unfunded_sql("p")} AND p.card_rest_minor IS NOT NULL
                 OR EXISTS (SELECT FROM losses AS l WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id)
                            AND l.waits_since IS NOT NULL))
         """),

@@ -8,6 +8,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.facts import left_of_refund_sql
 from accounting.journal.debts import CHARGEBACKS, fee_to_return_sql, unrecovered_sql
 from accounting.journal.postings import SellerCurrency
 from infra.postgres.bulk import insert_rows
@@ -110,8 +111,8 @@ def lock_refund_parts(connection: Connection, payment_ids: Sequence[UUID]) -> li
     return [
         UnsentPart(row.refund_key, row.hold_id, row.state, row.open_minor)
         for row in connection.execute(
-            text("""
-                SELECT r.refund_key, p.hold_id, r.state, coalesce(p.open_minor, p.amount_minor) AS open_minor
+            text(f"""
+                SELECT r.refund_key, p.hold_id, r.state, {left_of_refund_sql("p")} AS open_minor
                 FROM refunds AS r JOIN refund_parts AS p ON p.refund_key = r.refund_key
                 WHERE r.payment_id = ANY(CAST(:ids AS uuid[])) AND r.state <> 'rejected'
                 ORDER BY r.refund_key, p.seller_id

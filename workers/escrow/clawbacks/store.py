@@ -8,6 +8,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, Text, cast, func, select, text
 
+from accounting.facts import is_funded_sql, left_of_hold_sql
 from accounting.journal.debts import (
     CHARGEBACKS,
     fee_to_return_sql,
@@ -120,7 +121,7 @@ def find_obsolete(connection: Connection, payment_ids: Sequence[UUID]) -> list[A
                 JOIN holds AS h ON h.hold_id = c.hold_id
                 JOIN payments AS p ON p.payment_id = h.payment_id
                 WHERE h.payment_id = ANY(CAST(:ids AS uuid[])) AND c.cause = 'chargeback'
-                  AND c.returned_at IS NULL AND p.funded_at IS NOT NULL
+                  AND c.returned_at IS NULL AND {is_funded_sql("p")}
                   AND (p.missing_minor = 0 OR p.shared_minor > p.missing_minor
                        OR p.shared_minor < {taken_off_sql("p")} + (
                            SELECT sum(o.amount_minor + o.fee_minor)
@@ -300,7 +301,7 @@ def find_unrecovered_share(connection: Connection, hold_id: UUID) -> int:
     """Return the seller's share of a hold after refunds, the fee and clawbacks; minor units."""
     hold = connection.execute(
         text(f"""
-            SELECT h.state, h.amount_minor - h.refunded_minor AS left_minor, h.fee_bps, h.split_fee_minor,
+            SELECT h.state, {left_of_hold_sql("h")} AS left_minor, h.fee_bps, h.split_fee_minor,
                    h.amount_minor, {unrecovered_sql("h")} AS unrecovered_minor
             FROM holds AS h WHERE h.hold_id = :id
         """),

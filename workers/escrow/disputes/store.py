@@ -8,6 +8,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, select, text
 
+from accounting.facts import is_funded_sql, lacks_money_sql, owes_money_sql
 from accounting.journal.debts import fee_to_return_sql, left_to_claw_back_sql
 from accounting.reconciliation.open_transfers import is_sent_transfer_sql
 from accounting.reconciliation.settlement_store import awaits_cover_sql
@@ -170,13 +171,13 @@ def lock_orders(
         (row.shop_id, row.order_id): Order(**row._asdict())
         for row in connection.execute(
             text(f"""
-                SELECT payment_id, shop_id, order_id, currency, funded_at IS NOT NULL AS funded,
+                SELECT payment_id, shop_id, order_id, currency, {is_funded_sql("payments")} AS funded,
                        cancelled_at IS NOT NULL AS cancelled,
                        provider IS NOT NULL AND (missing_minor > 0 OR charged_back_at IS NOT NULL)
                            AS is_reduced_card,
                        provider IS NOT NULL AS is_card,
                        card_rest_minor IS NOT NULL
-                           AND (funded_at IS NULL OR missing_minor > 0 OR card_rest_minor < 0)
+                           AND ({lacks_money_sql("payments")} OR card_rest_minor < 0)
                            AS has_card_difference
                 FROM payments
                 WHERE payment_id = ANY(ARRAY({_ORDERS})) AND {filter_sql("state = 'received'")}
@@ -250,7 +251,7 @@ def find_order_money(connection: Connection, payment_id: UUID) -> OrderMoney:
     """
     row = connection.execute(
         text(f"""
-            SELECT p.funded_at IS NOT NULL OR {awaits_cover_sql("p")} OR EXISTS (
+            SELECT {is_funded_sql("p")} OR {awaits_cover_sql("p")} OR EXISTS (
                 SELECT FROM (
                     SELECT * FROM bank_credits
                     WHERE {comparable_sql("bank_reference")} = {comparable_sql("p.bank_reference")}
@@ -268,7 +269,7 @@ def find_order_money(connection: Connection, payment_id: UUID) -> OrderMoney:
             coalesce(r.is_unpaid, false) AS has_unpaid_refund
             FROM payments AS p CROSS JOIN LATERAL (
                 SELECT bool_or({is_sent_transfer_sql("refunds")}) AS is_at_bank,
-                       bool_or(state IN ('waiting', 'failed') AND coalesce(open_minor, 1) > 0) AS is_unpaid
+                       bool_or(state IN ('waiting', 'failed') AND {owes_money_sql("refunds")}) AS is_unpaid
                 FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id)
             ) AS r
             WHERE p.payment_id = :id

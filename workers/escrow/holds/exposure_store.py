@@ -16,6 +16,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.facts import is_unfunded_sql, left_of_hold_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
@@ -31,14 +32,14 @@ class ShopCurrency(NamedTuple):
 
 # The part of a clawback that was not taken at once counts as recovered as far as the seller no longer owes
 # it.
-_EXPOSED: Final = """
+_EXPOSED: Final = f"""
     SELECT shop_id, currency, sum(released - here - greatest(0, untaken - owed)) AS exposed_minor
     FROM (
-        SELECT h.shop_id, h.currency, h.seller_id, sum(h.amount_minor - h.refunded_minor) AS released,
+        SELECT h.shop_id, h.currency, h.seller_id, sum({left_of_hold_sql("h")}) AS released,
                coalesce(sum(claimed.here), 0) AS here, coalesce(sum(claimed.untaken), 0) AS untaken,
                coalesce(max(r.owed_minor), 0) AS owed
         FROM holds AS h
-        JOIN payments AS p ON p.payment_id = h.payment_id AND p.funded_at IS NULL
+        JOIN payments AS p ON p.payment_id = h.payment_id AND {is_unfunded_sql("p")}
         LEFT JOIN LATERAL (
             SELECT sum(c.taken_minor + c.fee_minor) AS here, sum(c.amount_minor - c.taken_minor) AS untaken
             FROM claims AS c WHERE c.hold_id = h.hold_id AND c.returned_at IS NULL
@@ -54,7 +55,7 @@ _EXPOSED: Final = """
 # These shops' due holds that have neither a credit nor a chargeback, in release order. Includes holds that
 # have just become due and whose timers have not fired yet.
 _QUEUE: Final = f"""
-    SELECT h.hold_id, h.shop_id, h.currency, h.amount_minor - h.refunded_minor AS amount_minor
+    SELECT h.hold_id, h.shop_id, h.currency, {left_of_hold_sql("h")} AS amount_minor
     FROM (
         SELECT hold_id FROM holds
         WHERE awaits_room AND state = 'held' AND shop_id = ANY(CAST(:shops AS text[]))
@@ -66,7 +67,7 @@ _QUEUE: Final = f"""
         SELECT unnest(CAST(:asked AS uuid[]))
     ) AS due
     JOIN holds AS h ON h.hold_id = due.hold_id AND h.state = 'held'
-    JOIN payments AS p ON p.payment_id = h.payment_id AND p.funded_at IS NULL AND p.charged_back_at IS NULL
+    JOIN payments AS p ON p.payment_id = h.payment_id AND {is_unfunded_sql("p")} AND p.charged_back_at IS NULL
         AND NOT {awaits_debit_sql("p")}
     ORDER BY h.shop_id, h.currency, h.release_at, h.hold_id
 """
@@ -125,13 +126,13 @@ def count_released_without_credit(connection: Connection, *, older_than_seconds:
     """
     return int(
         connection.execute(
-            text("""
+            text(f"""
                 SELECT count(*) FROM (
                     SELECT 1 FROM holds AS h
                     -- Look up by key. With the statistics of a new table, a join reads all holds for each
                     -- payment.
                     CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = h.payment_id LIMIT 1) AS p
-                    WHERE h.is_unbacked AND p.funded_at IS NULL AND p.charged_back_at IS NULL
+                    WHERE h.is_unbacked AND {is_unfunded_sql("p")} AND p.charged_back_at IS NULL
                       AND h.released_at < statement_timestamp() - make_interval(secs => :age)
                       AND p.cancelled_at IS NULL AND NOT EXISTS (
                           SELECT FROM claims AS c

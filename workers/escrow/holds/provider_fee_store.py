@@ -7,6 +7,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.facts import is_unfunded_sql, left_of_hold_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE
 from infra.postgres.arrays import uuid_array
@@ -28,7 +29,8 @@ class AwaitingFee(NamedTuple):
 
 
 _IS_UNFUNDED_CARD: Final = (
-    "p.provider IS NOT NULL AND p.state = 'received' AND p.funded_at IS NULL AND p.charged_back_at IS NULL"
+    f"p.provider IS NOT NULL AND p.state = 'received' AND {is_unfunded_sql('p')}"
+    " AND p.charged_back_at IS NULL"
 )
 
 
@@ -45,7 +47,7 @@ def _awaiting_fee_sql(now: str) -> str:
         ) AS paid
         CROSS JOIN LATERAL (
             SELECT *, sum(ceil(
-                CAST(amount_minor - refunded_minor AS numeric) * coalesce(split_fee_minor, fee_bps)
+                CAST({left_of_hold_sql("holds")} AS numeric) * coalesce(split_fee_minor, fee_bps)
                 / CASE WHEN split_fee_minor IS NULL THEN {BASIS_POINTS} ELSE amount_minor END
             )) OVER () AS commission_minor
             FROM holds WHERE payment_id = p.payment_id AND {is_due}
@@ -63,7 +65,7 @@ def may_pay_own_fee_sql(hold: str, payment: str) -> str:
     return f"""EXISTS (
         SELECT FROM (
             SELECT {hold}.hold_id AS asked_id, {payment}.*
-            WHERE {payment}.funded_at IS NULL AND {hold}.was_blocked IS NOT TRUE
+            WHERE {is_unfunded_sql(payment)} AND {hold}.was_blocked IS NOT TRUE
               AND {due_at_sql(hold)} <= statement_timestamp() {FENCE}
         ) AS p
         {_awaiting_fee_sql("statement_timestamp()")}

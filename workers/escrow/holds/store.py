@@ -9,6 +9,13 @@ from uuid import UUID
 from msgspec.json import Decoder
 from sqlalchemy import Connection, Row, select, text
 
+from accounting.facts import (
+    is_funded_sql,
+    is_open_hold_sql,
+    is_unfunded_sql,
+    is_unsent_refund_sql,
+    owes_money_sql,
+)
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.arrays import array_of, uuid_array
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
@@ -40,7 +47,7 @@ _READ_LOCKED = text(f"""
     SELECT h.hold_id, h.shop_id, h.order_id, h.seller_id, h.currency, h.state, h.amount_minor,
            h.refunded_minor, h.taken_back_minor, h.fee_bps, h.split_fee_minor, h.release_at,
            {funding_sql("h", "s")} AS funding,
-           p.funded_at IS NOT NULL AS funded,
+           {is_funded_sql("p")} AS funded,
            p.charged_back_at IS NOT NULL AS charged_back,
            {awaits_debit_sql("p")} AS awaits_debit,
            greatest(h.allowed_at, p.funded_at) AS allowed_at,
@@ -79,10 +86,10 @@ class ChargedBackHold(Protocol):
 def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[Payment]:
     """Read received payments with their shop's terms; ids that are unknown or rejected are left out."""
     rows = connection.execute(
-        text("""
+        text(f"""
             SELECT position, p.shop_id, order_id, event_id, currency, p.protection_days, fee_bps, funding,
                    CAST(splits AS text) AS splits,
-                   funded_at IS NOT NULL AS funded,
+                   {is_funded_sql("p")} AS funded,
                    CASE period_starts WHEN 'delivery' THEN delivery_days END AS delivery_days,
                    nullif(refund_days, 0) AS refund_days,
                    charged_back_at IS NOT NULL OR missing_minor <> shared_minor AS has_chargeback,
@@ -156,10 +163,10 @@ def find_due(
 ) -> Sequence[Row[UUID, str, str, datetime]]:
     """Return id, shop, order and release time of those open holds whose period is over; locks nothing."""
     return connection.execute(
-        text("""
+        text(f"""
             SELECT hold_id, shop_id, order_id, release_at FROM unnest(CAST(:ids AS uuid[])) AS given(id)
             CROSS JOIN LATERAL (SELECT * FROM holds WHERE hold_id = given.id LIMIT 1) AS h
-            WHERE state IN ('held', 'frozen') AND release_at <= :now
+            WHERE {is_open_hold_sql("h")} AND release_at <= :now
         """),
         {"ids": uuid_array(hold_ids), "now": now},
     ).all()
@@ -372,10 +379,10 @@ def lock_holds_of_payments(connection: Connection, payment_ids: Sequence[UUID]) 
 def mark_backing(connection: Connection, payment_ids: Sequence[UUID]) -> None:
     """Record whether each released hold is now backed by a credit. The caller has locked the holds."""
     connection.execute(
-        text("""
-            UPDATE holds SET is_unbacked = (p.funded_at IS NULL) FROM payments AS p
+        text(f"""
+            UPDATE holds SET is_unbacked = {is_unfunded_sql("p")} FROM payments AS p
             WHERE p.payment_id = ANY(CAST(:ids AS uuid[])) AND holds.payment_id = p.payment_id
-              AND holds.state = 'released' AND coalesce(is_unbacked, false) <> (p.funded_at IS NULL)
+              AND holds.state = 'released' AND coalesce(is_unbacked, false) <> {is_unfunded_sql("p")}
         """),
         {"ids": list(payment_ids)},
     )
@@ -385,9 +392,9 @@ def mark_unbacked(connection: Connection, shop_id: ShopId, currency: str) -> Non
     """Flag a shop's holds that were released without a credit; disables this transaction's timeout."""
     connection.execute(text("SET LOCAL statement_timeout = 0"))
     connection.execute(
-        text("""
+        text(f"""
             UPDATE holds SET is_unbacked = true FROM payments AS p
-            WHERE p.shop_id = :shop AND p.state = 'received' AND p.funded_at IS NULL
+            WHERE p.shop_id = :shop AND p.state = 'received' AND {is_unfunded_sql("p")}
               AND holds.payment_id = p.payment_id AND holds.state = 'released'
               AND holds.currency = :currency AND holds.is_unbacked IS NOT TRUE
         """),
@@ -427,10 +434,10 @@ def find_held(connection: Connection, shop_id: ShopId | None, *, due_by: datetim
 def find_waiting_refunds(connection: Connection, payment_ids: Sequence[UUID]) -> list[UUID]:
     return list(
         connection.execute(
-            text("""
+            text(f"""
                 SELECT refund_key FROM refunds
-                WHERE state IN ('waiting', 'ready') AND payment_id = ANY(CAST(:ids AS uuid[]))
-                  AND coalesce(open_minor, 1) > 0
+                WHERE {is_unsent_refund_sql("refunds")} AND payment_id = ANY(CAST(:ids AS uuid[]))
+                  AND {owes_money_sql("refunds")}
                 ORDER BY refund_key
             """),
             {"ids": uuid_array(payment_ids)},

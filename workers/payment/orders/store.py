@@ -8,6 +8,7 @@ from uuid import UUID
 from msgspec import Struct
 from sqlalchemy import Connection, select, text, update
 
+from accounting.facts import is_funded_sql
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
 from infra.postgres.lookups import FENCE
@@ -328,7 +329,7 @@ def write_card_positions(connection: Connection, changes: Sequence[CardPosition]
             UPDATE payments SET
                 funded_at = CASE WHEN given.minor > 0 THEN coalesce(funded_at, :now) END,
                 charged_back_at = CASE WHEN given.minor > 0 THEN NULL
-                                       WHEN given.is_paid OR funded_at IS NOT NULL
+                                       WHEN given.is_paid OR {is_funded_sql("payments")}
                                        THEN coalesce(charged_back_at, :now) ELSE charged_back_at END,
                 missing_minor = CASE given.minor WHEN 0 THEN 0 ELSE amount_minor - given.minor END,
                 -- Differs from the chargeback until the escrow worker has divided that among the sellers.

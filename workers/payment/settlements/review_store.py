@@ -7,6 +7,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text, update
 
+from accounting.facts import credited_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.tables import settlement_lines, settlements
 from ledger.ids import OrderId
@@ -46,9 +47,9 @@ def find_order(
 ) -> Row[Any] | None:
     """Return the reference and amounts of an accepted order of this provider and currency."""
     return connection.execute(
-        text("""
+        text(f"""
             SELECT provider_reference, amount_minor,
-                   CASE WHEN funded_at IS NULL THEN 0 ELSE amount_minor - missing_minor END AS credited_minor
+                   {credited_sql("payments")} AS credited_minor
             FROM payments
             WHERE (shop_id, order_id, provider, currency) = (:shop, :order, :provider, :currency)
               AND state = 'received'

@@ -8,6 +8,14 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, insert, select, text, update
 
+from accounting.facts import (
+    credited_sql,
+    is_unfunded_sql,
+    is_unsent_refund_sql,
+    left_of_hold_sql,
+    left_of_refund_sql,
+    owes_money_sql,
+)
 from accounting.journal.card_refunds import open_sql, reimbursed_sql
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
 from accounting.reconciliation.settlement_store import (
@@ -478,10 +486,10 @@ _SHARES_OF_PAYMENT: Final = f"""
 _ORDERS: Final = f"""
     SELECT p.payment_id, p.shop_id, p.order_id, p.currency, p.amount_minor, p.card_rest_minor,
            p.cancelled_at IS NOT NULL AS is_cancelled,
-           CASE WHEN p.funded_at IS NULL THEN 0 ELSE p.amount_minor - p.missing_minor END AS credited,
+           {credited_sql("p")} AS credited,
            p.charged_back_at IS NOT NULL OR p.missing_minor > 0 AS was_reversed,
-           CASE WHEN p.funded_at IS NULL THEN (
-               SELECT sum(h.amount_minor - h.refunded_minor - (
+           CASE WHEN {is_unfunded_sql("p")} THEN (
+               SELECT sum({left_of_hold_sql("h")} - (
                    SELECT coalesce(sum(c.taken_minor + c.fee_minor), 0) FROM claims AS c
                    WHERE c.hold_id = h.hold_id AND c.returned_at IS NULL))
                FROM holds AS h
@@ -489,10 +497,10 @@ _ORDERS: Final = f"""
            ) END AS exposed,
            asked.accepted, asked.reimbursed, asked.open,
            CASE WHEN asked.open > 0 THEN (
-               SELECT json_agg(json_build_array(refund_key, coalesce(open_minor, amount_minor))
+               SELECT json_agg(json_build_array(refund_key, {left_of_refund_sql("r")})
                                ORDER BY requested_at, refund_key)
                FROM refunds AS r WHERE (r.shop_id, r.order_id) = (p.shop_id, p.order_id)
-                 AND {filter_sql("r.state IN ('waiting', 'ready') AND coalesce(open_minor, 1) > 0")}
+                 AND {filter_sql(f"{is_unsent_refund_sql('r')} AND {owes_money_sql('r')}")}
            ) END AS refunds,
            CASE WHEN asked.accepted > 0 THEN (
                SELECT sum(amount_minor) FROM taken_parts WHERE payment_id = p.payment_id

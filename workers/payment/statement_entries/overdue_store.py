@@ -6,6 +6,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.facts import is_unfunded_sql, left_of_credit_sql
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
 from accounting.reconciliation.settlement_store import is_from_provider_sql
 from accounting.reconciliation.standing_rule_store import lacks_timely_credit_sql
@@ -121,7 +122,7 @@ def find_refunded_shortages(connection: Connection, *, limit: int) -> list[UUID]
         FROM (SELECT DISTINCT payment_id FROM refunds WHERE state = 'waiting') AS r
         JOIN payments AS p USING (payment_id)
         CROSS JOIN LATERAL (SELECT * FROM bank_credits WHERE {_REFERENCE} = p.reference_key {FENCE}) AS c
-        WHERE p.funded_at IS NULL AND p.provider IS NULL AND c.currency = p.currency
+        WHERE {is_unfunded_sql("p")} AND p.provider IS NULL AND c.currency = p.currency
           AND {is_unmatched_credit_sql("c")} AND c.taken_minor = 0 AND p.payment_id <> ALL(c.freed_from)
           AND p.amount_minor - c.amount_minor BETWEEN 1 AND {unsent_refunds_sql("p")}
           AND NOT {lacks_timely_credit_sql("p")}
@@ -153,8 +154,8 @@ def find_credits_of_open_debits(connection: Connection, *, grace_seconds: float,
                       AND {could_reverse_sql("d", "c")}
                       AND c.part_of IS NULL AND (c.booked_as IS NULL OR c.booked_as IN ('split', 'repayment'))
                       AND c.currency = d.currency
-                      AND (d.amount_minor = c.amount_minor - c.taken_minor
-                           OR (d.takes_back IS NOT NULL AND d.amount_minor < c.amount_minor - c.taken_minor
+                      AND (d.amount_minor = {left_of_credit_sql("c")}
+                           OR (d.takes_back IS NOT NULL AND d.amount_minor < {left_of_credit_sql("c")}
                                AND {HAS_ENTRY_KINDS}))
                       AND d.received_at < statement_timestamp() - make_interval(secs => :grace)
                 ) AS pairs

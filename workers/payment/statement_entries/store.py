@@ -8,6 +8,13 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, select, text, update
 
+from accounting.facts import (
+    is_unfunded_sql,
+    is_unsent_refund_sql,
+    lacks_money_sql,
+    left_of_credit_sql,
+    left_of_refund_sql,
+)
 from accounting.journal.postings import SellerCurrency
 from accounting.reconciliation.open_transfers import is_open_refund_sql
 from accounting.reconciliation.settlement_store import is_from_provider_sql
@@ -81,7 +88,7 @@ _IS_OPEN_CREDIT: Final = filter_sql(f"""
     AND taken_minor = 0 AND part_of IS NULL
 """)
 _AWAITS_CREDIT: Final = filter_sql(
-    "(p.funded_at IS NULL OR p.missing_minor > 0) AND p.cancelled_at IS NULL AND p.provider IS NULL"
+    f"{lacks_money_sql('p')} AND p.cancelled_at IS NULL AND p.provider IS NULL"
     f" AND NOT {lacks_timely_credit_sql('p')}"
 )
 
@@ -366,7 +373,7 @@ def lock_unfunded_payments(connection: Connection, references: Iterable[str]) ->
             text(f"""
                 SELECT p.payment_id, p.shop_id, p.order_id,
                        coalesce(p.reference_key, {_OF_PAYMENT}) AS reference,
-                       CASE WHEN p.funded_at IS NULL THEN p.amount_minor ELSE p.missing_minor END
+                       CASE WHEN {is_unfunded_sql("p")} THEN p.amount_minor ELSE p.missing_minor END
                            AS expected_minor,
                        p.amount_minor, p.currency, p.charged_back_at, p.short_minor,
                        (SELECT s.identified_since IS NULL
@@ -636,9 +643,9 @@ _CREDITS_WITH_ORDERS: Final = f"""
 def unsent_refunds_sql(p: str, by: str = "statement_timestamp()") -> str:
     """The unsent refunds of the payment `p`, requested `by` a time; later ones are not netted."""
     return f"""(
-        SELECT sum(coalesce(unsent.open_minor, unsent.amount_minor)) FROM refunds AS unsent
+        SELECT sum({left_of_refund_sql("unsent")}) FROM refunds AS unsent
         WHERE (unsent.shop_id, unsent.order_id) = ({p}.shop_id, {p}.order_id)
-          AND {filter_sql("unsent.state IN ('waiting', 'ready')")} AND unsent.requested_at <= {by}
+          AND {filter_sql(is_unsent_refund_sql("unsent"))} AND unsent.requested_at <= {by}
           AND {Gate.PROMISES.sql})"""
 
 
@@ -658,7 +665,7 @@ def find_tolerable(connection: Connection, credit_ids: Collection[UUID]) -> list
         connection.execute(
             text(f"""
                 SELECT DISTINCT c.credit_id {_CREDITS_WITH_ORDERS}
-                  AND c.payment_id IS NULL AND p.funded_at IS NULL AND p.payment_id <> ALL(c.freed_from)
+                  AND c.payment_id IS NULL AND {is_unfunded_sql("p")} AND p.payment_id <> ALL(c.freed_from)
                   AND p.amount_minor - c.amount_minor BETWEEN 1 AND greatest({unsent_refunds_sql("p")}, (
                       SELECT tolerance_minor FROM shop_tolerances AS t
                       WHERE (t.shop_id, t.currency) = (p.shop_id, p.currency)))
@@ -887,7 +894,7 @@ _GIVEN: Final = """(
     FROM unnest(CAST(:ids AS uuid[]), CAST(:minors AS bigint[])) AS amount(credit_id, minor)
     GROUP BY credit_id
 ) AS given"""
-_IS_WHOLE_CREDIT: Final = "payment_id IS NULL AND given.minor >= amount_minor - taken_minor"
+_IS_WHOLE_CREDIT: Final = f"payment_id IS NULL AND given.minor >= {left_of_credit_sql('c')}"
 
 
 def set_aside(connection: Connection, credits_: Iterable[tuple[UUID, int]]) -> None:

@@ -7,6 +7,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, case, func, select, text, update
 
+from accounting.facts import is_unsent_refund_sql, left_of_credit_sql, left_of_refund_sql
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
 from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
 from infra.postgres.tables import bank_credits, bank_debits, holds, payments
@@ -78,7 +79,7 @@ def lock_entry(connection: Connection, bank_id: str, statement_line: str) -> Row
     """Lock an entry, and read its remaining amount. A debit precedes a credit with the same id."""
     found = None
     for table, id_, minor, in_suspense in (
-        ("bank_credits", "credit_id", "amount_minor - taken_minor", _CREDIT_IN_SUSPENSE),
+        ("bank_credits", "credit_id", left_of_credit_sql("bank_credits"), _CREDIT_IN_SUSPENSE),
         ("bank_debits", "debit_id", "amount_minor", "credit_id IS NULL"),
     ):
         row = connection.execute(
@@ -116,9 +117,9 @@ def find_netted(connection: Connection, payment_id: UUID, short_minor: int, *, n
     releases up to schema 0058 send them in full, so nothing counts as offset while one may be running.
     """
     refunded = connection.execute(
-        text("""
-            SELECT coalesce(sum(r.borne_minor + CASE WHEN r.state IN ('waiting', 'ready')
-                                THEN coalesce(r.open_minor, r.amount_minor) ELSE 0 END), 0)
+        text(f"""
+            SELECT coalesce(sum(r.borne_minor + CASE WHEN {is_unsent_refund_sql("r")}
+                                THEN {left_of_refund_sql("r")} ELSE 0 END), 0)
             FROM refunds AS r JOIN payments AS p ON p.payment_id = r.payment_id
             WHERE r.payment_id = :id AND r.requested_at <= coalesce(p.funded_at, :now)
               AND NOT EXISTS (SELECT FROM deployment WHERE coalesce(oldest_code, '') <= '0058')

@@ -8,6 +8,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, select, text
 
+from accounting.facts import left_of_credit_sql
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import bank_credits, credit_returns
@@ -42,7 +43,7 @@ _RETURNS: Final = f"""
            -- The credit was since matched, returned again or reversed, or the refund was retried.
            r.state = 'failed' AND CASE WHEN r.refund_key IS NULL
                THEN c.booked_as IS NOT NULL OR r.amount_minor >
-                    CASE WHEN c.payment_id IS NULL THEN c.amount_minor - c.taken_minor
+                    CASE WHEN c.payment_id IS NULL THEN {left_of_credit_sql("c")}
                          ELSE c.surplus_minor END
                ELSE refunds.attempt <> r.refund_attempt
                     OR refunds.open_minor < r.amount_minor END AS funds_reused,
@@ -51,7 +52,7 @@ _RETURNS: Final = f"""
            -- Not while a bank debit may apply to this credit, or has left too little of it.
            NOT EXISTS (SELECT FROM bank_debits AS d
                        WHERE {is_open_reversal_sql("d")} AND {could_reverse_sql("d", "c")})
-           AND c.amount_minor - c.taken_minor >= (
+           AND {left_of_credit_sql("c")} >= (
                SELECT coalesce(sum(other.amount_minor), 0) FROM credit_returns AS other
                WHERE other.credit_id = c.credit_id AND other.state NOT IN ('failed', 'returned')
                  -- The suspense amount was set aside when the return was created.
@@ -99,7 +100,7 @@ def lock_credit(connection: Connection, bank_id: str, statement_line: str) -> Cr
     credit = connection.execute(
         text(f"""
             SELECT c.credit_id, c.currency, c.payment_id,
-                   CASE WHEN c.payment_id IS NULL THEN c.amount_minor - c.taken_minor
+                   CASE WHEN c.payment_id IS NULL THEN {left_of_credit_sql("c")}
                         ELSE c.surplus_minor END AS left_minor,
                    c.booked_as, coalesce(c.kind, 'payment') AS kind,
                    EXISTS (SELECT FROM bank_debits AS d

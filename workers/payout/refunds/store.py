@@ -12,8 +12,15 @@ from datetime import datetime
 from typing import Any, Final
 from uuid import UUID
 
-from sqlalchemy import Connection, case, func, select, text, update
+from sqlalchemy import Connection, case, func, literal_column, select, text, update
 
+from accounting.facts import (
+    is_funded_sql,
+    is_unsent_refund_sql,
+    left_of_credit_sql,
+    left_of_refund_sql,
+    owes_money_sql,
+)
 from accounting.journal.debts import over_netted_sql, taken_off_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.arrays import uuid_array
@@ -43,7 +50,7 @@ def return_of_credit_sql(credit: str) -> str:
 
 
 # If several credits pay an order, the largest is returned.
-_RETURNED_FIRST: Final = "ORDER BY amount_minor - taken_minor DESC, credit_id LIMIT 1"
+_RETURNED_FIRST: Final = f"ORDER BY {left_of_credit_sql('c')} DESC, credit_id LIMIT 1"
 
 # `failed` also covers a refund returned after settlement. The destination is stored at submission, so one id
 # is always sent with the same destination.
@@ -55,7 +62,7 @@ REFUNDS: Final = InstructionTable(
     cash_account = coalesce(given.cash_account, refunds.cash_account),
     open_minor = coalesce(given.returned_minor, open_minor),
     destination = CASE
-        WHEN refunds.destination IS NULL AND refunds.state IN ('waiting', 'ready') AND given.state = 'sending'
+        WHEN refunds.destination IS NULL AND {is_unsent_refund_sql("refunds")} AND given.state = 'sending'
         THEN (SELECT {return_of_credit_sql("c")} FROM bank_credits AS c
               WHERE c.payment_id = refunds.payment_id {_RETURNED_FIRST})
         ELSE refunds.destination END
@@ -67,12 +74,12 @@ _REFUNDS_BY_KEY: Final = f"""
     SELECT r.refund_key, r.end_to_end_id,
            CASE r.state WHEN 'waiting' THEN 'ready' ELSE r.state END AS state,
            r.shop_id, r.origin, r.refund_id, r.order_id, r.event_id,
-           coalesce(r.open_minor, r.amount_minor) AS amount_minor, r.currency, r.attempt,
+           {left_of_refund_sql("r")} AS amount_minor, r.currency, r.attempt,
            r.reason, r.refused_at, r.never_seen_at, r.doubted_at IS NOT NULL AS is_doubted, p.bank_reference,
            -- Once the credit is charged back, there is nothing to return.
-           p.funded_at IS NOT NULL AND NOT {awaits_debit_sql("p")} AS may_be_sent,
+           {is_funded_sql("p")} AND NOT {awaits_debit_sql("p")} AS may_be_sent,
            CASE WHEN r.destination IS NOT NULL THEN r.destination
-                WHEN c.credit_id IS NOT NULL AND r.state IN ('waiting', 'ready')
+                WHEN c.credit_id IS NOT NULL AND {is_unsent_refund_sql("r")}
                 THEN {return_of_credit_sql("c")}
                 -- An older release submitted it with this destination.
                 ELSE json_build_object('type', 'return_of_credit',
@@ -90,18 +97,18 @@ _REFUNDS_BY_KEY: Final = f"""
     FROM refunds AS r
     CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = r.payment_id LIMIT 1) AS p
     LEFT JOIN LATERAL (
-        SELECT * FROM bank_credits WHERE payment_id = r.payment_id {_RETURNED_FIRST}
+        SELECT * FROM bank_credits AS c WHERE payment_id = r.payment_id {_RETURNED_FIRST}
     ) AS c ON true
     LEFT JOIN ended_instructions AS e ON e.end_to_end_id = r.end_to_end_id
     LEFT JOIN bank_accounts AS leaving ON leaving.bank_id || '/' || leaving.account_key
-        = CASE WHEN r.state IN ('waiting', 'ready') THEN c.cash_account ELSE r.cash_account END
+        = CASE WHEN {is_unsent_refund_sql("r")} THEN c.cash_account ELSE r.cash_account END
     WHERE r.refund_key = ANY(CAST(:keys AS uuid[])) AND r.state NOT IN ('rejected', 'cancelled')
       AND NOT r.by_credits
       -- The shop refunds a card payment at its provider.
       AND p.provider IS NULL
-      AND (r.state NOT IN ('waiting', 'ready')
+      AND (NOT {is_unsent_refund_sql("r")}
            -- Nothing is sent for a refund that a chargeback has repaid.
-           OR (p.funded_at IS NOT NULL AND NOT {awaits_debit_sql("p")} AND coalesce(r.open_minor, 1) > 0))
+           OR ({is_funded_sql("p")} AND NOT {awaits_debit_sql("p")} AND {owes_money_sql("r")}))
     ORDER BY r.refund_key
 """
 
@@ -169,10 +176,10 @@ def find_outstanding_parts(connection: Connection, keys: Sequence[UUID]) -> dict
     """Return, by refund, the parts that have an outstanding amount."""
     parts: dict[UUID, list[RefundPart]] = {}
     for row in connection.execute(
-        text("""
-            SELECT refund_key, hold_id, seller_id, coalesce(open_minor, amount_minor) AS amount_minor
+        text(f"""
+            SELECT refund_key, hold_id, seller_id, {left_of_refund_sql("refund_parts")} AS amount_minor
             FROM refund_parts
-            WHERE refund_key = ANY(CAST(:keys AS uuid[])) AND coalesce(open_minor, amount_minor) > 0
+            WHERE refund_key = ANY(CAST(:keys AS uuid[])) AND {owes_money_sql("refund_parts")}
             ORDER BY refund_key, hold_id
         """),
         {"keys": keys},
@@ -258,8 +265,8 @@ def find_attempts(connection: Connection, end_to_end_ids: Iterable[str]) -> dict
     """
     ids = {id_ for id_ in end_to_end_ids if _AN_ID.fullmatch(id_)}
     rows = connection.execute(
-        text("""
-            SELECT r.refund_key, r.attempt, r.state, coalesce(r.open_minor, r.amount_minor) AS open_minor,
+        text(f"""
+            SELECT r.refund_key, r.attempt, r.state, {left_of_refund_sql("r")} AS open_minor,
                    r.currency, r.cash_account, array_agg(part.hold_id) AS hold_ids
             FROM unnest(CAST(:prefixes AS text[])) AS given(prefix)
             JOIN refunds AS r ON r.refund_key BETWEEN CAST(rpad(given.prefix, 32, '0') AS uuid)
@@ -344,8 +351,8 @@ def lock_orders(connection: Connection, refund_keys: Iterable[UUID]) -> dict[UUI
                 SELECT r.refund_key, r.payment_id
                 FROM refunds AS r
                 CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = r.payment_id LIMIT 1) AS p
-                WHERE r.refund_key = ANY(CAST(:keys AS uuid[])) AND r.state IN ('waiting', 'ready')
-                  AND p.funded_at IS NOT NULL AND {_KNOWS_CREDITS}
+                WHERE r.refund_key = ANY(CAST(:keys AS uuid[])) AND {is_unsent_refund_sql("r")}
+                  AND {is_funded_sql("p")} AND {_KNOWS_CREDITS}
                   AND (p.short_minor > 0
                        OR r.attempt > 0
                           AND EXISTS (SELECT FROM credit_returns AS b WHERE b.refund_key = r.refund_key)
@@ -369,8 +376,8 @@ def read_orders(connection: Connection, payment_ids: Collection[UUID]) -> dict[U
     """Read the remaining amounts of the locked credits, by order."""
     credits_: dict[UUID, list[Returnable]] = {payment_id: [] for payment_id in payment_ids}
     for row in connection.execute(
-        text("""
-            SELECT c.payment_id, c.credit_id, c.amount_minor - c.taken_minor - c.surplus_minor - coalesce((
+        text(f"""
+            SELECT c.payment_id, c.credit_id, {left_of_credit_sql("c")} - c.surplus_minor - coalesce((
                        SELECT sum(CASE b.state
                            WHEN 'failed' THEN 0
                            WHEN 'returned' THEN b.amount_minor - coalesce(b.returned_minor, b.amount_minor)
@@ -379,7 +386,7 @@ def read_orders(connection: Connection, payment_ids: Collection[UUID]) -> dict[U
                        WHERE b.credit_id = c.credit_id AND b.refund_key IS NOT NULL
                    ), 0) - coalesce((
                        SELECT sum(r.amount_minor - coalesce(taken.minor, 0)
-                                  - CASE r.state WHEN 'failed' THEN coalesce(r.open_minor, r.amount_minor)
+                                  - CASE r.state WHEN 'failed' THEN {left_of_refund_sql("r")}
                                                  ELSE 0 END)
                        FROM refunds AS r
                        LEFT JOIN (
@@ -459,7 +466,7 @@ def find_over_netted(connection: Connection, payment_ids: Sequence[UUID]) -> lis
         text(f"""
             SELECT p.payment_id, p.shop_id, p.order_id, CAST({over_netted_sql("p")} AS bigint)
             FROM ({lookup_sql("payments", "*", {"payment_id": "CAST(:ids AS uuid[])"})}) AS p
-            WHERE p.funded_at IS NOT NULL AND {over_netted_sql("p")} > 0
+            WHERE {is_funded_sql("p")} AND {over_netted_sql("p")} > 0
         """),
         {"ids": uuid_array(payment_ids)},
     )
@@ -494,10 +501,10 @@ def read_parts(connection: Connection, refund_keys: Collection[UUID]) -> list[Op
     return [
         OpenPart(row.refund_key, row.hold_id, row.seller_id, row.open_minor)
         for row in connection.execute(
-            text("""
+            text(f"""
                 SELECT p.refund_key, p.hold_id, p.seller_id,
                        CASE r.state WHEN 'settled' THEN 0
-                                    ELSE coalesce(p.open_minor, p.amount_minor) END AS open_minor
+                                    ELSE {left_of_refund_sql("p")} END AS open_minor
                 FROM refund_parts AS p JOIN refunds AS r ON r.refund_key = p.refund_key
                 WHERE p.refund_key = ANY(CAST(:keys AS uuid[]))
                 ORDER BY p.refund_key, p.hold_id
@@ -713,10 +720,10 @@ def lock_with_payment(
     refund = connection.execute(
         text(f"""
             SELECT r.refund_key, r.order_id, r.event_id, r.state, r.currency, r.attempt,
-                   coalesce(r.open_minor, r.amount_minor) AS amount_minor, p.funded_at,
+                   {left_of_refund_sql("r")} AS amount_minor, p.funded_at,
                    {awaits_debit_sql("p")} AS awaits_debit, r.payment_id, p.provider IS NOT NULL AS is_card,
                    CASE WHEN p.missing_minor > 0 AND p.missing_minor = p.shared_minor
-                             AND coalesce(r.open_minor, r.amount_minor) > 0
+                             AND {owes_money_sql("r")}
                         THEN CAST(p.missing_minor - {taken_off_sql("p")} AS bigint) ELSE 0 END AS lost_minor
             FROM refunds AS r JOIN payments AS p ON p.payment_id = r.payment_id
             WHERE r.shop_id = :shop AND r.origin = :origin AND r.refund_id = :refund
@@ -773,7 +780,7 @@ def find_refunds(
     """Return refunds, the latest first; None leaves a filter out."""
     r = refunds.c
     open_minor = case(
-        (r.state.in_(("settled", "rejected")), 0), else_=func.coalesce(r.open_minor, r.amount_minor)
+        (r.state.in_(("settled", "rejected")), 0), else_=literal_column(left_of_refund_sql("refunds"))
     )
     query = select(
         *r["shop_id", "origin", "refund_id", "order_id", "state", "reason", "amount_minor", "currency"],

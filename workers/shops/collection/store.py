@@ -7,6 +7,7 @@ from typing import Any
 from sqlalchemy import Connection, Table, exists, func, or_, select, text, union_all, update
 from sqlalchemy.dialects.postgresql import insert
 
+from accounting.facts import is_unpaid_sql
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables import bank_accounts, collection_accounts, reference_prefixes, shops
@@ -53,7 +54,7 @@ def find_open_orders_of_others(connection: Connection, prefix: str, *, but_of: s
     row = connection.execute(
         text(f"""
             SELECT count(*) AS orders, min(shop_id || '/' || order_id) AS example FROM payments
-            WHERE state = 'received' AND funded_at IS NULL AND cancelled_at IS NULL AND shop_id <> :shop
+            WHERE state = 'received' AND {is_unpaid_sql("payments")} AND shop_id <> :shop
               AND starts_with(CASE WHEN {reference} ~ '^RF[0-9]{{2}}' THEN substr({reference}, 5)
                               ELSE {reference} END, :prefix)
         """),

@@ -1,0 +1,62 @@
+"""
+SQL for the facts about orders, holds, refunds and credits that many queries share.
+
+Arguments are table aliases, and amounts are in minor units. These are fragments and not views, so partial
+indexes and column rights apply as usual. The audit has independent copies.
+"""
+
+
+def is_funded_sql(payment: str) -> str:
+    """A credit or a card settlement pays for the order. A chargeback of the whole amount ends that."""
+    return f"({payment}.funded_at IS NOT NULL)"
+
+
+def is_unfunded_sql(payment: str) -> str:
+    """The order was never funded, or all its money was charged back."""
+    return f"({payment}.funded_at IS NULL)"
+
+
+def is_unpaid_sql(payment: str) -> str:
+    """The order is unfunded and can still be paid."""
+    return f"({is_unfunded_sql(payment)} AND {payment}.cancelled_at IS NULL)"
+
+
+def lacks_money_sql(payment: str) -> str:
+    """The order is unfunded, or partly charged back."""
+    return f"({is_unfunded_sql(payment)} OR {payment}.missing_minor > 0)"
+
+
+def credited_sql(payment: str) -> str:
+    """The funded amount of the order: 70 for an order of 100 after a chargeback of 30."""
+    left = f"{payment}.amount_minor - {payment}.missing_minor"
+    return f"CASE WHEN {is_unfunded_sql(payment)} THEN 0 ELSE {left} END"
+
+
+def is_open_hold_sql(hold: str) -> str:
+    """The hold's money is still in escrow."""
+    return f"{hold}.state IN ('held', 'frozen')"
+
+
+def left_of_hold_sql(hold: str) -> str:
+    """The hold's amount less the refunds and chargebacks deducted from it, before commission."""
+    return f"({hold}.amount_minor - {hold}.refunded_minor)"
+
+
+def left_of_credit_sql(credit: str) -> str:
+    """The bank credit's amount less the parts that were reversed or returned."""
+    return f"({credit}.amount_minor - {credit}.taken_minor)"
+
+
+def left_of_refund_sql(refund: str) -> str:
+    """What an unsettled refund, or a part of one, has to pay: 20 of 50, if a chargeback repaid 30."""
+    return f"coalesce({refund}.open_minor, {refund}.amount_minor)"
+
+
+def owes_money_sql(refund: str) -> str:
+    """The unsettled refund has something left to pay. A waiting or failed one may have nothing."""
+    return f"(coalesce({refund}.open_minor, 1) > 0)"
+
+
+def is_unsent_refund_sql(refund: str) -> str:
+    """The refund is accepted, and neither submitted to the bank nor deducted by the card provider."""
+    return f"{refund}.state IN ('waiting', 'ready')"
