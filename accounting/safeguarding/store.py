@@ -201,6 +201,8 @@ _ORDER_CAUSES: Final = f"""
             SELECT payment_id AS cause_id, payment_id, CAST(NULL AS boolean) AS confirms FROM open_orders
             UNION ALL SELECT hold_id, payment_id, NULL FROM holds
             UNION ALL SELECT part_id, payment_id, NULL FROM taken_parts
+            UNION ALL
+            SELECT claim_id, payment_id, NULL FROM claims JOIN holds USING (hold_id) WHERE cause <> 'refund'
             UNION ALL SELECT movement_id, payment_id, NULL FROM card_movements
             UNION ALL SELECT adjustment_id, payment_id, NULL FROM card_adjustments
             UNION ALL SELECT debit_id, payment_id, false FROM bank_debits
@@ -250,6 +252,8 @@ _SUMS: Final = f"""
         SELECT shop_id, of_order.payment_id,
                -coalesce(sum(minor) FILTER (WHERE account = 'incoming'), 0) AS missing,
                coalesce(sum(minor) FILTER (WHERE account = 'received'), 0) AS received,
+               coalesce(sum(minor) FILTER (
+                   WHERE account = 'recovered' AND 'refundable' NOT IN (debit, credit)), 0) AS recovered,
                coalesce(sum(minor) FILTER (WHERE account = 'held'), 0) AS held,
                coalesce(sum(minor) FILTER (WHERE account = 'refundable'), 0) AS refundable
         FROM (
@@ -274,8 +278,9 @@ _SUMS: Final = f"""
         GROUP BY coalesce(of_line.credit_id, p.cause_id)
     )
 """
-# An order's unfunded amount is allocated to `received` first, then `held`, then `refundable`. The rest has
-# left, and the shop is liable for it. A negative amount is a credit that arrived before its order.
+# An order's unfunded amount is allocated to `received` first, then to its clawbacks, `held` and `refundable`.
+# The shop, which has the clawbacks, is liable for their part and for the rest, which has left.
+# A negative amount is a credit that arrived before its order.
 # `advanced` has left too, but the provider's payment for it waits in `clearing`, and must not count twice.
 _UNCOVERED: Final = f"""
     uncovered AS (
@@ -301,9 +306,12 @@ _UNCOVERED: Final = f"""
                )) END END) AS advanced
         FROM orders
         CROSS JOIN LATERAL (SELECT least(orders.received, missing) AS received) AS off
-        CROSS JOIN LATERAL (SELECT least(orders.held, missing - off.received) AS held) AS off_held
         CROSS JOIN LATERAL (
-            SELECT least(orders.refundable, missing - off.received - off_held.held) AS refundable
+            SELECT greatest(0, missing - off.received - greatest(0, orders.recovered)) AS minor
+        ) AS unrecovered
+        CROSS JOIN LATERAL (SELECT least(orders.held, unrecovered.minor) AS held) AS off_held
+        CROSS JOIN LATERAL (
+            SELECT least(orders.refundable, unrecovered.minor - off_held.held) AS refundable
         ) AS off_refundable
         CROSS JOIN LATERAL (
             SELECT missing - off.received - off_held.held - off_refundable.refundable AS minor

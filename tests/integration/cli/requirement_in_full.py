@@ -59,6 +59,8 @@ _ORDER_CAUSES: Final = f"""
             SELECT payment_id AS cause_id, payment_id, CAST(NULL AS boolean) AS confirms FROM open_orders
             UNION ALL SELECT hold_id, payment_id, NULL FROM holds
             UNION ALL SELECT part_id, payment_id, NULL FROM taken_parts
+            UNION ALL
+            SELECT claim_id, payment_id, NULL FROM claims JOIN holds USING (hold_id) WHERE cause <> 'refund'
             UNION ALL SELECT movement_id, payment_id, NULL FROM card_movements
             UNION ALL SELECT adjustment_id, payment_id, NULL FROM card_adjustments
             UNION ALL SELECT debit_id, payment_id, false FROM bank_debits
@@ -105,21 +107,23 @@ _SUMS: Final = """
         CROSS JOIN LATERAL (VALUES (debit, -amount_minor), (credit, amount_minor)) AS side(account, minor)
         LEFT JOIN order_causes AS of_order
             ON of_order.cause_id = p.cause_id
-           AND side.account IN ('incoming', 'received', 'held', 'refundable')
+           AND (side.account IN ('incoming', 'received', 'held', 'refundable')
+                OR side.account = 'recovered' AND 'refundable' NOT IN (debit, credit))
            AND coalesce(of_order.confirms = (p.kind IN ('payment_funded', 'shortage_borne')), true)
         LEFT JOIN line_causes AS of_line ON of_line.cause_id = p.cause_id AND side.account = 'suspense'
         GROUP BY p.shop_id, side.account, about
     )
 """
-# An order's unfunded amount is allocated to `received` first, then `held`, then `refundable`. The rest has
-# left, and the shop is liable for it. A negative amount is a credit that arrived before its order.
+# An order's unfunded amount is allocated to `received` first, then to its clawbacks, `held` and `refundable`.
+# The shop is liable for the clawbacks and the rest. A negative amount is a credit from before its order.
 _UNCOVERED: Final = """
     orders AS (
         SELECT shop_id, -coalesce(sum(minor) FILTER (WHERE account = 'incoming'), 0) AS missing,
                coalesce(sum(minor) FILTER (WHERE account = 'received'), 0) AS received,
                coalesce(sum(minor) FILTER (WHERE account = 'held'), 0) AS held,
-               coalesce(sum(minor) FILTER (WHERE account = 'refundable'), 0) AS refundable
-        FROM sums WHERE account IN ('incoming', 'received', 'held', 'refundable') AND about IS NOT NULL
+               coalesce(sum(minor) FILTER (WHERE account = 'refundable'), 0) AS refundable,
+               greatest(sum(minor) FILTER (WHERE account = 'recovered'), 0) AS recovered
+        FROM sums WHERE account <> 'suspense' AND about IS NOT NULL
         GROUP BY shop_id, about
     ),
     uncovered AS (
@@ -128,9 +132,10 @@ _UNCOVERED: Final = """
                sum(missing - off.received - off_held.held - off_refundable.refundable) AS lost
         FROM orders
         CROSS JOIN LATERAL (SELECT least(orders.received, missing) AS received) AS off
-        CROSS JOIN LATERAL (SELECT least(orders.held, missing - off.received) AS held) AS off_held
+        CROSS JOIN LATERAL (SELECT greatest(0, missing - off.received - recovered) AS minor) AS unrecovered
+        CROSS JOIN LATERAL (SELECT least(orders.held, unrecovered.minor) AS held) AS off_held
         CROSS JOIN LATERAL (
-            SELECT least(orders.refundable, missing - off.received - off_held.held) AS refundable
+            SELECT least(orders.refundable, unrecovered.minor - off_held.held) AS refundable
         ) AS off_refundable
         GROUP BY shop_id
     )
