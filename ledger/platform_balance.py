@@ -50,6 +50,11 @@ class PlatformBalance:
         # An unbooked line may be the cause of the overdraft, and must not count twice.
         return self.cover_minor - max(self.overdrawn_minor, self.unbooked_minor) - self.reimbursed_minor
 
+    @property
+    def deficit_minor(self) -> int:
+        """How much of other parties' money is missing at the bank because of this shop."""
+        return max(0, self.overdrawn_minor - self.over_netted_minor - self.cover_minor)
+
     def own_minor(self, source: str) -> int:
         """Return the shop's part of the account `source`, payable once no debt or reserve blocks it."""
         total_minor = max(0, self.fees_minor + self.recovered_minor - self.lost_minor)

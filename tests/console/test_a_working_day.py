@@ -10,6 +10,7 @@ import psycopg
 import pytest
 from playwright.sync_api import expect
 
+from accounting.safeguarding.shortfall_store import find_shortfalls
 from tests.console.browser import inspect, log_in
 from tests.integration.cli.command_runs import outbox_mark, relay_since
 from tests.integration.console.chores import NEW_ACCOUNT, a_credit, add_chores, record_days
@@ -176,6 +177,14 @@ def clear_the_difference(team):
     record_days(team.office.harness)
 
 
+def clear_the_shortfall(team):
+    harness, task = team.office.harness, "Pay in missing client money"
+    with harness.engine.connect() as connection:
+        [minor] = find_shortfalls(connection).values()
+    a_credit(harness, "L-940", minor, text="For the bank's charges")
+    team.do(team.row(task, f"{minor / 100:,.2f} EUR"), "Book funding", {"Bank": "sim", "Entry": "L-940"})
+
+
 def export_journal(tab):
     today = datetime.now(UTC).date()
     tab.get_by_role("link", name="Reports").click()
@@ -208,6 +217,7 @@ def test_two_operators_clear_every_kind_of_to_do_and_export_the_journal(office, 
         inspect(team.ada, "overview-busy")
         for clear in (clear_the_rest, clear_transfers, clear_cards, clear_suspense, clear_the_difference):
             clear(team)
+        clear_the_shortfall(team)
         team.ada.get_by_role("link", name="Overview").click()
         expect(team.ada.get_by_text("Nothing needs an operator right now.")).to_be_visible()
     assert (team.kinds, team.uninspected) == (set(TaskKind) - FOR_ADMINISTRATORS, set())

@@ -14,6 +14,7 @@ from accounting.reconciliation.open_transfers import is_sent_transfer_sql
 from accounting.reconciliation.settlement_store import is_replaced_sql
 from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATORS
 from accounting.reconciliation.suspense import IS_OPEN_DEBIT
+from accounting.safeguarding.shortfall_store import find_shortfalls
 from banks.iso20022.payments.gate_store import is_stopped_sql
 from banks.iso20022.payments.upload_store import is_unknown_sql
 from workers.payout.gate.store import AWAITS_REVIEW
@@ -33,6 +34,7 @@ class TaskKind(StrEnum):
     DATA_LOSS = "data_loss"
     FAILED_AUDIT = "failed_audit"
     STOPPED_PROCESSES = "stopped_processes"
+    SHORTFALL = "shortfall"
     UNRECONCILED = "unreconciled"
     PAUSED = "paused"
     PAUSED_RELEASES = "paused_releases"
@@ -65,6 +67,8 @@ class Task:
     count: int
     since: datetime | None
     deposits: Sequence[MissingDeposit] = ()
+    # What the company must pay in, by currency; minor units.
+    shortfalls: Mapping[str, int] = field(default_factory=dict)
 
 
 _TEXT_COLUMNS: Final = ("what", "shop", "id", "currency", "variant")
@@ -455,6 +459,8 @@ def find_tasks(connection: Connection, overdue: Overdue) -> list[Task]:
     found = {kind: rest for kind, *rest in connection.execute(text(sql), overdue.values(sql))}
     deposits = find_missing_deposits(connection)
     found[TaskKind.DEPOSITS] = [len(deposits), min((one.since for one in deposits), default=None), deposits]
+    shortfalls = find_shortfalls(connection)
+    found[TaskKind.SHORTFALL] = [len(shortfalls), None, (), shortfalls]
     return [Task(kind, *found[kind]) for kind in TaskKind if found[kind][0]]
 
 
@@ -466,6 +472,10 @@ def find_cases(
         blank = dict.fromkeys(_TEXT_COLUMNS) | {"detail": "missing deposit"}
         deposits = find_missing_deposits(connection)
         return Page([blank | asdict(one) | {"target": {"shop": one.shop}} for one in deposits])
+    if kind is TaskKind.SHORTFALL:
+        unfilled = dict.fromkeys((*_TEXT_COLUMNS, "since", "detail")) | {"target": {}}
+        shortfalls = find_shortfalls(connection).items()
+        return Page([unfilled | {"currency": currency, "amount": minor} for currency, minor in shortfalls])
     others = [column(name, NullType) for name in (*_TEXT_COLUMNS, "target", "amount", "detail")]
     cases = text(_CASES[kind]).bindparams(**overdue.values(_CASES[kind]))
     table = cases.columns(column("since", DateTime(timezone=True)), column("key", Text), *others)

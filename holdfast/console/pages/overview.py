@@ -45,6 +45,13 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     TaskKind.STOPPED_PROCESSES: _Wording(
         "Start stopped processes", "They are not connected to the database.", is_urgent=True
     ),
+    TaskKind.SHORTFALL: _Wording(
+        "Pay in missing client money",
+        "Transfer it to a client account today, and book it as your company's money. By default, a day that"
+        " ends with a shortfall pauses every shop's payouts.",
+        is_urgent=True,
+        forms={None: {"book-funding": "Book funding"}},
+    ),
     TaskKind.UNRECONCILED: _Wording(
         "Explain a difference to the bank", "A closed day does not match the ledger.", "/bank", is_urgent=True
     ),

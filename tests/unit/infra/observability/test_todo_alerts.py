@@ -12,6 +12,7 @@ _OWN_RULES = {
     TaskKind.DATA_LOSS: ("HoldfastDatabaseForgot", {'holdfast_forgotten_losses{state="open"}': 1}),
     TaskKind.FAILED_AUDIT: ("HoldfastAuditFailed", {}),
     TaskKind.STOPPED_PROCESSES: ("HoldfastProcessDown", {'up{job="holdfast-relay"}': 0}),
+    TaskKind.SHORTFALL: ("HoldfastShortfallBooked", {}),
     TaskKind.UNRECONCILED: ("HoldfastDayUnexplained", {'holdfast_open_days{verdict="unexplained"}': 1}),
     TaskKind.PAUSED: ("HoldfastPayoutsPaused", {"holdfast_payout_pauses": 1}),
     TaskKind.PAUSED_RELEASES: ("HoldfastReleasesPaused", {"holdfast_release_pause_seconds": _TWO_DAYS}),

@@ -12,6 +12,15 @@ groups:
           summary: 'The last audit failed'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-audit-fails'
 
+      # Paying it in before the bank's day ends avoids HoldfastMoneyMissing and the pause of payouts.
+      - alert: HoldfastShortfallBooked
+        expr: 'max(holdfast_todo_items{kind="shortfall"}) > 0'
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Client money is missing in {{ $value }} currencies; the to-do list has the amounts'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-shortfall-is-booked'
+
       # A proposal lapses after three days.
       - alert: HoldfastProposalWaits
         expr: 'max(holdfast_todo_oldest_seconds{kind="proposals"}) > 4 * 3600'
@@ -34,6 +43,7 @@ groups:
       - alert: HoldfastTodoOverdue
         expr: |-
           max by (kind) (holdfast_todo_oldest_seconds{
+            kind!="shortfall",
             kind!~"data_loss|failed_audit|stopped_processes|unreconciled|paused|paused_releases|unprocessed",
             kind!~"proposals|reviews|failed_refunds|card_refunds|suspense|disputes|full_queues|webhooks"
           }) > 86400

@@ -58,6 +58,32 @@ tests:
         alertname: HoldfastProposalWaits
         exp_alerts: []
 
+  - name: HoldfastShortfallBooked fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_todo_items{kind="shortfall"}'
+        values: '2x20'
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: HoldfastShortfallBooked
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: 'Client money is missing in 2 currencies; the to-do list has the amounts'
+              runbook_url: 'https://docs.example.com/runbook.html#a-shortfall-is-booked'
+
+  - name: HoldfastShortfallBooked stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_todo_items{kind="shortfall"}'
+        values: '0x10 1x10'
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: HoldfastShortfallBooked
+        exp_alerts: []
+
   - name: HoldfastRequestsNotExecuted fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
