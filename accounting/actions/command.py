@@ -22,6 +22,7 @@ from sqlalchemy import Connection
 from accounting.actions.context import Context, Session
 from accounting.actions.errors import ApprovalRequired, BadUsage
 from accounting.actions.fields import InputFile, Source, WhyOption
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from schemas.fields import format_rfc3339
@@ -49,6 +50,12 @@ class BaseCommand(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", defer_build=True, hide_input_in_errors=True)
 
     policy: ClassVar[Policy]
+    example: ClassVar[str] = ""
+    """The arguments of the example in `--help`; required if the command needs any."""
+    button: ClassVar[str] = ""
+    """What approving does, for a proposal's title and the approver's button; required under dual control."""
+    form: ClassVar[Form]
+    """Its form in the console, if any. The console serves each `Form` in the class's own body."""
     defined: ClassVar[dict[str, type["BaseCommand"]]] = {}
     """The commands that have been imported, by name."""
 

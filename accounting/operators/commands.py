@@ -12,6 +12,7 @@ from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option, amount_option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Role
 from accounting.actions.result import Result
 from accounting.amounts import money, required_currency
@@ -36,6 +37,8 @@ class AddOperator(Command):
     """
 
     policy = Policy("operator add", Approval.TWO, area=Area.SETTINGS, remark="; the first two by the owner")
+    example = "anna --login anna --role finance --why 'ticket 4711'"
+    button = "grant the roles"
 
     name: NameArgument
     login: Annotated[fields.Text, Option(help="The database login, a member of holdfast_operator.")]
@@ -88,6 +91,7 @@ class RemoveOperator(Command):
     """Remove an operator immediately; their actions stay in the log. One administrator is enough."""
 
     policy = Policy("operator remove", Approval.STOP)
+    example = "anna --why 'ticket 4711'"
 
     name: NameArgument
 
@@ -116,6 +120,8 @@ class SwitchProduction(Command):
     """
 
     policy = Policy("operator production", Approval.ONE, area=Area.SETTINGS, remark=", two to switch it off")
+    example = "on --why 'ticket 4711'"
+    button = "switch dual control for settings"
 
     state: Annotated[Switch, Argument("on|off", "Whether configuration changes need two operators.")]
 
@@ -150,6 +156,9 @@ class SetApprovalLimit(Command):
     """
 
     policy = Policy("bound set", Approval.TWO, area=Area.SETTINGS, remark=" to raise it")
+    example = "clawbacks --amount '1000.00 EUR' --per-day '5000.00 EUR'"
+    button = "change the approval limit"
+    form = Form("Change an approval limit")
 
     kind: Annotated[
         BoundKind,
@@ -214,6 +223,8 @@ class AcceptChange(Command):
     """
 
     policy = Policy("actions accept", Approval.TWO, "accepting a change", area=Area.SETTINGS)
+    example = "shops/acme --why 'ticket 4711'"
+    button = "accept the change"
 
     row: Annotated[str, Argument("ROW", "The row as the audit names it, such as shops/acme.")]
     why: fields.RequiredReasonOption

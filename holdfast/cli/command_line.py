@@ -1,24 +1,39 @@
 """Command-line parsing and help formatting that all commands share."""
 
+from collections.abc import Callable
 from copy import copy
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import typer
 from typer.core import TyperCommand, TyperGroup
 
 from accounting.amounts import BareDecimal
 from holdfast.cli.aliases import OPTION_ALIASES
-from holdfast.cli.examples import EXAMPLES
 from holdfast.command_names import current_name
 from schemas.currencies import CURRENCY_DIGITS
 
 # A command that takes one of these as an argument also accepts it as an option.
 _ALSO_OPTIONS: Final = ("shop", "seller")
 _BY_OPTION: Final = "holdfast.by_option"
+_Function = TypeVar("_Function", bound=Callable[..., object])
+
+
+def example(arguments: str) -> Callable[[_Function], _Function]:
+    """Give a command's function the arguments of the example that ends its `--help`."""
+
+    def attach(function: _Function) -> _Function:
+        vars(function)["example"] = arguments
+        return function
+
+    return attach
 
 
 class HoldfastCommand(TyperCommand):
     """A command that accepts `--shop` and `--seller`, explains ambiguous amounts, and shows an example."""
+
+    @property
+    def example(self) -> str:
+        return getattr(self.callback, "example", "")
 
     def make_parser(self, ctx: Any) -> Any:  # noqa: ANN401 - typer does not publish the types
         """Read `--shop` and `--seller` where the command has arguments of that name."""
@@ -57,8 +72,8 @@ class HoldfastCommand(TyperCommand):
         """Print the help, followed by an example."""
         command = current_name(ctx.command_path.partition(" ")[2])
         shown = _for_help(self, ctx)
-        if command in EXAMPLES or not any(parameter.required for parameter in self.params):
-            shown.epilog = f"Example: holdfast {command} {EXAMPLES.get(command, '')}".rstrip()
+        if self.example or not any(parameter.required for parameter in self.params):
+            shown.epilog = f"Example: holdfast {command} {self.example}".rstrip()
         TyperCommand.format_help(shown, ctx, formatter)
 
 

@@ -20,6 +20,7 @@ from accounting.actions.policy import Approval, Resource
 from accounting.actions.result import Result
 from holdfast.approvals.api import Operator, require_distinct
 from holdfast.approvals.describe import describe_approval, describe_pending
+from holdfast.cli.command_line import example
 from holdfast.cli.confirming import confirm_bare_amounts
 from holdfast.cli.options import (
     STANDARD_INPUT,
@@ -56,6 +57,7 @@ def add_command(
     `runner` is called instead of `run`, with the same arguments.
     """
 
+    @example(kind.example)
     def invoke(*, operator: str | None, json: bool, second_operator: str | None = None, **given: Any) -> int:  # noqa: ANN401
         values = {name: value for name, value in given.items() if value is not None}
         for name, value in values.items():

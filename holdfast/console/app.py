@@ -10,7 +10,6 @@ from starlette.routing import BaseRoute, Mount
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
-from holdfast.approvals.catalogue import all_commands
 from holdfast.console.pages import (
     actions,
     activity,
@@ -53,8 +52,6 @@ def create_app(console: Console) -> ASGIApp:
             )
         return show_error(Call(console, request, {}, {}), problem)
 
-    # Imports the commands now, and not while the first operator waits for a page.
-    all_commands()
     app = Starlette(
         routes=[*ROUTES, Mount("/static", StaticFiles(packages=[("holdfast.console", "static")]))],
         exception_handlers={HTTPException: show, Exception: show},

@@ -38,6 +38,7 @@ class ReplayEvents(PagedCommand):
         area=Area.SENDERS,
         uses=Resource.DATABASE | Resource.BROKER | Resource.VAULT,
     )
+    example = "--shop acme --since 2026-12-01T00:00:00Z"
 
     shop: fields.ShopOption
     since: Annotated[fields.Instant, Option(help="From this time on (RFC 3339 or a date).", metavar="TIME")]

@@ -34,6 +34,8 @@ class RotateKeys(Command):
         uses=_USES,
         remark=" with `--overlap-hours 0`",
     )
+    example = "--why 'ticket 4711'"
+    button = "rotate the keys"
 
     use: Annotated[
         tuple[KeyUse, ...],
@@ -76,6 +78,7 @@ class Reencrypt(PagedCommand):
     """
 
     policy = Policy("keys reencrypt", Approval.ONE, area=Area.SETTINGS, uses=_USES)
+    example = "--why 'ticket 4711'"
 
     why: fields.RequiredReasonOption
 

@@ -58,6 +58,8 @@ class OnboardShop(AddShop):
         area=Area.SETTINGS,
         uses=Resource.DATABASE | Resource.BROKER | Resource.VAULT,
     )
+    example = "acme --reference-prefix ACME --ed25519 6kpsY+KcUgq+9VB7Ey7F+ZVHdq6+vnuSQh7qaRRG0iw="
+    button = "register the shop and its key"
 
     ed25519: Annotated[
         str,

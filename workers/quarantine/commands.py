@@ -14,6 +14,7 @@ from accounting.actions.command import PagedCommand
 from accounting.actions.context import Context, Session
 from accounting.actions.errors import ApprovalRequired, BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, Table
 from infra.messaging.recorded_messages import close_records
@@ -112,6 +113,13 @@ class ReplayMessages(_OnRecords):
     policy = Policy(
         "quarantine replay", Approval.ONE, area=Area.SENDERS, uses=Resource.DATABASE | Resource.BROKER
     )
+    example = "--reason bad_signature --why 'ticket 4711'"
+    form = Form(
+        "Replay a message",
+        "It is published again, unchanged. If it fails again, it returns to the quarantine.",
+        name="replay",
+        omit=("reason", "kind", "dry_run"),
+    )
 
     def _close_selected(self, session: Session) -> Result:
         done, left = 0, 0
@@ -148,6 +156,14 @@ class DiscardMessages(_OnRecords):
         "discarding a message that a bank signed",
         area=Area.SENDERS,
         remark=", two for a bank's message",
+    )
+    example = "--reason bad_signature --why 'ticket 4711'"
+    button = "discard the messages"
+    form = Form(
+        "Discard a message",
+        "It is closed without being processed. Discarding a bank's message needs two operators.",
+        name="discard",
+        omit=("reason", "kind", "dry_run"),
     )
 
     def _selection(self, session: Session) -> Selection:

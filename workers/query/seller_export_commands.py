@@ -12,6 +12,7 @@ from accounting.actions.context import Context
 from accounting.actions.disclosure import Disclosure
 from accounting.actions.errors import BadUsage
 from accounting.actions.fields import Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, command_line
 from accounting.actions.store import find_actions
@@ -29,6 +30,9 @@ class RequestExport(Command):
     """
 
     policy = Policy("seller request-export", Approval.TWO, "exporting a seller", area=Area.SETTINGS)
+    example = "acme s-1 --why 'ticket 4711'"
+    button = "let the requester export the seller"
+    form = Form("Ask to export a seller")
 
     shop: fields.ShopArgument
     seller: fields.SellerArgument

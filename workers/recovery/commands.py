@@ -69,6 +69,7 @@ class ResumeAfterDataLoss(Command):
     """
 
     policy = Policy("recover resume", Approval.OWNER, "resuming payouts")
+    example = "--why 'ticket 4711'"
 
     why: fields.RequiredReasonOption
 
@@ -115,6 +116,7 @@ class RebuildRollup(Command):
     """
 
     policy = Policy("recover reseal", Approval.OWNER)
+    example = "--why 'ticket 4711'"
 
     why: fields.RequiredReasonOption
 
@@ -198,6 +200,8 @@ class ImportPayout(_ImportTransfer):
     """
 
     policy = Policy("recover adopt payout", Approval.TWO_ABOVE_LIMIT, "an import")
+    example = "--shop acme --withdrawal w-1 --seller s-1 --destination d-1 --why 'ticket 4711'"
+    button = "import the payout"
 
     withdrawal: Annotated[fields.ExternalId, Option(help="The withdrawal's id.")]
     seller: Annotated[fields.Seller, Option(help="The seller who was paid.")]
@@ -247,6 +251,8 @@ class ImportRefund(_ImportTransfer):
     """
 
     policy = Policy("recover adopt refund", Approval.TWO_ABOVE_LIMIT, "an import")
+    example = "--shop acme --refund r-1 --order o-1 --part 's-1=10.50 EUR' --why 'ticket 4711'"
+    button = "import the refund"
 
     refund: Annotated[fields.ExternalId, Option(help="The refund's id.")]
     order: Annotated[fields.Order, Option(help="The refunded order.")]

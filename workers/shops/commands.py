@@ -6,6 +6,7 @@ from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.errors import unknown
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
 from accounting.amounts import money
@@ -24,6 +25,10 @@ class SuspendShop(Command):
     """
 
     policy = Policy("shop suspend", Approval.STOP)
+    example = "acme --why 'ticket 4711'"
+    form = Form(
+        "Suspend a shop", "Its orders, withdrawals, disputes and refunds are rejected until it is resumed."
+    )
 
     shop: fields.ShopArgument
     why: fields.RequiredWhyOption
@@ -41,6 +46,8 @@ class ResumeShop(Command):
     """Lift a shop's suspension, so that its events are accepted again."""
 
     policy = Policy("shop resume", Approval.ONE, area=Area.SETTINGS)
+    example = "acme --why 'ticket 4711'"
+    form = Form("Resume a shop")
 
     shop: fields.ShopArgument
     why: fields.RequiredWhyOption
@@ -65,6 +72,9 @@ class CloseShop(Command):
     """
 
     policy = Policy("shop close", Approval.TWO, "closing a shop", area=Area.SETTINGS)
+    example = "acme --why 'ticket 4711'"
+    button = "close the shop"
+    form = Form("Close a shop")
 
     shop: fields.ShopArgument
 

@@ -15,6 +15,7 @@ from accounting.actions.command import Command
 from accounting.actions.context import Context, Session
 from accounting.actions.errors import BadUsage, CommandFailed, NotYet, unknown
 from accounting.actions.fields import Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from infra.crypto.encryption import DecryptionFailed
@@ -87,6 +88,14 @@ class SetWebhook(Command):
         Approval.TWO_IN_PRODUCTION,
         area=Area.SETTINGS,
         uses=Resource.DATABASE | Resource.BROKER | Resource.VAULT,
+    )
+    example = "acme --url https://acme.example.com/webhooks"
+    button = "set the shop's webhook endpoint"
+    form = Form(
+        "Change a shop's webhook endpoint",
+        "The endpoint keeps its secret and its undelivered events. Without types, it gets all events.",
+        labels={"url": "URL", "types": "Event types"},
+        omit=("rotate_secret",),
     )
 
     shop: fields.ShopArgument
@@ -211,6 +220,8 @@ class SendTestWebhook(Command):
     """Send a shop's endpoint one `webhook.test` event, which is not retried."""
 
     policy = Policy("shop webhook test", Approval.ONE, area=Area.SENDERS)
+    example = "acme"
+    form = Form("Send a test webhook")
 
     shop: fields.ShopArgument
 
@@ -231,6 +242,8 @@ class RetryWebhook(Command):
     """Send a shop's undelivered events now, without waiting for their next attempts."""
 
     policy = Policy("shop webhook retry", Approval.ONE, area=Area.SENDERS)
+    example = "acme"
+    form = Form("Retry a shop's webhooks")
 
     shop: fields.ShopArgument
 
@@ -247,6 +260,8 @@ class RemoveWebhook(Command):
     """Remove a shop's endpoint and secret. Its undelivered events go back to its queue, as do new ones."""
 
     policy = Policy("shop webhook remove", Approval.ONE, area=Area.SETTINGS)
+    example = "acme"
+    form = Form("Remove a shop's webhook endpoint")
 
     shop: fields.ShopArgument
 

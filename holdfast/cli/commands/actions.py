@@ -8,6 +8,7 @@ import typer
 from accounting.actions.policy import Resource
 from accounting.actions.store import find_actions
 from accounting.operators.commands import AcceptChange
+from holdfast.cli.command_line import example
 from holdfast.cli.options import (
     JsonOption,
     LimitOption,
@@ -24,6 +25,7 @@ add_command(app, "accept", AcceptChange)
 
 
 @app.command("list")
+@example("--since 2026-12-01T00:00:00Z")
 def list_actions(
     *,
     by: Annotated[str | None, typer.Option("--operator", help="Only this operator's actions.")] = None,

@@ -12,6 +12,7 @@ from accounting.amounts import money
 from banks.iso20022.payments.file_store import find_bank_file, find_bank_files
 from banks.iso20022.profile import BadProfile, read_profile
 from holdfast.cli.broker_passwords import DEFAULT_VHOST, PasswordFileOption, VhostOption, read_password
+from holdfast.cli.command_line import example
 from holdfast.cli.options import (
     AsOfOption,
     BankArgument,
@@ -74,6 +75,7 @@ FileArgument = Annotated[
 
 
 @app.command("broker-user")
+@example("house --password-file bank.password")
 def print_broker_user(
     bank: BankArgument,
     password_file: PasswordFileOption,
@@ -92,6 +94,7 @@ def print_broker_user(
 
 
 @key_app.command("list")
+@example("house")
 def list_keys(bank: BankArgument, *, json: JsonOption = False) -> None:
     """List a bank's keys. Secrets are never shown."""
     with Environment(Resource.DATABASE).reading() as connection:
@@ -102,6 +105,7 @@ def list_keys(bank: BankArgument, *, json: JsonOption = False) -> None:
 
 
 @account_app.command("list")
+@example("--as-of 2026-12-01T00:00:00Z")
 def list_accounts(as_of: AsOfOption = None, *, json: JsonOption = False) -> None:
     """
     List your company's bank accounts, including those no longer in use, with their ledger balances.
@@ -133,6 +137,7 @@ def list_accounts(as_of: AsOfOption = None, *, json: JsonOption = False) -> None
 
 
 @files_app.command("list")
+@example("--limit 10")
 def list_files(*, limit: LimitOption = 100, json: JsonOption = False) -> None:
     """List the latest payment files sent to the bank, and the files received, with the reason if refused."""
     with Environment(Resource.DATABASE).reading() as connection:
@@ -150,6 +155,7 @@ def list_files(*, limit: LimitOption = 100, json: JsonOption = False) -> None:
 
 
 @files_app.command("show")
+@example("HFNR6JLFHCQEWMJW")
 def show_file(file: FileArgument, *, json: JsonOption = False) -> None:
     """Show a file's payments and their status, or the statements or settlements that it contains."""
     with Environment(Resource.DATABASE).reading() as connection:
@@ -203,6 +209,7 @@ def show_file(file: FileArgument, *, json: JsonOption = False) -> None:
 
 
 @profile_app.command("check")
+@example("examples/banks/german.toml")
 def check_profile(
     file: Annotated[Path, typer.Argument(metavar="FILE", help="The profile (a TOML file).")],
     *,

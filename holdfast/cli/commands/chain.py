@@ -15,6 +15,7 @@ from accounting.actions.errors import FAILED, BadUsage
 from accounting.actions.policy import Resource
 from accounting.actions.result import Table
 from accounting.journal.chain import HEADS_AT_ONCE, find_links, find_signed_heads
+from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import Printed, print_json, print_line
 from holdfast.environment import Environment
@@ -84,6 +85,7 @@ def _as_table(pages: Iterable[list[SignedHead]]) -> Iterator[str]:
 
 
 @app.command("verify")
+@example("--against heads.jsonl")
 def verify(
     *,
     against: Annotated[

@@ -7,6 +7,7 @@ import typer
 from accounting.actions.errors import unknown
 from accounting.actions.policy import Resource
 from accounting.amounts import money
+from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, LimitOption, SellerOption, ShopOption
 from holdfast.cli.output import print_json, print_table
 from holdfast.cli.running import add_command
@@ -21,6 +22,7 @@ add_command(app, "undo", UndoClawback)
 
 
 @app.command("list")
+@example("--shop acme --seller s-1")
 def list_clawbacks(
     shop: ShopOption,
     seller: SellerOption = None,

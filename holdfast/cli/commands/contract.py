@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 
 from accounting.actions.errors import CommandFailed
+from holdfast.cli.command_line import example
 from holdfast.cli.contract_files import asyncapi, contract_files
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_line, print_table
@@ -47,6 +48,7 @@ def list_events(*, json: JsonOption = False) -> None:
 
 
 @app.command("schema")
+@example("order.paid")
 def show_schema(
     type_: Annotated[
         str,
@@ -77,6 +79,7 @@ def show_asyncapi(*, json: JsonOption = False) -> None:  # noqa: ARG001 - it is 
 
 
 @app.command("write")
+@example("contract")
 def write_files(
     folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="The output folder; created if missing.")],
 ) -> None:

@@ -6,6 +6,7 @@ import typer
 
 from accounting.actions.errors import CommandFailed
 from accounting.actions.policy import Resource
+from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_error, print_json, print_line
 from holdfast.environment import Environment
@@ -31,6 +32,7 @@ FinalizeOption = Annotated[
 ]
 
 
+@example("--finalize")
 def migrate_database(
     *,
     contract: FinalizeOption = False,
@@ -93,6 +95,7 @@ def _group() -> None:
 
 
 @app.command("roles")
+@example("--sql")
 def grant_database_roles(
     *,
     sql: Annotated[

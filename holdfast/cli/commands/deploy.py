@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 import typer
 
 from accounting.actions.errors import BadUsage, CommandFailed
+from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, read_text_file
 from holdfast.cli.output import print_error, print_json, print_line
 from holdfast.deploy.host import read_host
@@ -119,6 +120,7 @@ DevelopmentOption = Annotated[
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Only list the steps.")]
 
 
+@example("--out /etc/holdfast --ca-file ca.pem --operator ada --operator ben=ben.verifier --dry-run")
 def init(
     *,
     out: OutOption,
@@ -302,6 +304,7 @@ def print_verifier(*, json: JsonOption = False) -> None:
 
 
 @app.command("write")
+@example("deploy --image registry.example.com/holdfast:0.5.1")
 def write_deployment_files(
     folder: Annotated[Path, typer.Argument(metavar="DIR", help="The folder to write to.")],
     *,

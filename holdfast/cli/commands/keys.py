@@ -3,6 +3,7 @@
 import typer
 
 from accounting.actions.policy import Resource
+from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_table
 from holdfast.cli.running import add_command
@@ -16,6 +17,7 @@ add_command(app, "reencrypt", Reencrypt)
 
 
 @app.command("public")
+@example("--json")
 def public_keys(*, json: JsonOption = False) -> None:
     """Print the public keys with which shops verify events and encrypt passwords."""
     with Environment(Resource.DATABASE).reading() as connection:

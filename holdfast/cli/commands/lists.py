@@ -16,6 +16,7 @@ from accounting.actions.errors import unknown
 from accounting.actions.policy import Resource
 from accounting.actions.result import command_line
 from accounting.amounts import money
+from holdfast.cli.command_line import example
 from holdfast.cli.options import (
     GivenShop,
     JsonOption,
@@ -74,6 +75,7 @@ class DisputeChoice(StrEnum):
     ALL = "all"
 
 
+@example("--shop acme --overdue")
 def list_disputes(
     shop: OptionalShopOption = None,
     order: OrderOption = None,
@@ -134,6 +136,7 @@ class WithdrawalChoice(StrEnum):
     ALL = "all"
 
 
+@example("--shop acme --seller s-1 --state settled")
 def list_withdrawals(
     shop: OptionalShopOption = None,
     seller: SellerOption = None,
@@ -225,6 +228,7 @@ class LineKind(StrEnum):
     DEBIT = "debit"
 
 
+@example("--shop acme --kind credit")
 def list_suspense(
     *,
     kind: Annotated[LineKind | None, typer.Option(help="Only credits, or only debits.")] = None,

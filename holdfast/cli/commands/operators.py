@@ -7,6 +7,7 @@ import typer
 from accounting.actions.policy import Resource
 from accounting.operators import store
 from accounting.operators.commands import AddOperator, RemoveOperator, SwitchProduction
+from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_table
 from holdfast.cli.running import add_command
@@ -19,6 +20,7 @@ add_command(app, "production", SwitchProduction)
 
 
 @app.command("list")
+@example("--all")
 def list_operators(
     *,
     everything: Annotated[bool, typer.Option("--all", help="Include removed operators.")] = False,

@@ -9,6 +9,7 @@ import typer
 from accounting.actions.errors import BadUsage
 from accounting.actions.policy import Resource
 from accounting.amounts import Amount, common_currency, money
+from holdfast.cli.command_line import example
 from holdfast.cli.commands.lists import OffsetOption, print_paging_hint, require_shop
 from holdfast.cli.options import (
     JsonOption,
@@ -31,6 +32,7 @@ app = typer.Typer(help="List and find orders, with their state and what they wai
 
 
 @app.command("find")
+@example("--buyer b-7 --amount '12.50 EUR'")
 def find(
     shop: OptionalShopOption = None,
     *,
@@ -90,6 +92,7 @@ def find(
 
 
 @app.command("list")
+@example("acme --seller s-1 --waits-for no_credit")
 def list_orders(
     shop: ShopArgument,
     *,

@@ -6,6 +6,7 @@ import typer
 
 from accounting.actions.policy import Resource
 from accounting.amounts import money
+from holdfast.cli.command_line import example
 from holdfast.cli.commands.lists import require_shop
 from holdfast.cli.options import JsonOption, OptionalShopOption, SellerOption
 from holdfast.cli.output import print_json, print_line, print_table
@@ -25,6 +26,7 @@ add_command(app, "resume", ResumePayouts)
 
 
 @app.command("list")
+@example("--shop acme")
 def list_unsent(
     shop: OptionalShopOption = None, seller: SellerOption = None, *, json: JsonOption = False
 ) -> None:

@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 
 from accounting.actions.errors import BadUsage
+from holdfast.cli.command_line import example
 from holdfast.launcher.catalogue import BY_NAME, SCALE_VARIABLE, LaunchError
 from holdfast.launcher.foreground import become, supervise
 
@@ -19,6 +20,7 @@ EnvDir = Annotated[
 ]
 
 
+@example("payment --env-dir /etc/holdfast")
 def worker(
     name: Annotated[str, typer.Argument(help=f"One of {', '.join(BY_NAME)}.")],
     *,
@@ -34,6 +36,7 @@ def worker(
         raise BadUsage(str(error)) from None
 
 
+@example("--env-dir /etc/holdfast --scale payment=2")
 def run(
     names: Annotated[
         list[str] | None, typer.Argument(help="The processes to run; by default all that are configured.")

@@ -16,6 +16,7 @@ from holdfast.approvals.commands import (
     is_same_number,
 )
 from holdfast.approvals.describe import describe_approval
+from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, LimitOption, WhyOption
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.cli.running import OperatorOption, connected, print_outcome
@@ -32,6 +33,7 @@ ProposalArgument = Annotated[
 
 
 @app.command("list")
+@example("--all")
 def list_proposals(
     *,
     everything: Annotated[
@@ -64,6 +66,7 @@ def list_proposals(
 
 
 @app.command("show")
+@example("17")
 def show(
     proposal: ProposalArgument,
     *,
@@ -136,6 +139,7 @@ def _print_preview(preview: Preview) -> None:
 
 
 @app.command("approve")
+@example("17")
 def approve(
     proposal: ProposalArgument,
     operator: OperatorOption = None,
@@ -162,6 +166,7 @@ def approve(
 
 
 @app.command("reject")
+@example("17 --why 'ticket 4711'")
 def reject(
     proposal: ProposalArgument,
     operator: OperatorOption = None,

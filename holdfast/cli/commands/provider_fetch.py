@@ -15,6 +15,7 @@ from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import read_day
 from accounting.actions.policy import Resource
 from banks.settlements.fetching import FetchFailed, fetching
+from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, owner_id
 from holdfast.cli.output import print_json, print_line
 from holdfast.environment import Environment
@@ -33,6 +34,7 @@ class Source(StrEnum):
 _URLS = {Source.STRIPE: "https://api.stripe.com", Source.ADYEN: "https://ca-live.adyen.com"}
 
 
+@example("acme-stripe --format stripe --since 2026-11-01 --into in --key-file stripe.key")
 def fetch_reports(
     name: Annotated[str, typer.Argument(metavar="NAME", help="The provider's name.", callback=owner_id)],
     *,

@@ -6,6 +6,7 @@ import typer
 
 from accounting.actions.policy import Resource
 from accounting.amounts import money
+from holdfast.cli.command_line import example
 from holdfast.cli.commands.provider_fetch import fetch_reports
 from holdfast.cli.options import GivenShop, JsonOption, LimitOption, owner_id
 from holdfast.cli.output import print_json, print_table
@@ -27,6 +28,7 @@ app.command("fetch")(fetch_reports)
 
 
 @app.command("list")
+@example("--shop acme")
 def list_providers(*, shop: _ShopOption = None, json: JsonOption = False) -> None:
     """List the registered payment providers."""
     with Environment(Resource.DATABASE).reading() as connection:
@@ -44,6 +46,7 @@ def list_providers(*, shop: _ShopOption = None, json: JsonOption = False) -> Non
 
 
 @app.command("settlements")
+@example("--shop acme")
 def list_settlements(*, shop: _ShopOption = None, limit: LimitOption = 100, json: JsonOption = False) -> None:
     """List providers' settlements with their state and bank entry, newest first."""
     with Environment(Resource.DATABASE).reading() as connection:
@@ -64,6 +67,7 @@ def list_settlements(*, shop: _ShopOption = None, limit: LimitOption = 100, json
 
 
 @app.command("lines")
+@example("--shop acme")
 def list_lines(*, shop: _ShopOption = None, limit: LimitOption = 100, json: JsonOption = False) -> None:
     """
     List the lines of providers' settlement reports that are not booked yet.
@@ -90,6 +94,7 @@ def list_lines(*, shop: _ShopOption = None, limit: LimitOption = 100, json: Json
 
 
 @app.command("overcharges")
+@example("--shop acme")
 def list_overcharges(*, shop: _ShopOption = None, json: JsonOption = False) -> None:
     """
     List the card orders whose refunds and chargebacks release 0.3.1 booked differently from their totals.

@@ -10,6 +10,7 @@ import typer
 from accounting.actions.errors import CommandFailed
 from accounting.actions.policy import Resource
 from accounting.actions.result import Result
+from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.cli.running import add_command, print_result
@@ -41,6 +42,7 @@ KindOption = Annotated[RecordKind | None, typer.Option("--kind", help="Only of t
 
 
 @app.command("list")
+@example("--kind dead_letter")
 def list_records(
     *,
     state: Annotated[StateChoice, typer.Option("--state", help="Only in this state.")] = StateChoice.OPEN,
@@ -87,6 +89,7 @@ def show_overflow(*, json: JsonOption = False) -> None:
 
 
 @app.command("show")
+@example("01a214cf-6e49-7ce5-b037-620522cf80c7")
 def show_record(
     record_id: Annotated[
         UUID, typer.Argument(metavar="ID", help="The record id, as `quarantine list` shows it.")

@@ -14,6 +14,7 @@ from accounting.day_close.store import DayRecord, Kind, find_day_records
 from accounting.reconciliation.store import (
     find_operating_accounts,
 )
+from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, external_id, parse_day
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.environment import Environment
@@ -25,6 +26,7 @@ RecordsOption = Annotated[
 ]
 
 
+@example("--day 2026-11-23")
 def reconcile(
     account: Annotated[
         str | None, typer.Option("--account", help="Only this account; default: all.", callback=external_id)

@@ -6,6 +6,7 @@ import typer
 
 from accounting.actions.policy import Resource
 from accounting.amounts import money
+from holdfast.cli.command_line import example
 from holdfast.cli.options import (
     GivenShop,
     JsonOption,
@@ -30,6 +31,7 @@ add_command(app, "request", RequestRefund)
 
 
 @app.command("list")
+@example("--shop acme --state failed")
 def list_refunds(
     *,
     shop: Annotated[

@@ -10,6 +10,7 @@ import typer
 from accounting.actions.errors import FAILED, CommandFailed
 from accounting.actions.policy import Resource
 from accounting.actions.result import Result
+from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, RequiredReasonOption, parse_instant
 from holdfast.cli.output import print_json, print_line
 from holdfast.cli.running import OperatorOption, print_result, submitting
@@ -46,6 +47,7 @@ WaitOption = Annotated[bool, typer.Option("--wait/--no-wait", help="Show progres
 GiveUpOption = Annotated[bool, typer.Option("--cancel", "--give-up", help="Cancel the running replay.")]
 
 
+@example("--since 2026-12-01T00:00:00Z --why 'ticket 4711'")
 def replay(
     why: RequiredReasonOption,
     operator: OperatorOption = None,

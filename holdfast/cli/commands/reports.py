@@ -11,6 +11,7 @@ from sqlalchemy import Connection
 
 from accounting.actions.errors import BadUsage, unknown
 from accounting.actions.policy import Resource
+from holdfast.cli.command_line import example
 from holdfast.cli.options import AsOfOption, JsonOption, OptionalShopOption, ShopOption, parse_instant
 from holdfast.cli.output import Printed
 from holdfast.environment import Environment
@@ -24,6 +25,7 @@ app = typer.Typer(help="Write reports for accountants, as CSV in major units.", 
 
 
 @app.command("sellers")
+@example("--shop acme --year 2026")
 def report_sellers(
     shop: ShopOption,
     year: Annotated[int, typer.Option("--year", min=1970, max=9998, help="The calendar year, in UTC.")],
@@ -37,6 +39,7 @@ def report_sellers(
 
 
 @app.command("trial-balance")
+@example("--shop acme --as-of 2026-12-01T00:00:00Z")
 def report_trial_balance(
     as_of: AsOfOption = None, shop: OptionalShopOption = None, *, json: JsonOption = False
 ) -> None:
@@ -50,6 +53,7 @@ def _period_option(name: str, meaning: str) -> Any:  # noqa: ANN401 - typer's ow
 
 
 @app.command("journal")
+@example("--shop acme --from 2026-11-01T00:00:00Z --to 2026-12-01T00:00:00Z")
 def report_journal(
     start: Annotated[datetime | None, _period_option("--from", "Start of the period, inclusive")] = None,
     end: Annotated[datetime | None, _period_option("--to", "End of the period, exclusive")] = None,

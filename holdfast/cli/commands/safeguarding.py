@@ -14,6 +14,7 @@ from accounting.day_close.checks import Safeguarded
 from accounting.day_close.commands import SignEvidence
 from accounting.day_close.evidence import Evidence, NoEvidence, find_faults, sign_evidence
 from accounting.day_close.store import Kind, find_day_records
+from holdfast.cli.command_line import example
 from holdfast.cli.commands.chain import read_keys
 from holdfast.cli.commands.reconcile import RecordsOption, print_records
 from holdfast.cli.options import JsonOption, parse_day
@@ -34,6 +35,7 @@ BusinessDayOption = Annotated[
 ]
 
 
+@example("--day 2026-11-23 --evidence evidence")
 def safeguarding(
     day: BusinessDayOption = None,
     *,

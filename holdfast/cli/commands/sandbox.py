@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from accounting.actions.errors import FAILED
+from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import finish_output, print_error, print_json, print_line, silence_logs
 from holdfast.launcher.catalogue import LaunchError
@@ -19,6 +20,7 @@ from holdfast.sandbox.services import stop_abandoned_runs
 from holdfast.sandbox.status import Status, read_status
 
 
+@example("--keep")
 def demo(
     *,
     keep: Annotated[
@@ -52,6 +54,7 @@ def up() -> None:
     )
 
 
+@example("--everything")
 def down(
     *,
     everything: Annotated[

@@ -10,6 +10,7 @@ from accounting.actions.errors import CommandFailed, unknown
 from accounting.actions.policy import Resource
 from accounting.amounts import money
 from accounting.journal.balances import SellerBalance, read_seller_balances
+from holdfast.cli.command_line import example
 from holdfast.cli.commands.clawbacks import print_clawbacks
 from holdfast.cli.options import (
     JsonOption,
@@ -91,6 +92,7 @@ app.add_typer(destination_app, name="destination")
 
 
 @app.command("list")
+@example("acme --currency EUR --owing")
 def list_sellers(
     shop: ShopArgument,
     currency: Annotated[str | None, typer.Option(help="Only this currency.", callback=currency_code)] = None,
@@ -130,6 +132,7 @@ def list_sellers(
 
 
 @app.command("show")
+@example("acme s-1")
 def show_seller(shop: ShopArgument, seller: SellerArgument, *, json: JsonOption = False) -> None:
     """Show a seller's balances, debts, failed password attempts, lockout, masked accounts and schedules."""
     with Environment(Resource.DATABASE).reading() as connection:
@@ -219,6 +222,7 @@ def _print_balances(balances: list[SellerBalance]) -> None:
 
 
 @app.command("names")
+@example("acme s-1")
 def compare_names(shop: ShopArgument, seller: SellerArgument, *, json: JsonOption = False) -> None:
     """
     Show a seller's verified name beside the holders of the accounts that need review.
@@ -238,6 +242,7 @@ def compare_names(shop: ShopArgument, seller: SellerArgument, *, json: JsonOptio
 
 
 @app.command("export")
+@example("acme s-1")
 def export_seller(
     shop: ShopArgument,
     seller: SellerArgument,
@@ -276,6 +281,7 @@ def export_seller(
 
 
 @app.command("frozen")
+@example("--shop acme")
 def list_frozen(shop: OptionalShopOption = None, *, json: JsonOption = False) -> None:
     """List frozen sellers, with the time and reason of each freeze."""
     with Environment(Resource.DATABASE).reading() as connection:

@@ -6,6 +6,7 @@ from accounting.actions.errors import unknown
 from accounting.actions.policy import Resource
 from accounting.amounts import money
 from accounting.journal.platform_balance import find_platform_balance
+from holdfast.cli.command_line import example
 from holdfast.cli.options import (
     JsonOption,
     ShopArgument,
@@ -43,6 +44,7 @@ add_command(payout_app, "resolve", ResolveShopPayout)
 
 
 @destination_app.command("list")
+@example("acme")
 def list_destinations(shop: ShopArgument, *, json: JsonOption = False) -> None:
     """List a shop's payout accounts, masked."""
     with Environment(Resource.DATABASE).reading() as connection:
@@ -59,6 +61,7 @@ def list_destinations(shop: ShopArgument, *, json: JsonOption = False) -> None:
 
 
 @payout_app.command("list")
+@example("acme")
 def list_payouts(shop: ShopArgument, *, json: JsonOption = False) -> None:
     """List a shop's payouts, and show how much of its fees and clawed-back money can be paid out."""
     with Environment(Resource.DATABASE).reading() as connection:

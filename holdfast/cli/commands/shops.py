@@ -12,6 +12,7 @@ from accounting.actions.policy import Resource
 from accounting.actions.result import Result
 from accounting.amounts import money
 from holdfast.cli.broker_passwords import DEFAULT_VHOST, PasswordFileOption, VhostOption, read_password
+from holdfast.cli.command_line import example
 from holdfast.cli.commands import api_keys
 from holdfast.cli.commands.lists import list_shops
 from holdfast.cli.commands.onboarding import onboard
@@ -76,6 +77,7 @@ add_command(collection_app, "end", EndCollection)
 
 
 @app.command("broker-user")
+@example("acme --scope orders --scope sellers --password-file acme.password")
 def print_broker_user(
     shop: ShopArgument,
     password_file: PasswordFileOption,
@@ -99,6 +101,7 @@ def print_broker_user(
 
 
 @key_app.command("list")
+@example("acme")
 def list_keys(
     shop: ShopArgument,
     *,
@@ -127,6 +130,7 @@ def _read_fingerprint(shop: ShopId, path: str) -> str:
 
 
 @collection_app.command("list")
+@example("acme")
 def list_collection(shop: ShopArgument, *, json: JsonOption = False) -> None:
     """List a shop's collection accounts and payment reference prefixes, including retired ones."""
     with _reading(shop) as connection:
@@ -135,6 +139,7 @@ def list_collection(shop: ShopArgument, *, json: JsonOption = False) -> None:
 
 
 @app.command("remaining")
+@example("acme")
 def show_remaining(shop: ShopArgument, *, json: JsonOption = False) -> None:
     """Show what Holdfast still holds for a shop, its sellers and buyers, and what blocks its payout."""
     with _reading(shop) as connection:
@@ -159,6 +164,7 @@ def show_remaining(shop: ShopArgument, *, json: JsonOption = False) -> None:
 
 
 @app.command("exposure")
+@example("acme")
 def show_exposure(shop: ShopArgument, *, limit: LimitOption = 100, json: JsonOption = False) -> None:
     """
     Show how much was released to a shop's sellers before the bank confirmed the buyers' payments.

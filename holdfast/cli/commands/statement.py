@@ -12,6 +12,7 @@ from accounting.actions.policy import Resource
 from accounting.actions.result import moment
 from accounting.amounts import money
 from accounting.journal.account_statements import AccountStatement, final_from, read_statement
+from holdfast.cli.command_line import example
 from holdfast.cli.options import FromOption, JsonOption, OptionalShopOption, SellerOption, ToOption
 from holdfast.cli.output import Printed, print_json, print_line, print_table
 from holdfast.environment import Environment
@@ -36,6 +37,7 @@ class Format(StrEnum):
 FormatOption = Annotated[Format, typer.Option("--format", help="The output format.")]
 
 
+@example("--shop acme --seller s-1 --from 2026-11-01T00:00:00Z --to 2026-12-01T00:00:00Z")
 def show_statement(
     start: FromOption,
     end: ToOption,

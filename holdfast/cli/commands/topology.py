@@ -8,6 +8,7 @@ from accounting.actions.errors import FAILED, BadUsage, CommandFailed
 from accounting.actions.policy import Resource
 from holdfast.broker_failures import broker_failures
 from holdfast.cli.broker_passwords import DEFAULT_VHOST, PasswordsOption, VhostOption, read_passwords
+from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_error, print_json, print_line, print_table
 from holdfast.doctor.broker import registered_shops
@@ -86,6 +87,7 @@ def prune_topology(*, json: JsonOption = False) -> None:
 
 
 @app.command("definitions")
+@example("--vhost holdfast --passwords-file passwords.txt")
 def print_definitions(
     *,
     vhost: VhostOption = DEFAULT_VHOST,

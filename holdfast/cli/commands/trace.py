@@ -10,6 +10,7 @@ from accounting.actions.errors import BadUsage, CommandFailed, unknown
 from accounting.actions.policy import Resource
 from accounting.actions.result import command_line, moment
 from accounting.amounts import money
+from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, OptionalShopOption, OrderOption, WithdrawalOption, external_id
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.environment import Environment
@@ -49,6 +50,7 @@ BankEntryOption = Annotated[
 ]
 
 
+@example("--shop acme --order o-1")
 def trace(
     shop: OptionalShopOption = None,
     order: OrderOption = None,

@@ -17,6 +17,7 @@ from accounting.actions.policy import Resource
 from accounting.actions.result import Result, Table, moment
 from holdfast.approvals.api import Operator
 from holdfast.approvals.describe import describe_pending
+from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, ShopArgument
 from holdfast.cli.running import add_command, print_result, run, submitting
 from holdfast.environment import Environment
@@ -123,6 +124,7 @@ add_command(app, "remove", RemoveWebhook)
 
 
 @app.command("show")
+@example("acme")
 def show_webhook(shop: ShopArgument, *, json: JsonOption = False) -> None:
     """Show a shop's endpoint, its last status and its undelivered events. The secret is never shown."""
     found = _read(shop)

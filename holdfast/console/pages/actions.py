@@ -16,7 +16,7 @@ from accounting.actions.policy import Approval
 from accounting.actions.result import Result
 from holdfast.console.changes import Pairs
 from holdfast.console.formats import capitalized, link_to, url
-from holdfast.console.forms.catalogue import FORMS, Form
+from holdfast.console.forms.catalogue import FORMS, CommandForm
 from holdfast.console.forms.fields import Field, Kind, Values, build_command
 from holdfast.console.forms.subjects import page_about, read_subject
 from holdfast.console.pages.approvals import await_outcome
@@ -55,7 +55,7 @@ class _Filled:
     currency: str
 
     @property
-    def form(self) -> Form:
+    def form(self) -> CommandForm:
         return FORMS[self.name]
 
     @property

@@ -8,7 +8,6 @@ from accounting.actions.fields import Source
 from accounting.audit.invariants import operators as audit
 from accounting.operators.commands import RemoveOperator
 from holdfast.approvals.catalogue import all_commands
-from holdfast.approvals.effects import EFFECTS
 from tests.integration.approvals.cases import CASES, World
 from tests.integration.cli.forgotten_transfers import ListingBank
 from tests.integration.console.office import text_of
@@ -115,7 +114,7 @@ def test_only_a_standing_proposal_and_a_second_operator_execute_it(staff, name, 
 
 def assert_reviewable(staff, name, number):
     page = html.unescape(staff.browser(staff.ben).get(f"/proposal?id={number}").text)
-    assert f" and {EFFECTS[name]}</button>" in page
+    assert f" and {all_commands()[name].button}</button>" in page
     review = staff.operator(staff.ben).review(number)
     assert review.facts or review.records or name in SELF_EXPLANATORY, "see workers/query/proposal_records.py"
 

@@ -3,11 +3,11 @@
 import base64
 import functools
 import json
+import shlex
 from collections.abc import Callable, Iterator
 from importlib.metadata import version
 from io import StringIO
 from pathlib import Path
-from typing import Any
 
 import pytest
 import typer.main
@@ -15,11 +15,14 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from accounting.actions.policy import Resource
 from accounting.audit.run import CHECKS
+from holdfast.approvals.catalogue import all_policies
 from holdfast.cli import app as cli
 from holdfast.cli.commands import topology
 from holdfast.cli.commands.doctor import blocks
+from holdfast.command_names import current_name
 from holdfast.doctor.diagnosis import Diagnosis
 from holdfast.environment import Environment
+from tools.commands_page import commands
 
 _NOWHERE = "127.0.0.1:1"
 
@@ -110,74 +113,16 @@ def test_bad_usage_is_exit_2_and_one_line(run: Run, arguments: tuple[str, ...]) 
 
 _ACCOUNT_FILE = Path(__file__).with_name("account.json")
 _TWO_NAMES = {
-    "actions accept": ("shops/acme",),
-    "bank files cancel": ("HF-1", "--payment=p-1", "--evidence=letter"),
-    "bank files resolve": ("HF-1", "--outcome=cancel", "--evidence=letter"),
-    "bank files discard": ("HF-1",),
-    "bank files lost": (),
-    "clawback add": ("--shop=acme", "--seller=s-1", "--amount=1", "--currency=EUR", "--id=c-1"),
-    "clawback undo": ("c-1", "--shop=acme"),
-    "dispute resolve": ("acme", "d-1"),
-    "quarantine discard": ("--reason=not_json",),
-    "recover import payout": ("--shop=acme", "--withdrawal=w-1", "--seller=s-1", "--destination=d-1"),
-    "recover import refund": ("--shop=acme", "--refund=r-1", "--order=o-1", "--part=s-1=1"),
-    "loss assign": ("acme", "dp_1", "--order=o-1", "--part=s-1=1"),
-    "loss withdraw": ("acme", "dp_1", "--order=o-1"),
-    "order cancel": ("acme", "o-1"),
-    "provider correct": ("acme", "o-1"),
-    "provider match": ("psp", "po-1", "line-1"),
-    "provider resolve": ("psp", "po-1", "txn-1", "--to-shop"),
-    "shop deposit": ("bank", "line-1", "--shop=acme"),
-    "recover resume": (),
-    "refund cancel": ("--shop=acme", "--refund=r-1"),
-    "refund resolve": ("acme", "r-1", "--paid", "--evidence=letter"),
-    "refund request": ("acme", "r-1", "--order=o-1", "--part=s-1=1"),
-    "refund retry": ("--shop=acme", "--refund=r-1"),
-    "refund settle": ("--shop=acme", "--refund=r-1"),
-    "seller credit": ("acme", "s-1", "--id=c-1", "--amount=1", "--currency=EUR"),
-    "seller destination add": ("acme", "s-1", "d-2", f"--file={_ACCOUNT_FILE}"),
-    "seller erase": ("acme", "s-1", "--why=requested"),
-    "seller request-export": ("acme", "s-1"),
-    "seller unfreeze": ("acme", "s-1"),
-    "seller verify": ("acme", "s-1", "--reference", "case-1", "--why", "checked"),
-    "shop close": ("acme",),
-    "shop payout resolve": ("acme", "p-1", "--paid", "--evidence=letter"),
-    "withdrawal resolve": ("acme", "w-1", "--not-paid", "--evidence=letter"),
-    "suspense accept": ("bank", "line-1", "--shop=acme", "--order=o-1"),
-    "suspense split": ("bank", "line-1", "--shop=acme", "--order=o-1", "--order=o-2"),
-    "suspense match-return": ("bank", "line-1", "--transfer=0cc175b9"),
-    "suspense repay": ("bank", "line-1", "--shop=acme", "--seller=s-1"),
-    "suspense combine": ("bank", "line-1", "line-2", "--shop=acme", "--order=o-1"),
-    "suspense undo": ("bank", "line-1"),
-    "suspense return": ("bank", "line-1"),
-    "suspense resolve": ("bank", "line-1", "--paid", "--evidence=a letter"),
-    "suspense assign": ("bank", "line-1", "--shop=acme", "--order=o-1"),
-    **{
-        f"book {what}": ("bank", "line-1")
-        for what in ("charge", "interest", "difference", "write-off", "funding")
-    },
-    "bank account instructions": ("bank", "account-1", "--currency=EUR", "--holder=Acme", "--bic=COBADEFF"),
-    "bank account assign": ("bank", "account-1", "--amount=1", "--id=opening"),
-    "suspense debit": ("bank", "line-1", "--no-reversal"),
+    name: [
+        str(_ACCOUNT_FILE) if word == _ACCOUNT_FILE.name else word for word in shlex.split(command.example)
+    ]
+    for name, command in commands()
+    if any("--second-operator" in parameter.opts for parameter in command.params)
 }
 
 
 def test_every_dual_control_command_is_covered_below() -> None:
-    assert set(_TWO_NAMES) == {
-        name
-        for name, command in _all_commands(typer.main.get_command(cli.build_app()))
-        if any("--second-operator" in parameter.opts for parameter in command.params)
-    }
-
-
-def _all_commands(group: Any, path: str = "") -> Iterator[tuple[str, Any]]:
-    for name, command in group.commands.items():
-        if command.hidden:
-            continue
-        if hasattr(command, "commands"):
-            yield from _all_commands(command, f"{path}{name} ")
-        else:
-            yield f"{path}{name}", command
+    assert set(_TWO_NAMES) == {current_name(name) for name, policy in all_policies().items() if policy.what}
 
 
 @pytest.mark.parametrize("command", sorted(_TWO_NAMES))

@@ -4,7 +4,6 @@ import pytest
 
 from accounting.audit.invariants import operators as audit
 from holdfast.approvals.catalogue import all_commands
-from holdfast.approvals.effects import EFFECTS
 from holdfast.console.forms.catalogue import FORMS
 from tests.workflow_support.dual_control import two_operator_commands
 
@@ -33,11 +32,9 @@ def test_the_audit_knows_each_makers_action():
 
 
 def test_every_command_has_a_text_for_its_button():
-    missing = sorted(two_operator_commands().keys() - EFFECTS.keys())
-    assert not missing, f"add to holdfast/approvals/effects.py: {missing}"
-    assert EFFECTS.keys() <= all_commands().keys()
+    assert [name for name in two_operator_commands() if not all_commands()[name].button] == []
 
 
 def test_every_command_has_a_form_or_is_listed_without_one():
     missing = two_operator_commands().keys() - {form.kind.policy.name for form in FORMS.values()}
-    assert missing == _WITHOUT_A_FORM, "add a form to holdfast/console/forms/catalogue.py, or list it here"
+    assert missing == _WITHOUT_A_FORM, "give the command a `Form`, or list it here"

@@ -10,10 +10,11 @@ import pytest
 import typer.main
 
 from holdfast.cli import app as cli
-from holdfast.cli.examples import EXAMPLES
 from schemas.currencies import CURRENCY_DIGITS
+from tools.commands_page import commands
 
 HOLDFAST: Any = typer.main.get_command(cli.build_app())
+EXAMPLES = {name: command.example for name, command in commands(HOLDFAST) if command.example}
 CHECKOUT = Path(__file__).parents[3]
 PAGES = sorted([*(CHECKOUT / "docs").rglob("*.md"), *CHECKOUT.glob("*.md")])
 _GENERATED = re.compile(r"<!-- commands: begin.*", re.DOTALL)

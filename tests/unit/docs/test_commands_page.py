@@ -64,7 +64,7 @@ def test_every_commands_help_shows_an_example(capsys) -> None:
     lacking = [
         name for name, command in COMMANDS.items() if "Example: holdfast" not in help_of(name, command)
     ]
-    assert lacking == [], "add each to holdfast/cli/examples.py"
+    assert lacking == [], "give each an `example`"
 
 
 def test_commands_say_what_they_do() -> None:

@@ -11,6 +11,7 @@ from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Argument, Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import AMOUNT_HELP, money
@@ -66,6 +67,9 @@ class CancelRefund(RefundCommand):
     """
 
     policy = Policy("refund cancel", Approval.TWO, "cancelling a refund")
+    example = "--shop acme --refund r-1 --why 'ticket 4711'"
+    button = "cancel the refund"
+    form = Form("Cancel a card refund", either=("refund", "dispute"))
 
     def execute(self, context: Context) -> Result:
         work = context.work
@@ -178,6 +182,9 @@ class CorrectCardOrder(Command):
     """
 
     policy = Policy("provider correct", Approval.TWO, "correcting a card order")
+    example = "acme o-1 --why 'ticket 4711'"
+    button = "correct the card order"
+    form = Form("Correct an overcharged card order")
 
     shop: fields.ShopArgument
     order: Annotated[fields.Order, Argument("ORDER", "The order's id.")]
@@ -270,6 +277,9 @@ class AssignLoss(_LossCommand):
     """
 
     policy = Policy("loss assign", Approval.TWO, "assigning a loss")
+    example = "acme dp_1 --order o-1 --part 's-1=60.00 EUR' --why 'ticket 4711'"
+    button = "assign the loss"
+    form = Form("Assign a card order's loss")
 
     parts: Annotated[
         fields.Parts,
@@ -299,6 +309,9 @@ class WithdrawLoss(_LossCommand):
     """
 
     policy = Policy("loss withdraw", Approval.TWO, "withdrawing a loss")
+    example = "acme dp_1 --order o-1 --why 'ticket 4711'"
+    button = "withdraw the loss"
+    form = Form("Withdraw an assigned loss")
 
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)

@@ -14,6 +14,7 @@ from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Argument, Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money, required_currency
@@ -38,6 +39,15 @@ class AddClawback(Command):
     """
 
     policy = Policy("claim add", Approval.TWO_ABOVE_LIMIT, "a clawback")
+    example = "--shop acme --seller s-1 --order o-1 --amount '10.50 EUR' --why 'ticket 4711'"
+    button = "claw back the money"
+    form = Form(
+        "Claw back money",
+        "The amount is taken from the seller's withdrawable balance, and any rest becomes a debt. Naming an"
+        " order limits it to what the seller got for that order.",
+        name="clawback",
+        omit=("name",),
+    )
 
     shop: fields.ShopOption
     seller: Annotated[fields.Seller, Option(help="The seller who owes the money.")]
@@ -194,6 +204,9 @@ class UndoClawback(Command):
     """Reverse a `clawback add`: cancel the seller's debt first, and credit the rest. Needs two operators."""
 
     policy = Policy("claim undo", Approval.TWO, "undoing a clawback")
+    example = "c-1 --shop acme --why 'ticket 4711'"
+    button = "return the money to the seller"
+    form = Form("Undo a clawback", "The seller's debt is cancelled first, and the rest is credited.")
 
     shop: fields.ShopOption
     claim: Annotated[

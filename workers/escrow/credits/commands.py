@@ -9,6 +9,7 @@ from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money, required_currency
@@ -30,6 +31,14 @@ class CreditSeller(Command):
     """
 
     policy = Policy("seller credit", Approval.TWO, "crediting a seller")
+    example = "acme s-1 --id goodwill-7 --amount '10.50 EUR' --why 'ticket 4711'"
+    button = "credit the seller"
+    form = Form(
+        "Credit a seller",
+        "The amount comes from the shop's platform balance. It repays the seller's debt first, and the rest"
+        " is withdrawable at once.",
+        labels={"credit": "Id"},
+    )
 
     shop: fields.ShopArgument
     seller: fields.SellerArgument

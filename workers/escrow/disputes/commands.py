@@ -15,6 +15,7 @@ from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import AMOUNT_HELP, Amount, money
@@ -136,6 +137,13 @@ class ResolveDispute(_DecisionForShop):
     """
 
     policy = Policy("dispute resolve", Approval.TWO, "deciding on behalf of a shop")
+    example = "acme x-1 --part 's-1=10.50 EUR' --why 'ticket 4711'"
+    button = "resolve the dispute"
+    form = Form(
+        "Resolve a dispute",
+        "Decide an overdue dispute on the shop's behalf. The buyer gets the refunds, and the sellers keep"
+        " the rest. Leave them empty to refund nothing.",
+    )
 
     dispute: Annotated[fields.ExternalId, Argument("DISPUTE", "The dispute's id.")]
     parts: Annotated[
@@ -182,6 +190,8 @@ class RequestRefund(_DecisionForShop):
     """Refund a buyer from money in escrow, on behalf of a shop that is closed. Needs two operators."""
 
     policy = Policy("refund request", Approval.TWO, "deciding on behalf of a shop")
+    example = "acme r-1 --order o-1 --part 's-1=10.50 EUR' --why 'ticket 4711'"
+    button = "refund the buyer"
 
     refund: Annotated[
         fields.ExternalId, Argument("REFUND", "Your id for the refund, which is also its idempotency key.")
@@ -228,6 +238,8 @@ class CancelOrder(_DecisionForShop):
     """
 
     policy = Policy("order cancel", Approval.TWO, "deciding on behalf of a shop")
+    example = "acme o-1 --why 'ticket 4711'"
+    button = "cancel the order"
 
     order: Annotated[fields.Order, Argument("ORDER", "The order's id.")]
     why: fields.RequiredWhyOption

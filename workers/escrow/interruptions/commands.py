@@ -5,6 +5,7 @@ from typing import Final
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, moment
 from infra.postgres.deployment import Gate
@@ -23,6 +24,12 @@ class PauseReleases(Command):
     """
 
     policy = Policy("releases pause", Approval.STOP)
+    example = "--shop acme --why 'ticket 4711'"
+    form = Form(
+        "Pause releases",
+        "No hold is released until releases are resumed. Use it while a shop cannot send disputes."
+        " Without a shop, it applies to all shops.",
+    )
 
     shop: fields.OptionalShopOption = None
     why: fields.RequiredWhyOption
@@ -48,6 +55,11 @@ class ResumeReleases(Command):
     """
 
     policy = Policy("releases resume", Approval.TWO_IN_PRODUCTION)
+    example = "--shop acme --why 'ticket 4711'"
+    button = "resume releases"
+    form = Form(
+        "Resume releases", "Releases wait as long again as the pause lasted, but at most one protection day."
+    )
 
     shop: fields.OptionalShopOption = None
     why: fields.RequiredWhyOption

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import asdict, replace
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, ClassVar, Final
 
 from pydantic import AfterValidator
 from sqlalchemy import Row
@@ -12,6 +12,7 @@ from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
@@ -55,6 +56,9 @@ class AddProvider(Command):
     """
 
     policy = Policy("provider add", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS)
+    example = "acme-stripe --shop acme --format stripe --payer-account DE02120300000000202051"
+    button = "register the provider"
+    form = Form("Add or change a payment provider", labels={"name": "Provider"})
 
     name: _ProviderArgument
     shop: fields.ShopOption
@@ -124,6 +128,13 @@ class MatchSettlement(Command):
     """
 
     policy = Policy("provider match", Approval.TWO, "matching a settlement")
+    example = "acme-stripe po_1 2026-11-24/2 --why 'ticket 4711'"
+    button = "match the settlement"
+    form = Form(
+        "Match a settlement to its bank entry",
+        "Leave the entry empty if the provider paid nothing because negative settlements offset this one.",
+        labels={"name": "Provider"},
+    )
 
     name: _ProviderArgument
     settlement: _SettlementArgument
@@ -214,6 +225,22 @@ class ResolveLine(Command):
     """
 
     policy = Policy("provider resolve", Approval.TWO, "resolving a settlement's line")
+    example = "acme-stripe po_1 txn_7 --order o-1 --why 'ticket 4711'"
+    button = "book the provider's line"
+    form = Form(
+        "Resolve a settlement's line",
+        "Apply the line to an order, or book its amount to the shop's platform balance.",
+        labels={"name": "Provider", "line": "Line", "to_shop": "Book to the shop"},
+        omit=("all",),
+    )
+    all_lines_form: ClassVar[Form] = Form(
+        "Book a settlement's lines to the shop",
+        "Every line in review is added to or deducted from the shop's platform balance, except those that"
+        " name one of the shop's orders.",
+        name="provider-resolve-all",
+        labels={"name": "Provider", "all": "All lines", "to_shop": "Book to the shop"},
+        omit=("line", "order", "kind", "partial"),
+    )
 
     name: _ProviderArgument
     settlement: _SettlementArgument
@@ -346,6 +373,12 @@ class BookDeposit(Command):
     """
 
     policy = Policy("shop deposit", Approval.TWO, "booking a deposit")
+    example = "mybank 2026-11-23/7 --shop acme --why 'ticket 4711'"
+    button = "book the deposit"
+    form = Form(
+        "Book a shop's deposit",
+        "A credit is added to the shop's fee balance, which pays its providers' fees. A debit is deducted.",
+    )
 
     bank: fields.BankArgument
     line: fields.LineArgument

@@ -9,6 +9,7 @@ from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
@@ -68,6 +69,9 @@ class AssignCredit(_MatchCommand):
     """
 
     policy = Policy("suspense assign", Approval.TWO_ABOVE_LIMIT, "an assignment")
+    example = "house 6b50d878-0000000001 --shop acme --order o-1 --why 'ticket 4711'"
+    button = "match the credit to the order"
+    form = Form("Match a credit to an order", name="match")
 
     def required_approval(self, context: Context) -> str | None:
         context.require_shop(self.shop)
@@ -98,6 +102,13 @@ class AcceptCredit(_MatchCommand):
     """
 
     policy = Policy("suspense accept", Approval.TWO, "accepting a different amount")
+    example = "house 6b50d878-0000000001 --shop acme --order o-1 --why 'ticket 4711'"
+    button = "accept the different amount"
+    form = Form(
+        "Accept a different amount",
+        "The credit pays the order. An underpayment first reduces the order's unsent refunds, and the rest is"
+        " taken from the shop's fees. An overpayment's surplus stays in suspense.",
+    )
 
     def execute(self, context: Context) -> Result:
         context.require_finalized(Gate.SURPLUSES, "do not support surpluses")
@@ -125,6 +136,9 @@ class CombineCredits(Command):
     """
 
     policy = Policy("suspense combine", Approval.TWO, "combining credits")
+    example = "house L-17 L-18 --shop acme --order o-1 --why 'ticket 4711'"
+    button = "combine the credits"
+    form = Form("Combine credits for one order")
 
     bank: fields.BankArgument
     lines: Annotated[
@@ -207,6 +221,9 @@ class SplitCredit(_SplittingCommand):
     """
 
     policy = Policy("suspense split", Approval.TWO, "splitting a credit")
+    example = "house 6b50d878-0000000001 --shop acme --order o-1 --order o-2 --why 'ticket 4711'"
+    button = "split the credit"
+    form = Form("Split a credit between orders", labels={"order": "Orders"})
 
     order: Annotated[
         tuple[fields.Order, ...],
@@ -250,6 +267,12 @@ class RepayDebt(_SplittingCommand):
     """
 
     policy = Policy("suspense repay", Approval.TWO, "booking a repayment")
+    example = "house 6b50d878-0000000001 --shop acme --seller s-1 --why 'ticket 4711'"
+    button = "repay the seller's debt"
+    form = Form(
+        "Repay a seller's debt",
+        "The credit reduces the seller's debt. Any amount above the debt stays in suspense.",
+    )
 
     seller: Annotated[fields.Seller, Option(help="The seller whose debt the credit pays.")]
 
@@ -288,6 +311,9 @@ class ReturnCredit(_EntryCommand):
     """
 
     policy = Policy("suspense return", Approval.TWO, "returning a credit")
+    example = "house 6b50d878-0000000001 --why 'ticket 4711'"
+    button = "send the credit back"
+    form = Form("Return a credit", "The money goes back to the account it came from.", name="return")
 
     def execute(self, context: Context) -> Result:
         context.require_finalized(Gate.CREDIT_RETURNS, "cannot return credits")
@@ -315,6 +341,9 @@ class UndoMatch(_EntryCommand):
     """
 
     policy = Policy("suspense undo", Approval.TWO, "undoing a match")
+    example = "house 6b50d878-0000000001 --why 'ticket 4711'"
+    button = "undo the match"
+    form = Form("Undo a match")
 
     def execute(self, context: Context) -> Result:
         context.require_finalized(Gate.CREDIT_RETURNS, "would match the credit again")
@@ -343,6 +372,12 @@ class ResolveDebit(_EntryCommand):
     """
 
     policy = Policy("suspense debit", Approval.TWO, "resolving a debit")
+    example = "house 6b50d878-0000000002 --reverses 6b50d878-0000000001 --why 'ticket 4711'"
+    button = "resolve the debit"
+    form = Form(
+        "Match a debit to the credit that it reverses",
+        labels={"takes_back": "Reversed entry", "nothing": "No reversal"},
+    )
 
     takes_back: Annotated[
         fields.ExternalId | None,
@@ -408,6 +443,9 @@ class BookCharge(_BookEntry):
     """Book a statement entry as a bank charge. Needs two operators."""
 
     policy = _booking("charge")
+    example = "house 6b50d878-0000000003 --why 'ticket 4711'"
+    button = "book the charge"
+    form = Form("Book a bank charge")
     category = BookedAs.CHARGE
 
 
@@ -415,6 +453,9 @@ class BookInterest(_BookEntry):
     """Book a statement entry as interest paid or received. Needs two operators."""
 
     policy = _booking("interest")
+    example = "house 6b50d878-0000000003 --why 'ticket 4711'"
+    button = "book the interest"
+    form = Form("Book interest")
     category = BookedAs.INTEREST
 
 
@@ -422,6 +463,9 @@ class WriteOffEntry(_BookEntry):
     """Write off an unmatched statement entry as your own loss or income. Needs two operators."""
 
     policy = _booking("write-off")
+    example = "house 6b50d878-0000000003 --why 'ticket 4711'"
+    button = "write the entry off"
+    form = Form("Write off an entry")
     category = BookedAs.WRITE_OFF
 
 
@@ -429,6 +473,9 @@ class BookFunding(_BookEntry):
     """Book a statement entry as your company paying in or withdrawing its own money. Needs two operators."""
 
     policy = _booking("funding")
+    example = "house 6b50d878-0000000003 --why 'ticket 4711'"
+    button = "book the funding"
+    form = Form("Book your company's own money")
     category = BookedAs.FUNDING
 
 
@@ -441,6 +488,12 @@ class BookDifference(_BookEntry):
     """
 
     policy = _booking("difference")
+    example = "house 6b50d878-0000000003 --why 'ticket 4711'"
+    button = "book the difference"
+    form = Form(
+        "Book a difference",
+        "Book an unexplained difference, or a payout that the bank returned with less than was sent.",
+    )
     category = BookedAs.DIFFERENCE
 
     borne_by: Annotated[

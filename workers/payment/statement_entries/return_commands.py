@@ -9,6 +9,7 @@ from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
@@ -31,6 +32,11 @@ class MatchReturn(Command):
     """
 
     policy = Policy("suspense match-return", Approval.TWO, "matching a return")
+    example = "house 6b50d878-0000000001 --transfer 0cc175b9c0f18a6b831c399e26977266 --why 'ticket 4711'"
+    button = "book the return"
+    form = Form(
+        "Book as a return", "The payout or refund counts as returned. A seller can withdraw the money again."
+    )
 
     bank: fields.BankArgument
     line: fields.LineArgument

@@ -6,6 +6,7 @@ from accounting.actions import fields
 from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.errors import CommandFailed
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result
 from accounting.journal.balances import read_seller_balances
@@ -35,6 +36,9 @@ class EraseSeller(Command):
     """
 
     policy = Policy("seller erase", Approval.TWO, "erasing a seller", area=Area.SENDERS)
+    example = "acme s-1 --why 'ticket 4711'"
+    button = "erase the seller"
+    form = Form("Erase a seller")
 
     shop: fields.ShopArgument
     seller: fields.SellerArgument

@@ -10,6 +10,7 @@ from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, SecondCall
 from accounting.actions.result import Result
 from accounting.amounts import money
@@ -44,6 +45,9 @@ class UnlockSeller(Command):
     """Lift a lockout caused by wrong passwords. Verify the seller's identity first."""
 
     policy = Policy("seller unlock", Approval.TWO_IN_PRODUCTION, area=Area.SENDERS)
+    example = "acme s-1 --why 'ticket 4711'"
+    button = "unlock the seller"
+    form = Form("Unlock a seller", name="unlock")
 
     shop: fields.ShopArgument
     seller: fields.SellerArgument
@@ -91,6 +95,9 @@ class ResetPassword(Command):
             "password reset", ("shop", "seller", "event"), "password_reset_proposed", "seller reset-password"
         ),
     )
+    example = "acme s-1 --event db67953b-786a-452c-8f31-d3e686b53ce9 --why 'ticket 4711'"
+    button = "reset the password"
+    form = Form("Reset a seller's password", labels={"cancel": "Cancel the reset"})
 
     shop: fields.ShopArgument
     seller: fields.SellerArgument

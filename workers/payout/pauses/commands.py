@@ -5,6 +5,7 @@ from typing import Final
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.journal.unit_of_work import UnitOfWork
@@ -30,6 +31,13 @@ class PausePayouts(Command):
     """
 
     policy = Policy("payouts pause", Approval.STOP)
+    example = "--shop acme --why 'ticket 4711'"
+    form = Form(
+        "Pause payouts",
+        "No new transfer is sent to the bank until payouts are resumed. Withdrawals are still accepted."
+        " Without a shop, it applies to all shops.",
+        name="pause",
+    )
 
     shop: fields.OptionalShopOption = None
     why: fields.RequiredReasonOption
@@ -55,6 +63,9 @@ class ResumePayouts(Command):
     """
 
     policy = Policy("payouts resume", Approval.TWO_IN_PRODUCTION)
+    example = "--shop acme --why 'ticket 4711'"
+    button = "resume payouts"
+    form = Form("Resume payouts", name="resume")
 
     shop: fields.OptionalShopOption = None
     why: fields.RequiredReasonOption

@@ -20,6 +20,7 @@ from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
@@ -37,7 +38,7 @@ from workers.payment.statement_entries import store as entry_store
 from workers.payout.refunds import card_store, credit_return_store, store
 from workers.payout.refunds.credit_returns import CREDIT_RETURN
 from workers.payout.refunds.handlers import REFUND
-from workers.payout.transfers.commands import ResolveInstruction, resolution_policy
+from workers.payout.transfers.commands import RESOLUTION_TEXT, ResolveInstruction, resolution_policy
 from workers.payout.transfers.life_cycle import CannotResolve, LifeCycle
 
 
@@ -108,6 +109,9 @@ class RetryRefund(_FailedRefundCommand):
     """
 
     policy = Policy("refund retry", Approval.TWO_ABOVE_LIMIT, "a refund")
+    example = "--shop acme --refund r-1 --why 'ticket 4711'"
+    button = "send the refund again"
+    form = Form("Retry a refund", either=("refund", "dispute"))
 
     def required_approval(self, context: Context) -> str | None:
         context.require_shop(self.shop)
@@ -139,6 +143,9 @@ class SettleRefund(_FailedRefundCommand):
     """
 
     policy = Policy("refund settle", Approval.TWO_ABOVE_LIMIT, "a refund")
+    example = "--shop acme --refund r-1 --why 'ticket 4711'"
+    button = "close the refund"
+    form = Form("Settle a refund by hand", either=("refund", "dispute"))
 
     def required_approval(self, context: Context) -> str | None:
         context.require_shop(self.shop)
@@ -157,6 +164,9 @@ class ResolveRefund(ResolveInstruction):
     """Record whether a refund was paid, when the bank has sent no final status. Needs two operators."""
 
     policy = resolution_policy("refund end")
+    example = "acme r-1 --paid --evidence 'statement 231, line 7' --why 'ticket 4711'"
+    button = "record the refund's outcome"
+    form = Form("Record a refund's outcome", RESOLUTION_TEXT, labels={"dispute": "From a dispute"})
     action = "refund_ended"
 
     shop: fields.ShopArgument
@@ -205,6 +215,9 @@ class ResolveCreditReturn(ResolveInstruction):
     """
 
     policy = resolution_policy("suspense end")
+    example = "house 6b50d878-0000000001 --paid --evidence 'statement 231, line 7' --why 'ticket 4711'"
+    button = "record the return's outcome"
+    form = Form("Record a return's outcome", RESOLUTION_TEXT)
     action = "credit_return_ended"
 
     bank: fields.BankArgument

@@ -10,6 +10,7 @@ from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from accounting.amounts import money
@@ -45,6 +46,13 @@ class FreezeSeller(Command):
 
     # Not `STOP`: `approvals` must still execute a freeze that an earlier release submitted.
     policy = Policy("seller freeze", Approval.ONE, area=Area.SENDERS, remark=", at once")
+    example = "acme s-1 --reason review --why 'ticket 4711'"
+    form = Form(
+        "Freeze a seller",
+        "The seller keeps receiving money, but nothing is paid out. Unfreezing needs two operators.",
+        name="freeze",
+        labels={"reason": "Kind", "silent": "Freeze silently"},
+    )
 
     shop: fields.ShopArgument
     seller: fields.SellerArgument
@@ -94,6 +102,9 @@ class UnfreezeSeller(Command):
     """Unfreeze a seller, so that their waiting payouts continue. Needs two operators."""
 
     policy = Policy("seller unfreeze", Approval.TWO, "unfreezing a seller")
+    example = "acme s-1 --why 'ticket 4711'"
+    button = "unfreeze the seller"
+    form = Form("Unfreeze a seller", name="unfreeze")
 
     shop: fields.ShopArgument
     seller: fields.SellerArgument
@@ -141,6 +152,8 @@ class RemoveDestination(Command):
     """
 
     policy = Policy("seller destination remove", Approval.ONE, area=Area.SENDERS)
+    example = "acme s-1 d-2 --why 'ticket 4711'"
+    form = Form("Remove a seller's bank account")
 
     shop: fields.ShopArgument
     seller: fields.SellerArgument
@@ -245,6 +258,8 @@ class AddShopDestination(Command):
         area=Area.SETTINGS,
         uses=Resource.DATABASE | Resource.VAULT,
     )
+    example = "acme main --file account.json --why 'ticket 4711'"
+    button = "add the shop's account"
 
     shop: fields.ShopArgument
     destination: NewDestinationArgument

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from datetime import timedelta
 from enum import StrEnum
-from typing import Annotated, Any, ClassVar
+from typing import Annotated, Any, ClassVar, Final
 from uuid import UUID
 
 from sqlalchemy import Connection
@@ -30,6 +30,10 @@ from workers.payment.statement_entries import store as entry_store
 from workers.payout.transfers import store
 from workers.payout.transfers.decisions import Source
 from workers.payout.transfers.life_cycle import CannotResolve, LifeCycle, resolve
+
+RESOLUTION_TEXT: Final = (
+    "Ask the bank first. If it did not pay, the money returns to where it came from and can be sent again."
+)
 
 
 def resolution_policy(name: str) -> Policy:

@@ -20,6 +20,7 @@ from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Argument, Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy, SecondCall
 from accounting.actions.result import Result
 from accounting.amounts import money, required_currency
@@ -35,7 +36,7 @@ from ledger.states import ShopPayoutState
 from workers.messages import SubmitTransfer
 from workers.payout.gate.decisions import GateReason
 from workers.payout.sellers.store import find_destinations, list_destinations
-from workers.payout.transfers.commands import ResolveInstruction, resolution_policy
+from workers.payout.transfers.commands import RESOLUTION_TEXT, ResolveInstruction, resolution_policy
 from workers.payout.transfers.decisions import Source, own_kind
 from workers.payout.transfers.handlers import PAYOUT, cancel_payout, lock_unsent_payout
 from workers.payout.transfers.life_cycle import LifeCycle
@@ -94,6 +95,14 @@ class ProposeShopPayout(_ShopPayoutCommand):
     """Propose to pay a shop its fees or clawed-back money. Nothing moves until a second operator approves."""
 
     policy = Policy("shop payout propose", Approval.TWO_CALLS, second_call=_CHECKER)
+    example = "acme fees-11 --from fees --amount '2500.00 EUR' --to main --why 'ticket 4711'"
+    button = "pay the shop"
+    form = Form(
+        "Pay out a shop's fees",
+        "Nothing moves until a second operator approves.",
+        name="shop-payout",
+        labels={"reference": "Payout id", "source": "Pay from", "destination": "Account"},
+    )
 
     source: Annotated[
         PlatformSource,
@@ -151,6 +160,8 @@ class ApproveShopPayout(_ShopPayoutCommand):
     """Approve a proposed shop payout: the money is reserved and submitted to the bank."""
 
     policy = Policy("shop payout approve", Approval.TWO_CALLS, second_call=_CHECKER)
+    example = "acme fees-11 --why 'ticket 4711'"
+    button = "pay the shop"
 
     def execute(self, context: Context) -> Result:
         stored = self._lock(context)
@@ -179,6 +190,8 @@ class RejectShopPayout(_ShopPayoutCommand):
     """Reject a shop payout that is proposed, or approved but not sent yet. Needs no second operator."""
 
     policy = Policy("shop payout reject", Approval.ONE, second_call=_CHECKER)
+    example = "acme fees-11 --why 'ticket 4711'"
+    button = "reject the shop's payout"
 
     def execute(self, context: Context) -> Result:
         stored, state = self._lock(context), ShopPayoutState.REJECTED
@@ -213,6 +226,9 @@ class ResolveShopPayout(ResolveInstruction):
     """Record whether a shop payout was paid, when the bank sends no final status. Needs two operators."""
 
     policy = resolution_policy("shop payout end")
+    example = "acme fees-11 --paid --evidence 'statement 231, line 7' --why 'ticket 4711'"
+    button = "record the payout's outcome"
+    form = Form("Record a shop payout's outcome", RESOLUTION_TEXT)
     action = "shop_payout_ended"
 
     shop: fields.ShopArgument

@@ -11,6 +11,7 @@ from accounting.actions.command import Command
 from accounting.actions.context import Context, Request
 from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, moment
 from infra.postgres.deployment import Gate
@@ -54,6 +55,13 @@ class VerifySeller(_RecordVerdict):
 
     policy = Policy(
         "seller verify", Approval.TWO, "verifying a seller", uses=Resource.DATABASE | Resource.VAULT
+    )
+    example = "acme s-1 --reference case-4711 --why 'ticket 4711'"
+    button = "verify the seller"
+    form = Form(
+        "Verify a seller",
+        "The seller can be paid, unless they are frozen. The last verified name is kept. If there is none,"
+        " the first payout to each bank account needs manual review.",
     )
 
     reference: Annotated[fields.ExternalId, Option(help="Your id for the case. It is logged: give no name.")]
@@ -125,6 +133,8 @@ class UnverifySeller(_RecordVerdict):
     """
 
     policy = Policy("seller unverify", Approval.ONE, area=Area.SENDERS)
+    example = "acme s-1 --why 'ticket 4711'"
+    form = Form("Withdraw a seller's verification")
 
     def execute(self, context: Context) -> Result:
         self._begin(context)

@@ -10,6 +10,7 @@ from accounting.actions import fields
 from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context, Session
 from accounting.actions.errors import CommandFailed
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy, SecondCall
 from accounting.actions.result import Result, command_line
 from accounting.amounts import money
@@ -28,7 +29,7 @@ from workers.payout.gate.store import find_open_transfer
 from workers.payout.passwords import store as password_store
 from workers.payout.sellers import store as seller_store
 from workers.payout.transfers import store as transfer_store
-from workers.payout.transfers.commands import ResolveInstruction, resolution_policy
+from workers.payout.transfers.commands import RESOLUTION_TEXT, ResolveInstruction, resolution_policy
 from workers.payout.transfers.handlers import (
     PAYOUT,
     apply_gate,
@@ -166,6 +167,9 @@ class ApproveWithdrawal(_ReviewWithdrawal):
     """
 
     policy = _review_policy("withdrawal approve")
+    example = "acme w-1 --why 'ticket 4711'"
+    button = "pay the withdrawal"
+    form = Form("Approve a withdrawal", "It is paid despite its review.", name="approve-withdrawal")
     verdict = Verdict.APPROVE
 
     def _lock(self, connection: Connection) -> store.PendingWithdrawal:
@@ -208,6 +212,9 @@ class RejectWithdrawal(_ReviewWithdrawal):
     """
 
     policy = _review_policy("withdrawal reject")
+    example = "acme w-1 --why 'ticket 4711'"
+    button = "reject the withdrawal"
+    form = Form("Reject a withdrawal", name="reject-withdrawal")
     verdict = Verdict.REJECT
 
     def prepare(self, session: Session) -> None:
@@ -251,6 +258,9 @@ class ResolveWithdrawal(ResolveInstruction):
     """
 
     policy = resolution_policy("withdrawal end")
+    example = "acme w-1 --not-paid --evidence 'the bank, by letter' --why 'ticket 4711'"
+    button = "record the withdrawal's outcome"
+    form = Form("Record a payout's outcome", RESOLUTION_TEXT)
     action = "withdrawal_ended"
 
     shop: fields.ShopArgument

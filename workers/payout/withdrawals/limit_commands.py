@@ -12,6 +12,7 @@ from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.errors import BadUsage
 from accounting.actions.fields import Argument, Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
 from accounting.amounts import Amount, common_currency, money
@@ -27,6 +28,7 @@ _NONE: Final = "none"
 _MAX_PER_HOUR: Final = 1_000_000
 _MAX_HOLDBACK_DAYS: Final = 730
 _TERMS: Final = ("minimum", "holdback", "holdback_bps", "holdback_days")
+_LIMITS_TEXT: Final = "A withdrawal above a limit goes to manual review. An empty field keeps its limit."
 
 
 def _check_number(value: str, *, least: int = 0, most: int) -> str:
@@ -174,6 +176,9 @@ class ChangeShopLimits(_ChangeLimits):
     """
 
     policy = Policy("shop limits", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS, remark=" to raise them")
+    example = "acme --per-day '50000.00 EUR'"
+    button = "change the shop's limits"
+    form = Form("Change a shop's withdrawal limits", _LIMITS_TEXT)
 
     @property
     def key(self) -> store.LimitKey:
@@ -197,6 +202,14 @@ class ChangeSellerLimits(_ChangeLimits):
         Approval.TWO_IN_PRODUCTION,
         area=Area.SETTINGS,
         remark=" to raise a limit, or to lower a minimum or holdback",
+    )
+    example = "acme s-1 --per-withdrawal '1000.00 EUR'"
+    button = "change the seller's limits"
+    form = Form(
+        "Change a seller's withdrawal limits",
+        f"{_LIMITS_TEXT} The holdback cannot be withdrawn: it is the larger of the amount and the share."
+        " For one seller, 0 replaces the shop's minimum or holdback, and “none” returns to it.",
+        labels={"holdback_bps": "Holdback share (basis points)", "clear": "Clear the limits"},
     )
 
     seller: Annotated[

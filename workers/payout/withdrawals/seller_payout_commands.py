@@ -160,6 +160,8 @@ class AddSellerDestination(Command):
         "registering a seller's account",
         uses=Resource.DATABASE | Resource.VAULT,
     )
+    example = "acme s-1 final --file account.json --why 'ticket 4711'"
+    button = "add the seller's account"
 
     shop: fields.ShopArgument
     seller: fields.SellerArgument
@@ -233,6 +235,8 @@ class ProposeSellerPayout(_SellerPayoutCommand):
     """
 
     policy = Policy("seller payout propose", Approval.TWO_CALLS, second_call=_CHECKER)
+    example = "acme s-1 --destination d-1"
+    button = "pay the seller"
 
     def execute(self, context: Context) -> Result:
         before = store.find_seller_payouts(context.connection, self.shop, self.seller, lock=False)
@@ -264,6 +268,8 @@ class ApproveSellerPayout(_SellerPayoutCommand):
     """Approve a proposed seller payout once its notice period has ended, and send it to the bank."""
 
     policy = Policy("seller payout approve", Approval.TWO_CALLS, second_call=_CHECKER)
+    example = "acme s-1 --destination d-1"
+    button = "pay the seller"
 
     def execute(self, context: Context) -> Result:
         mismatch = self._find_mismatch(context)
@@ -287,6 +293,8 @@ class RejectSellerPayout(_SellerPayoutCommand):
     """Reject a proposed seller payout. Needs no second operator."""
 
     policy = Policy("seller payout reject", Approval.ONE, second_call=_CHECKER)
+    example = "acme s-1 --destination d-1"
+    button = "reject the seller's payout"
 
     def execute(self, context: Context) -> Result:
         rejected = reject_seller_payout(context.work, self.payee, by=context.operator, why=self.why)

@@ -12,6 +12,7 @@ from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result
 from accounting.amounts import Amount, money
@@ -107,6 +108,8 @@ class AddBankAccount(_AccountCommand):
         area=Area.SETTINGS,
         remark=", with `--opening` everywhere",
     )
+    example = "house DE89370400440532013000 --currency EUR --purpose clients"
+    button = "register the bank account"
 
     currency: Annotated[fields.Currency, Option(help="The account's currency (ISO 4217).")]
     purpose: Annotated[Purpose, Option(help="Whose money it holds. `safeguarding` counts only clients.")]
@@ -174,6 +177,9 @@ class AssignCash(_AccountCommand):
     """
 
     policy = Policy("bank account assign", Approval.TWO, "assigning cash")
+    example = "house DE89370400440532013000 --amount '1250.00 EUR' --id opening --why 'ticket 4711'"
+    button = "assign the cash"
+    form = Form("Attribute cash to a bank account")
 
     amount: Annotated[fields.PositiveAmount, fields.amount_option("The amount, in the account's currency.")]
     id_: Annotated[fields.ExternalId, Option("--id", help="Your idempotency key for this assignment.")]
@@ -207,6 +213,8 @@ class EndBankAccount(_AccountCommand):
     """Stop using a bank account for payouts and payment instructions. What still arrives is booked."""
 
     policy = Policy("bank account end", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS)
+    example = "house DE89370400440532013000 --why 'ticket 4711'"
+    button = "end the bank account"
 
     def execute(self, context: Context) -> Result:
         if self._lock_registered(context.connection)["ended_at"] is None:
@@ -225,6 +233,8 @@ class ChooseReceivingAccount(_AccountCommand):
     policy = Policy(
         "bank account instructions", Approval.TWO, "changing where buyers pay", area=Area.SETTINGS
     )
+    example = "house DE89370400440532013000 --currency EUR --holder 'Acme GmbH' --why 'ticket 4711'"
+    button = "ask buyers to pay into this account"
 
     holder: Annotated[
         str,
@@ -284,6 +294,8 @@ class ChoosePayoutAccount(_AccountCommand):
     """Make this the account from which all payouts in its currency are sent."""
 
     policy = Policy("bank account payouts", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS)
+    example = "house DE89370400440532013000 --why 'ticket 4711'"
+    button = "pay out from this account"
 
     def execute(self, context: Context) -> Result:
         known = self._lock_registered(context.connection)

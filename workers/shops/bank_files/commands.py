@@ -9,6 +9,7 @@ from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Argument, Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, command_line
 from banks.iso20022.payments import file_store
@@ -22,6 +23,8 @@ class RetryBankFile(Command):
     """Import a bank file that Holdfast refused again, after you have fixed the file or the bank profile."""
 
     policy = Policy("bank files retry", Approval.ONE)
+    example = "camt053-2026-11-23.xml --why 'ticket 4711'"
+    form = Form("Read a refused bank file again")
 
     file: _FileArgument
 
@@ -43,6 +46,9 @@ class CancelHeldPayments(Command):
     """
 
     policy = Policy("bank files cancel", Approval.TWO, "failing payments that the bank holds")
+    example = "HFNR6JLFHCQEWMJW --payment 27b25d14 --evidence 'the bank, by letter'"
+    button = "fail the payments"
+    form = Form("Fail payments that the bank cancelled")
 
     file: _FileArgument
     payment: Annotated[
@@ -82,6 +88,12 @@ class ResolveBankFile(Command):
     """
 
     policy = Policy("bank files resolve", Approval.TWO, "resolving a payment file")
+    example = "HFNR6JLFHCQEWMJW --outcome resend --evidence 'the bank, by letter'"
+    button = "resolve the file"
+    form = Form(
+        "Resolve a payment file",
+        "Ask the bank first. If it has the file after all, resending or cancelling can pay twice.",
+    )
 
     file: _FileArgument
     outcome: Annotated[
@@ -139,6 +151,9 @@ class DiscardBankFile(Command):
     """
 
     policy = Policy("bank files discard", Approval.TWO, "discarding a payment file")
+    example = "HFNR6JLFHCQEWMJW --why 'ticket 4711'"
+    button = "discard the file"
+    form = Form("Discard a payment file that a stop holds")
 
     file: _FileArgument
 
@@ -166,6 +181,8 @@ class DeclareFilesLost(Command):
     """
 
     policy = Policy("bank files lost", Approval.TWO, "declaring payment files lost")
+    example = "--why 'ticket 4711'"
+    button = "declare the files lost"
 
     def execute(self, context: Context) -> Result:
         lost = file_store.give_up_bank_files(context.connection)

@@ -88,6 +88,8 @@ class AddCollection(_CollectionCommand):
     """
 
     policy = Policy("shop collection add", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS)
+    example = "acme --reference-prefix ACME"
+    button = "add the collection account or prefix"
 
     grace_days: GraceOption = None
 
@@ -174,6 +176,8 @@ class EndCollection(_CollectionCommand):
     """
 
     policy = Policy("shop collection end", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS)
+    example = "acme --reference-prefix ACME --why 'ticket 4711'"
+    button = "end the collection account or prefix"
 
     def check(self) -> None:
         if (self.prefix is None) == (self.account is None):

@@ -12,6 +12,7 @@ from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, Table
 from infra.crypto.signatures import InvalidKey, Scheme, parse_ed25519_public, parse_hmac_secret
@@ -159,6 +160,9 @@ class AddShopKey(_AddKey, _OfShop):
     """Register a signing key. Several keys can be active at once, for rotation."""
 
     policy = Policy("shop key add", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS, uses=_WITH_VAULT)
+    example = "acme --scope orders --ed25519 6kpsY+KcUgq+9VB7Ey7F+ZVHdq6+vnuSQh7qaRRG0iw="
+    button = "add the shop's key"
+    form = Form("Add a shop's signing key")
 
     scope: Annotated[
         tuple[Scope, ...],
@@ -179,6 +183,9 @@ class AddShopApiKey(_OfShop):
     """
 
     policy = Policy("shop api-key add", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS, uses=_WITH_VAULT)
+    example = "acme --scope orders --scope sellers"
+    button = "add the shop's API key"
+    form = Form("Add a shop's API key", "The shop generates the key, and gives you its public half.")
 
     scope: Annotated[
         tuple[Scope, ...],
@@ -213,6 +220,8 @@ class AddBankKey(_AddKey, _OfBank):
     """Register a signing key, and the bank if it is new."""
 
     policy = Policy("bank key add", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS, uses=_WITH_VAULT)
+    example = "house --ed25519 6kpsY+KcUgq+9VB7Ey7F+ZVHdq6+vnuSQh7qaRRG0iw="
+    button = "add the bank's key"
 
     def execute(self, context: Context) -> Result:
         if ensure_bank(context.connection, self.bank):
@@ -224,24 +233,30 @@ class ExpireShopKey(_ExpireKey, _OfShop):
     """Set when a signing key expires. To rotate keys, add the new one first, then expire the old one."""
 
     policy = Policy("shop key expire", Approval.STOP)
+    example = "acme 01a214cf-6e49-7ce5-b037-620522cf80c7 --at 2035-01-01T00:00:00Z"
+    form = Form("Expire a shop's signing key", labels={"at": "Valid until"})
 
 
 class ExpireBankKey(_ExpireKey, _OfBank):
     """Set when a signing key expires. To rotate keys, add the new one first, then expire the old one."""
 
     policy = Policy("bank key expire", Approval.STOP)
+    example = "house 01a214cf-6e49-7ce5-b037-620522cf80c7 --at 2035-01-01T00:00:00Z"
 
 
 class RevokeShopKey(_RevokeKey, _OfShop):
     """Revoke a key. All running workers reject it within a second."""
 
     policy = Policy("shop key revoke", Approval.STOP)
+    example = "acme 01a214cf-6e49-7ce5-b037-620522cf80c7"
+    form = Form("Revoke a shop's signing key")
 
 
 class RevokeBankKey(_RevokeKey, _OfBank):
     """Revoke a key. All running workers reject it within a second."""
 
     policy = Policy("bank key revoke", Approval.STOP)
+    example = "house 01a214cf-6e49-7ce5-b037-620522cf80c7"
 
 
 def describe_keys(

@@ -11,6 +11,7 @@ from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from infra.crypto.signatures import InvalidKey, Scheme, parse_ed25519_public
@@ -57,6 +58,12 @@ class EnablePage(Command):
         Approval.TWO_IN_PRODUCTION,
         area=Area.SETTINGS,
         uses=Resource.DATABASE | Resource.VAULT,
+    )
+    example = "acme --name 'Acme Market'"
+    button = "enable the shop's seller page"
+    form = Form(
+        "Enable a shop's seller page",
+        "The page can then send the requests of sellers to whom the shop has given a link.",
     )
 
     shop: fields.ShopArgument
@@ -113,6 +120,8 @@ class DisablePage(Command):
     """
 
     policy = Policy("shop page disable", Approval.STOP)
+    example = "acme"
+    form = Form("Disable a shop's seller page", "Its links end at once, and scheduled payouts stop.")
 
     shop: fields.ShopArgument
 

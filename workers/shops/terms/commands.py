@@ -1,6 +1,6 @@
 """The operator command that registers a shop and sets its terms, exposure limits and tolerances."""
 
-from typing import Annotated, Final
+from typing import Annotated, ClassVar, Final
 
 from pydantic import Field
 
@@ -9,6 +9,7 @@ from accounting.actions.command import Command
 from accounting.actions.context import Context, Session
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from accounting.amounts import common_currency, money
@@ -75,6 +76,21 @@ class AddShop(Command):
         remark="; one to lower `--exposure`, `--tolerance`, `--refund-advance`, `--credit-limit`,"
         " `--return-limit` or `--refund-days`, or to stop scheduled payouts; always two for"
         " `--verification off`",
+    )
+    example = "acme --protection-days 5 --period-starts funding --fee-bps 250 --reference-prefix ACME"
+    button = "set the shop's terms"
+    form = Form(
+        "Add a shop",
+        "Empty fields get the safest terms. Holdfast tells shops' incoming transfers apart by their reference"
+        " prefix or collection account.",
+        labels={"prefix": "Reference prefix", "account": "Collection account"},
+        omit=("grace_days",),
+    )
+    terms_form: ClassVar[Form] = Form(
+        "Change a shop's terms",
+        "An empty field keeps its value, and money already in escrow keeps its terms.",
+        name="shop-terms",
+        omit=("prefix", "account", "bank", "grace_days"),
     )
 
     shop: fields.ShopArgument
