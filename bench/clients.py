@@ -125,7 +125,7 @@ class Answers:
             self.repeated[type_] += 1
         else:
             if type_ == "hold.released":
-                self.released_minor += data["amount"]
+                self.released_minor += data["amount"] + data.get("fee", 0)
             self.arrived[type_][subject] = time.monotonic()
 
     def count(self, type_: str) -> int:

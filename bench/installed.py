@@ -80,13 +80,13 @@ def clean_environment() -> dict[str, str]:
 
 
 @contextmanager
-def running_holdfast(**variables: str) -> Iterator[Holdfast]:
-    """Start and warm up a new installation with one shop; afterwards delete it except for its logs."""
+def running_holdfast(*terms: str, **variables: str) -> Iterator[Holdfast]:
+    """Start and warm up a new installation whose one shop has these `terms`; only its logs are kept."""
     installation = Installation(FOLDER, caller=clean_environment() | {DAY_VARIABLE: "1"} | variables)
     with ExitStack() as stack:
         stack.callback(_remove, installation)
         start_up = _start(installation)
-        shop_key = _register_shop(installation)
+        shop_key = _register_shop(installation, *terms)
         shop_url = installation.shop_broker_url(SHOP)
         of_bank = Plan.load(installation.folders.plan).variables[BANK_PROCESS]
         bank_key = Ed25519PrivateKey.from_private_bytes(
@@ -116,10 +116,10 @@ def _start(installation: Installation) -> StartUp:
     return StartUp(ready_at - steps[0], ready_at - steps[-1])
 
 
-def _register_shop(installation: Installation) -> Ed25519PrivateKey:
+def _register_shop(installation: Installation, *terms: str) -> Ed25519PrivateKey:
     key = Ed25519PrivateKey.generate()
     public = base64.b64encode(key.public_key().public_bytes_raw()).decode()
-    terms = ("--protection-days", str(PROTECTION_SECONDS), "--reference-prefix", REFERENCE_PREFIX)
+    terms += ("--protection-days", str(PROTECTION_SECONDS), "--reference-prefix", REFERENCE_PREFIX)
     installation.run_command("shop", "add", SHOP, *terms)
     scopes = ("--scope", "orders", "--scope", "sellers")
     installation.run_command("shop", "key", "add", SHOP, *scopes, "--ed25519", public)

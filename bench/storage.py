@@ -46,7 +46,7 @@ def measure_storage(*, orders: int) -> Storage:
             # The warm-up's orders count too.
             orders = connection.execute(text("SELECT count(*) FROM payments")).scalar_one()
         as_written, before = _sizes(owner, orders, compact=False), _sizes(owner, orders, compact=True)
-        _expire_outbox(owner)
+        expire_outbox(owner)
         settings = parse_settings(holdfast.installation.owner_environment())
         engine = create_database_engine(settings, application_name="bench")
         try:
@@ -74,7 +74,7 @@ def _sizes(owner: Engine, orders: int, *, compact: bool) -> dict[str, float]:
         return {name: connection.execute(size, {"name": name}).scalar_one() / orders for name in TABLES}
 
 
-def _expire_outbox(owner: Engine) -> None:
+def expire_outbox(owner: Engine) -> None:
     """Delete what would have expired by then: the outbox's events, and the checkpoints that name them."""
 
     def is_expired() -> bool:
