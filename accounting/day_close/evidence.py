@@ -20,7 +20,13 @@ from sqlalchemy import Connection
 
 from accounting.actions.errors import CommandFailed
 from accounting.day_close.checks import Verdict
-from accounting.day_close.store import DayRecord, Kind, find_day_records, find_recorded_days
+from accounting.day_close.store import (
+    DayRecord,
+    Kind,
+    find_day_records,
+    find_newest_records,
+    find_recorded_days,
+)
 from accounting.journal.chain import find_newest_signed_head
 from accounting.safeguarding.store import find_operator_funds_booked
 from infra.crypto.chain_heads import sign, verifies, write_line
@@ -66,7 +72,8 @@ def sign_evidence(connection: Connection, vault: Vault, day: date | None) -> Evi
     if key is None:
         raise NoEvidence("there is no signing key: run `holdfast keys rotate`")
     if day is None:
-        day = max((one.day for one in find_day_records(connection, Kind.SAFEGUARDING)), default=None)
+        newest = find_newest_records(connection)
+        day = max((one.day for one in newest if one.kind is Kind.SAFEGUARDING), default=None)
     clients = find_day_records(connection, Kind.SAFEGUARDING, day, day) if day else []
     accounts = find_day_records(connection, Kind.RECONCILIATION, day, day) if day else []
     if day is None or not (clients or accounts):

@@ -163,16 +163,16 @@ class _Run:
         chained = store.find_chained(self.snapshot, pending, head_link_id=self.head_link_id)
         for kind in Kind:
             archives = [one for one in pending if one.kind is kind]
-            named: set[str] = set()
+            needed = None
             if archives and kind is Kind.EVENTS:
-                named = store.find_named_events(self.snapshot, before=archives[-1].until)
+                needed = store.NeededEvents(self.snapshot, before=archives[-1].until)
             # Strictly oldest first: the audit relies on one time before which a kind's rows are deleted.
             goes_on = self._has_files(kind, archives)
             for one in archives:
                 # The setting may have been raised or unset since.
                 is_due = one.archive_id in chained and one.until <= cutoffs.get(kind, _BEGINNING)
                 try:
-                    goes_on = goes_on and is_due and self._remove_rows(one, named)
+                    goes_on = goes_on and is_due and self._remove_rows(one, needed)
                 except BadArchive as error:
                     self.outcome.problems.append(str(error))
                     goes_on = False
@@ -221,11 +221,11 @@ class _Run:
         reveal(self.folder, archive)
         return f"{archive.name} was missing and has been written again"
 
-    def _remove_rows(self, archive: Archive, named_events: set[str]) -> bool:
+    def _remove_rows(self, archive: Archive, needed: store.NeededEvents | None) -> bool:
         """Delete the rows that an archive's file holds; return False if they have to wait."""
         lines = read_lines(self.folder, archive)
         rows = [json.loads(line) for line in lines]
-        if named_events and any(row["event_id"] in named_events for row in rows):
+        if needed and any(map(needed.includes, rows)):
             return False
         with self.engine.begin() as connection:
             # The batch is bounded, and a time-out on a slow disk would recur in every run.

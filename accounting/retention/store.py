@@ -140,6 +140,9 @@ def read_old_rows(
 def delete_rows(connection: Connection, kind: Kind, rows: Sequence[Mapping[str, str]]) -> list[bytes]:
     """Delete rows by key; return them as an archive holds them, without columns that were added since."""
     source = _SOURCES[kind]
+    # By key: the planner would read a table of up to millions of rows once for each file.
+    for method in ("seqscan", "hashjoin", "mergejoin"):
+        connection.execute(text(f"SET LOCAL enable_{method} = off"))
     deleted = connection.execute(
         text(f"{source.delete} RETURNING {source.columns}"),
         {key: text_array([row[key] for row in rows]) for key in source.keys},
@@ -266,25 +269,30 @@ def find_chained(connection: Connection, archives: Sequence[Archive], *, head_li
     )
 
 
-def find_named_events(connection: Connection, *, before: datetime) -> set[str]:
-    """Return the ids of old events that the outbox, a webhook endpoint or a data-loss checkpoint needs."""
-    return set(
-        connection.execute(
-            text(f"""
-                SELECT CAST(event_id AS text) FROM events WHERE occurred_at < :before AND event_id IN (
-                    SELECT unnest(event_ids) FROM outbox WHERE type IN {ARCHIVED_EVENT_TYPES}
-                    UNION ALL SELECT event_id FROM high_water_marks
-                    UNION ALL SELECT event_id FROM webhook_deliveries WHERE ended_at IS NULL)
-                UNION ALL
-                -- These may still be in their shop's queue, from which `webhooks` takes only ids.
-                SELECT CAST(event_id AS text)
-                FROM webhook_endpoints JOIN webhook_states USING (shop_id) JOIN events USING (shop_id)
-                WHERE url IS NOT NULL AND type IN {ARCHIVED_EVENT_TYPES} AND occurred_at < :before
-                  AND occurred_at > CASE WHEN drained_at IS NULL THEN '-infinity' ELSE checked_until END
-            """),
-            {"before": before},
-        ).scalars()
-    )
+class NeededEvents:
+    """The events from before a time that the outbox, a webhook endpoint or a data-loss checkpoint needs."""
+
+    def __init__(self, connection: Connection, *, before: datetime) -> None:
+        named = text(f"""
+            SELECT CAST(event_id AS text) FROM events WHERE occurred_at < :before AND event_id IN (
+                SELECT unnest(event_ids) FROM outbox WHERE type IN {ARCHIVED_EVENT_TYPES}
+                UNION ALL SELECT event_id FROM high_water_marks
+                UNION ALL SELECT event_id FROM webhook_deliveries WHERE ended_at IS NULL)
+        """)
+        self._ids = set(connection.scalars(named, {"before": before}))
+        # Later events may still be in their shop's queue, from which `webhooks` takes only ids.
+        queued = text("""
+            SELECT shop_id, CASE WHEN drained_at IS NULL THEN 'epoch' ELSE checked_until END AS after
+            FROM webhook_endpoints JOIN webhook_states USING (shop_id) WHERE url IS NOT NULL
+        """)
+        self._queued_after = {row.shop_id: row.after for row in connection.execute(queued)}
+
+    def includes(self, event: Mapping[str, str]) -> bool:
+        """Return whether an event, as an archive holds it, is needed."""
+        after = self._queued_after.get(event["shop_id"])
+        return event["event_id"] in self._ids or (
+            after is not None and datetime.fromisoformat(event["occurred_at"]) > after
+        )
 
 
 def find_places(connection: Connection, archive: Archive) -> str | None:
