@@ -3516,9 +3516,19 @@ CREATE INDEX inbox_received_at_idx ON public.inbox USING brin (received_at) WITH
 
 CREATE INDEX losses_waiting_idx ON public.losses USING btree (waits_since) WHERE (waits_since IS NOT NULL);
 
+CREATE INDEX operator_actions_claim_id_idx ON public.operator_actions USING btree (((details ->> 'claim_id'::text)));
+
+CREATE INDEX operator_actions_credit_id_idx ON public.operator_actions USING btree (((details ->> 'credit_id'::text)));
+
 CREATE INDEX operator_actions_in_full_idx ON public.operator_actions USING btree (acted_at) WHERE (action = 'audited_in_full'::text);
 
+CREATE INDEX operator_actions_payout_id_idx ON public.operator_actions USING btree (((details ->> 'payout_id'::text)));
+
+CREATE INDEX operator_actions_refund_key_idx ON public.operator_actions USING btree (((details ->> 'refund_key'::text)));
+
 CREATE INDEX operator_actions_subject_idx ON public.operator_actions USING btree (subject);
+
+CREATE INDEX operator_actions_terms_idx ON public.operator_actions USING btree (subject, acted_at) WHERE (action = 'shop_terms_changed'::text);
 
 CREATE INDEX operator_actions_xact_idx ON public.operator_actions USING btree (xact);
 
@@ -3534,7 +3544,11 @@ CREATE INDEX outbox_unpublished_idx ON public.outbox USING btree (next_attempt_a
 
 CREATE INDEX outbox_waiting_idx ON public.outbox USING btree (shop_id, next_attempt_at) WHERE (published_at IS NULL);
 
+CREATE INDEX password_attempts_changes_idx ON public.password_attempts USING btree (shop_id, seller_id, decided_at) WHERE ((state = 'accepted'::text) AND (purpose <> 'withdrawal'::text));
+
 CREATE INDEX password_attempts_open_idx ON public.password_attempts USING btree (shop_id, seller_id, requested_at) WHERE (state = ANY (ARRAY['waiting'::text, 'counted'::text]));
+
+CREATE INDEX password_resets_of_seller_idx ON public.password_resets USING btree (shop_id, seller_id);
 
 CREATE INDEX payments_arrival_idx ON public.payments USING btree (received_at);
 
@@ -3599,6 +3613,8 @@ CREATE INDEX reset_requests_recent_idx ON public.reset_requests USING btree (req
 CREATE INDEX safeguard_changes_xact_idx ON public.safeguard_changes USING btree (xact);
 
 CREATE INDEX seller_credits_shop_id_counted_on_idx ON public.seller_credits USING btree (shop_id, counted_on);
+
+CREATE INDEX seller_freezes_of_seller_idx ON public.seller_freezes USING btree (shop_id, seller_id);
 
 CREATE UNIQUE INDEX seller_freezes_standing_key ON public.seller_freezes USING btree (shop_id, seller_id) WHERE (ended_at IS NULL);
 

@@ -99,8 +99,8 @@ _FIRST: Final = (
               WHERE c.claim_id {_TOUCHED}
         UNION SELECT payment_id FROM public.card_movements WHERE movement_id {_TOUCHED}
         UNION SELECT payment_id FROM public.card_adjustments WHERE adjustment_id {_TOUCHED}
-        UNION SELECT payment_id FROM public.taken_parts
-              WHERE part_id {_TOUCHED} OR greatest(taken_at, returned_at) >= :moment
+        UNION SELECT payment_id FROM public.taken_parts WHERE part_id {_TOUCHED}
+        UNION SELECT payment_id FROM public.taken_parts WHERE greatest(taken_at, returned_at) >= :moment
         UNION SELECT payment_id FROM public.refunds
               WHERE payment_id IS NOT NULL
                 AND (touched_at >= :moment OR state = 'waiting' OR {IS_OPEN_TRANSFER})
@@ -108,7 +108,23 @@ _FIRST: Final = (
     ),
 )
 
-# Table, columns to index, and row filter.
+
+def _among(table: str, *columns: str) -> str:
+    """
+    SQL for whether a table has a row with the same values as `r` in these columns.
+
+    Beside an OR, `IN` would read the whole table for each row once it no longer fits in `work_mem`.
+    """
+    return f"EXISTS (SELECT FROM {table} WHERE {' AND '.join(f'{one} = r.{one}' for one in columns)})"
+
+
+def _is_touched(column: str) -> str:
+    return f"EXISTS (SELECT FROM touched WHERE id = r.{column})"
+
+
+_OF_AN_ORDER: Final = _among("touched_orders", "payment_id")
+
+# Table, columns to index, and a filter on its row `r`.
 _OF_MONEY: Final = (
     ("payments", "payment_id", _OF_ORDERS),
     ("holds", "payment_id; hold_id", _OF_ORDERS),
@@ -117,8 +133,8 @@ _OF_MONEY: Final = (
     ("card_adjustments", "payment_id; adjustment_id", _OF_ORDERS),
     (
         "refunds",
-        "payment_id; refund_key",
-        f"{_OF_ORDERS} OR (payment_id IS NULL AND requested_at >= :moment)",
+        "payment_id; refund_key; shop_id, order_id",
+        f"{_OF_AN_ORDER} OR (payment_id IS NULL AND requested_at >= :moment)",
     ),
     ("refund_parts", "refund_key; hold_id", "refund_key IN (SELECT refund_key FROM pg_temp.refunds)"),
     (
@@ -136,41 +152,41 @@ _OF_MONEY: Final = (
     (
         "bank_debits",
         "payment_id; credit_id; debit_id",
-        f"""{_OF_ORDERS} OR debit_id {_TOUCHED} OR greatest(received_at, decided_at) >= :moment
+        f"""{_OF_AN_ORDER} OR {_is_touched("debit_id")} OR greatest(received_at, decided_at) >= :moment
             OR {IS_UNMATCHED_DEBIT}
-            OR credit_id IN (SELECT credit_id FROM pg_temp.bank_credits)""",
+            OR {_among("pg_temp.bank_credits", "credit_id")}""",
     ),
     (
         "claims",
         "hold_id; claim_id",
-        f"""hold_id IN (SELECT hold_id FROM pg_temp.holds) OR claim_id {_TOUCHED}
+        f"""{_among("pg_temp.holds", "hold_id")} OR {_is_touched("claim_id")}
             OR greatest(made_at, returned_at) >= :moment""",
     ),
-    ("seller_credits", "credit_key", f"credit_key {_TOUCHED} OR credited_at >= :moment"),
+    ("seller_credits", "credit_key", f"{_is_touched('credit_key')} OR credited_at >= :moment"),
     (
         "withdrawals",
         "payout_id",
-        f"""payout_id {_TOUCHED} OR greatest(requested_at, decided_at) >= :moment
+        f"""{_is_touched("payout_id")} OR greatest(requested_at, decided_at) >= :moment
             OR state IN ('pending', 'checking')
-            OR payout_id IN (SELECT payout_id FROM public.seller_payouts)
-            OR payout_id IN (SELECT payout_id FROM public.transfers
-                             WHERE touched_at >= :moment OR {IS_OPEN_TRANSFER})""",
+            OR {_among("public.seller_payouts", "payout_id")}
+            OR EXISTS (SELECT FROM public.transfers
+                       WHERE payout_id = r.payout_id AND (touched_at >= :moment OR {IS_OPEN_TRANSFER}))""",
     ),
     (
         "transfers",
         "payout_id",
-        f"""touched_at >= :moment OR {IS_OPEN_TRANSFER} OR payout_id {_TOUCHED}
-            OR payout_id IN (SELECT payout_id FROM pg_temp.withdrawals)
-            OR payout_id IN (SELECT payout_id FROM public.shop_payouts)""",
+        f"""touched_at >= :moment OR {IS_OPEN_TRANSFER} OR {_is_touched("payout_id")}
+            OR {_among("pg_temp.withdrawals", "payout_id")}
+            OR {_among("public.shop_payouts", "payout_id")}""",
     ),
     ("sellers", "shop_id, seller_id", "password_changed_at >= :moment"),
     (
         "password_attempts",
         "payout_id; shop_id, seller_id",
-        """greatest(requested_at, decided_at) >= :moment OR state IN ('waiting', 'counted')
-           OR payout_id IN (SELECT payout_id FROM pg_temp.withdrawals)
+        f"""greatest(requested_at, decided_at) >= :moment OR state IN ('waiting', 'counted')
+           OR {_among("pg_temp.withdrawals", "payout_id")}
            OR (purpose <> 'withdrawal'
-               AND (shop_id, seller_id) IN (SELECT shop_id, seller_id FROM pg_temp.sellers))""",
+               AND {_among("pg_temp.sellers", "shop_id", "seller_id")})""",
     ),
 )
 
@@ -247,7 +263,8 @@ def copy_touched(connection: Connection, since: Since) -> None:
     for name, keys, rows in _FIRST:
         _copy(connection, since, name, keys, rows)
     for name, keys, chosen in _OF_MONEY:
-        _copy(connection, since, name, keys, f"SELECT {_columns_of(name)} FROM public.{name} WHERE {chosen}")
+        rows = f"SELECT {_columns_of(name)} FROM public.{name} AS r WHERE {chosen}"
+        _copy(connection, since, name, keys, rows)
     for name, keys, rows in _POSTINGS:
         _copy(connection, since, name, keys, rows)
 

@@ -21,6 +21,7 @@ from infra.crypto.signatures import Scheme, SignatureRefused, VerifyingKey, veri
 from infra.keys.senders import SIGNED_AFTER_EXPIRY
 from infra.messaging.inbox import inbox_source
 from infra.messaging.signed_messages import KeptMessage, unpack
+from infra.postgres.lookups import lookup_sql
 from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYOUT_SELLER, PAYOUT_WITHDRAWAL
 from schemas.bank_debited import BankDebited
 from schemas.envelope import (
@@ -45,6 +46,11 @@ _EVENTS_A_PORTION: Final = 20_000
 _OVERLAP: Final = timedelta(minutes=1)
 _A_CENTURY_SECONDS: Final = 100 * 365 * 86_400
 _BOOKED_IN_PARTS: Final = {*types_in(ESCROW_DISPUTE, PAYOUT_SELLER, PAYOUT_WITHDRAWAL), BankDebited.TYPE}
+_INBOX_ROWS: Final = lookup_sql(
+    "inbox",
+    "source, event_id, type, content_hash, proof_id",
+    {"source": "CAST(:sources AS text[])", "event_id": "CAST(:ids AS text[])"},
+)
 
 # An event, and the hash of its content.
 _Hashed = tuple[Envelope, bytes]
@@ -242,11 +248,7 @@ def find_faults(
     known = {
         (found.source, found.event_id): (found.type, bytes(found.content_hash), found.proof_id)
         for found in connection.execute(
-            text("""
-                SELECT source, event_id, type, content_hash, proof_id FROM inbox
-                WHERE (source, event_id) IN (
-                    SELECT * FROM unnest(CAST(:sources AS text[]), CAST(:ids AS text[])))
-            """),
+            text(_INBOX_ROWS),
             {
                 "sources": [inbox_source(event.source, event.type) for event, _ in events],
                 "ids": [event.id for event, _ in events],

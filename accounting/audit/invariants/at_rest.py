@@ -56,7 +56,8 @@ _PASSWORDS_ARE_DECIDED = f"""
     SELECT w.shop_id || '/' || w.withdrawal_id,
            CASE WHEN w.schedule_id IS NOT NULL THEN w.requested_at < transaction_timestamp() - {BOUND}
                 ELSE NOT EXISTS (SELECT FROM password_attempts AS a
-                                 WHERE a.payout_id = w.payout_id AND a.state IN ('waiting', 'counted')) END
+                                 WHERE (a.shop_id, a.seller_id) = (w.shop_id, w.seller_id)
+                                   AND a.payout_id = w.payout_id AND a.state IN ('waiting', 'counted')) END
     FROM withdrawals AS w WHERE w.state = 'checking'
 """
 
@@ -143,6 +144,7 @@ _CHARGEBACKS_ARE_CLAWED_BACK = f"""
            ) < transaction_timestamp() - {BOUND}
            -- Waits for the bank's final status of a refund of this payment.
            AND NOT EXISTS (SELECT FROM refunds AS r WHERE r.payment_id = p.payment_id
+                           AND (r.shop_id, r.order_id) = (p.shop_id, p.order_id)
                            AND r.state IN ('sending', 'unknown', 'submitted'))
     FROM payments AS p WHERE p.funded_at IS NOT NULL AND greatest(p.missing_minor, p.shared_minor) > 0
 """

@@ -48,6 +48,12 @@ def derived_id(kind: str, parent: str) -> str:
     )
 
 
+def posting_of(kind: str, cause: str) -> str:
+    """SQL for a cause's posting of one kind, by its id, which `one_posting_per_effect` verifies."""
+    posting_id = derived_id(f"'{kind}'", cause)
+    return f"(SELECT amount_minor, booked_at FROM postings WHERE posting_id = {posting_id} {FENCE})"
+
+
 def has_prefix(column: str) -> str:
     """SQL for whether the UUID in `column` starts with the query's `prefix` column (see `prefix_of`)."""
     return f"""{column} BETWEEN CAST(prefix || '-0000-0000-000000000000' AS uuid)

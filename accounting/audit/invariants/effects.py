@@ -53,8 +53,9 @@ _EFFECTS_COME_FROM_EVENTS = f"""
     FROM payments AS p
     LEFT JOIN events AS e ON e.event_id = {key_id("order_closed", "p.shop_id", "p.order_id")}
     LEFT JOIN inbox AS i ON (i.source, i.event_id) = ('/shops/' || p.shop_id, e.data ->> 'event_id')
-    WHERE p.cancelled_at IS NOT NULL AND p.shop_id || '/' || p.order_id NOT IN (
-        SELECT subject FROM operator_actions WHERE action = 'order_cancelled')
+    WHERE p.cancelled_at IS NOT NULL AND NOT EXISTS (
+        SELECT FROM operator_actions
+        WHERE (subject, action) = (p.shop_id || '/' || p.order_id, 'order_cancelled'))
     UNION ALL
     SELECT 'withdrawal ' || w.shop_id || '/' || w.withdrawal_id,
            -- Imported withdrawals and payouts for closed shops come from operators and have their own checks.

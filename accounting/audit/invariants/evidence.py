@@ -120,9 +120,10 @@ _SUBJECTS: Final = (
     _Subject(
         ("order.unfunded",),
         "order_id",
-        _ORDER,
-        """coalesce(r.charged_back_at, r.funded_at) IS NOT NULL OR r.payment_id IN (
-               SELECT unnest(freed_from) FROM bank_credits WHERE freed_from <> '{}')""",
+        f"""{_ORDER} LEFT JOIN (
+                SELECT DISTINCT unnest(freed_from) AS payment_id FROM bank_credits WHERE freed_from <> '{{}}'
+            ) AS freed ON freed.payment_id = r.payment_id""",
+        "coalesce(r.charged_back_at, r.funded_at) IS NOT NULL OR freed.payment_id IS NOT NULL",
     ),
     _Subject(
         ("dispute.accepted",),

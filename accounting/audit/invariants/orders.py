@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from accounting.audit.invariants.check import OVERLAP, Check, derived_id
+from accounting.audit.invariants.check import OVERLAP, Check, posting_of
 from accounting.audit.invariants.conditions import IS_OPEN_TRANSFER, IS_UNMATCHED_CREDIT, IS_UNMATCHED_DEBIT
 from accounting.reconciliation.statement_store import STATEMENT_TOTALS
 from infra.postgres.references import comparable_sql, prefixes_sql
@@ -207,7 +207,8 @@ _SHORTAGES_ADD_UP = f"""
               AND o.details ->> 'currency' = p.currency
               AND CAST(o.details ->> 'after' AS bigint) >= p.short_minor)
         AND p.short_minor > (SELECT coalesce(sum(r.amount_minor), 0) FROM refunds AS r
-                             WHERE r.payment_id = p.payment_id AND r.state <> 'rejected'
+                             WHERE (r.shop_id, r.order_id) = (p.shop_id, p.order_id)
+                               AND r.payment_id = p.payment_id AND r.state <> 'rejected'
                                AND r.requested_at <= p.funded_at)
     FROM payments AS p WHERE p.short_minor <> 0
 """
@@ -308,8 +309,7 @@ def _parts_make_the_whole(table: str, is_wrong: str) -> str:
 
 
 def _posted(kind: PostingKind, cause: str) -> str:
-    posting_id = derived_id(f"'{kind}'", cause)
-    return f"coalesce((SELECT amount_minor FROM postings WHERE posting_id = {posting_id}), 0)"
+    return f"coalesce((SELECT amount_minor FROM {posting_of(kind, cause)} AS posted), 0)"
 
 
 def _lacks_action(action: str, credit_id: str) -> str:

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from accounting.audit.invariants.check import BOUND, OVERLAP, Check, derived_id
+from accounting.audit.invariants.check import BOUND, OVERLAP, Check, derived_id, posting_of
 from ledger.postings import PostingKind
 
 _SCHEDULED: Final = derived_id("'hold_scheduled'", "h.hold_id")
@@ -35,21 +35,29 @@ _PROTECTION_PERIOD_IS_EXACT = f"""
     LEFT JOIN deployment AS d ON d.deployment_id = 1
 """
 
+# For a released hold `h`: the postings of its order's credits, and of their reversals before the release.
+_GIVEN: Final = f"""(
+    SELECT given.* FROM (
+        SELECT coalesce(match_id, credit_id) AS cause_id FROM bank_credits WHERE payment_id = h.payment_id
+        UNION
+        SELECT (SELECT coalesce(match_id, credit_id) FROM bank_credits WHERE credit_id = d.credit_id)
+        FROM bank_debits AS d WHERE d.payment_id = h.payment_id
+    ) AS c
+    CROSS JOIN LATERAL {posting_of(PostingKind.PAYMENT_FUNDED, "c.cause_id")} AS given
+) AS given"""
+_LOST: Final = f"""(
+    SELECT lost.* FROM bank_debits AS d
+    CROSS JOIN LATERAL {posting_of(PostingKind.PAYMENT_UNFUNDED, "d.debit_id")} AS lost
+    WHERE d.payment_id = h.payment_id AND lost.booked_at < h.released_at - {OVERLAP}
+) AS lost"""
+
 # For a released hold `h` whose period starts at funding: at the start of the period before its release, or
 # after a reversal since, the order's credits did not exceed their reversals. The evidence is their postings.
 _WAS_UNFUNDED_IN_PERIOD = f"""EXISTS (
     WITH moved AS (
-        SELECT given.booked_at, given.amount_minor AS minor FROM (
-            SELECT coalesce(match_id, credit_id) AS cause_id FROM bank_credits WHERE payment_id = h.payment_id
-            UNION
-            SELECT coalesce(c.match_id, c.credit_id) FROM bank_debits AS d
-            JOIN bank_credits AS c ON c.credit_id = d.credit_id WHERE d.payment_id = h.payment_id
-        ) AS c
-        JOIN postings AS given ON given.cause_id = c.cause_id AND given.kind = '{PostingKind.PAYMENT_FUNDED}'
+        SELECT booked_at, amount_minor AS minor FROM {_GIVEN}
         UNION ALL
-        SELECT lost.booked_at, -lost.amount_minor FROM bank_debits AS d
-        JOIN postings AS lost ON lost.cause_id = d.debit_id AND lost.kind = '{PostingKind.PAYMENT_UNFUNDED}'
-        WHERE d.payment_id = h.payment_id AND lost.booked_at < h.released_at - {OVERLAP}
+        SELECT booked_at, -amount_minor FROM {_LOST}
     ),
     period AS (SELECT h.released_at - make_interval(secs => h.protection_days * h.day_seconds) AS began_at)
     SELECT FROM (
@@ -87,7 +95,7 @@ _NO_RELEASE_WITHOUT_CREDIT = f"""
         FROM postings AS p JOIN card_movements AS m ON m.movement_id = p.cause_id
         WHERE p.kind = '{PostingKind.CARD_FUNDED}' GROUP BY 1
     ),
-    changes AS (
+    changes AS NOT MATERIALIZED (
         SELECT subject AS shop_id, acted_at, details -> 'before' ->> 'funding' AS old,
                details -> 'after' ->> 'funding' AS new
         FROM operator_actions WHERE action = 'shop_terms_changed'
@@ -139,22 +147,12 @@ _FROZEN_HOLDS_HAVE_THEIR_DISPUTE = """
 _NO_RELEASE_AFTER_CHARGE_BACK = f"""
     SELECT h.hold_id::text AS example,
            taken.minor > 0 AND taken.minor >= (
-               SELECT coalesce(sum(given.amount_minor), 0) FROM (
-                   SELECT coalesce(match_id, credit_id) AS credit_id FROM bank_credits
-                   WHERE payment_id = p.payment_id
-                         OR credit_id IN (SELECT credit_id FROM bank_debits WHERE payment_id = p.payment_id)
-               ) AS c
-               JOIN postings AS given ON given.cause_id = c.credit_id
-                    AND given.kind = '{PostingKind.PAYMENT_FUNDED}'
+               SELECT coalesce(sum(given.amount_minor), 0) FROM {_GIVEN}
                WHERE given.booked_at <= h.released_at + {OVERLAP}
            ) AS broken
     FROM holds AS h
     JOIN payments AS p ON p.payment_id = h.payment_id
-    CROSS JOIN LATERAL (
-        SELECT coalesce(sum(lost.amount_minor), 0) AS minor FROM bank_debits AS d
-        JOIN postings AS lost ON lost.cause_id = d.debit_id AND lost.kind = '{PostingKind.PAYMENT_UNFUNDED}'
-        WHERE d.payment_id = p.payment_id AND lost.booked_at < h.released_at - {OVERLAP}
-    ) AS taken
+    CROSS JOIN LATERAL (SELECT coalesce(sum(lost.amount_minor), 0) AS minor FROM {_LOST}) AS taken
     WHERE h.state = 'released' AND EXISTS (SELECT FROM bank_debits AS d WHERE d.payment_id = p.payment_id)
     UNION ALL
     SELECT h.hold_id::text, (

@@ -192,7 +192,7 @@ _PASSWORDS_CHANGED_RIGHTLY = f"""
            CASE WHEN s.password_changed_at > s.enrolled_at THEN NOT EXISTS (
                SELECT FROM password_attempts AS a
                WHERE (a.shop_id, a.seller_id, a.state) = (s.shop_id, s.seller_id, 'accepted')
-                 AND a.decided_at = s.password_changed_at
+                 AND a.decided_at = s.password_changed_at AND a.purpose <> 'withdrawal'
                  AND (a.purpose = 'password_change' OR (a.purpose = 'enrolment' AND EXISTS (
                      SELECT FROM password_resets AS r
                      WHERE (r.shop_id, r.seller_id) = (s.shop_id, s.seller_id) AND r.decided_by IS NOT NULL

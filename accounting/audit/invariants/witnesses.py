@@ -55,7 +55,7 @@ def _days_of(terms: str) -> str:
 
 # Rounded half to even, as `ledger.money.fee_minor` does. While terms change, a hold may have either.
 _FEES_ARE_OF_THE_TERMS = f"""
-    WITH changes AS (
+    WITH changes AS NOT MATERIALIZED (
         SELECT subject AS shop_id, acted_at,
                CAST(details -> 'before' ->> 'fee_bps' AS integer) AS old,
                CAST(details -> 'after' ->> 'fee_bps' AS integer) AS new,

@@ -38,6 +38,17 @@ operator_actions = Table(
     Index(None, "xact"),  # the action that explains a change in `safeguard_changes`
     # Finds the last full audit.
     Index("operator_actions_in_full_idx", "acted_at", postgresql_where=text("action = 'audited_in_full'")),
+    # The audit finds the action that explains a row, and a shop's terms at a time.
+    *(
+        Index(f"operator_actions_{key}_idx", text(f"(details ->> '{key}')"))
+        for key in ("claim_id", "credit_id", "payout_id", "refund_key")
+    ),
+    Index(
+        "operator_actions_terms_idx",
+        "subject",
+        "acted_at",
+        postgresql_where=text("action = 'shop_terms_changed'"),
+    ),
 )
 
 # Every change to a safeguard table, written by triggers: see accounting/journal/safeguard_log.py.

@@ -106,6 +106,7 @@ seller_freezes = Table(
         unique=True,
         postgresql_where=text("ended_at IS NULL"),
     ),
+    Index("seller_freezes_of_seller_idx", "shop_id", "seller_id"),
 )
 
 # Every verdict on a seller's identity. The view `seller_verifications` has the one that counts.
@@ -157,6 +158,7 @@ password_resets = Table(
     ),
     CheckConstraint(DUAL_CONTROL, name="two_names"),
     UniqueConstraint("shop_id", "event_id"),  # one reset per event of the platform
+    Index("password_resets_of_seller_idx", "shop_id", "seller_id"),
 )
 
 # Sellers' requests for a password reset. One that has not ended waits for operators until it is too old.
@@ -257,5 +259,12 @@ password_attempts = Table(
         "seller_id",
         "requested_at",
         postgresql_where=text("state IN ('waiting', 'counted')"),
+    ),
+    Index(
+        "password_attempts_changes_idx",
+        "shop_id",
+        "seller_id",
+        "decided_at",
+        postgresql_where=text("state = 'accepted' AND purpose <> 'withdrawal'"),
     ),
 )
