@@ -2,13 +2,14 @@
 The connector's retention: erase old names, accounts and texts from its journal and folders.
 
 Ids, amounts and content hashes stay, so a repeated bank file is still recognised and no payment is made
-twice. Nothing records what was erased: each pass finds its work anew, also after a restore.
+twice. Progress is only kept in memory: the first pass after a start or a restore examines everything.
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from pathlib import Path
+from itertools import chain
 
 import structlog
 from sqlalchemy import Connection, Engine
@@ -16,19 +17,41 @@ from sqlalchemy import Connection, Engine
 from banks.iso20022 import retention_store as store
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.pain001 import has_payees, without_payees
+from banks.iso20022.payments.store import find_epoch
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements import extract_store
 from banks.iso20022.statements.overlaps import Overlaps
-from banks.iso20022.transport.kept_files import KeptFiles, sync_folder
+from banks.iso20022.statements.reading_store import find_read_times
+from banks.iso20022.transport.kept_files import KeptFiles, list_in_batches, sync_folder
 from infra.postgres.engine import read_now
 
 log = structlog.get_logger(__name__)
 
 
+@dataclass
+class Progress:
+    """What earlier passes have found, so that the next reads only what has become old or was spared."""
+
+    epoch: object
+    has_remarks: bool = True
+    # By kind of data and full page of lines: the oldest line that still has such data.
+    oldest: dict[tuple[str, int], datetime | None] = field(default_factory=dict)
+    # The kept files that have not changed since this time have no payees, except `spared_files`.
+    examined_ns: int = 0
+    spared_files: set[str] = field(default_factory=set)
+
+
 class RetentionPass:
     """One pass over the journal and the folders. Not thread-safe."""
 
-    def __init__(self, engine: Engine, profile: Profile, kept: KeptFiles, now: datetime) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        profile: Profile,
+        kept: KeptFiles,
+        now: datetime,
+        progress: Progress | None = None,
+    ) -> None:
         self._engine = engine
         self._profile = profile
         self._kept = kept
@@ -36,6 +59,8 @@ class RetentionPass:
             # Both clocks must agree that something is old.
             self._now = min(now, read_now(connection))
             self._pages = range(0, store.find_last_line(connection), store.LINES_AT_ONCE)
+            epoch = find_epoch(connection)
+        self.progress: Progress = progress if progress and progress.epoch == epoch else Progress(epoch)
         self._erased = Counter[str]()
 
     def steps(self) -> Iterator[None]:
@@ -52,7 +77,9 @@ class RetentionPass:
         terms, bank_id, now = self._profile.statements, self._profile.bank.id, self._now
         with self._engine.begin() as connection:
             store.delete_breakdowns(connection, before=now - timedelta(days=terms.keep_payers_days))
-            self._erased["remarks"] += store.erase_remarks(connection)
+            if self.progress.has_remarks:
+                self._erased["remarks"] += store.erase_remarks(connection)
+        self.progress.has_remarks = False
         for what, erase, days in (
             ("payers", store.erase_payers, terms.keep_payers_days),
             ("texts", store.erase_texts, terms.keep_texts_days),
@@ -61,26 +88,37 @@ class RetentionPass:
                 continue
             before = now - timedelta(days=days)
             for after in self._pages:
+                oldest = self.progress.oldest.get((what, after), before)
+                if oldest is None or oldest > before:
+                    continue
                 with self._engine.begin() as connection:
                     self._erased[what] += erase(connection, bank_id, after=after, before=before, now=now)
+                    oldest = store.find_oldest_unerased(connection, what, after=after)
+                if after != self._pages[-1]:
+                    self.progress.oldest[what, after] = oldest
                 yield
+
+    def _old_done_files(self, before: datetime) -> Iterator[str]:
+        for names in list_in_batches(self._profile.folders.done):
+            with self._engine.begin() as connection:
+                read = find_read_times(connection, names)
+            yield from sorted(name for name, at in read.items() if at < before)
+
+    def _has_open_credit(self, name: str) -> Generator[None, None, bool]:
+        with self._engine.begin() as connection:
+            pages = store.find_pages(connection, name)
+        for after in pages:
+            yield
+            with self._engine.begin() as connection:
+                if store.has_open_credit(connection, self._profile.bank.id, name, after=after, now=self._now):
+                    return True
+        return False
 
     def _delete_done_files(self, before: datetime) -> Iterator[None]:
         """Delete old files, except those that name a payer who may still be refunded."""
-        done, bank_id = self._profile.folders.done, self._profile.bank.id
-        with self._engine.begin() as connection:
-            old = sorted(
-                store.find_old_files(connection, before=before) & {one.name for one in done.iterdir()}
-            )
-        spared: set[str] = set()
-        for after in self._pages if old else ():
-            with self._engine.begin() as connection:
-                spared |= store.find_files_with_open_credits(
-                    connection, bank_id, old, after=after, now=self._now
-                )
-            yield
-        for name in old:
-            if name in spared:
+        done = self._profile.folders.done
+        for name in self._old_done_files(before):
+            if (yield from self._has_open_credit(name)):
                 continue
             with self._engine.begin() as connection:
                 is_counted = self._store_extracts(connection, name)
@@ -108,25 +146,36 @@ class RetentionPass:
         return True
 
     def _blank_kept_files(self, before: datetime) -> Iterator[None]:
-        with self._engine.begin() as connection:
-            old = store.find_old_payment_files(connection, before=before.date())
-        for message_id in old:
+        progress, spared = self.progress, set[str]()
+        # By the file system's clock. A file that comes back from a backup gets a new ctime.
+        started_ns = self._profile.folders.kept.stat().st_ctime_ns
+        for message_id in chain.from_iterable(self._kept.name_batches()):
             try:
-                self._erased["kept_files"] += self._blank(message_id, self._kept.path(message_id))
+                is_new = self._kept.path(message_id).stat().st_ctime_ns >= progress.examined_ns
+                if (is_new or message_id in progress.spared_files) and not self._blank(message_id, before):
+                    spared.add(message_id)
             except FileNotFoundError:
                 # The payment writer reports a missing file, unless operators have declared it lost.
                 pass
             except Unreadable:
+                spared.add(message_id)
                 log.error("payment_file_not_blanked", message_id=message_id)  # noqa: TRY400 - it may quote a name
             yield
+        progress.examined_ns, progress.spared_files = started_ns, spared
 
-    def _blank(self, message_id: str, path: Path) -> bool:
-        content = path.read_bytes()
-        if not has_payees(content):
-            return False
+    def _blank(self, message_id: str, before: datetime) -> bool:
+        """Erase the payees of an old file's finished payments; return whether none is left."""
+        path = self._kept.path(message_id)
+        # A spared file is mostly still too young, and any other mostly blanked already.
+        if message_id not in self.progress.spared_files and not has_payees(path.read_bytes()):
+            return True
         with self._engine.begin() as connection:
+            if not store.is_old_payment_file(connection, message_id, before=before.date()):
+                return False
             pending = store.find_pending(connection, message_id)
+        content = path.read_bytes()
         blanked = without_payees(content, spared=pending)
         if blanked != content:
             self._kept.replace(message_id, blanked)
-        return blanked != content
+            self._erased["kept_files"] += 1
+        return not pending

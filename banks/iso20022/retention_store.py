@@ -6,6 +6,7 @@ from typing import Final
 from sqlalchemy import Connection, text
 
 from banks.iso20022.payments.store import Row
+from infra.postgres.lookups import FENCE
 
 LINES_AT_ONCE: Final = 2_000
 
@@ -15,7 +16,11 @@ _IS_SETTLED: Final = """(l.told_at IS NOT NULL AND coalesce(
     (SELECT max(n.needed_until) < :now FROM entry_needs AS n
      WHERE (n.bank_id, n.statement_line, n.is_credit) = (:bank, l.statement_line, l.is_credit)),
     NOT EXISTS (SELECT FROM entry_needs WHERE bank_id = :bank)))"""
-_IN_PAGE: Final = f"l.seq > :after AND l.seq <= :after + {LINES_AT_ONCE} AND l.told_at < :before"
+_IN_PAGE: Final = f"l.seq > :after AND l.seq <= :after + {LINES_AT_ONCE}"
+_HAS: Final = {
+    "payers": "(l.payer IS NOT NULL OR l.payer_masked IS NOT NULL)",
+    "texts": "l.data ->> 'text' IS NOT NULL",
+}
 
 
 def find_last_line(connection: Connection) -> int:
@@ -47,7 +52,7 @@ def erase_payers(connection: Connection, bank_id: str, *, after: int, before: da
     return connection.execute(
         text(f"""
             UPDATE connector.lines AS l SET payer = NULL, payer_masked = NULL
-            WHERE {_IN_PAGE} AND (l.payer IS NOT NULL OR l.payer_masked IS NOT NULL) AND {_IS_SETTLED}
+            WHERE {_IN_PAGE} AND l.told_at < :before AND {_HAS["payers"]} AND {_IS_SETTLED}
         """),
         {"bank": bank_id, "after": after, "before": before, "now": now},
     ).rowcount
@@ -62,34 +67,37 @@ def erase_texts(connection: Connection, bank_id: str, *, after: int, before: dat
     return connection.execute(
         text(f"""
             UPDATE connector.lines AS l SET data = to_json(to_jsonb(l.data) - 'text')
-            WHERE {_IN_PAGE} AND l.data ->> 'text' IS NOT NULL AND {_IS_SETTLED}
+            WHERE {_IN_PAGE} AND l.told_at < :before AND {_HAS["texts"]} AND {_IS_SETTLED}
         """),
         {"bank": bank_id, "after": after, "before": before, "now": now},
     ).rowcount
 
 
-def find_old_files(connection: Connection, *, before: datetime) -> set[str]:
-    """Return the names of the incoming files that were read before a time."""
-    names = connection.execute(
-        text("SELECT file FROM connector.received_files WHERE state = 'read' AND received_at < :before"),
-        {"before": before},
-    )
-    return {*names.scalars()}
+def find_oldest_unerased(connection: Connection, what: str, *, after: int) -> datetime | None:
+    """Return the earliest publication, past or to come, of a page's lines that have `payers` or `texts`."""
+    query = text(f"""
+        SELECT min(coalesce(l.told_at, statement_timestamp())) FROM connector.lines AS l
+        WHERE {_IN_PAGE} AND {_HAS[what]}
+    """)
+    return connection.execute(query, {"after": after}).scalar_one_or_none()
 
 
-def find_files_with_open_credits(
-    connection: Connection, bank_id: str, files: list[str], *, after: int, now: datetime
-) -> set[str]:
-    """Return those of the files that have an unsettled credit in a page of lines."""
-    names = connection.execute(
-        text(f"""
-            SELECT DISTINCT l.file FROM connector.lines AS l
-            WHERE l.seq > :after AND l.seq <= :after + {LINES_AT_ONCE} AND l.is_credit
-                AND l.file IN (SELECT unnest(CAST(:files AS text[]))) AND NOT {_IS_SETTLED}
-        """),
-        {"bank": bank_id, "files": files, "after": after, "now": now},
-    )
-    return {*names.scalars()}
+def find_pages(connection: Connection, file: str) -> range:
+    """Return the pages that have a file's lines."""
+    # As an aggregate over the table, this would walk all lines in `seq` order.
+    lines = f"SELECT seq FROM connector.lines WHERE file = :file {FENCE}"
+    query = text(f"SELECT coalesce(min(seq), 1), coalesce(max(seq), 0) FROM ({lines}) AS l")
+    first, last = connection.execute(query, {"file": file}).one()
+    return range(first - 1, last, LINES_AT_ONCE)
+
+
+def has_open_credit(connection: Connection, bank_id: str, file: str, *, after: int, now: datetime) -> bool:
+    """Return whether a file has an unsettled credit in a page of lines."""
+    query = text(f"""
+        SELECT count(*) FROM connector.lines AS l
+        WHERE {_IN_PAGE} AND l.is_credit AND l.file = :file AND NOT {_IS_SETTLED}
+    """)
+    return bool(connection.scalar(query, {"bank": bank_id, "file": file, "after": after, "now": now}))
 
 
 def find_periods(connection: Connection, file: str) -> list[Row]:
@@ -104,16 +112,13 @@ def find_periods(connection: Connection, file: str) -> list[Row]:
     return [*rows.mappings()]
 
 
-def find_old_payment_files(connection: Connection, *, before: date) -> list[str]:
-    """Return the ids of the submitted payment files that were to be executed before a day."""
-    ids = connection.execute(
-        text("""
-            SELECT message_id FROM connector.payment_files
-            WHERE stage = 'handed_over' AND execution_day < :before ORDER BY execution_day, message_id
-        """),
-        {"before": before},
-    )
-    return [*ids.scalars()]
+def is_old_payment_file(connection: Connection, message_id: str, *, before: date) -> bool:
+    """Return whether a payment file is submitted, and was to be executed before a day."""
+    query = text("""
+        SELECT stage = 'handed_over' AND execution_day < :before FROM connector.payment_files
+        WHERE message_id = :id
+    """)
+    return bool(connection.scalar(query, {"id": message_id, "before": before}))
 
 
 def find_pending(connection: Connection, message_id: str) -> set[str]:

@@ -30,7 +30,7 @@ from banks.iso20022.payments import store
 from banks.iso20022.payments.reach import describe_reach
 from banks.iso20022.payments.writing import PaymentWriter
 from banks.iso20022.profile import BadProfile, Profile, read_profile
-from banks.iso20022.retention import RetentionPass
+from banks.iso20022.retention import Progress, RetentionPass
 from banks.iso20022.statements import statuses
 from banks.iso20022.statements.feed import JournalFeed
 from banks.iso20022.statements.reading import FileReader
@@ -183,13 +183,16 @@ def _reading(reader: FileReader, feed: JournalFeed) -> Loop:
 def _retaining(engine: Engine, profile: Profile, kept: KeptFiles) -> Loop:
     """Return the loop that applies retention at the start and then daily; a failed pass is soon repeated."""
     due_at = 0.0
+    progress: Progress | None = None
 
     def run(stopping: threading.Event) -> None:
         def apply() -> None:
-            nonlocal due_at
+            nonlocal due_at, progress
             if time.monotonic() < due_at:
                 return
-            for _ in RetentionPass(engine, profile, kept, datetime.now(UTC)).steps():
+            retention = RetentionPass(engine, profile, kept, datetime.now(UTC), progress)
+            progress = retention.progress
+            for _ in retention.steps():
                 if stopping.is_set():
                     return
             due_at = time.monotonic() + _RETENTION_SECONDS
@@ -326,6 +329,11 @@ def _watch(
     report_fetches(profile.folders.incoming, datetime.now(UTC))
     report_holidays(profile, datetime.now(UTC))
     connector_lock.reacquire()
+    watch_journal(engine, profile, vault)
+
+
+def watch_journal(engine: Engine, profile: Profile, vault: Vault) -> None:
+    """Do the database work that is due once a minute."""
     with engine.begin() as connection:
         store.write_reach(connection, describe_reach(profile))
         save_calendar(connection, profile.bank.id, profile.statement_calendar)

@@ -11,7 +11,7 @@ import structlog
 from sqlalchemy import Connection, text
 
 from banks.iso20022.payments.gate_store import is_stopped_sql
-from banks.iso20022.payments.upload_store import is_unknown_sql
+from banks.iso20022.payments.upload_store import is_unknown_sql, pending_files_sql
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements import reading_store
 from banks.iso20022.statements.continuity import Break, Problem, ReadStatement, find_problems
@@ -47,20 +47,17 @@ def report_problems(connection: Connection, profile: Profile, now: datetime) -> 
         log.warning("bank_statement_break", what=problem.what, sentence=problem.message)
     counts = connection.execute(
         text(f"""
+            WITH pending_files AS ({pending_files_sql("*")})
             SELECT (SELECT count(*) FROM connector.received_files WHERE state = 'refused') AS refused,
                    (SELECT count(*) FROM connector.payment_files AS f WHERE {is_unknown_sql("f")}) AS unknown,
                    (SELECT count(*) FROM connector.payment_files AS f WHERE {is_stopped_sql("f")}) AS stopped,
-                   (SELECT count(*) FROM connector.payment_files AS f
+                   (SELECT count(*) FROM pending_files
                     WHERE stage = 'handed_over' AND answered_at IS NULL AND lost_at IS NULL
-                        AND handed_over_at < clock_timestamp() - interval '1 day'
-                        AND EXISTS (SELECT FROM connector.transfers AS t
-                                    WHERE t.message_id = f.message_id AND t.state = 'pending')) AS unanswered,
-                   (SELECT count(*) FROM connector.payment_files AS f
-                    JOIN connector.transfers AS t USING (message_id)
-                    WHERE f.answer = 'held' AND t.state = 'pending' AND t.hold_reason IS NOT NULL) AS held,
+                        AND handed_over_at < clock_timestamp() - interval '1 day') AS unanswered,
+                   (SELECT coalesce(sum(held), 0) FROM pending_files WHERE answer = 'held') AS held,
                    -- After a day the rejected file, if it is ours, counts as unanswered.
                    (SELECT count(*) FROM connector.received_files WHERE has_unmatched_rejection
-                        AND received_at > clock_timestamp() - interval '1 day') AS unmatched
+                        AND received_at > statement_timestamp() - interval '1 day') AS unmatched
         """)
     ).one()
     BANK_FILES_REFUSED.set(counts.refused)

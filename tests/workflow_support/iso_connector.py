@@ -16,7 +16,8 @@ from banks.iso20022.formats.pain001 import read_payment_file
 from banks.iso20022.payments.file_store import find_bank_file
 from banks.iso20022.payments.writing import PaymentWriter
 from banks.iso20022.profile import Profile, read_profile
-from banks.iso20022.retention import RetentionPass
+from banks.iso20022.retention import Progress, RetentionPass
+from banks.iso20022.server import watch_journal
 from banks.iso20022.statements import reading_store
 from banks.iso20022.statements.feed import JournalFeed
 from banks.iso20022.statements.reading import FileReader
@@ -78,6 +79,7 @@ class Connector:
         self.open()
 
     def open(self) -> None:
+        self.progress: Progress | None = None
         self.kept = KeptFiles(self.profile.folders.kept)
         side = SftpSide(self.profile.sftp) if self.profile.sftp else OutFolder(self.profile.folders.out)
         self.writer = PaymentWriter(
@@ -105,10 +107,21 @@ class Connector:
         return self.writer.write_due(datetime.now(UTC) + timedelta(seconds=5))
 
     def apply_retention(self) -> None:
-        list(RetentionPass(self.engine, self.profile, self.kept, datetime.now(UTC)).steps())
+        retention = RetentionPass(self.engine, self.profile, self.kept, datetime.now(UTC), self.progress)
+        self.progress = retention.progress
+        list(retention.steps())
+
+    def run_round(self) -> None:
+        """Run each loop of the process once, except the daily retention; publish nothing."""
+        self.write()
+        self.reader.recall()
+        self.reader.read_new()
+        JournalFeed(self.engine).wait(threading.Event(), 100, 0)
+        watch_journal(self.engine, self.profile, self.vault)
 
     def grow_old(self, days: int) -> None:
         """Move the times that retention reads into the past."""
+        self.progress = None
         for table, column in (
             *(("lines", "told_at"), ("received_files", "received_at")),
             *(("payment_files", "execution_day"), ("breakdowns", "read_at")),

@@ -11,13 +11,14 @@ from banks.iso20022.transport.upload_stages import DISCARD, Resolution
 from banks.settlements.store import find_settlements
 
 # Incoming and outgoing files in one list. Payment files in stage `decided` have no bytes yet and are omitted.
-_FILES = f"""
+_INCOMING = """
     SELECT file, 'in' AS direction, CASE state WHEN 'read' THEN 'read' ELSE 'refused' END AS state,
            CASE state WHEN 'retry' THEN 'waits to be read again' ELSE coalesce(sentence, '') END AS sentence,
            statements, entries, received_at AS at
     FROM connector.received_files
-    UNION ALL
-    SELECT f.message_id, 'out',
+"""
+_OUTGOING = f"""
+    SELECT f.message_id AS file, 'out',
            CASE WHEN f.upload_stage IN ('unknown', 'cancelled', 'discarded') THEN f.upload_stage
                 WHEN {is_stopped_sql("f")} THEN 'stopped'
                 WHEN f.answered_at IS NULL THEN 'written' ELSE 'answered' END,
@@ -27,23 +28,20 @@ _FILES = f"""
                 WHEN f.upload_stage = 'not_started' THEN 'not uploaded yet'
                 WHEN f.upload_stage IN ('started', 'uploaded') THEN 'its upload is not complete'
                 ELSE coalesce(f.upload_problem, f.sentence, '') END,
-           0, (SELECT count(*) FROM connector.transfers AS t WHERE t.message_id = f.message_id), f.created_at
+           0, (SELECT count(*) FROM connector.transfers AS t WHERE t.message_id = f.message_id),
+           f.created_at AS at
     FROM connector.payment_files AS f WHERE f.stage <> 'decided'
 """
+_FILES = f"{_INCOMING} UNION ALL {_OUTGOING}"
 
 
 def find_bank_files(connection: Connection, *, limit: int, after: str | None = None) -> list[dict[str, Any]]:
     """Return the newest files, outgoing and incoming; `after` names the last file of the previous page."""
-    rows = connection.execute(
-        text(f"""
-            SELECT files.* FROM ({_FILES}) AS files
-            LEFT JOIN (SELECT file, at FROM ({_FILES}) AS named WHERE file = :after LIMIT 1) AS last ON true
-            WHERE CAST(:after AS text) IS NULL
-               OR files.at < last.at OR (files.at = last.at AND files.file > last.file)
-            ORDER BY files.at DESC, files.file LIMIT :limit
-        """),
-        {"limit": limit, "after": after},
-    )
+    last = f"(SELECT at FROM ({_FILES}) AS named WHERE file = :after LIMIT 1)"
+    is_next = "true" if after is None else f"at <= {last} AND (at < {last} OR file > :after)"
+    page = "ORDER BY at DESC, file LIMIT :limit"
+    pages = (f"(SELECT * FROM ({one}) AS files WHERE {is_next} {page})" for one in (_INCOMING, _OUTGOING))
+    rows = connection.execute(text(f"{' UNION ALL '.join(pages)} {page}"), {"limit": limit, "after": after})
     return [dict(row) for row in rows.mappings()]
 
 

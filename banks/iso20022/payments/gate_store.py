@@ -6,6 +6,7 @@ from typing import Any
 from sqlalchemy import Connection, text
 
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
+from infra.postgres.lookups import FENCE
 
 
 def verdict_sql(transfer: str) -> str:
@@ -15,9 +16,12 @@ def verdict_sql(transfer: str) -> str:
 
 def is_stopped_sql(file: str) -> str:
     """SQL: a stop on one of this archived file's payments keeps its upload from starting."""
-    return f"""CASE WHEN {file}.upload_stage = 'not_started' AND {file}.lost_at IS NULL THEN EXISTS (
+    is_unsent = f"{file}.upload_stage = 'not_started' AND {file}.lost_at IS NULL"
+    # The first copy selects the index; the CASE keeps the gate from being asked about other files.
+    return f"""({is_unsent} AND CASE WHEN {is_unsent} THEN EXISTS (
         SELECT FROM connector.transfers AS its
-        WHERE its.message_id = {file}.message_id AND {verdict_sql("its")} <> 'send') ELSE false END"""
+        WHERE its.message_id = {file}.message_id AND {verdict_sql("its")} <> 'send' {FENCE})
+        ELSE false END)"""
 
 
 def block_stops(connection: Connection) -> None:

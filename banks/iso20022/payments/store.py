@@ -1,13 +1,15 @@
 """SQL for the connector's journal: transfers, and the payment files that carry them to the bank."""
 
 import json
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import date, datetime
 from typing import Any
 
 from sqlalchemy import Connection, text
 
 from banks.iso20022.payments.gate_store import verdict_sql
+from infra.postgres.arrays import text_array
+from infra.postgres.lookups import FENCE
 
 Row = Mapping[str, Any]
 
@@ -15,6 +17,8 @@ _ANSWERED = "end_to_end_id, seq, state, reason, amount_minor, currency, returned
 # For a transfer `t`: it is in no file, and may go into the next one.
 _IS_UNFILED = "message_id IS NULL AND state = 'pending' AND payee IS NOT NULL"
 _IS_WAITING = f"{_IS_UNFILED} AND {verdict_sql('t')} = 'send'"
+# For a payment file: it was archived, or may have been by a connector with another archive than `:folder`.
+_IS_REQUIRED = "lost_at IS NULL AND (stage <> 'decided' OR folder <> :folder)"
 
 
 def insert_rows(connection: Connection, table: str, rows: Sequence[Row], *, returning: str) -> list[Any]:
@@ -45,6 +49,15 @@ def claim_journal(connection: Connection, bank_id: str) -> str:
         {"bank": bank_id},
     )
     return str(connection.execute(text("SELECT bank_id FROM connector.journal")).scalar_one())
+
+
+def find_epoch(connection: Connection) -> object:
+    """Return a value that changes with a restart, a failover or a restore, which may all have lost rows."""
+    query = text("""
+        SELECT pg_postmaster_start_time(), pg_relation_filepath('connector.payment_files'),
+               pg_relation_filepath('connector.received_files')
+    """)
+    return tuple(connection.execute(query).one())
 
 
 def write_reach(connection: Connection, reach: Row | None) -> None:
@@ -123,12 +136,47 @@ def find_payer(connection: Connection, statement_line: str) -> bytes | None:
 # --- payment files ---
 
 
-def find_files(connection: Connection) -> list[Row]:
-    """Return every payment file's id, stage and archive folder, and whether it was given up as lost."""
-    rows = connection.execute(
-        text("SELECT message_id, stage, folder, lost_at IS NOT NULL AS is_lost FROM connector.payment_files")
-    )
-    return [*rows.mappings()]
+def find_newest_file(connection: Connection) -> str | None:
+    query = text("SELECT message_id FROM connector.payment_files ORDER BY created_at DESC LIMIT 1")
+    return connection.execute(query).scalar_one_or_none()
+
+
+def count_required_files(connection: Connection, folder: str) -> int:
+    """Count the files that the archive `folder` must have."""
+    query = text(f"SELECT count(*) FROM connector.payment_files WHERE {_IS_REQUIRED}")
+    return int(connection.execute(query, {"folder": folder}).scalar_one())
+
+
+def find_required_files(connection: Connection, folder: str) -> Iterator[tuple[str, str]]:
+    """Yield the id of each file that the archive `folder` must have, and the archive that got it."""
+    query = text(f"""
+        SELECT message_id, folder FROM connector.payment_files
+        WHERE message_id > :after AND {_IS_REQUIRED} ORDER BY message_id LIMIT 1000
+    """)
+    after = ""
+    while rows := connection.execute(query, {"folder": folder, "after": after}).all():
+        yield from ((row.message_id, row.folder) for row in rows)
+        after = rows[-1].message_id
+
+
+def compare_files(connection: Connection, folder: str, message_ids: Sequence[str]) -> tuple[int, list[str]]:
+    """Return how many of these files of the archive `folder` are required, and those that have no row."""
+    required, unknown = connection.execute(
+        text(f"""
+            SELECT count(*) FILTER (WHERE folder = :folder AND {_IS_REQUIRED}),
+                   array_agg(id) FILTER (WHERE message_id IS NULL)
+            FROM unnest(CAST(:ids AS text[])) AS id LEFT JOIN LATERAL (
+                SELECT message_id, folder, stage, lost_at FROM connector.payment_files
+                WHERE message_id = id {FENCE}) AS f ON true
+        """),
+        {"folder": folder, "ids": text_array(message_ids)},
+    ).one()
+    return required, unknown or []
+
+
+def find_unfinished_files(connection: Connection) -> list[str]:
+    query = text("SELECT message_id FROM connector.payment_files WHERE stage <> 'handed_over'")
+    return [*connection.scalars(query)]
 
 
 def mark_missing(connection: Connection, message_ids: Sequence[str]) -> None:

@@ -4,6 +4,7 @@ from sqlalchemy import Connection, text
 
 from banks.iso20022.payments.store import Row
 from banks.iso20022.transport.upload_stages import Stage, Upload
+from infra.postgres.lookups import FENCE
 
 _SET_UPLOAD = """
     UPDATE connector.payment_files
@@ -19,12 +20,23 @@ def is_answered_sql(file: str) -> str:
     """SQL: a status report or a statement shows that the bank has this payment file."""
     return f"""({file}.answered_at IS NOT NULL OR EXISTS (
         SELECT FROM connector.transfers AS its
-        WHERE its.message_id = {file}.message_id AND its.state IN ('settled', 'returned')))"""
+        WHERE its.message_id = {file}.message_id AND its.state IN ('settled', 'returned') {FENCE}))"""
 
 
 def is_unknown_sql(file: str) -> str:
     """SQL: the outcome of this file's upload waits for the bank's answer or for operators."""
     return f"({file}.upload_stage = 'unknown' AND {file}.resolution IS NULL AND {file}.lost_at IS NULL)"
+
+
+def pending_files_sql(columns: str) -> str:
+    """A query for the files that have pending payments; `held` counts the payments that the bank holds."""
+    return f"""
+        SELECT file.*, pending.held FROM (
+            SELECT message_id, count(hold_reason) AS held FROM connector.transfers
+            WHERE state = 'pending' AND message_id IS NOT NULL GROUP BY message_id
+        ) AS pending CROSS JOIN LATERAL (
+            SELECT {columns} FROM connector.payment_files WHERE message_id = pending.message_id {FENCE}
+        ) AS file"""
 
 
 def has_open_data_loss(connection: Connection) -> bool:

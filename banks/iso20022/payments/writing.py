@@ -9,7 +9,7 @@ puts their payments in a new file. So neither a copied folder nor a process pres
 
 import json
 import time
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import datetime, timedelta
 from typing import Any
@@ -82,39 +82,52 @@ class PaymentWriter:
         # Payment files that this process has created in the journal but not archived yet.
         self._decided: set[str] = set()
         self._cancel_at = 0.0
+        # The versions of the archive and the journal when they last agreed.
+        self._agreed: object = None
 
-    def recall(self, connection: Connection) -> int:
-        """Import the archived payment files that the journal lost in a restore; return how many.
+    def recall(self, connection: Connection, *, always: bool = False) -> int:
+        """Import the archived payment files that the journal lost in a restore; return how many. Thread-safe.
+
+        The comparison reads every file's name, so it runs only if either side has changed, or if `always`.
 
         Raises:
             FilesMissing: the folder lacks what the journal has.
         """
-        names = self._kept.names()
-        known = store.find_files(connection)
-        missing = sorted(
-            row["message_id"]
-            for row in known
-            if not row["is_lost"] and (row["folder"] != self._kept.id or self._lacks(row, names))
-        )
-        if missing:
-            raise FilesMissing(missing)
-        forgotten = sorted(names - {row["message_id"] for row in known})
+        # Read first, so that a change during the comparison causes another.
+        versions = self._kept.version(), store.find_epoch(connection), store.find_newest_file(connection)
+        if versions == self._agreed and not always:
+            return 0
+        self._agreed = None
+        forgotten = self._compare(connection)
+        if not forgotten:
+            # Not after an import, which the caller may still roll back.
+            self._agreed = versions
+            return 0
         # A forgotten file may have the payments of a discarded one.
-        for row in known if forgotten else ():
-            if row["stage"] != "handed_over" and self._is_discarded(row["message_id"]):
-                gate_store.free_payments(connection, row["message_id"])
-        for message_id in forgotten:
+        for message_id in filter(self._is_discarded, store.find_unfinished_files(connection)):
+            gate_store.free_payments(connection, message_id)
+        for message_id in sorted(forgotten):
             self._import_file(connection, message_id)
         return len(forgotten)
+
+    def _compare(self, connection: Connection) -> set[str]:
+        """Return the archived files that the journal lacks; raise FilesMissing if the archive lacks any."""
+        kept = self._kept
+        unseen = store.count_required_files(connection, kept.id)
+        forgotten: set[str] = set()
+        for names in kept.name_batches():
+            seen, unknown = store.compare_files(connection, kept.id, names)
+            unseen -= seen
+            forgotten.update(unknown)
+        # The counts also differ if a file was archived meanwhile.
+        required = store.find_required_files(connection, kept.id) if unseen else ()
+        if missing := sorted(name for name, folder in required if folder != kept.id or not kept.has(name)):
+            raise FilesMissing(missing)
+        return forgotten
 
     def _is_discarded(self, message_id: str) -> bool:
         upload = self._kept.find_upload(message_id)
         return upload is not None and upload.stage is Stage.DISCARDED
-
-    def _lacks(self, row: Mapping[str, Any], names: Collection[str]) -> bool:
-        message_id = row["message_id"]
-        # Check again: the file may have been kept since the folder was listed.
-        return row["stage"] != "decided" and message_id not in names and not self._kept.has(message_id)
 
     def _import_file(self, connection: Connection, message_id: str) -> None:
         file = read_payment_file(self._kept.path(message_id))
@@ -160,7 +173,7 @@ class PaymentWriter:
                 self._mark_kept(file["message_id"])
 
     @contextmanager
-    def _recalling(self) -> Iterator[Connection]:
+    def _recalling(self, *, always: bool = False) -> Iterator[Connection]:
         """Open a transaction, after importing any archived payment files that the journal lacks.
 
         Every pass abandons the files that another process decided on but did not keep: that process's COMMIT
@@ -168,7 +181,7 @@ class PaymentWriter:
         """
         try:
             with self._engine.begin() as connection:
-                self.recall(connection)
+                self.recall(connection, always=always)
                 decided = [file["message_id"] for file in store.find_decided(connection, self._kept.id)]
                 store.abandon_files(connection, [file for file in decided if not self._can_leave(file)])
                 yield connection
@@ -223,7 +236,7 @@ class PaymentWriter:
     def _commit_files(self, now: datetime) -> None:
         """Put the payments that are due into files, and archive those."""
         # Recall and decide in one transaction, so that both see the same database.
-        with self._recalling() as connection:
+        with self._recalling(always=True) as connection:
             if upload_store.has_open_data_loss(connection):
                 return
             # In this transaction too: a restore may have revived a cancelled payment.

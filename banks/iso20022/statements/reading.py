@@ -9,10 +9,12 @@ later steps see only plaintext, so a file is read again after a restore even if 
 """
 
 import hashlib
+import heapq
 import math
 import os
 from collections import deque
 from collections.abc import Callable, Sequence
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 
@@ -42,7 +44,7 @@ from banks.iso20022.transport.folders import (
     safe_name,
     settled_files,
 )
-from banks.iso20022.transport.kept_files import sync_file
+from banks.iso20022.transport.kept_files import folder_version, list_in_batches, sync_file
 from banks.iso20022.transport.pgp import Keyring, is_armored, plain_name, starts_with_packet
 from banks.settlements import store as settlement_store
 from banks.settlements.reports import Report, as_events, provider_in_name, read_settlements, recognise
@@ -90,6 +92,11 @@ class FileReader:
         self._book = StatementBook(profile, vault)
         # The original position of each file that waits to be read again after a restore.
         self._recalled: dict[str, int] = {}
+        # The journal and `done` when they last agreed, apart from the files that this reader has added.
+        self._epoch: object = None
+        self._done_version: object = None
+        # The newest file at that time, and those added since: a restored snapshot loses them first.
+        self._latest: list[str] = []
 
     def start(self) -> None:
         """
@@ -244,11 +251,7 @@ class FileReader:
 
         The re-published lines keep their ids, so consumers recognise them as duplicates.
         """
-        with self._engine.begin() as connection:
-            known = reading_store.find_names(connection)
-        forgotten = [
-            path for path in self._folders.done.iterdir() if path.is_file() and path.name not in known
-        ]
+        forgotten = self._find_forgotten()
         # A batch gets a line of its own only if it is read before its camt.054. In another order, Holdfast
         # could keep that line and also receive its parts, without the offset.
         positions = self._reading_order() if forgotten else {}
@@ -259,6 +262,24 @@ class FileReader:
         if recalled:
             log.warning("bank_files_recalled", files=len(recalled))
         return len(recalled)
+
+    def _find_forgotten(self) -> list[Path]:
+        """Return the files in `done` that the journal lacks; list the folder only if there may be any."""
+        done, forgotten = self._folders.done, list[Path]()
+        with self._engine.begin() as connection:
+            versions = store.find_epoch(connection), folder_version(done)
+            has_latest = reading_store.find_read_times(connection, self._latest).keys() == {*self._latest}
+            if has_latest and versions == (self._epoch, self._done_version):
+                del self._latest[:-1]
+                return []
+            newest: list[tuple[datetime, str]] = []
+            for names in list_in_batches(done):
+                read = reading_store.find_read_times(connection, names)
+                forgotten += [done / name for name in names if name not in read]
+                newest = heapq.nlargest(1, [*newest, *((at, name) for name, at in read.items())])
+        self._epoch, self._done_version = (None, None) if forgotten else versions
+        self._latest = [name for _, name in newest]
+        return forgotten
 
     def _reading_order(self) -> dict[str, int]:
         """Return the order in which each file was first read, by name; release 0.2 did not record it."""
@@ -360,11 +381,15 @@ class FileReader:
 
     def _put_away(self, path: Path, folder: Path, name: str) -> None:
         if folder == self._folders.done and not (folder / name).exists():
+            self._latest.append(name)
             with (self._folders.kept / _READING_ORDER).open("ab") as order:
                 # The newline comes first, so that a write cut short does not damage the next name.
                 order.write(b"\n" + os.fsencode(name))
                 sync_file(order)
+        was_unchanged = folder_version(folder) == self._done_version
         move(path, folder / name)
+        if was_unchanged:
+            self._done_version = folder_version(folder)
         failpoint("statements: archived")
 
 

@@ -2,7 +2,8 @@
 
 import time
 from collections.abc import Collection, Mapping, Sequence
-from datetime import date
+from datetime import date, datetime
+from itertools import product
 from typing import Any
 
 from sqlalchemy import Connection, text
@@ -11,6 +12,7 @@ from banks.iso20022.payments.store import Row
 from banks.iso20022.statements.continuity import ReadStatement
 from banks.iso20022.statements.decisions import BookedCredit, Known, OurTransfer
 from banks.iso20022.statements.duplicates import BookedEntry
+from infra.postgres.lookups import lookup_sql
 
 _TRANSFER = "end_to_end_id, amount_minor, currency, account, settled_line, returned_minor, state, hold_reason"
 
@@ -58,10 +60,13 @@ def write_file(connection: Connection, row: Row) -> None:
     )
 
 
-def find_names(connection: Connection) -> set[str]:
-    """Return the names of all files that were read."""
-    names = connection.execute(text("SELECT file FROM connector.received_files WHERE state = 'read'"))
-    return {*names.scalars()}
+def find_read_times(connection: Connection, names: Collection[str]) -> dict[str, datetime]:
+    """Return when each of these files was read; leave out those that were not."""
+    files = lookup_sql("connector.received_files", "*", {"file": "CAST(:ids AS text[])"})
+    # A file that was put there by hand may have a name that is not UTF-8.
+    storable = [name for name in names if name.encode(errors="replace").decode() == name]
+    rows = _select(connection, f"SELECT file, received_at FROM ({files}) AS f WHERE state = 'read'", storable)
+    return {row["file"]: row["received_at"] for row in rows}
 
 
 def find_retries(connection: Connection) -> dict[str, str | None]:
@@ -396,14 +401,9 @@ def find_statements_between(
 
 def find_around_waiting_pages(connection: Connection) -> list[Row]:
     """Return all statements and pages from a week before the oldest incomplete statement onwards."""
-    rows = connection.execute(
-        text("""
-            SELECT * FROM connector.statements
-            WHERE last_day >= (SELECT min(first_day) - 7 FROM connector.statements WHERE awaits_pages)
-            ORDER BY account, read_at
-        """)
-    )
-    return [*rows.mappings()]
+    since = connection.scalar(text("SELECT min(first_day) - 7 FROM connector.statements WHERE awaits_pages"))
+    query = text("SELECT * FROM connector.statements WHERE last_day >= :since ORDER BY account, read_at")
+    return [*connection.execute(query, {"since": since}).mappings()] if since else []
 
 
 def complete_pages(connection: Connection, account: str, pages: Sequence[ReadStatement]) -> None:
@@ -463,12 +463,13 @@ _PAYERS = (("lines", "statement_line", "payer"), ("breakdowns", "id", "entry"))
 def find_payers_under_old_keys(connection: Connection, current_prefix: bytes, *, limit: int) -> list[Row]:
     """Return payers' accounts that are encrypted under another key than the current one."""
     found: list[Row] = []
-    for table, key, column in _PAYERS:
+    # The prefix is indexed, and an index cannot search for `<>`.
+    for (table, key, column), differs in product(_PAYERS, "<>"):
+        prefix = f"substr({column}, 1, {len(current_prefix)})"
         rows = connection.execute(
             text(f"""
                 SELECT {key} AS statement_line, {column} AS payer FROM connector.{table}
-                WHERE {column} IS NOT NULL AND substr({column}, 1, length(:prefix)) <> :prefix
-                ORDER BY {key} LIMIT :limit FOR UPDATE
+                WHERE {prefix} {differs} :prefix ORDER BY {prefix} LIMIT :limit FOR UPDATE
             """),
             {"prefix": current_prefix, "limit": limit - len(found)},
         )

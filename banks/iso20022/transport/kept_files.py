@@ -8,8 +8,9 @@ import fcntl
 import os
 import re
 import secrets
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import islice
 from pathlib import Path
 from typing import IO
 
@@ -21,6 +22,7 @@ from banks.iso20022.transport.upload_stages import Stage, Upload
 from banks.startup_errors import CannotStart
 
 _OWNER_ONLY = 0o600
+_LISTED_AT_ONCE = 2_000
 _SUFFIX = ".xml"
 _CANCELLED = ".cancelled"
 _MESSAGE_ID = re.compile(r"[A-Za-z0-9-]{1,35}\Z")
@@ -46,6 +48,7 @@ class KeptFiles:
             CannotStart: another connector has it open, or it can't be written.
         """
         self._folder = folder
+        self._added = 0
         try:
             folder.mkdir(parents=True, exist_ok=True, mode=0o700)
             self._lock = os.open(folder / ".lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, _OWNER_ONLY)
@@ -60,11 +63,17 @@ class KeptFiles:
 
     def names(self) -> set[str]:
         """Return the ids of all files that were ever written."""
-        return {
-            path.name.removesuffix(_SUFFIX)
-            for path in self._folder.iterdir()
-            if path.name.endswith(_SUFFIX) and not path.name.startswith(".")
-        }
+        return {name for batch in self.name_batches() for name in batch}
+
+    def name_batches(self) -> Iterator[list[str]]:
+        """Yield the same ids a batch at a time."""
+        for names in list_in_batches(self._folder):
+            yield [name.removesuffix(_SUFFIX) for name in names if name.endswith(_SUFFIX) and name[0] != "."]
+
+    def version(self) -> object:
+        """Return a value that changes when a file is added or removed."""
+        # The count does not depend on the resolution of the file system's clock.
+        return self._added, folder_version(self._folder)
 
     def path(self, message_id: str) -> Path:
         if not _MESSAGE_ID.match(message_id):
@@ -79,7 +88,10 @@ class KeptFiles:
         if not self.has(message_id):
             # The record comes first, because a file without one is never uploaded.
             self.record_upload(message_id, Upload(Stage.NOT_STARTED))
-            write_durably(self.path(message_id), content)
+            try:
+                write_durably(self.path(message_id), content)
+            finally:
+                self._added += 1
 
     def find_upload(self, message_id: str) -> Upload | None:
         """Return the record of a file's upload; None if it is missing or damaged."""
@@ -145,6 +157,20 @@ def _as_recalled(path: Path) -> KeptFile:
     """Return all that a restored journal takes from a kept file."""
     file = read_payment_file(path)
     return replace(file, payments=[replace(one, payee_account="") for one in file.payments])
+
+
+def list_in_batches(folder: Path) -> Iterator[list[str]]:
+    """Yield the names of a folder's files, in constant memory."""
+    with os.scandir(folder) as entries:
+        names = (entry.name for entry in entries if entry.is_file())
+        while batch := list(islice(names, _LISTED_AT_ONCE)):
+            yield batch
+
+
+def folder_version(folder: Path) -> object:
+    """Return a value that changes when a folder gains or loses a file, or is replaced."""
+    status = folder.stat()
+    return status.st_dev, status.st_ino, status.st_mtime_ns, status.st_ctime_ns
 
 
 def write_durably(path: Path, content: bytes) -> None:

@@ -183,13 +183,19 @@ class SftpSide:
     async def _bring(self, sftp: asyncssh.SFTPClient, incoming: Path) -> None:
         before, self._seen = self._seen, {}
         failure: asyncssh.SFTPError | OSError | None = None
-        names = sorted(await sftp.listdir(self._terms.incoming))
+        listing = {str(one.filename): one.attrs for one in await sftp.readdir(self._terms.incoming)}
+        names = sorted(listing)
         listed = {safe_name(name) for name in names}
         for name, download in _unfinished_downloads(incoming):
             if name not in listed:
                 # The only copy. If it is incomplete, the reader refuses it, which alerts.
                 move(download, free_path(incoming / name))
         for name in names:
+            state = listing[name].size, listing[name].mtime
+            if None not in state and self._brought.get(name) == state:
+                # A bank that forbids deletion lists its old files; they cost no request.
+                self._seen[name] = state
+                continue
             there = str(PurePosixPath(self._terms.incoming) / name)
             try:
                 if is_being_written(name) or "/" in name or not await sftp.isfile(there):
