@@ -13,7 +13,8 @@ _FOR_VIEWERS: Final = {
     "calendars": "bank_id, holidays, every_business_day",
     "received_files": "file, state, sentence, received_at",
     "payment_files": (
-        "message_id, currency, upload_stage, upload_problem, upload_changed_at, resolution, lost_at"
+        "message_id, currency, upload_stage, upload_problem, upload_changed_at, resolution, lost_at,"
+        " account, execution_day"
     ),
     "transfers": "end_to_end_id, message_id, state, hold_reason, amount_minor, currency, changed_at",
 }

@@ -16,7 +16,8 @@ from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATOR
 from accounting.reconciliation.suspense import IS_OPEN_DEBIT
 from accounting.safeguarding.shortfall_store import find_shortfalls
 from banks.iso20022.payments.gate_store import is_stopped_sql
-from banks.iso20022.payments.upload_store import is_unknown_sql
+from banks.iso20022.payments.upload_store import is_unknown_sql, pending_files_sql
+from infra.postgres.references import comparable_sql
 from workers.payout.gate.store import AWAITS_REVIEW
 from workers.payout.passwords.reset_request_store import is_open_sql
 from workers.query.deposits import MissingDeposit, find_missing_deposits
@@ -26,6 +27,8 @@ from workers.query.paging import Page, read_page
 COUNT_AT_MOST: Final = 1_000
 # Banks close no statement from Good Friday to Easter Monday.
 LONGEST_WEEKEND_DAYS: Final = 5
+# Where days without entries have no statement, only its length tells a stopped feed from a quiet account.
+_LONGEST_SILENCE_DAYS: Final = 14
 
 
 class TaskKind(StrEnum):
@@ -111,6 +114,17 @@ def _without_outcome(table: str, since: str, **given: str) -> str:
     )
 
 
+def _is_statement_overdue(day: str) -> str:
+    """SQL: by the calendar `c`, a statement should have come since this day."""
+    holidays = f"SELECT count(*) FROM unnest(c.holidays) AS one WHERE one > {day} AND one <= current_date"
+    return f"current_date - {day} > {LONGEST_WEEKEND_DAYS} + ({holidays})"
+
+
+# The first day after its `newest` statement on which the account `a` was to pay something that is pending.
+_OLDEST_UNCONFIRMED: Final = f"""
+    SELECT min(execution_day) AS day FROM ({pending_files_sql("account, execution_day, upload_stage")}) AS f
+    WHERE {comparable_sql("f.account")} = a.account_key AND f.upload_stage = 'submitted'
+      AND f.execution_day > coalesce(newest.day, '-infinity')"""
 _MONEY: Final = {"shop": "shop_id", "amount": "amount_minor", "currency": "currency"}
 _KEY_NOTICE: Final = "interval '30 days'"
 _IS_LIVE: Final = "expires_at > statement_timestamp()"
@@ -146,9 +160,8 @@ _CASES: Final[Mapping[TaskKind, str]] = {
     # Every process keeps a connection under its name, which any login can see.
     TaskKind.STOPPED_PROCESSES: _cases(
         """(SELECT unnest(CAST(:processes AS text[])) AS name
-            UNION SELECT 'bank' WHERE EXISTS (
-                SELECT FROM connector.received_files
-                WHERE received_at > statement_timestamp() - interval '30 days')
+            UNION SELECT 'bank' WHERE (SELECT max(received_at) FROM connector.received_files)
+                > statement_timestamp() - interval '30 days'
             UNION SELECT 'webhooks' WHERE EXISTS (SELECT FROM webhook_endpoints)) AS expected
            WHERE NOT EXISTS (
                SELECT FROM pg_catalog.pg_stat_activity
@@ -300,14 +313,17 @@ _CASES: Final[Mapping[TaskKind, str]] = {
                 SELECT max(last_day) AS day FROM bank_statements
                 WHERE (bank_id, account_key) = (a.bank_id, a.account_key)
             ) AS newest LEFT JOIN connector.calendars AS c ON c.bank_id = a.bank_id
-            WHERE a.ended_at IS NULL AND a.purpose = 'clients' AND c.every_business_day IS NOT FALSE
-              AND current_date - coalesce(day, CAST(a.added_at AS date)) > {LONGEST_WEEKEND_DAYS} + (
-                  SELECT count(*) FROM unnest(c.holidays) AS holiday
-                  WHERE holiday > day AND holiday <= current_date)""",
-        "coalesce(CAST(day + 1 AS timestamptz), a.added_at)",
+            CROSS JOIN LATERAL (SELECT coalesce(day, CAST(a.added_at AS date)) AS day) AS covered
+            CROSS JOIN LATERAL ({_OLDEST_UNCONFIRMED}) AS unconfirmed
+            WHERE a.ended_at IS NULL AND a.purpose = 'clients' AND CASE
+                WHEN c.every_business_day IS NOT FALSE THEN {_is_statement_overdue("covered.day")}
+                ELSE {_is_statement_overdue("unconfirmed.day")}
+                     OR current_date - covered.day > {_LONGEST_SILENCE_DAYS} END""",
+        "coalesce(CAST(newest.day + 1 AS timestamptz), a.added_at)",
         "a.bank_id || '/' || a.account_key",
         detail="""a.currency || ' account …' || right(a.account_key, 4) || ' at ' || a.bank_id
-                  || coalesce(' has no statement after ' || day, ' has no statement yet')""",
+                  || coalesce(' has no statement after ' || newest.day, ' has no statement yet')
+                  || coalesce(', and payments of ' || unconfirmed.day || ' are unconfirmed', '')""",
     )
     + " UNION ALL "
     + _cases(

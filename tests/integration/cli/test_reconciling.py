@@ -157,7 +157,7 @@ def test_a_gap_is_accepted_by_the_statements_numbers_or_the_connectors_calendar(
                 all(one.ok for one in reconcile_accounts(connection, accounts, day))
                 for day in (date(2020, 11, 17), date(2020, 11, 19))
             ]
-        assert any(bank in case["detail"] for case in todo) == every_business_day
+        assert any(bank in case["detail"] for case in todo), "years of silence"
         return found
 
     assert accepted_with((), every_business_day=True) == [True, False]
