@@ -3342,6 +3342,8 @@ ALTER TABLE ONLY public.withdrawals
 ALTER TABLE ONLY public.withdrawals
     ADD CONSTRAINT withdrawals_shop_id_withdrawal_id_key UNIQUE (shop_id, withdrawal_id);
 
+CREATE INDEX breakdowns_key_idx ON connector.breakdowns USING btree (substr(entry, 1, 9));
+
 CREATE INDEX breakdowns_message_idx ON connector.breakdowns USING btree (message_id);
 
 CREATE INDEX breakdowns_read_idx ON connector.breakdowns USING btree (read_at);
@@ -3350,9 +3352,15 @@ CREATE INDEX breakdowns_reference_idx ON connector.breakdowns USING btree (servi
 
 CREATE INDEX extracts_account_idx ON connector.extracts USING btree (account, last_day);
 
+CREATE INDEX extracts_days_idx ON connector.extracts USING gin (days) WITH (fastupdate=off);
+
 CREATE INDEX lines_end_to_end_id_idx ON connector.lines USING btree (end_to_end_id) WHERE (end_to_end_id IS NOT NULL);
 
+CREATE INDEX lines_file_idx ON connector.lines USING btree (file);
+
 CREATE INDEX lines_payer_idx ON connector.lines USING btree (told_at) WHERE (payer IS NOT NULL);
+
+CREATE INDEX lines_payer_key_idx ON connector.lines USING btree (substr(payer, 1, 9));
 
 CREATE INDEX lines_statement_idx ON connector.lines USING btree (account, statement_id);
 
@@ -3364,15 +3372,31 @@ CREATE INDEX open_batches_breakdown_idx ON connector.open_batches USING btree (b
 
 CREATE INDEX open_batches_reference_idx ON connector.open_batches USING btree (servicer_reference);
 
+CREATE INDEX payment_files_created_idx ON connector.payment_files USING btree (created_at);
+
+CREATE INDEX payment_files_open_idx ON connector.payment_files USING btree (created_at) WHERE ((stage <> 'handed_over'::text) OR (upload_stage <> ALL (ARRAY['submitted'::text, 'cancelled'::text, 'discarded'::text])) OR (resolution IS NOT NULL) OR (answer = 'held'::text));
+
+CREATE INDEX received_files_open_idx ON connector.received_files USING btree (received_at) WHERE ((state <> 'read'::text) OR has_unmatched_rejection);
+
 CREATE UNIQUE INDEX received_files_read_key ON connector.received_files USING btree (sha256) WHERE (state = 'read'::text);
+
+CREATE INDEX received_files_time_idx ON connector.received_files USING btree (received_at);
 
 CREATE INDEX settlement_parts_file_idx ON connector.settlement_parts USING btree (file);
 
 CREATE INDEX settlement_parts_unpublished_idx ON connector.settlement_parts USING btree (seq) WHERE (published_at IS NULL);
 
+CREATE INDEX statements_day_idx ON connector.statements USING btree (last_day);
+
+CREATE INDEX statements_file_idx ON connector.statements USING btree (file);
+
 CREATE INDEX statements_untold_idx ON connector.statements USING btree (read_at) WHERE (told_at IS NULL);
 
+CREATE INDEX statements_waiting_idx ON connector.statements USING btree (first_day) WHERE awaits_pages;
+
 CREATE INDEX transfers_message_id_idx ON connector.transfers USING btree (message_id);
+
+CREATE INDEX transfers_pending_idx ON connector.transfers USING btree (message_id) WHERE (state = 'pending'::text);
 
 CREATE INDEX transfers_waiting_idx ON connector.transfers USING btree (seq) WHERE ((message_id IS NULL) AND (state = 'pending'::text));
 
