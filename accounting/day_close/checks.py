@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import date
 from enum import StrEnum
-from itertools import pairwise
+from itertools import groupby, pairwise
 from typing import Any, Final
 
 from sqlalchemy import Connection
@@ -115,13 +115,13 @@ def reconcile_day(
 def in_order(statements: Sequence[Statement]) -> list[Statement]:
     """Order each day's statements so that each opens with the last closing balance; numbers are optional."""
     ordered: list[Statement] = []
-    left = list(statements)
-    while left:
-        of_day = [one for one in left if one.last_day == left[0].last_day]
-        ended_at = ordered[-1].closing_minor if ordered else None
-        following = next((one for one in of_day if one.opening_minor == ended_at), of_day[0])
-        left.remove(following)
-        ordered.append(following)
+    for _, of_day in groupby(statements, lambda one: one.last_day):
+        left = list(of_day)
+        while left:
+            ended_at = ordered[-1].closing_minor if ordered else None
+            following = next((one for one in left if one.opening_minor == ended_at), left[0])
+            left.remove(following)
+            ordered.append(following)
     return ordered
 
 

@@ -19,6 +19,7 @@ from accounting.reconciliation.store import carry_forward
 from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.bulk import insert_rows
+from infra.postgres.lookups import FENCE
 from infra.postgres.tables import day_records
 from ledger.ids import key_id
 
@@ -140,9 +141,18 @@ def find_due_days(
     ]
 
 
-NEWEST_RECORDS: Final = """
-    SELECT DISTINCT ON (kind, subject, currency) * FROM day_records
-    ORDER BY kind, subject, currency, day DESC, number DESC
+_LAST: Final = "ORDER BY kind DESC, subject DESC, currency DESC, day DESC, number DESC LIMIT 1"
+# One index probe for each account and currency; DISTINCT ON would read every day.
+NEWEST_RECORDS: Final = f"""
+    WITH RECURSIVE found AS (
+        (SELECT * FROM day_records {_LAST})
+        UNION ALL
+        SELECT earlier.* FROM found CROSS JOIN LATERAL (
+            SELECT * FROM day_records
+            WHERE (kind, subject, currency) < (found.kind, found.subject, found.currency) {_LAST}
+        ) AS earlier
+    )
+    SELECT * FROM found ORDER BY kind, subject, currency
 """
 _UNCOMPARED: Final = f"""
     currency = days.currency AND kind IN ('transfer', 'transfer_return') AND judged_at IS NULL
@@ -156,6 +166,8 @@ _DUE: Final = f"""
         JOIN bank_statements AS s
             ON (s.bank_id, s.account_key, s.currency) = (a.bank_id, a.account_key, a.currency)
            AND s.last_day > coalesce(a.opening_day, '-infinity')
+        WHERE s.last_day = ANY(ARRAY(
+            SELECT last_day FROM bank_statements WHERE received_at > statement_timestamp() - {_LOOKS_BACK}))
         GROUP BY a.currency, s.last_day, a.bank_id, a.account_key
         HAVING max(s.received_at) > clock_timestamp() - {_LOOKS_BACK}
     )
@@ -169,7 +181,7 @@ _DUE: Final = f"""
             SELECT FROM bank_statements AS s
             WHERE (s.currency, s.last_day) = (days.currency, days.day)
               AND CASE WHEN s.closed_at IS NULL THEN s.received_at > clock_timestamp() - {_INCOMPLETE_WAIT}
-                       ELSE s.closed_at > clock_timestamp() - make_interval(secs => :settled) END)
+                       ELSE s.closed_at > clock_timestamp() - make_interval(secs => :settled) END {FENCE})
       AND NOT EXISTS (SELECT FROM bank_debits WHERE credit_id IS NULL AND {_UNCOMPARED})
       AND NOT EXISTS (
             SELECT FROM bank_credits WHERE {is_unmatched_or_booked_sql("bank_credits")} AND {_UNCOMPARED})

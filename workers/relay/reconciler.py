@@ -385,7 +385,7 @@ def _send_again(
 
 def _resume_settlements(work: UnitOfWork, _scan: Round) -> None:
     """Retry the lines that wait for fees, which a release may have earned; they are not overdue."""
-    resume_settlements(work, with_lines=True)
+    resume_settlements(work, with_lines=True, cancelled=store.next_cancelled_window(work.connection))
 
 
 def _close_statements(work: UnitOfWork, _scan: Round) -> None:

@@ -26,6 +26,7 @@ from accounting.reconciliation.open_transfers import is_open_refund_sql, is_open
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.deployment import Gate
+from infra.postgres.lookups import FENCE
 from infra.postgres.sweep_marks import ALL_TIME, Window, next_window, set_mark
 from workers.escrow.holds.release_conditions_store import is_releasable_sql
 from workers.escrow.interruptions.store import due_at_sql
@@ -33,6 +34,9 @@ from workers.ordering.replay_store import find_release_limit, waits_for_replay
 from workers.payout.gate.store import gate_sql
 from workers.payout.sellers.freeze_store import awaits_unfreezing_sql, is_frozen_sql
 from workers.payout.transfers.decisions import CHECK_DELAYS_MS
+
+# Finished rows that can become open again are checked in turn: 72,000 an hour, at a scan every five seconds.
+OLD_ROWS_PER_SCAN: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -254,21 +258,40 @@ _CARD_WENT_BACK: Final = f"""(
           AND part.amount_minor > part.cancelled_minor))"""
 
 
+def next_cancelled_window(connection: Connection) -> Window:
+    """Return the next range of times in which to check lines that cancelled out for a late order."""
+    cancelled = "SELECT changed_at AS moment FROM settlement_lines WHERE cancels_out"
+    return next_window(connection, "cancelled_lines", cancelled, rows=OLD_ROWS_PER_SCAN)
+
+
 def find_unsettled_clawbacks(connection: Connection, *, grace_seconds: float, limit: int) -> list[UUID]:
     """
     Return payments whose clawbacks (`claims`) still disagree with the bank after the grace period.
 
     Three cases: charged back, but the released money is not clawed back or a card order has not ended;
     confirmed again, but still clawed back or netted; or a partial debit or credit is not yet allocated.
+
+    No index shows which they are. Each call checks the last day's chargebacks and the next few older ones.
     """
+    day_ago = "statement_timestamp() - interval '1 day'"
+    # Sorted parts are merged, so only the window's rows are read.
+    older = f"""
+        SELECT moment FROM (
+            (SELECT received_at AS moment FROM bank_debits WHERE payment_id IS NOT NULL ORDER BY 1)
+            UNION ALL (SELECT moved_at FROM card_movements WHERE amount_minor < 0 ORDER BY 1)
+        ) AS d WHERE moment <= {day_ago}"""
+    window = next_window(connection, "chargebacks", older, rows=OLD_ROWS_PER_SCAN)
     return [
         row.payment_id
         for row in connection.execute(
             text(f"""
                 SELECT DISTINCT p.payment_id
-                FROM {CHARGEBACKS} AS d
-                JOIN payments AS p ON p.payment_id = d.payment_id
-                JOIN holds AS h ON h.payment_id = p.payment_id
+                FROM (SELECT * FROM {CHARGEBACKS} AS d WHERE received_at > {day_ago}
+                      UNION
+                      SELECT * FROM {CHARGEBACKS} AS d WHERE received_at > :after AND received_at <= :until
+                ) AS d
+                CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = d.payment_id {FENCE}) AS p
+                CROSS JOIN LATERAL (SELECT * FROM holds WHERE payment_id = d.payment_id {FENCE}) AS h
                 WHERE CASE
                     WHEN {is_unfunded_sql("p")}
                         THEN p.charged_back_at < statement_timestamp() - make_interval(secs => :grace)
@@ -281,10 +304,10 @@ def find_unsettled_clawbacks(connection: Connection, *, grace_seconds: float, li
                     ELSE p.missing_minor = 0
                          AND p.funded_at < statement_timestamp() - make_interval(secs => :grace)
                          AND EXISTS (SELECT FROM claims AS c WHERE c.hold_id = h.hold_id
-                                     AND c.cause = 'chargeback' AND c.returned_at IS NULL) END
+                                     AND c.cause = 'chargeback' AND c.returned_at IS NULL {FENCE}) END
                 LIMIT :limit
             """),
-            {"grace": grace_seconds, "limit": limit},
+            {"grace": grace_seconds, "limit": limit, "after": window.after, "until": window.until},
         )
     ]
 

@@ -20,6 +20,7 @@ from accounting.facts import is_unfunded_sql, left_of_hold_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
+from infra.postgres.lookups import FENCE
 from ledger.ids import ShopId
 from ledger.release_conditions import Waiting, find_fitting
 from workers.escrow.interruptions.store import due_at_sql
@@ -128,13 +129,14 @@ def count_released_without_credit(connection: Connection, *, older_than_seconds:
         connection.execute(
             text(f"""
                 SELECT count(*) FROM (
-                    SELECT 1 FROM holds AS h
-                    -- Look up by key. With the statistics of a new table, a join reads all holds for each
-                    -- payment.
-                    CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = h.payment_id LIMIT 1) AS p
-                    WHERE h.is_unbacked AND {is_unfunded_sql("p")} AND p.charged_back_at IS NULL
+                    -- From the orders, because a charged-back hold stays `is_unbacked` for ever.
+                    SELECT FROM payments AS p
+                    CROSS JOIN LATERAL (SELECT * FROM holds WHERE payment_id = p.payment_id {FENCE}) AS h
+                    WHERE coalesce(p.funded_at, p.charged_back_at, p.cancelled_at) IS NULL
+                      AND p.state = 'received' AND h.is_unbacked
+                      AND p.received_at < statement_timestamp() - make_interval(secs => :age)
                       AND h.released_at < statement_timestamp() - make_interval(secs => :age)
-                      AND p.cancelled_at IS NULL AND NOT EXISTS (
+                      AND NOT EXISTS (
                           SELECT FROM claims AS c
                           WHERE (c.shop_id, c.order_id, c.seller_id) = (h.shop_id, h.order_id, h.seller_id)
                             AND c.cause = 'operator' AND c.returned_at IS NULL)

@@ -6,6 +6,7 @@ from uuid import UUID
 
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.messaging.ingress import InboundEvent
+from infra.postgres.sweep_marks import ALL_TIME, Window
 from infra.rabbitmq.topology import PAYMENT_MATCH
 from ledger.ids import derive_id, key_id
 from ledger.states import LineState
@@ -41,9 +42,9 @@ def request_booking(work: UnitOfWork, settlement_keys: Iterable[UUID]) -> None:
     )
 
 
-def resume_settlements(work: UnitOfWork, *, with_lines: bool = False) -> None:
+def resume_settlements(work: UnitOfWork, *, with_lines: bool = False, cancelled: Window = ALL_TIME) -> None:
     """Enqueue the settlements that await a bank entry; `with_lines` adds those with unbooked lines."""
-    request_booking(work, store.find_unfinished(work.connection, with_lines=with_lines))
+    request_booking(work, store.find_unfinished(work.connection, with_lines=with_lines, cancelled=cancelled))
 
 
 def receive_parts(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:

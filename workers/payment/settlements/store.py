@@ -31,6 +31,7 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.deployment import Gate
 from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql
+from infra.postgres.sweep_marks import Window
 from infra.postgres.tables import card_adjustments, card_movements, providers, settlement_lines, settlements
 from ledger.card_totals import Position, Share, Totals, decide_position
 from ledger.ids import ShopId
@@ -145,11 +146,12 @@ _HAS_ORDER: Final = f"""EXISTS (
       AND p.currency = s.currency {FENCE})"""
 
 
-def find_unfinished(connection: Connection, *, with_lines: bool) -> list[UUID]:
+def find_unfinished(connection: Connection, *, with_lines: bool, cancelled: Window) -> list[UUID]:
     """
     Return a settlement of each provider and currency that waits for a bank entry or a reversal.
 
     `with_lines` adds those with open lines, which may fit now that orders, fees or deposits have arrived.
+    It also adds those with lines that cancelled out during `cancelled`, if their order has arrived since.
     """
     has_open_lines = f"""
         UNION ALL
@@ -158,7 +160,7 @@ def find_unfinished(connection: Connection, *, with_lines: bool) -> list[UUID]:
             SELECT settlement_key FROM settlement_lines WHERE {IS_OPEN_LINE})
         UNION ALL
         SELECT s.settlement_key, s.provider, s.currency FROM settlement_lines AS l {_SETTLEMENT_OF_LINE}
-        WHERE l.cancels_out AND {_HAS_ORDER}
+        WHERE l.cancels_out AND l.changed_at > :after AND l.changed_at <= :until AND {_HAS_ORDER}
     """
     return list(
         connection.scalars(
@@ -172,7 +174,8 @@ def find_unfinished(connection: Connection, *, with_lines: bool) -> list[UUID]:
                     WHERE r.fitting = 1
                     {has_open_lines if with_lines else ""}
                 ) AS found
-            """)
+            """),
+            {"after": cancelled.after, "until": cancelled.until},
         )
     )
 

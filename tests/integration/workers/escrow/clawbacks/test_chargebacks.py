@@ -240,6 +240,30 @@ def test_overdue_scan_finds_clawbacks_whose_command_was_lost(harness: Harness) -
     assert swept("funded_at") == 0
 
 
+def test_overdue_scan_reaches_lost_clawbacks_of_any_age_a_few_at_a_time(harness, monkeypatch):
+    monkeypatch.setattr("workers.relay.store.OLD_ROWS_PER_SCAN", 1)
+    shop = harness.a_shop()
+    orders = [hold_that_is(harness, shop, "released")[0] for _ in range(5)]
+
+    def scans_after_losing(event):
+        for years, order in enumerate(orders, 1):
+            payment.receive_bank_events(harness.transactions, [event(order)])
+            harness.execute(
+                "UPDATE bank_debits SET received_at = now() - :n * interval '1 year'"
+                " WHERE bank_reference = :r",
+                n=years,
+                r=order["bank_reference"],
+            )
+        harness.commands.clear()
+        for _ in range(3):
+            sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)
+            harness.run()
+            yield balance(harness.engine, shop, SELLER).get("available", 0)
+
+    assert [*scans_after_losing(lambda order: bank_debited(debit_data(order)))] == [30_000, 10_000, 0]
+    assert [*scans_after_losing(lambda order: bank_credited(credit_data(order)))] == [20_000, 40_000, 50_000]
+
+
 def test_a_refund_asked_for_after_a_chargeback_waits_for_the_new_credit(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
