@@ -14,7 +14,9 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
-from accounting.journal.balances import LINES_AT
+from accounting.audit.invariants.check import has_prefix, prefix_of
+from accounting.journal.balances import IS_SELLERS_POSTING, lines_at_sql
+from infra.postgres.lookups import FENCE
 from ledger.accounts import ASSET_KINDS, HOUSE, NO_SELLER, SELLER_KINDS, AccountKind
 from ledger.ids import OrderId, SellerId, ShopId, refund_attempt_id, refund_part_id
 
@@ -75,16 +77,16 @@ def read_statement(
     openings = read_balances_at(connection, shop_id, seller_id, at=start)
     changes: dict[AccountKey, list[tuple[int, Row[Any]]]] = defaultdict(list)
     rows = connection.execute(
-        text("""
+        text(f"""
             SELECT posting_id, kind, cause_id, seller_id, currency, debit, credit, amount_minor, booked_at,
                    coalesce(account, '') AS lies_on
             FROM postings
             WHERE shop_id = :shop AND booked_at >= :start AND booked_at < :end
-              AND (CAST(:seller AS text) IS NULL OR seller_id = :seller)
+              AND {"true" if seller_id is None else f"seller_id = :seller AND {IS_SELLERS_POSTING}"}
         """),
         {"shop": shop_id, "seller": seller_id, "start": start, "end": end},
     ).all()
-    causes, instructions = _find_causes(connection, shop_id, {row.cause_id for row in rows}, since=start)
+    causes, instructions = _find_causes(connection, shop_id, {row.cause_id for row in rows})
     lines = _find_lines(connection, rows, instructions, start)
     for row in rows:
         for account, sign in ((row.debit, -1), (row.credit, 1)):
@@ -128,9 +130,10 @@ def read_balances_at(
 ) -> dict[AccountKey, int]:
     """Return each account's balance from the postings booked before `at`."""
     values = {"shop": shop_id, "seller": seller_id, "at": at}
+    of_accounts = _BALANCES_AT.format(lines=lines_at_sql(of_named_sellers=seller_id is not None))
     rows = [
         row
-        for statement in (_BALANCES_AT, *((_CASH_AT,) if shop_id == HOUSE else ()))
+        for statement in (of_accounts, *((_CASH_AT,) if shop_id == HOUSE else ()))
         for row in connection.execute(text(statement), values)
     ]
     balances: dict[AccountKey, int] = defaultdict(int)
@@ -143,7 +146,7 @@ def read_balances_at(
 
 # All accounts except bank cash, which is shown per operating account.
 _BALANCES_AT: Final = f"""
-    SELECT seller_id, account, currency, '' AS lies_on, sum(net_minor) AS net FROM {LINES_AT}
+    SELECT seller_id, account, currency, '' AS lies_on, sum(net_minor) AS net FROM {{lines}}
     WHERE shop_id = :shop AND (CAST(:seller AS text) IS NULL OR seller_id = :seller)
       AND (shop_id, account) <> ('{HOUSE}', '{AccountKind.BANK_CASH.value}')
     GROUP BY seller_id, account, currency HAVING sum(moved_minor) > 0
@@ -177,20 +180,24 @@ def _direction(account: str) -> int:
 
 
 def _find_causes(
-    connection: Connection, shop_id: ShopId, cause_ids: set[UUID], *, since: datetime
+    connection: Connection, shop_id: ShopId, cause_ids: set[UUID]
 ) -> tuple[Mapping[UUID, tuple[OrderId | None, str | None]], Mapping[UUID, str]]:
     """Look up the order or withdrawal behind each posting's cause, and the bank's id for the instruction."""
     ids = list(cause_ids)
     causes: dict[UUID, tuple[OrderId | None, str | None]] = {}
     for statement in _CAUSES:
-        for row in connection.execute(text(statement), {"shop": shop_id, "ids": ids}):
-            causes[row.cause_id] = (row.order_id, row.withdrawal_id)
+        by_key = f"""SELECT id, found.* FROM unnest(CAST(:ids AS uuid[])) AS id
+                     CROSS JOIN LATERAL ({statement} {FENCE}) AS found WHERE found.shop_id = :shop"""
+        for id_, _, order_id, withdrawal_id in connection.execute(
+            text(by_key), {"shop": shop_id, "ids": ids}
+        ):
+            causes[id_] = (order_id, withdrawal_id)
     instructions = {
         row.payout_id: row.end_to_end_id for row in connection.execute(text(_TRANSFERS), {"ids": ids})
     }
-    touched = {"shop": shop_id, "since": since - _LONGEST_TRANSACTION}
-    for row in connection.execute(text(_REFUND_PARTS), touched):
-        # A refund part's cause id is derived, so the database cannot look up the part by it.
+    for row in connection.execute(
+        text(_REFUND_PARTS), {"shop": shop_id, "ids": [*cause_ids - causes.keys()]}
+    ):
         cause_id = refund_part_id(row.refund_key, row.hold_id, row.attempt)
         if cause_id in cause_ids:
             causes[cause_id] = (row.order_id, None)
@@ -222,47 +229,20 @@ def _find_lines(
     return lines
 
 
-_CAUSES: Sequence[str] = (
-    """
-    SELECT payment_id AS cause_id, order_id, NULL AS withdrawal_id FROM payments
-    WHERE shop_id = :shop AND payment_id = ANY(CAST(:ids AS uuid[]))
-    """,
-    """
-    SELECT hold_id AS cause_id, order_id, NULL AS withdrawal_id FROM holds
-    WHERE shop_id = :shop AND hold_id = ANY(CAST(:ids AS uuid[]))
-    """,
-    """
-    SELECT payout_id AS cause_id, NULL AS order_id, reference AS withdrawal_id FROM payouts
-    WHERE shop_id = :shop AND payout_id = ANY(CAST(:ids AS uuid[]))
-    """,
-    """
-    -- For a reversed credit, the debit records which payment it had funded.
-    SELECT c.credit_id AS cause_id, p.order_id, NULL AS withdrawal_id
-    FROM bank_credits AS c
-    LEFT JOIN bank_debits AS d ON d.credit_id = c.credit_id
-    JOIN payments AS p ON p.payment_id = coalesce(c.payment_id, d.payment_id) AND p.shop_id = :shop
-    WHERE c.credit_id = ANY(CAST(:ids AS uuid[]))
-    """,
-    """
-    SELECT d.debit_id AS cause_id, p.order_id, NULL AS withdrawal_id
-    FROM bank_debits AS d JOIN payments AS p ON p.payment_id = d.payment_id AND p.shop_id = :shop
-    WHERE d.debit_id = ANY(CAST(:ids AS uuid[]))
-    """,
-    """
-    SELECT m.movement_id AS cause_id, p.order_id, NULL AS withdrawal_id
-    FROM card_movements AS m JOIN payments AS p ON p.payment_id = m.payment_id AND p.shop_id = :shop
-    WHERE m.movement_id = ANY(CAST(:ids AS uuid[]))
-    """,
-    """
-    SELECT a.adjustment_id AS cause_id, p.order_id, NULL AS withdrawal_id
-    FROM card_adjustments AS a JOIN payments AS p ON p.payment_id = a.payment_id AND p.shop_id = :shop
-    WHERE a.adjustment_id = ANY(CAST(:ids AS uuid[]))
-    """,
-    """
-    SELECT c.claim_id AS cause_id, h.order_id, NULL AS withdrawal_id
-    FROM claims AS c LEFT JOIN holds AS h ON h.hold_id = c.hold_id
-    WHERE c.shop_id = :shop AND c.claim_id = ANY(CAST(:ids AS uuid[]))
-    """,
+_ORDER: Final = "SELECT shop_id, order_id, NULL FROM payments WHERE payment_id"
+# The shop, order and withdrawal of a cause `id`.
+_CAUSES: Final = (
+    f"{_ORDER} = id",
+    "SELECT shop_id, order_id, NULL FROM holds WHERE hold_id = id",
+    "SELECT shop_id, NULL, reference FROM payouts WHERE payout_id = id",
+    # For a reversed credit, the debit records which payment it had funded.
+    f"""{_ORDER} IN (SELECT coalesce(c.payment_id, d.payment_id) FROM bank_credits AS c
+                     LEFT JOIN bank_debits AS d USING (credit_id) WHERE credit_id = id)""",
+    f"{_ORDER} = (SELECT payment_id FROM bank_debits WHERE debit_id = id)",
+    f"{_ORDER} = (SELECT payment_id FROM card_movements WHERE movement_id = id)",
+    f"{_ORDER} = (SELECT payment_id FROM card_adjustments WHERE adjustment_id = id)",
+    """SELECT c.shop_id, h.order_id, NULL FROM claims AS c LEFT JOIN holds AS h USING (hold_id)
+       WHERE claim_id = id""",
 )
 
 _TRANSFERS = "SELECT payout_id, end_to_end_id FROM transfers WHERE payout_id = ANY(CAST(:ids AS uuid[]))"
@@ -280,10 +260,12 @@ _LINES = """
        OR (booked_as IN ('transfer', 'transfer_return') AND booked_at >= :since
            AND end_to_end_id = ANY(CAST(:instructions AS text[])))
 """
-_REFUND_PARTS = """
-    SELECT p.refund_key, p.hold_id, r.order_id, attempt.attempt FROM refund_parts AS p
-    JOIN refunds AS r ON r.refund_key = p.refund_key
-    CROSS JOIN generate_series(0, r.attempt) AS attempt(attempt)
-    -- Every posting for a refund also updates its touched_at.
-    WHERE r.shop_id = :shop AND r.touched_at >= :since
+# A refund part's cause id is derived, and shares only its prefix with the refund's key.
+_REFUND_PARTS = f"""
+    SELECT r.refund_key, hold_id, r.order_id, tried.attempt
+    FROM (SELECT DISTINCT {prefix_of("id")} AS prefix FROM unnest(CAST(:ids AS uuid[])) AS id) AS prefixes
+    CROSS JOIN LATERAL (SELECT * FROM refunds WHERE {has_prefix("refund_key")} {FENCE}) AS r
+    CROSS JOIN LATERAL (SELECT hold_id FROM refund_parts WHERE refund_key = r.refund_key {FENCE}) AS part
+    CROSS JOIN generate_series(0, r.attempt) AS tried(attempt)
+    WHERE r.shop_id = :shop
 """

@@ -36,16 +36,25 @@ _BALANCES: Final = """
 """
 
 
-# `balance_lines` as of `:at`: current balances minus later postings, which avoids scanning the whole ledger.
-# `moved_minor` is positive if anything was booked by then.
-LINES_AT: Final = """(
-    SELECT shop_id, seller_id, currency, kind, account, net_minor, abs(net_minor) AS moved_minor
-    FROM balance_lines
-    UNION ALL
-    SELECT shop_id, seller_id, currency, kind, account, debit_minor - credit_minor,
-           -debit_minor - credit_minor
-    FROM entries WHERE booked_at >= :at
-) AS lines"""
+# The predicate of `postings_by_seller_idx`. A plain `seller_id <> ''` would attract every query of a current
+# balance, which would then read all of a seller's postings in place of those since the rollup.
+IS_SELLERS_POSTING: Final = "length(seller_id) > 0"
+
+
+def lines_at_sql(*, of_named_sellers: bool = False) -> str:
+    """
+    SQL for `balance_lines` as of `:at`: the current balances minus later postings.
+
+    `moved_minor` is positive if anything was booked by then.
+    """
+    return f"""(
+        SELECT shop_id, seller_id, currency, kind, account, net_minor, abs(net_minor) AS moved_minor
+        FROM balance_lines
+        UNION ALL
+        SELECT shop_id, seller_id, currency, kind, account, debit_minor - credit_minor,
+               -debit_minor - credit_minor
+        FROM entries WHERE booked_at >= :at AND {IS_SELLERS_POSTING if of_named_sellers else "true"}
+    ) AS lines"""
 
 
 def read_seller_balances(
@@ -59,9 +68,10 @@ def read_seller_balances(
     """
     # Add only the filters in use: an optional condition spoils the query plan.
     chosen = "seller_id <> ''" if seller_ids is None else "seller_id = ANY(CAST(:sellers AS text[]))"
+    lines = "balance_lines" if at is None else lines_at_sql(of_named_sellers=all(seller_ids or [""]))
     rows = connection.execute(
         text(f"""
-            SELECT {_BALANCES} FROM {"balance_lines" if at is None else LINES_AT}
+            SELECT {_BALANCES} FROM {lines}
             WHERE shop_id = :shop AND {chosen}
             GROUP BY seller_id, currency {"" if at is None else "HAVING sum(moved_minor) > 0"}
             ORDER BY seller_id, currency

@@ -21,10 +21,10 @@ from holdfast.gateway.store import plan_by_index
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE
 from ledger.ids import ShopId
-from ledger.states import DisputeState, HoldState, RefundState, WithdrawalState
+from ledger.states import DisputeState, HoldState, WithdrawalState
 from workers.query.decisions import read_cursor, write_cursor
 from workers.query.lists import DISPUTE_COLUMNS, REFUND_COLUMNS
-from workers.query.shown_states import SHOWN_REFUND
+from workers.query.shown_states import SHOWN_REFUND, STORED_REFUND_STATES
 from workers.query.snapshots import Snapshot
 from workers.query.status import find_order_statuses, find_withdrawal_statuses
 from workers.refusals import Refused
@@ -242,14 +242,6 @@ def _describe_withdrawals(connection: Connection, shop_id: ShopId, times: _Times
 
 
 _REFUNDS: Final = _Range("refunds", "requested_at", "refund_key", "true")
-# The stored states behind those that `SHOWN_REFUND` derives.
-_STORED_REFUND_STATES: Final[Mapping[str | None, Sequence[str]]] = {
-    None: tuple(RefundState),
-    **{state: (state,) for state in RefundState},
-    **dict.fromkeys(("with_provider", "partly_refunded"), (RefundState.WAITING, RefundState.READY)),
-    "charged_back": (RefundState.SETTLED,),
-    "cancelled": (RefundState.CANCELLED, RefundState.WAITING),
-}
 
 
 def _select_refunds(query: ListQuery) -> tuple[Sequence[_Range], Sequence[str]]:
@@ -257,7 +249,7 @@ def _select_refunds(query: ListQuery) -> tuple[Sequence[_Range], Sequence[str]]:
         _exists("refund_parts WHERE refund_key = k.id AND seller_id = :seller"): query.seller_id,
         _exists(f"refunds AS r WHERE refund_key = k.id AND {SHOWN_REFUND} = :state"): query.state,
     }
-    ranges = _REFUNDS.by_state(_STORED_REFUND_STATES[query.state])
+    ranges = _REFUNDS.by_state(STORED_REFUND_STATES[query.state])
     return ranges, [sql for sql, given in conditions.items() if given]
 
 

@@ -14,16 +14,25 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
-from accounting.facts import left_of_hold_sql, left_of_refund_sql
+from accounting.facts import is_open_hold_sql, left_of_hold_sql, left_of_refund_sql
 from accounting.journal.balances import SellerBalance, read_seller_balances
+from accounting.reconciliation.open_transfers import is_open_refund_sql
 from ledger.ids import SellerId, ShopId
 from ledger.states import DisputeState
 from ledger.waiting import OrderState, Why
 from workers.payout.sellers.freeze_store import is_frozen_sql
 from workers.query.exports import Record, read_batches
+from workers.query.filters import in_any_shop_sql
 from workers.query.orders import candidates_sql, read_swept
 from workers.query.paging import read_key
-from workers.query.shown_states import SHOWN_REFUND, SHOWN_WITHDRAWAL, ShownOrder, ShownWithdrawal, show_order
+from workers.query.shown_states import (
+    SHOWN_REFUND,
+    SHOWN_WITHDRAWAL,
+    STORED_REFUND_STATES,
+    ShownOrder,
+    ShownWithdrawal,
+    show_order,
+)
 from workers.query.status import find_order_statuses
 
 _BATCH: Final = 200
@@ -70,20 +79,28 @@ def _as_record(row: Row[Any]) -> Record:
     return row._asdict() | {"key": (row.at, row.id)}
 
 
-_RETURNED: Final = candidates_sql(OrderState.REFUNDED)
+def _has_hold(condition: str) -> str:
+    return f"EXISTS (SELECT FROM holds AS h WHERE h.payment_id = p.payment_id AND {condition})"
+
+
+def _has_refund(condition: str) -> str:
+    return f"p.payment_id IN (SELECT unnest(ARRAY(SELECT payment_id FROM refunds AS r WHERE {condition})))"
+
+
+_RETURNED: Final = _has_hold("h.state = 'refunded'")
+_IS_OF_SELLER: Final = f"{in_any_shop_sql('h')} AND h.seller_id = :seller"
 # A necessary condition of each state, on a payment `p`; `show_order` decides.
 ORDER_STATES: Final[Mapping[str, str]] = {
     ShownOrder.UNPAID: candidates_sql(Why.NO_CREDIT),
     ShownOrder.RECEIVED: candidates_sql(OrderState.RECEIVED),
-    ShownOrder.HELD: candidates_sql(OrderState.HELD),
+    ShownOrder.HELD: _has_hold(is_open_hold_sql("h")),
     ShownOrder.DISPUTED: candidates_sql(Why.DISPUTED),
     ShownOrder.PARTLY_RELEASED: candidates_sql(OrderState.PARTLY_RELEASED),
     ShownOrder.RELEASED: candidates_sql(OrderState.RELEASED),
-    ShownOrder.REFUNDING: _RETURNED,
-    ShownOrder.REFUND_FAILED: "p.payment_id IN (SELECT payment_id FROM refunds WHERE state = 'failed')",
+    ShownOrder.REFUNDING: _has_refund(is_open_refund_sql("r")),
+    ShownOrder.REFUND_FAILED: _has_refund("r.state = 'failed'"),
     ShownOrder.REFUNDED: _RETURNED,
-    ShownOrder.CHARGED_BACK: """(p.charged_back_at IS NOT NULL OR EXISTS (
-        SELECT FROM holds WHERE payment_id = p.payment_id AND state = 'refunded'))""",
+    ShownOrder.CHARGED_BACK: f"(p.charged_back_at IS NOT NULL OR {_RETURNED})",
     ShownOrder.CANCELLED: "p.cancelled_at IS NOT NULL",
     ShownOrder.REJECTED: "p.state = 'rejected'",
 }
@@ -99,7 +116,7 @@ def read_orders(connection: Connection, only: Selection) -> Iterator[Record]:
     """Yield orders, latest first."""
     filters = {
         "shop": "p.shop_id = :shop",
-        "seller": "EXISTS (SELECT FROM holds WHERE payment_id = p.payment_id AND seller_id = :seller)",
+        "seller": _has_hold(_IS_OF_SELLER),
         "state": ORDER_STATES[only.state] if only.state else "",
     }
     key = ("p.received_at", "p.payment_id")
@@ -116,7 +133,20 @@ def read_orders(connection: Connection, only: Selection) -> Iterator[Record]:
 
 
 WITHDRAWAL_STATES: Final = tuple(ShownWithdrawal)
-_PENDING: Final = {ShownWithdrawal.IN_REVIEW, ShownWithdrawal.COOLING_OFF, ShownWithdrawal.SELLER_FROZEN}
+# What each state implies, in a form that an index serves.
+_STORED_WITHDRAWAL: Final[Mapping[str, str]] = {
+    ShownWithdrawal.CHECKING: f"{in_any_shop_sql('w')} AND w.state = 'checking'",
+    ShownWithdrawal.IN_REVIEW: "w.state = 'pending'",
+    ShownWithdrawal.COOLING_OFF: "w.state = 'pending'",
+    ShownWithdrawal.SELLER_FROZEN: "w.state = 'pending'",
+    ShownWithdrawal.ACCEPTED: "t.state IN ('ready', 'sending')",
+    ShownWithdrawal.UNKNOWN: "t.state = 'unknown'",
+    ShownWithdrawal.SUBMITTED: "t.state = 'submitted'",
+    ShownWithdrawal.SETTLED: "t.state = 'settled'",
+    ShownWithdrawal.REJECTED: f"{in_any_shop_sql('w')} AND w.state = 'rejected'",
+    ShownWithdrawal.FAILED: "t.state = 'failed'",
+    ShownWithdrawal.RETURNED: "t.state = 'returned'",
+}
 _WITHDRAWALS: Final = f"""
     w.requested_at, w.shop_id AS shop, w.withdrawal_id, w.seller_id AS seller, w.amount_minor AS amount,
     w.currency, {SHOWN_WITHDRAWAL} AS state, coalesce(w.reason, t.reason) AS reason, t.end_to_end_id,
@@ -128,12 +158,10 @@ _WITHDRAWALS: Final = f"""
 
 def read_withdrawals(connection: Connection, only: Selection) -> Iterator[Record]:
     """Yield withdrawals with masked destinations, latest first."""
-    # Implied by the state, but this form can use the partial index.
-    pending = "w.state = 'pending' AND " if only.state in _PENDING else ""
     filters = {
         "shop": "w.shop_id = :shop",
-        "seller": "w.seller_id = :seller",
-        "state": f"{pending}{SHOWN_WITHDRAWAL} = :state",
+        "seller": f"{in_any_shop_sql('w')} AND w.seller_id = :seller",
+        "state": f"{_STORED_WITHDRAWAL[only.state]} AND {SHOWN_WITHDRAWAL} = :state" if only.state else "",
     }
     key = ("w.requested_at", "w.payout_id")
     for batch in _read_latest(connection, _WITHDRAWALS, only, key=key, filters=filters):
@@ -165,10 +193,11 @@ def read_refunds(connection: Connection, only: Selection) -> Iterator[Record]:
     filters = {
         "shop": "r.shop_id = :shop",
         "seller": "EXISTS (SELECT FROM refund_parts WHERE refund_key = r.refund_key AND seller_id = :seller)",
-        "state": f"{SHOWN_REFUND} = :state",
+        "state": f"{in_any_shop_sql('r')} AND r.state = ANY(:stored) AND {SHOWN_REFUND} = :state",
     }
     key = ("r.requested_at", "r.refund_key")
-    for batch in _read_latest(connection, REFUND_COLUMNS, only, key=key, filters=filters):
+    stored = [*map(str, STORED_REFUND_STATES[only.state])]
+    for batch in _read_latest(connection, REFUND_COLUMNS, only, key=key, filters=filters, stored=stored):
         yield from map(_as_record, batch)
 
 
@@ -196,8 +225,8 @@ def read_disputes(connection: Connection, only: Selection, *, overdue_seconds: i
     """Yield disputes with what they still freeze, latest first. The filter `open` includes overdue ones."""
     filters = {
         "shop": "d.shop_id = :shop",
-        "seller": f"EXISTS (SELECT {_DISPUTED} AND h.seller_id = :seller)",
-        "state": _IS_OVERDUE if only.state == "overdue" else "d.state = :state",
+        "seller": f"EXISTS (SELECT {_DISPUTED} AND {_IS_OF_SELLER})",
+        "state": _IS_OVERDUE if only.state == "overdue" else f"{in_any_shop_sql('d')} AND d.state = :state",
     }
     key = ("d.opened_at", "d.dispute_key")
     for batch in _read_latest(

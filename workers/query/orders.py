@@ -113,9 +113,11 @@ def candidates_sql(wanted: OrderState | Why) -> str:
     conditions = [_NEEDS.get(wanted, "true")]
     if wanted in _AMONG:
         of_each_shop = _AMONG[wanted].replace(":shop", "owner.shop_id")
-        conditions.append(f"""(p.shop_id, p.order_id) IN (
-            SELECT owner.shop_id, among.order_id
-            FROM shops AS owner CROSS JOIN LATERAL ({of_each_shop} {FENCE}) AS among)""")
+        # An array, so that no plan goes through all orders in the hope of an early match.
+        conditions.append(f"""p.payment_id IN (SELECT unnest(ARRAY(
+            SELECT (SELECT payment_id FROM payments
+                    WHERE shop_id = owner.shop_id AND order_id = among.order_id)
+            FROM shops AS owner CROSS JOIN LATERAL ({of_each_shop} {FENCE}) AS among)))""")
     return " AND ".join(conditions)
 
 
@@ -139,7 +141,7 @@ def find_order_ids(
     """Return a page of a shop's order ids that are candidates for `state` and `why`; the caller verifies."""
     conditions = ["p.shop_id = :shop", *(_NEEDS[wanted] for wanted in _NEEDS if wanted in {state, why})]
     if seller_id is not None:
-        conditions.append(_has_hold("h.seller_id = :seller"))
+        conditions.append(_has_hold("h.shop_id = :shop AND h.seller_id = :seller"))
     fits = " AND ".join(conditions)
     among = next((orders for wanted, orders in _AMONG.items() if wanted in {state, why}), None)
     if among is None:

@@ -108,7 +108,12 @@ def find_bank_checks(connection: Connection, currencies: Iterable[str]) -> dict[
     """Return whether the bank matches the ledger, by currency."""
     in_use = [one for one in find_operating_accounts(connection, None) if one.ended_at is None]
     newest = {(one.currency, one.subject): one for one in find_newest_records(connection)}
-    last_days = text("SELECT bank_id, account_key, max(last_day) FROM bank_statements GROUP BY 1, 2")
+    last_days = text("""
+        SELECT bank_id, account_key, last_day FROM bank_accounts AS a CROSS JOIN LATERAL (
+            SELECT last_day FROM bank_statements WHERE (bank_id, account_key) = (a.bank_id, a.account_key)
+            ORDER BY last_day DESC LIMIT 1
+        ) AS newest
+    """)
     read = {(bank, key): day for bank, key, day in connection.execute(last_days)}
     checks = {}
     for currency in currencies:

@@ -6,30 +6,59 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, Row, text
 
+from accounting.audit.invariants.check import listed
 from accounting.day_close.evidence import EVIDENCE_COLUMNS, read_evidence_rows
-from accounting.journal.balances import LINES_AT
+from accounting.journal.balances import lines_at_sql
+from infra.postgres.lookups import FENCE
 from ledger.ids import ShopId
+from ledger.states import RefundState
 from schemas.fields import format_rfc3339
 from workers.query.causes import Cause, CauseReader
 from workers.query.exports import Export, Record, read_batches
 
+
+def _in_period(moment: str) -> str:
+    return f"({moment} >= :start AND {moment} < :end)"
+
+
 # A hold counts when it ends, and a clawback when it is made or reversed. A refund after the release is a
 # clawback too. The fee that a clawback returns reduces the fees, so `net` is what the seller was credited.
-_SELLERS: Final = """
-    WITH ended AS (
-        SELECT h.*, coalesce(h.released_at, greatest(
+# Without its GROUP BY, a `max` could be planned as a search through an index of times.
+_SELLERS: Final = f"""
+    -- The orders with one of the times that `ended` chooses from, each found by an index.
+    WITH changed AS MATERIALIZED (
+        SELECT payment_id FROM payments
+        WHERE {_in_period("coalesce(funded_at, charged_back_at)")} AND shop_id = :shop
+        UNION SELECT payment_id FROM refunds
+        WHERE {_in_period("requested_at")} AND shop_id = :shop AND state IN ({listed([*RefundState])})
+        UNION SELECT payment_id FROM taken_parts WHERE {_in_period("taken_at")}
+    ),
+    candidates AS (
+        SELECT * FROM holds WHERE shop_id = :shop AND {_in_period("released_at")}
+        UNION ALL
+        SELECT h.* FROM changed
+        CROSS JOIN LATERAL (SELECT * FROM holds WHERE payment_id = changed.payment_id {FENCE}) AS h
+        WHERE h.shop_id = :shop AND h.released_at IS NULL
+        {FENCE}
+    ),
+    ended AS MATERIALIZED (
+        SELECT h.seller_id, h.currency, h.amount_minor, h.fee_minor, h.refunded_minor, h.taken_back_minor,
+               coalesce(h.released_at, greatest(
                    (SELECT p.funded_at FROM payments AS p WHERE p.payment_id = h.payment_id),
-                   (SELECT max(r.requested_at) FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
-                    WHERE r.payment_id = h.payment_id AND part.hold_id = h.hold_id),
+                   (SELECT max(r.requested_at) FROM refunds AS r
+                    WHERE r.payment_id = h.payment_id AND EXISTS (
+                        SELECT FROM refund_parts
+                        WHERE refund_key = r.refund_key AND hold_id = h.hold_id {FENCE})
+                    GROUP BY r.payment_id),
                    (SELECT max(t.taken_at) FROM taken_parts AS t
-                    WHERE t.payment_id = h.payment_id AND t.hold_id = h.hold_id))) AS at
-        FROM holds AS h
-        WHERE h.shop_id = :shop AND h.held_at < :end
+                    WHERE t.payment_id = h.payment_id AND t.hold_id = h.hold_id GROUP BY t.hold_id))) AS at
+        FROM candidates AS h
+        WHERE h.held_at < :end
           AND (h.state = 'released'
                -- Refunding an order that was never paid moves no money.
                OR h.state = 'refunded' AND EXISTS (
                    SELECT FROM payments AS p WHERE p.payment_id = h.payment_id
-                       AND coalesce(p.funded_at, p.charged_back_at) IS NOT NULL))
+                       AND coalesce(p.funded_at, p.charged_back_at) IS NOT NULL {FENCE}))
     ),
     movements AS (
         SELECT seller_id, currency, at, 1 AS orders, amount_minor AS gross, fee_minor AS fees,
@@ -40,7 +69,7 @@ _SELLERS: Final = """
                CASE cause WHEN 'refund' THEN sign * (amount_minor + fee_minor) ELSE 0 END,
                CASE cause WHEN 'refund' THEN 0 ELSE sign * (amount_minor + fee_minor) END
         FROM claims CROSS JOIN LATERAL (VALUES (made_at, 1), (returned_at, -1)) AS booked (at, sign)
-        WHERE shop_id = :shop
+        WHERE shop_id = :shop AND ({_in_period("made_at")} OR {_in_period("returned_at")})
     )
     SELECT seller_id AS seller, currency, CAST(extract(year FROM at AT TIME ZONE 'UTC') AS integer) AS year,
            CAST(extract(quarter FROM at AT TIME ZONE 'UTC') AS integer) AS quarter,
@@ -52,7 +81,7 @@ _SELLERS: Final = """
 _OF_SHOP: Final = "(CAST(:shop AS text) IS NULL OR shop_id = :shop)"
 _TRIAL_BALANCE: Final = f"""
     WITH balances AS (
-        SELECT currency, shop_id, account, sum(net_minor) AS net FROM {LINES_AT}
+        SELECT currency, shop_id, account, sum(net_minor) AS net FROM {lines_at_sql()}
         WHERE {_OF_SHOP} GROUP BY 1, 2, 3 HAVING sum(moved_minor) > 0
     )
     SELECT currency, shop_id, account, sum(greatest(-net, 0)) AS debit, sum(greatest(net, 0)) AS credit

@@ -24,6 +24,7 @@ from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql, payments_by_reference_sql
 from ledger.references import comparable
 from workers.query.bank_trail import trace_transfer
+from workers.query.filters import in_any_shop_sql
 from workers.query.orders import recent_since
 
 MAX_HITS: Final = 50
@@ -146,6 +147,8 @@ _EVENTS: Final = f"""
         ) AS found
     ))
 """
+# Of a withdrawal.
+_IS_RECENT: Final = f"{in_any_shop_sql('withdrawals')} AND reserved_at >= :since"
 _HAS_AMOUNT: Final = """amount_minor = ANY(CAST(:minors AS bigint[]))
     AND amount_minor = CAST(CAST(:amounts AS jsonb) ->> currency AS bigint)"""
 _BY_AMOUNT: Final = (
@@ -155,7 +158,7 @@ _BY_AMOUNT: Final = (
         WHERE {is_unmatched_debit_sql("bank_debits")} AND {_HAS_AMOUNT}""",
     f"""{_orders("amount")} FROM payments WHERE received_at >= :since AND {_HAS_AMOUNT}
         ORDER BY received_at DESC""",
-    f"""{_withdrawals("amount")} FROM withdrawals WHERE reserved_at >= :since AND {_HAS_AMOUNT}
+    f"""{_withdrawals("amount")} FROM withdrawals WHERE {_IS_RECENT} AND {_HAS_AMOUNT}
         ORDER BY reserved_at DESC""",
     f"""{_settlements("amount")} FROM settlements
         WHERE received_at >= :since AND abs(net_minor) = CAST(CAST(:amounts AS jsonb) ->> currency AS bigint)
@@ -177,15 +180,16 @@ _BY_START: Final = (
     f"SELECT 'seller', shop_id, seller_id, '{_START}' FROM sellers WHERE {_starts('seller_id')} ORDER BY 3",
     f"""{_orders(_START)} FROM payments WHERE received_at >= :since AND {_starts("order_id")}
         ORDER BY received_at DESC""",
-    f"""{_withdrawals(_START)} FROM withdrawals WHERE reserved_at >= :since AND {_starts("withdrawal_id")}
+    f"""{_withdrawals(_START)} FROM withdrawals WHERE {_IS_RECENT} AND {_starts("withdrawal_id")}
         ORDER BY reserved_at DESC""",
     f"""SELECT 'order', shop_id, order_id, 'start of a refund id', amount_minor, currency, requested_at
         FROM refunds WHERE requested_at >= :since AND {_starts("refund_id")} ORDER BY requested_at DESC""",
     f"""SELECT 'order', shop_id, order_id, 'start of a dispute id' FROM disputes
-        WHERE {_starts("dispute_id")} ORDER BY opened_at DESC""",
-    f"""{_settlements(_START)} FROM settlements WHERE {_starts("settlement_id", "provider")}
-        ORDER BY received_at DESC""",
+        WHERE opened_at >= :since AND {_starts("dispute_id")} ORDER BY opened_at DESC""",
+    f"""{_settlements(_START)} FROM settlements
+        WHERE received_at >= :since AND {_starts("settlement_id", "provider")} ORDER BY received_at DESC""",
     f"""{_entries(_START)} FROM bank_credits WHERE {is_unmatched_or_booked_sql("bank_credits")}
+        AND (received_at >= :since OR booked_as IS NULL)
         AND {_starts("statement_line", "bank_id")} ORDER BY received_at DESC""",
 )
 

@@ -15,6 +15,7 @@ from uuid import UUID
 from sqlalchemy import Connection, text
 
 from accounting.journal.balances import SellerBalance, read_seller_balances
+from infra.postgres.lookups import filter_sql
 from ledger.ids import OrderId, SellerId, ShopId
 from ledger.movements import OWN_ACCOUNTS, MovementKind, find_movements
 from ledger.postings import PostingKind
@@ -138,7 +139,8 @@ def read_periods(
         text(f"""
             WITH today AS (
                 SELECT currency, sum(net_minor) AS net FROM balance_lines
-                WHERE (shop_id, seller_id) = (:shop, :seller) AND account IN {_OWN} GROUP BY currency
+                WHERE (shop_id, seller_id) = (:shop, :seller) AND {filter_sql(f"account IN {_OWN}")}
+                GROUP BY currency
             ),
             since AS (
                 SELECT currency, sum({_EFFECT}) AS all_of_it,
@@ -184,8 +186,9 @@ def read_movements(
         text(f"""
             SELECT booked_at, cause_id, kind, amount_minor FROM postings
             WHERE (shop_id, seller_id) = (:shop, :seller) AND {MOVES_OWN} AND currency = :currency
-              AND booked_at >= :start AND booked_at < :end
-              AND (booked_at, cause_id) > (:at, CAST(:cause AS uuid))
+              AND booked_at >= :start AND booked_at >= :at AND booked_at < :end
+              -- As an index condition, this would start the scan at the seller's first posting.
+              AND {filter_sql("(booked_at, cause_id) > (:at, CAST(:cause AS uuid))")}
             ORDER BY booked_at, cause_id, kind LIMIT :most
         """),
         {

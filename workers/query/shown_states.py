@@ -96,3 +96,11 @@ SHOWN_REFUND: Final = f"""
            THEN 'partly_refunded'
          ELSE 'with_provider' END
 """
+# The stored states behind those that `SHOWN_REFUND` derives.
+STORED_REFUND_STATES: Final[Mapping[str | None, Sequence[str]]] = {
+    None: tuple(RefundState),
+    **{state: (state,) for state in RefundState},
+    **dict.fromkeys(("with_provider", "partly_refunded"), (RefundState.WAITING, RefundState.READY)),
+    "charged_back": (RefundState.SETTLED,),
+    "cancelled": (RefundState.CANCELLED, RefundState.WAITING),
+}

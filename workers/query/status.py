@@ -12,7 +12,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
-from accounting.facts import is_funded_sql, is_unfunded_sql, owes_money_sql
+from accounting.facts import is_funded_sql, is_open_hold_sql, is_unfunded_sql, owes_money_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from accounting.reconciliation.settlement_store import awaits_cover_sql, has_line_in_review_sql
 from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
@@ -183,7 +183,10 @@ def _find_holds(
                    coalesce(r.needs_people, false) AS refund_needs_people,
                    f.freeze_id IS NOT NULL AS seller_frozen, h.awaits_room IS TRUE AS awaits_room
             FROM holds AS h
-            CROSS JOIN LATERAL (SELECT {due_at_sql("h")} AS at {FENCE}) AS due
+            CROSS JOIN LATERAL (
+                SELECT CASE WHEN {is_open_hold_sql("h")} THEN {due_at_sql("h")} ELSE h.release_at END AS at
+                {FENCE}
+            ) AS due
             LEFT JOIN seller_freezes AS f ON (f.shop_id, f.seller_id) = (h.shop_id, h.seller_id)
                 AND f.ended_at IS NULL AND (:for_operators OR NOT f.is_silent)
             LEFT JOIN LATERAL (

@@ -30,7 +30,7 @@ class _List:
     columns: str
 
 
-_LISTS: Final = (
+LISTS: Final = (
     _List(
         "order",
         "Received",
@@ -111,6 +111,6 @@ def _download(listed: _List, visit: Visit) -> Response:
 
 ROUTES: Final = tuple(
     page(f"/{listed.what}s{suffix}", partial(handle, listed))
-    for listed in _LISTS
+    for listed in LISTS
     for suffix, handle in (("", _show), (".csv", _download))
 )
