@@ -82,13 +82,13 @@ class Holdfast:
 
     bank_id = BANK_ID
 
-    def __init__(self, folder, *, is_monitored=False):
+    def __init__(self, folder, *, is_monitored=False, settings=None):
         self.folder, self.is_monitored = folder, is_monitored
         self._monitoring = ExitStack()
         self.bank_folder = folder / "bank"
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("HOLDFAST_")}
-        settings = {name: str(value) for name, value in _SETTINGS.items()}
-        settings["HOLDFAST_SCALE"] = f"exporter={is_monitored:d},bank-accounts=0"
+        scale = {"HOLDFAST_SCALE": f"exporter={is_monitored:d},bank-accounts=0"}
+        settings = {name: str(value) for name, value in (_SETTINGS | scale | (settings or {})).items()}
         self._installation = Installation(folder, caller=inherited | settings)
         self._terminals = ProcessPoolExecutor(
             _TERMINALS, multiprocessing.get_context("forkserver"), shortcuts.cache_setup_work
@@ -124,6 +124,13 @@ class Holdfast:
         self._monitoring.close()
         self._terminals.shutdown(cancel_futures=True)
         self._installation.down()
+
+    def stop_workers(self):
+        """Leave only the servers running."""
+        self._installation._stop_supervisor()
+
+    def owner_environment(self):
+        return self._installation.owner_environment()
 
     def broker_url(self, shop_id):
         """Create the shop's broker user, as RabbitMQ's administrator would."""
