@@ -1889,6 +1889,7 @@ CREATE TABLE public.withdrawals (
     mismatched_verdict uuid,
     schedule_id text,
     is_replayed boolean DEFAULT false NOT NULL,
+    recovery_state text,
     CONSTRAINT withdrawals_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint))),
     CONSTRAINT withdrawals_pending_check CHECK (((state <> 'pending'::text) OR ((pending_reason IS NOT NULL) AND (reserved_at IS NOT NULL)))),
     CONSTRAINT withdrawals_reason_check CHECK (((state = 'rejected'::text) = (reason IS NOT NULL))),
@@ -3685,6 +3686,8 @@ CREATE INDEX webhook_deliveries_ended_idx ON public.webhook_deliveries USING btr
 CREATE INDEX withdrawals_by_seller_idx ON public.withdrawals USING btree (shop_id, seller_id, requested_at, payout_id);
 
 CREATE INDEX withdrawals_by_state_idx ON public.withdrawals USING btree (shop_id, state, requested_at, payout_id);
+
+CREATE INDEX withdrawals_in_recovery_idx ON public.withdrawals USING btree (shop_id, seller_id) WHERE ((state = 'checking'::text) AND (recovery_state IS NOT NULL));
 
 CREATE INDEX withdrawals_of_seller_idx ON public.withdrawals USING btree (shop_id, seller_id, reserved_at) WHERE (reserved_at IS NOT NULL);
 

@@ -74,6 +74,17 @@ class WithdrawalState(StrEnum):
     REJECTED = "rejected"
 
 
+class RecoveryState(StrEnum):
+    """The progress of a withdrawal that was set aside after a data loss. It waits in the first three."""
+
+    UNASKED = "unasked"  # the bank has not been asked yet
+    PAID = "paid"  # the bank has it, and its money is not released yet
+    UNPAID = "unpaid"  # the bank does not have it
+    FUNDED = "funded"  # the bank has it, and its money was there
+    CLEARED = "cleared"  # the balance decides it, as usual
+    SHORT = "short"  # it was rejected for lack of funds, and is so again
+
+
 class AttemptState(StrEnum):
     """The state of a password attempt. It is counted as a failure before the password is verified."""
 

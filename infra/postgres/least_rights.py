@@ -140,7 +140,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "withdrawals": {
             "i": _all_but(
                 *("withdrawals", "decided_at", "reserved_at", "adopted_at", "pending_reason", "over_limit"),
-                *("pending_until", "mismatched_verdict"),
+                *("pending_until", "mismatched_verdict", "recovery_state"),
             ),
             "u": _all_but(
                 *("withdrawals", "payout_id", "shop_id", "withdrawal_id", "event_id", "content_hash"),

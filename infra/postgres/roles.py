@@ -249,6 +249,8 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         # An unpaid order expires only after complete statements, and not during a recovery.
         **dict.fromkeys(("bank_statements", "bank_accounts", "forgotten", "open_data_losses"), "r"),
         "seller_credits": "ri",
+        # After a data loss, a deferred refund waits for the withdrawals that the bank may have paid.
+        **dict.fromkeys(("high_water_marks", "withdrawals"), "r"),
         # To compute whether a shop can return its fee on a refund after the release.
         "balance_lines": "r",
     },
@@ -305,6 +307,8 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "shop_payouts": "r",
         "operator_actions": "r",
         "chain_progress": "r",
+        # A withdrawal that was undecided then waits for its seller's releases.
+        **dict.fromkeys(("high_water_marks", "interruptions"), "r"),
     },
     # Reads the books, and writes only the requests it received and their answers.
     "query": {

@@ -1,4 +1,4 @@
-"""The database is restored to a moment at which a refund was queued and a withdrawal waited behind it."""
+"""The database is restored to a moment at which withdrawals waited behind a backlog."""
 
 import psycopg
 import pytest
@@ -9,12 +9,13 @@ from tests.recovery.restored_system import (
     an_order,
     database_time,
     enrol,
+    fund,
     is_recovered,
     report,
     settled,
 )
 from tests.recovery.test_replay_after_data_loss import back_to
-from tests.workflow_support.outsider import Ed25519Key, fresh, now
+from tests.workflow_support.outsider import PASSWORD, Ed25519Key, fresh, now, order_data
 from tests.workflow_support.postgres_pair import eventually
 
 
@@ -31,10 +32,12 @@ def send_verdict(shop, compliance_key, seller, status):
     shop.wait_for_event("seller.accepted", event_id=event_id)
 
 
-def has_checkpoint_after_withdrawal(postgres):
+def has_checkpoint_after_withdrawal(postgres, count=1):
     with psycopg.connect(postgres.url("holdfast")) as connection:
         return connection.execute(
-            "SELECT (SELECT max(at) FROM high_water_marks) > (SELECT max(requested_at) FROM withdrawals)"
+            "SELECT (SELECT max(at) FROM high_water_marks) > max(requested_at) AND count(*) = %s"
+            " FROM withdrawals",
+            [count],
         ).fetchone()[0]
 
 
@@ -76,3 +79,46 @@ def test_a_queued_refund_and_lost_verdicts_decide_withdrawals_as_before(system, 
     settled(shop, paid)
     assert system.made_by_bank() == made
     assert system.broken_promises() == []
+
+
+@pytest.mark.timeout(600)
+def test_withdrawals_that_raced_a_release_end_as_before(system, postgres):
+    """Ada's release came before her withdrawal's decision. Ben's came after, so he asked again."""
+    shop, escrow, payout = system.a_shop(), system.processes["escrow"], system.processes["payout"]
+    enrol(shop, ADA, BEN)
+    orders = {seller: order_data(splits={seller: 10_000}) for seller in (ADA, BEN)}
+    for order in orders.values():
+        shop.send_event("order.paid", order)
+        shop.wait_for_event("order.held", order_id=order["order_id"])
+    postgres.back_up()
+
+    def release(seller):
+        fund(system, shop, orders[seller])
+        shop.wait_for_event("hold.released", seller_id=seller)
+
+    escrow.stop()
+    paid, too_early = shop.withdraws(ADA, 5_000), shop.withdraws(BEN, 5_000)
+    eventually(lambda: has_checkpoint_after_withdrawal(postgres, count=2), "the withdrawals are booked")
+    moment = database_time(postgres)
+    payout.stop()
+    escrow.start()
+    release(ADA)
+    payout.start()
+    shop.wait_for_event("withdrawal.rejected", withdrawal_id=too_early, reason="insufficient_funds")
+    settled(shop, paid)
+    event_id, data = shop.seals({"seller_id": ADA}, old_password=PASSWORD, new_password="another pass phrase")
+    shop.send_event("seller.password_changed", data, event_id=event_id)
+    shop.wait_for_event("seller.accepted", event_id=event_id)
+    release(BEN)
+    again = shop.withdraws(BEN, 5_000)
+    settled(shop, again)
+    made = system.made_by_bank()
+
+    back_to(system, postgres, moment)
+    shop.received.clear()
+    shop.wait_for_event("withdrawal.rejected", withdrawal_id=too_early, reason="insufficient_funds")
+    for withdrawal in (paid, again):
+        shop.wait_for_event("withdrawal.accepted", withdrawal_id=withdrawal)
+    eventually(lambda: is_recovered(system), "the loss is found and replayed")
+    assert report(system) == (True, {})
+    assert system.made_by_bank() == made

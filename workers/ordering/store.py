@@ -20,13 +20,14 @@ from schemas.disputes import RefundRequested
 from schemas.envelope import SIGNATURE_HEADER
 from schemas.seller_link_requested import SellerLinkRequested
 from workers.ordering.decisions import AGENT_QUEUES, AWAITED_QUEUES
+from workers.ordering.recovery_store import is_refund_set_aside_sql
 
 EventKey = tuple[str, str]
 
 # For a row of `pending_events`. A request of the seller page whose link is missing waits until an open replay
 # ends. It blocks nothing meanwhile, or a replayed withdrawal of its seller, and with it the replay, would
 # wait for it. New withdrawals wait for the replay in any case.
-_BLOCKS_NOW: Final = f"""NOT (
+_BLOCKS_NOW: Final = f"""NOT {is_refund_set_aside_sql("pending_events")} AND NOT (
     queue = '{SellerLinkRequested.HANDLING.queue}' AND awaits IS NOT NULL AND NOT has_failed
     AND EXISTS (SELECT FROM replays WHERE state <> 'finished'))"""
 
@@ -67,13 +68,15 @@ class DeferredCommand:
 def save_pending_events(connection: Connection, events: Iterable[PendingEvent]) -> None:
     """Insert or update pending events; each keeps the bounds of its first arrival."""
     connection.execute(
-        text("""
+        text(f"""
             INSERT INTO pending_events AS old
                 (source, event_id, type, queue, signature, subjects, awaits, has_failed, arrived_after)
             VALUES (:source, :id, :type, :queue, :signature, CAST(:subjects AS text[]), :awaits, :failed,
                     :after)
             ON CONFLICT (source, event_id) DO UPDATE
-            SET signature = excluded.signature, awaits = excluded.awaits, has_failed = excluded.has_failed,
+            SET signature = excluded.signature, has_failed = excluded.has_failed,
+                awaits = CASE WHEN {is_refund_set_aside_sql("old")} AND NOT excluded.has_failed
+                              THEN old.awaits ELSE excluded.awaits END,
                 subjects = ARRAY(SELECT DISTINCT unnest(old.subjects || excluded.subjects) ORDER BY 1)
         """),
         [

@@ -1,6 +1,6 @@
 """Make sellers' requests and refunds wait for the events that reached the broker before them."""
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Final, NamedTuple, Protocol
 from uuid import UUID
@@ -127,9 +127,7 @@ def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]
         | _find_behind_refunds(work, {id_: withdrawals[id_] for id_ in preceding & withdrawals.keys()})
         | store.find_open_attempts(work.connection, unknown, [Purpose.ENROLMENT])
     )
-    work.command_for_each(
-        PAYOUT_PASSWORD, later, lambda ids: CheckPassword(attempt_ids=ids), delay_ms=_LOOK_AGAIN_MS
-    )
+    retry_attempts(work, later)
     return deferred.union(later)
 
 
@@ -159,11 +157,23 @@ def defer_runs(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:
     ready = [run for run in runs if run.payout_id not in deferred]
     preceding = {run.payout_id: (run.shop_id, run.seller_id) for run in ready if run.precedes_replayed}
     later = sorted(
-        {run.payout_id for run in ready if run.follows_withdrawal or run.follows_lost_backlog}
+        {run.payout_id for run in ready if run.follows_withdrawal or run.waits_for_replay}
         | _find_behind_refunds(work, preceding)
     )
-    work.command_for_each(PAYOUT_BANK, later, lambda ids: DecideRuns(payout_ids=ids), delay_ms=_LOOK_AGAIN_MS)
+    retry_runs(work, later)
     return deferred.union(later)
+
+
+def retry_attempts(work: UnitOfWork, attempt_ids: Sequence[UUID]) -> None:
+    work.command_for_each(
+        PAYOUT_PASSWORD, attempt_ids, lambda ids: CheckPassword(attempt_ids=ids), delay_ms=_LOOK_AGAIN_MS
+    )
+
+
+def retry_runs(work: UnitOfWork, payout_ids: Sequence[UUID]) -> None:
+    work.command_for_each(
+        PAYOUT_BANK, payout_ids, lambda ids: DecideRuns(payout_ids=ids), delay_ms=_LOOK_AGAIN_MS
+    )
 
 
 def defer_delayed_transfers(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:

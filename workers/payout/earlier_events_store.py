@@ -10,6 +10,7 @@ from sqlalchemy import Connection, Row, text
 from infra.postgres.arrays import uuid_array
 from infra.rabbitmq.topology import PAYMENT_INTAKE
 from ledger.states import Purpose
+from workers.ordering.recovery_store import is_refund_set_aside_sql, is_set_aside_sql
 from workers.ordering.replay_store import follows_lost_backlog, precedes_replayed, waits_for_replay
 
 
@@ -32,10 +33,11 @@ def find_undecided_unreplayed(
 
 def find_refunded_balances(connection: Connection, subjects: Collection[str]) -> set[str]:
     """Return the balance keys that a pending refund blocks, unless it only waits for its order."""
-    blocked = text("""
+    blocked = text(f"""
         SELECT subject FROM unnest(CAST(:subjects AS text[])) AS given(subject)
         WHERE EXISTS (SELECT FROM pending_events
-                      WHERE subjects @> ARRAY[subject] AND (has_failed OR awaits <> :of_orders))
+                      WHERE subjects @> ARRAY[subject] AND (has_failed OR awaits <> :of_orders)
+                        AND NOT {is_refund_set_aside_sql("pending_events")})
     """)
     return set(connection.scalars(blocked, {"subjects": list(subjects), "of_orders": PAYMENT_INTAKE}))
 
@@ -44,7 +46,7 @@ def find_waiting_attempts(connection: Connection, attempt_ids: Collection[UUID])
     return connection.execute(
         text(f"""
             SELECT attempt_id, shop_id, seller_id, purpose, requested_at, is_replayed,
-                   {waits_for_replay("a")} AS waits_for_replay,
+                   {waits_for_replay("a")} OR {is_set_aside_sql("a.payout_id")} AS waits_for_replay,
                    {precedes_replayed("a")} AS precedes_replayed,
                    purpose <> 'enrolment' AND NOT EXISTS (
                        SELECT FROM sellers AS s WHERE (s.shop_id, s.seller_id) = (a.shop_id, a.seller_id)
@@ -53,6 +55,7 @@ def find_waiting_attempts(connection: Connection, attempt_ids: Collection[UUID])
                        SELECT FROM withdrawals AS w
                        WHERE (w.shop_id, w.seller_id) = (a.shop_id, a.seller_id) AND w.state = 'checking'
                          AND w.schedule_id IS NOT NULL AND w.requested_at <= a.requested_at
+                         AND NOT {is_set_aside_sql("w.payout_id")}
                    ) AS follows_run
             FROM password_attempts AS a WHERE attempt_id = ANY(CAST(:ids AS uuid[])) AND state = 'waiting'
         """),
@@ -80,9 +83,9 @@ def find_undecided_runs(connection: Connection, payout_ids: Iterable[UUID]) -> S
                        SELECT FROM password_attempts AS a
                        WHERE (a.shop_id, a.seller_id) = (w.shop_id, w.seller_id) AND a.purpose = 'withdrawal'
                          AND a.state IN ('waiting', 'counted') AND a.requested_at < w.requested_at
-                         AND NOT {waits_for_replay("a")}
+                         AND NOT {waits_for_replay("a")} AND NOT {is_set_aside_sql("a.payout_id")}
                    ) AS follows_withdrawal,
-                   {follows_lost_backlog("w")} AS follows_lost_backlog,
+                   {follows_lost_backlog("w")} OR {is_set_aside_sql("w.payout_id")} AS waits_for_replay,
                    {precedes_replayed("w")} AS precedes_replayed
             FROM unnest(CAST(:ids AS uuid[])) AS given(id)
             CROSS JOIN LATERAL (SELECT * FROM withdrawals WHERE payout_id = given.id LIMIT 1) AS w

@@ -25,7 +25,7 @@ from workers.payout.transfers.handlers import check_transfers, submit_transfers
 from workers.payout.transfers.life_cycle import TransferTools
 from workers.payout.withdrawals.handlers import receive_withdrawals, resume_withdrawals
 from workers.payout.withdrawals.processing import WithdrawalRequests, remove_destination, send_to_review
-from workers.recovery.restore_reconciliation import resume_payouts_when_safe
+from workers.recovery.restore_reconciliation import keep_reviewing_withdrawals, resume_payouts_when_safe
 from workers.runtime.process import WorkerProcess, WrongDeployment, run_worker
 
 # Password checks are memory-hard and bank calls block on I/O, so each has its own bounded thread pool.
@@ -111,12 +111,12 @@ def withdrawal_requests(tools: PasswordTools) -> WithdrawalRequests:
 
 def _loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[threading.Thread]:
     settings = process.settings
-    if not settings.resume_by_itself:
-        return []
     # A separate client from the one that pays, because these responses are large.
     bank = HttpBank(str(settings.bank_url), timeout_s=settings.bank_timeout_seconds)
     arguments = (process.engine, bank, stopping)
-    return [threading.Thread(target=resume_payouts_when_safe, args=arguments, name="resume", daemon=True)]
+    review = threading.Thread(target=keep_reviewing_withdrawals, args=arguments, name="review", daemon=True)
+    resume = threading.Thread(target=resume_payouts_when_safe, args=arguments, name="resume", daemon=True)
+    return [review, resume] if settings.resume_by_itself else [review]
 
 
 if __name__ == "__main__":

@@ -67,7 +67,7 @@ SECTIONS: Final[Mapping[str, Section]] = {
     "clawbacks": Section("claims", "made_at, claim_id", internal=("reason", "operator", "second_operator")),
     "credits": Section("seller_credits", "credited_at, credit_key", internal=("reason",)),
     "withdrawals": Section(
-        "withdrawals", "requested_at, payout_id", internal=("pending_reason", "over_limit")
+        "withdrawals", "requested_at, payout_id", internal=("pending_reason", "over_limit", "recovery_state")
     ),
     "withdrawal_reviews": Section("withdrawal_reviews", "proposed_at", rows=_OF_PAYOUTS, disclosed="false"),
     "transfers": Section("transfers", "created_at, payout_id", rows=_OF_PAYOUTS),

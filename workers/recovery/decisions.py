@@ -7,10 +7,14 @@ listed here, one decision per line.
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import timedelta
 from enum import StrEnum
 
 from accounting.amounts import money
 from workers.payout.instructions import BankStatus, ListedTransfer
+
+# How long a withdrawal that the bank may have paid waits for money that a replay has put on hold again.
+WAIT_FOR_MONEY = timedelta(minutes=2)
 
 
 class DiscrepancyKind(StrEnum):
@@ -39,6 +43,8 @@ ABANDONED = "abandoned"
 SETTLED_BY_HAND = "settled_by_hand"
 # Operators matched its return, so the connector has not recognised it.
 RETURN_MATCHED = "return_matched"
+# A withdrawal that waits for the recovery; nothing is reserved for it.
+SET_ASIDE = "set_aside"
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +74,7 @@ class OpenCredit:
 # States in which the bank may not know the transfer: unsent, or uncertain and to be queried and resent.
 _NOT_AT_BANK = frozenset(
     {"checking", "pending", "proposed", "ready", "waiting", "rejected", "sending", "unknown", SETTLED_BY_HAND}
-    | {"cancelled", ABANDONED}
+    | {"cancelled", ABANDONED, SET_ASIDE}
 )
 # The bank statuses consistent with each final state. Open states catch up with the bank automatically.
 _NOTHING_LEFT = frozenset({BankStatus.REJECTED, BankStatus.RETURNED})
@@ -82,6 +88,11 @@ _CONSISTENT_STATUSES: Mapping[str, frozenset[BankStatus]] = {
 }
 # Discrepancies that a change between querying the bank and reading the database can explain.
 _MAY_BE_OLD = frozenset({DiscrepancyKind.OTHER_END, DiscrepancyKind.UNKNOWN_TO_BANK})
+_REPUBLISH = (
+    "ask the shop that received this id to publish the withdrawal or refund again; it will not be paid"
+    " twice. If no shop does, run `holdfast recover import`"
+)
+_AWAIT_RELEASES = "its withdrawal waits for the seller's releases: keep all workers running, and look again"
 
 
 def compare_transfers(known: Sequence[KnownTransfer], listed: Sequence[ListedTransfer]) -> Iterator[Decision]:
@@ -90,15 +101,14 @@ def compare_transfers(known: Sequence[KnownTransfer], listed: Sequence[ListedTra
     theirs = {transfer.end_to_end_id: transfer for transfer in listed}
     for transfer in listed:
         mine = ours.get(transfer.end_to_end_id)
-        if mine is None:
+        if mine is None or mine.state == SET_ASIDE:
             # A rejected one moved no money.
             if transfer.word is not BankStatus.REJECTED:
                 yield Decision(
                     DiscrepancyKind.UNKNOWN_TO_US,
                     transfer.end_to_end_id,
                     f"{money(transfer.amount_minor, transfer.currency)}, {transfer.word} at the bank",
-                    "ask the shop that received this id to publish the withdrawal or refund again; it will"
-                    " not be paid twice. If no shop does, run `holdfast recover import`",
+                    _REPUBLISH if mine is None else _AWAIT_RELEASES,
                 )
         elif mine.state in {"rejected", "cancelled"}:
             # A refusal need not know the currency.

@@ -331,22 +331,6 @@ def find_last_checkpoint(connection: Connection) -> LastCheckpoint | None:
     return None if row is None else LastCheckpoint(*row)
 
 
-def is_unchecked(connection: Connection) -> bool:
-    """Return whether no relay has checked this database for data loss since its server started."""
-    return bool(
-        connection.scalar(
-            text("""
-                SELECT EXISTS (SELECT FROM high_water_marks WHERE forgotten_id IS NULL) AND (
-                    SELECT at FROM high_water_marks
-                    WHERE forgotten_id IS NULL AND server_started_at = pg_postmaster_start_time()
-                      AND database_oid = (SELECT CAST(oid AS bigint) FROM pg_database
-                                          WHERE datname = current_database())
-                    ORDER BY at DESC LIMIT 1) IS NULL
-            """)
-        )
-    )
-
-
 def adopt_marks(connection: Connection, marks: Sequence[HighWaterMark], forgotten_id: UUID) -> None:
     """Store missing high-water marks under a recorded data loss, so that it is detected only once."""
     _insert(connection, marks, forgotten_id=forgotten_id)

@@ -7,7 +7,7 @@ replayed, no operator acted in the lost interval, and every transfer at the bank
 
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Protocol
 from uuid import UUID
@@ -20,7 +20,7 @@ from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.journal.restore_store import belongs_to_another_server
 from infra.postgres.states import LossState
 from infra.settings import Settings
-from workers.payout.bank import BankUnavailable, HttpBank
+from workers.payout.bank import Bank, BankUnavailable, HttpBank
 from workers.payout.instructions import BankStatus, ListedTransfer
 from workers.payout.withdrawals.ids import end_to_end_id_of
 from workers.recovery import store
@@ -34,10 +34,12 @@ from workers.recovery.decisions import (
     may_be_old,
 )
 from workers.recovery.stream_gaps import REPUBLISH
+from workers.recovery.undecided_withdrawals import review_undecided
 
 log = structlog.get_logger(__name__)
 
 _PAGE = 500
+_REVIEW_SECONDS = 1.0
 _LOOK_SECONDS = 10.0
 _QUIET_SECONDS = 20.0
 # Each check reads the bank's whole list, and operators need minutes to decide.
@@ -128,6 +130,14 @@ def describe_unresolved_loss(losses: Sequence[Loss]) -> str | None:
     if done:
         return f"operator actions were lost ({done}); `holdfast recover report` lists them"
     return None
+
+
+def keep_reviewing_withdrawals(engine: Engine, bank: Bank, stopping: threading.Event) -> None:
+    """Review the withdrawals that are set aside every second, until the process stops."""
+    while not stopping.wait(_REVIEW_SECONDS):
+        # Other components report the outage, and the overdue scan reports the withdrawals.
+        with suppress(SQLAlchemyError, BankUnavailable):
+            review_undecided(engine, bank)
 
 
 def resume_payouts_when_safe(engine: Engine, bank: ListingBank, stopping: threading.Event) -> None:

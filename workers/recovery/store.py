@@ -15,10 +15,12 @@ from infra.postgres.lookups import lookup_sql
 from infra.postgres.tables import refunds, withdrawals
 from ledger.ids import derive_id, refund_attempt_id, refund_part_id
 from ledger.postings import PostingKind
+from workers.ordering.recovery_store import is_in_recovery_sql
 from workers.recovery.decisions import (
     ABANDONED,
     GIVEN_UP,
     RETURN_MATCHED,
+    SET_ASIDE,
     SETTLED_BY_HAND,
     KnownTransfer,
     OpenCredit,
@@ -36,14 +38,17 @@ def find_known_transfers(connection: Connection) -> list[KnownTransfer]:
     known = [
         KnownTransfer(row.end_to_end_id, row.state, row.amount_minor, row.currency)
         for row in connection.execute(
-            text("""
+            text(f"""
                 SELECT replace(p.payout_id::text, '-', '') AS end_to_end_id,
                        -- The bank has no record of a transfer that was never sent, or that it refused.
                        CASE WHEN t.state = 'failed' AND (t.sent_at IS NULL OR t.refused_at IS NOT NULL)
                             THEN 'rejected' ELSE coalesce(t.state, p.state) END AS state,
                        p.amount_minor, p.currency
                 FROM (
-                    SELECT payout_id, state, amount_minor, currency FROM withdrawals
+                    SELECT payout_id,
+                           CASE WHEN {is_in_recovery_sql("w")} THEN '{SET_ASIDE}' ELSE state END AS state,
+                           amount_minor, currency
+                    FROM withdrawals AS w
                     UNION ALL
                     SELECT payout_id, state, amount_minor, currency FROM shop_payouts
                 ) AS p LEFT JOIN transfers AS t ON t.payout_id = p.payout_id

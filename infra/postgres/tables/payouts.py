@@ -55,6 +55,8 @@ withdrawals = Table(
     # For a run of a payout schedule: the seller's schedule, and whether a replay republished the run.
     Column("schedule_id", Text, nullable=True),
     Column("is_replayed", Boolean, nullable=False, server_default=text("false")),
+    # A `RecoveryState`, if it was set aside after a data loss.
+    Column("recovery_state", Text, nullable=True),
     CheckConstraint(is_one_of("state", WithdrawalState), name="state"),
     CheckConstraint("(state = 'rejected') = (reason IS NOT NULL)", name="reason"),
     CheckConstraint("amount_minor BETWEEN 1 AND 1000000000000000", name="amount"),
@@ -81,6 +83,12 @@ withdrawals = Table(
     # The API's lists.
     Index("withdrawals_by_state_idx", "shop_id", "state", "requested_at", "payout_id"),
     Index("withdrawals_by_seller_idx", "shop_id", "seller_id", "requested_at", "payout_id"),
+    Index(
+        "withdrawals_in_recovery_idx",
+        "shop_id",
+        "seller_id",
+        postgresql_where=text("state = 'checking' AND recovery_state IS NOT NULL"),
+    ),
     # Runs that wait for earlier events: for the overdue scan, the scheduler and later withdrawals.
     Index(
         "withdrawals_undecided_runs_idx",

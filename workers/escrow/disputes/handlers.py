@@ -30,7 +30,7 @@ from workers.escrow.card_orders.takeover import holds_to_refund
 from workers.escrow.credits.handlers import receive_credits
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import ProtectedHold, decide_dispute, decide_refund, freeze, unfreeze
-from workers.escrow.disputes.late_refunds import lock_balances
+from workers.escrow.disputes.late_refunds import RefundMustWait, lock_balances
 from workers.escrow.disputes.order_updates import cancel, deliver, repeat_schedules
 from workers.escrow.disputes.refunds import give_back_parts, request_refund
 from workers.escrow.disputes.working_set import (
@@ -47,6 +47,7 @@ from workers.escrow.holds.resume import set_timer
 from workers.escrow.holds.store import find_release_times, mark_allowed, write_refunded
 from workers.ordering.decisions import dispute_subject, payment_subject, reference_subject
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
+from workers.ordering.recovery_store import SET_ASIDE_AWAITS
 from workers.ordering.store import find_charged_back_sellers
 from workers.refusals import Refused
 from workers.runtime.actors import batch_actor
@@ -81,28 +82,42 @@ def receive_recourse(transactions: Transactions, events: Sequence[InboundEvent])
             with transactions.begin("receive_credits") as work:
                 deferrals += receive_credits(work, credits_)
         round_ = [event for event in mixed if event.envelope.type not in {*_LOSS_TYPES, CreditRequested.TYPE}]
-        if not round_:
-            continue
-        with transactions.begin("receive_recourse") as work:
-            deferred = [*_await_orders(work, round_), *_await_disputes(work, round_)]
-            deferred += _await_credits(work, leave_out(round_, deferred))
-            for queue in _BEFORE_LATE_REFUNDS:
-                deferred += _await_chargebacks(work, leave_out(round_, deferred), queue)
-            duplicates: list[InboundEvent] = []
-            fresh = take_in(
-                work,
-                leave_out(round_, deferred),
-                answer_ids=partial(map, answer_id),
-                rejection=rejection_of,
-                duplicates=duplicates,
-                find_known=find_known,
-            )
-            for event in duplicates:
-                if isinstance(event.data, OrderDelivered):
-                    repeat_schedules(work, event, event.data)
-            receive_round(work, fresh)
-            deferrals += deferred
+        set_aside: list[InboundEvent] = []
+        while round_:
+            try:
+                with transactions.begin("receive_recourse") as work:
+                    deferrals += _receive_or_defer(work, round_, set_aside)
+                break
+            except RefundMustWait as wait:
+                set_aside.append(wait.event)
     return deferrals
+
+
+def _receive_or_defer(
+    work: UnitOfWork, events: Sequence[InboundEvent], set_aside: Sequence[InboundEvent]
+) -> list[Deferral]:
+    deferred: list[Deferral] = []
+    if set_aside:
+        deferred += EventDeferrer(work, {}, awaits=SET_ASIDE_AWAITS).defer([], unfinished=set_aside)
+    deferred += _await_orders(work, leave_out(events, deferred))
+    deferred += _await_disputes(work, events)
+    deferred += _await_credits(work, leave_out(events, deferred))
+    for queue in _BEFORE_LATE_REFUNDS:
+        deferred += _await_chargebacks(work, leave_out(events, deferred), queue)
+    duplicates: list[InboundEvent] = []
+    fresh = take_in(
+        work,
+        leave_out(events, deferred),
+        answer_ids=partial(map, answer_id),
+        rejection=rejection_of,
+        duplicates=duplicates,
+        find_known=find_known,
+    )
+    for event in duplicates:
+        if isinstance(event.data, OrderDelivered):
+            repeat_schedules(work, event, event.data)
+    receive_round(work, fresh)
+    return deferred
 
 
 def _await_orders(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Deferral]:

@@ -24,12 +24,14 @@ from ledger.accounts import AccountKind
 from ledger.ids import SellerId, refund_clawback_id
 from ledger.states import HoldState
 from schemas.disputes import RefundRequested
+from schemas.reasons import Reason
 from workers.escrow.card_orders.takeover import find_takeover
 from workers.escrow.clawbacks.booking import make_clawbacks
 from workers.escrow.clawbacks.store import Clawback
-from workers.escrow.disputes import store
+from workers.escrow.disputes import recovery_store, store
 from workers.escrow.disputes.decisions import (
     GiveBack,
+    ProtectedHold,
     RefundCover,
     RefundOf,
     decide_cover,
@@ -37,9 +39,19 @@ from workers.escrow.disputes.decisions import (
     decide_refund,
 )
 from workers.escrow.disputes.working_set import WorkingSet
+from workers.escrow.holds.overdue_store import has_due_holds
 from workers.ordering.handlers import find_earliest_arrivals
+from workers.ordering.recovery_store import find_recovery
 from workers.payout.refunds.store import NewRefund
 from workers.refusals import Refused
+
+
+class RefundMustWait(Exception):
+    """The transaction must be repeated with this refund set aside."""
+
+    def __init__(self, event: InboundEvent) -> None:
+        super().__init__(event.key)
+        self.event = event
 
 
 def lock_balances(
@@ -123,6 +135,47 @@ def evaluate_refund(
         available = {seller_id: working_set.available[_key(order, seller_id)] for seller_id in released}
     covered = decide_cover(late, available, cover, returned_fees_minor=returned_minor)
     return covered if isinstance(covered, Refused) else GiveBack((*of_held.parts, *covered))
+
+
+def apply_data_loss(
+    work: UnitOfWork,
+    event: InboundEvent,
+    order: store.Order,
+    holds: Sequence[ProtectedHold],
+    decision: GiveBack | Refused,
+) -> GiveBack | Refused:
+    """
+    Return the decision on a refund of these holds, given that a lost database may have decided it before.
+
+    One that was deferred at the restore point and lacks funds is set aside until the replay has ended and its
+    sellers' releases are repeated. Withdrawals that the bank has paid get their money first.
+
+    Raises:
+        RefundMustWait: it is set aside.
+    """
+    connection = work.connection
+    is_short = isinstance(decision, Refused) and decision.reason is Reason.INSUFFICIENT_FUNDS
+    if not (is_short or (isinstance(decision, GiveBack) and any(part.is_late for part in decision.parts))):
+        return decision
+    restored_to, is_set_aside = recovery_store.find_deferred(connection, event.key)
+    if restored_to is None or not (is_short or is_set_aside):
+        return decision
+    recovery = find_recovery(connection)
+    if (
+        recovery.is_unchecked
+        or recovery.awaits_replay
+        or any(
+            has_due_holds(connection, key, due_by=recovery.outage_at)
+            or recovery_store.may_have_paid_withdrawal(connection, key)
+            for key in (_key(order, hold.seller_id) for hold in holds)
+        )
+    ):
+        raise RefundMustWait(event)
+    hold_ids = [hold.hold_id for hold in holds]
+    # The shop may have sent it again under a new id, after a rejection. The buyer must not get both.
+    if not is_short and recovery_store.is_refunded_since(connection, order.payment_id, hold_ids, restored_to):
+        return Refused(Reason.INSUFFICIENT_FUNDS, "refunds: the balance was too low when the refund arrived")
+    return decision
 
 
 def claw_back(

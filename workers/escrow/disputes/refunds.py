@@ -15,7 +15,7 @@ from workers.escrow.card_orders.rebooking import request_rebooking
 from workers.escrow.card_orders.takeover import find_takeover
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import GiveBack, RefundOf, give_back
-from workers.escrow.disputes.late_refunds import claw_back, evaluate_refund, record_advances
+from workers.escrow.disputes.late_refunds import apply_data_loss, claw_back, evaluate_refund, record_advances
 from workers.escrow.disputes.working_set import WorkingSet, answer_again, answer_id, reject
 from workers.messages import SubmitRefund
 from workers.payout.refunds.store import NewRefund, RefundPart, insert_refund
@@ -51,6 +51,10 @@ def request_refund(
     else:
         asked = {SellerId(refund.seller_id): refund.amount for refund in data.refunds}
         decision = evaluate_refund(work, working_set, order, asked, asked_at=working_set.asked_at[event.key])
+        # An imported refund has no such time: the bank has paid it.
+        if working_set.asked_at[event.key] is not None:
+            holds = [hold for hold in working_set.holds_of(order) if hold.seller_id in asked]
+            decision = apply_data_loss(work, event, order, holds, decision)
     if isinstance(decision, Refused) or order is None:
         row = _refund_row(work, event, order, decision, origin="refund", refund_id=data.refund_id)
         if not insert_refund(work.connection, row, ()):

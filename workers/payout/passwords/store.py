@@ -12,6 +12,7 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import password_attempts, sellers
 from ledger.ids import SellerId, ShopId
 from ledger.states import AttemptState, Purpose
+from workers.ordering.recovery_store import is_set_aside_sql
 from workers.ordering.replay_store import waits_for_replay
 from workers.payout.passwords.decisions import Count, may_enrol_again
 
@@ -132,7 +133,7 @@ def find_open_attempts_in_turn(
     random on every call, because any fixed order could starve some sellers.
 
     A seller's oldest waiting withdrawal is included even if it was not given: its own command may find the
-    seller busy at every retry. Only a replay can make it wait where a later withdrawal does not.
+    seller busy at every retry. Only a recovery can make it wait where a later withdrawal does not.
     """
     return [
         (row.attempt_id, (row.shop_id, row.seller_id))
@@ -152,6 +153,7 @@ def find_open_attempts_in_turn(
                         FROM password_attempts AS a
                         WHERE (a.shop_id, a.seller_id) = (g.shop_id, g.seller_id) AND a.requested_at < g.since
                           AND a.purpose = 'withdrawal' AND a.state = 'waiting' AND NOT {waits_for_replay("a")}
+                          AND NOT {is_set_aside_sql("a.payout_id")}
                         ORDER BY a.requested_at LIMIT 1
                     ) AS oldest
                 )
@@ -325,6 +327,14 @@ def count_mismatch(connection: Connection, attempt_id: UUID, *, limit: int) -> N
             WHERE attempt_id = :id
         """),
         {"id": attempt_id, "limit": limit},
+    )
+
+
+def mark_waiting(connection: Connection, attempt_ids: Sequence[UUID]) -> None:
+    """Reopen locked attempts with a correct password, so that their sellers' other attempts get a turn."""
+    connection.execute(
+        text("UPDATE password_attempts SET state = 'waiting' WHERE attempt_id = ANY(CAST(:ids AS uuid[]))"),
+        {"ids": list(attempt_ids)},
     )
 
 

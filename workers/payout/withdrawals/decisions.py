@@ -4,11 +4,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import StrEnum
-from typing import Final
+from typing import Final, assert_never
 from uuid import UUID
 
 from ledger.names import is_same_person
-from ledger.states import Freeze
+from ledger.states import Freeze, RecoveryState
 from schemas.reasons import Reason
 from workers.payout.withdrawals.terms import Conditions
 from workers.refusals import Refused
@@ -19,6 +19,7 @@ NAME_MISMATCH: Final = "name_mismatch"
 ACCOUNT_REFUSED: Final = "account_refused"
 # Why a withdrawal is in review: its account was not paid before a password reset that the seller requested.
 NEW_AFTER_RESET: Final = "new_after_reset"
+_INSUFFICIENT: Final = Refused(Reason.INSUFFICIENT_FUNDS, "the amount exceeds the withdrawable balance")
 
 
 class Limit(StrEnum):
@@ -169,7 +170,7 @@ def decide_withdrawal(
     if is_unverified:
         return Refused(Reason.NOT_VERIFIED, "the seller's identity is not verified")
     if amount_minor > available_minor:
-        return Refused(Reason.INSUFFICIENT_FUNDS, "the amount exceeds the withdrawable balance")
+        return _INSUFFICIENT
     if amount_minor > conditions.withdrawable(available_minor):
         return Refused(
             Reason.INSUFFICIENT_FUNDS, "the amount exceeds the available balance less the holdback"
@@ -179,6 +180,55 @@ def decide_withdrawal(
     until = cooling_until if cooling_until is not None and now < cooling_until else None
     pend = Pend(over_limit, until, freeze, mismatched_verdict, is_account_refused, is_new_after_reset)
     return pend if pend.review_cause or until or freeze else Reserve()
+
+
+@dataclass(frozen=True, slots=True)
+class Doubt:
+    """What a data loss means for a withdrawal; by default, nothing."""
+
+    state: RecoveryState | None = None
+    may_be_decided: bool = False
+    """The lost database may have decided it."""
+    released_minor: int = 0
+    """The seller's releases since the restore point, which may have come before or after that decision."""
+    has_rival: bool = False
+    """Another request for the same money is set aside."""
+
+
+@dataclass(frozen=True, slots=True)
+class SetAside:
+    """The withdrawal stays undecided, and moves from one recovery state to another."""
+
+    old: RecoveryState | None
+    new: RecoveryState
+
+
+Decision = Reserve | Pend | Refused | SetAside
+
+
+def apply_doubt(decision: Reserve | Pend | Refused, doubt: Doubt, *, left_minor: int) -> Decision:
+    """
+    Set a withdrawal aside if its outcome depends on how far a recovery has repeated its seller's releases.
+
+    `left_minor` is what would stay withdrawable after it.
+    """
+    is_short = isinstance(decision, Refused)
+    if isinstance(decision, Refused) and decision.reason is not Reason.INSUFFICIENT_FUNDS:
+        return decision
+    match doubt.state:
+        case None:
+            must_wait = doubt.has_rival or (doubt.may_be_decided and left_minor < doubt.released_minor)
+            return SetAside(None, RecoveryState.UNASKED) if must_wait else decision
+        case RecoveryState.PAID | RecoveryState.FUNDED:
+            return SetAside(doubt.state, RecoveryState.PAID) if is_short else decision
+        case RecoveryState.UNASKED | RecoveryState.UNPAID:
+            return SetAside(doubt.state, doubt.state)
+        case RecoveryState.CLEARED:
+            return decision
+        case RecoveryState.SHORT:
+            return _INSUFFICIENT
+        case _:
+            assert_never(doubt.state)
 
 
 class Verdict(StrEnum):

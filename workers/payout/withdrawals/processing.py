@@ -28,6 +28,7 @@ from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.messages import ResumeWithdrawal, SubmitTransfer
 from workers.ordering.replay_store import find_replay_position
+from workers.payout.earlier_events import retry_attempts, retry_runs
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.checked import Checked
 from workers.payout.pauses.store import find_frozen, may_have_lost_data
@@ -38,17 +39,21 @@ from workers.payout.transfers import store as transfer_store
 from workers.payout.transfers.handlers import apply_gate
 from workers.payout.verification.names import find_mismatches
 from workers.payout.verification.store import find_unverified
-from workers.payout.withdrawals import limit_store, store
+from workers.payout.withdrawals import limit_store, recovery_store, store
 from workers.payout.withdrawals.decisions import (
     ACCOUNT_REFUSED,
     NAME_MISMATCH,
     NEW_AFTER_RESET,
+    Decision,
+    Doubt,
     Limit,
     Limits,
     Pend,
     Reserve,
+    SetAside,
     Usage,
     WaitUntil,
+    apply_doubt,
     decide_withdrawal,
     find_exceeded,
 )
@@ -96,7 +101,7 @@ class WithdrawalRequests:
         results: Sequence[Checked],
         sellers: Mapping[password_store.SellerKey, password_store.Seller],
     ) -> set[UUID]:
-        """Act on the check results; return the attempts that are decided."""
+        """Act on the check results; return the attempts that are decided or set aside."""
         if not results:
             return set()
         by_payout = {id_: result for result in results if (id_ := result.turn.attempt.payout_id) is not None}
@@ -110,8 +115,13 @@ class WithdrawalRequests:
             cooling_off_seconds=self._cooling_off_seconds,
             vault=self._vault,
         )
+        aside = {id_: by_payout[id_].turn.attempt.attempt_id for id_ in _find_set_aside(decisions)}
+        if aside:
+            password_store.mark_waiting(work.connection, list(aside.values()))
+            retry_attempts(work, list(aside.values()))
+        decided = [result for id_, result in by_payout.items() if id_ not in aside]
         for ok in (True, False):
-            attempts = [result.turn.attempt.attempt_id for result in by_payout.values() if result.ok is ok]
+            attempts = [result.turn.attempt.attempt_id for result in decided if result.ok is ok]
             if attempts:
                 password_store.mark_decided(work.connection, attempts, accepted=ok, now=work.now)
         unreadable = {id_: Refused(Reason.INVALID_DATA, result.problem) for id_, result in by_payout.items()}
@@ -134,6 +144,11 @@ class WithdrawalRequests:
             vault=self._vault,
         )
         _apply(work, [(withdrawal, decisions[withdrawal.payout_id]) for withdrawal in withdrawals])
+        retry_runs(work, _find_set_aside(decisions))
+
+
+def _find_set_aside(decisions: Mapping[UUID, Decision]) -> list[UUID]:
+    return [id_ for id_, decision in decisions.items() if isinstance(decision, SetAside)]
 
 
 def new_withdrawal(
@@ -159,7 +174,7 @@ def new_withdrawal(
     )
 
 
-def _apply(work: UnitOfWork, decisions: Iterable[tuple[store.Withdrawal, Reserve | Pend | Refused]]) -> None:
+def _apply(work: UnitOfWork, decisions: Iterable[tuple[store.Withdrawal, Decision]]) -> None:
     accepted: list[store.Withdrawal] = []
     waiting: list[tuple[store.Withdrawal, Pend]] = []
     for withdrawal, decision in decisions:
@@ -170,6 +185,8 @@ def _apply(work: UnitOfWork, decisions: Iterable[tuple[store.Withdrawal, Reserve
                 accepted.append(withdrawal)
             case Pend():
                 waiting.append((withdrawal, decision))
+            case SetAside(old, new):
+                recovery_store.change_state(work.connection, withdrawal.payout_id, old=old, new=new)
     reserve(work, [*accepted, *(withdrawal for withdrawal, _ in waiting)])
     accept(work, accepted)
     pend(work, waiting)
@@ -183,7 +200,7 @@ def decide_withdrawals(
     known_sellers: Collection[password_store.SellerKey],
     cooling_off_seconds: int,
     vault: Vault,
-) -> dict[UUID, Reserve | Pend | Refused]:
+) -> dict[UUID, Decision]:
     """
     Decide locked withdrawals after their password check, at most one per seller.
 
@@ -201,8 +218,9 @@ def decide_withdrawals(
     mismatched = find_mismatches(work.connection, vault, (withdrawal.destination for withdrawal in checked))
     with_refusals = {key for key, changed in changes.items() if changed.has_refusals}
     refused = find_refused(work.connection, vault, destinations & with_refusals)
+    doubts = recovery_store.find_doubts(work.connection, [withdrawal.payout_id for withdrawal in checked])
     used_by_shops = dict(spending.used_by_shops)
-    decisions: dict[UUID, Reserve | Pend | Refused] = {}
+    decisions: dict[UUID, Decision] = {}
     for withdrawal in withdrawals:
         key = balance_key(withdrawal)
         shop = (withdrawal.shop_id, withdrawal.currency)
@@ -211,7 +229,8 @@ def decide_withdrawals(
             known = withdrawal.seller in known_sellers
             decisions[withdrawal.payout_id] = UNKNOWN_DESTINATION if known else UNKNOWN_SELLER
             continue
-        decision = decide_withdrawal(
+        terms = conditions.get(key, Conditions())
+        by_balance = decide_withdrawal(
             password_ok=withdrawal.payout_id in authorised,
             amount_minor=withdrawal.amount_minor,
             available_minor=balances.get(key, 0),
@@ -219,12 +238,14 @@ def decide_withdrawals(
             cooling_until=changed.cooling_until(timedelta(seconds=cooling_off_seconds)),
             now=work.certain_now,
             freeze=frozen.get(withdrawal.seller),
-            conditions=conditions.get(key, Conditions()),
+            conditions=terms,
             is_unverified=withdrawal.seller in unverified,
             mismatched_verdict=mismatched.get(withdrawal.destination),
             is_account_refused=withdrawal.destination in refused,
             is_new_after_reset=changed.is_new_after_reset,
         )
+        left_minor = terms.withdrawable(balances.get(key, 0)) - withdrawal.amount_minor
+        decision = apply_doubt(by_balance, doubts.get(withdrawal.payout_id, Doubt()), left_minor=left_minor)
         if shop in spending.of_shops and _counts_towards_limits(decision):
             used = used_by_shops.get(shop, Usage())
             used_by_shops[shop] = used.with_one_more(withdrawal.amount_minor)
@@ -232,7 +253,7 @@ def decide_withdrawals(
     return decisions
 
 
-def _counts_towards_limits(decision: Reserve | Pend | Refused) -> bool:
+def _counts_towards_limits(decision: Decision) -> bool:
     """A withdrawal in manual review counts only once it is approved."""
     return isinstance(decision, Reserve) or (isinstance(decision, Pend) and not decision.review_cause)
 

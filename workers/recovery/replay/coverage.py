@@ -3,9 +3,9 @@
 from sqlalchemy import Connection
 
 from infra.postgres.states import LossState
+from workers.ordering.recovery_store import is_unchecked
 from workers.ordering.replay_store import is_replay_open
 from workers.recovery.data_loss_store import Loss, find_losses, find_open_loss, mark_replayed
-from workers.recovery.high_water_store import is_unchecked
 from workers.recovery.replay import store
 from workers.recovery.replay.extent import MARGIN
 from workers.recovery.replay.store import Replay

@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
-from datetime import timedelta
 from functools import partial
 from uuid import UUID
 
@@ -34,6 +33,7 @@ from schemas.handling import ReplayKind
 from workers.messages import ReleaseHold
 from workers.ordering.replay_store import is_replay_open
 from workers.payout.earlier_events import wake_earlier_withdrawals
+from workers.recovery.decisions import WAIT_FOR_MONEY
 from workers.recovery.replay import store
 from workers.recovery.replay.coverage import end_loss, find_gap, request_automatically
 from workers.recovery.replay.extent import Extent, leave_out_known
@@ -56,8 +56,6 @@ _AGAIN_SECONDS = 1.0
 # Few enough for the broker to confirm within the publish timeout.
 _PUBLISH_AT_ONCE = 250
 _RELEASE_SECONDS = 30.0
-# A withdrawal of money that is held again waits for the release if the release is due within this time.
-_NEAR = timedelta(minutes=2)
 
 _Replay = Callable[[Sequence[RetainedMessage]], Progress]
 
@@ -100,6 +98,7 @@ class _Replaying:
         self._depth = QueueDepth(broker_url)
         self._put_off: set[tuple[str, str]] = set()
         self._near_until = 0.0
+        self._stalled: set[tuple[str, str]] = set()
 
     def run(self) -> None:
         replay = self._replay
@@ -113,7 +112,7 @@ class _Replaying:
                 self._lease.write(lambda connection: store.begin_deferred(connection, replay.replay_id))
         if self._state() is ReplayState.DEFERRED:
             self._put_off.clear()
-            self._near_until = time.monotonic() + _NEAR.total_seconds()
+            self._near_until = time.monotonic() + WAIT_FOR_MONEY.total_seconds()
             self._go_through(
                 self._replay_deferred_stage, skips=lambda one: one.kind is not ReplayKind.WITHDRAWAL
             )
@@ -240,8 +239,20 @@ class _Replaying:
 
     def _replay_in_order(self, window: Sequence[RetainedMessage], *, coming: Sequence[UUID]) -> Progress:
         kind = window[0].kind
-        if kind not in {ReplayKind.DISPUTE_OR_REFUND, ReplayKind.WITHDRAWAL}:
+        with self._process.engine.connect() as connection:
+            waiting = store.find_set_aside_sellers(connection).keys() - self._stalled
+        if kind is ReplayKind.DEBIT_OR_SETTLEMENT:
+            # A chargeback does not name its sellers.
+            self._decide_set_aside(waiting, before=window[:1])
             return self._publish(window)
+        waiting &= set(_named(window, "seller_id"))
+        if kind in {ReplayKind.INFLOW, ReplayKind.FACT}:
+            # The others come first: one may be the credit that funds a withdrawal of these sellers.
+            later = [one for one in window if not waiting.isdisjoint(_named([one], "seller_id"))]
+            done = self._publish([one for one in window if one not in later])
+            self._decide_set_aside(waiting, before=later)
+            return done.plus(self._publish(later))
+        self._decide_set_aside(waiting, before=window)
         # The outcome depends on the holds released by that time, so release those first.
         self._advance(Progress(reached_at=latest(window, self._is_authentic)))
         if kind is ReplayKind.DISPUTE_OR_REFUND:
@@ -258,6 +269,22 @@ class _Replaying:
         self._put_off.update(set(sellers) - set(_sellers(covered)))
         # Withdrawals behind a deferred one are deferred too, to keep each seller's order of arrival.
         return self._publish([one for one in covered if self._put_off.isdisjoint(_sellers([one]))])
+
+    def _decide_set_aside(self, sellers: set[tuple[str, str]], *, before: Sequence[RetainedMessage]) -> None:
+        """Give withdrawals that are set aside their turn before a later event, such as a password change."""
+
+        def find_moving(connection: Connection) -> set[tuple[str, str]]:
+            is_moving = store.find_set_aside_sellers(connection)
+            return {seller for seller in sellers if is_moving.get(seller)}
+
+        if not sellers:
+            return
+        self._advance(Progress(reached_at=latest(before, self._is_authentic)))
+        self._release(partial(store.find_due_holds, sellers=sorted(sellers)))
+        self._wait(lambda connection: not find_moving(connection), seconds=_RELEASE_SECONDS)
+        # A bank that does not answer delays the replay only once for each seller.
+        with self._process.engine.connect() as connection:
+            self._stalled |= find_moving(connection)
 
     def _replay_deferred_stage(self, stage: Sequence[RetainedMessage]) -> Progress:
         """Replay a stage of the second pass; withdrawals that nothing can cover take no window."""
@@ -280,7 +307,7 @@ class _Replaying:
         def nothing_comes(connection: Connection) -> bool:
             covered = store.find_covered(connection, withdrawals)
             missing = [withdrawal for withdrawal in withdrawals if withdrawal not in covered]
-            return not store.have_money_soon(connection, missing, within=_NEAR)
+            return not store.have_money_soon(connection, missing, within=WAIT_FOR_MONEY)
 
         withdrawals = _withdrawals(window)
         self._release_for(withdrawals)

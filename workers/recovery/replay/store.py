@@ -11,9 +11,9 @@ from sqlalchemy import Connection, Row, text
 
 from accounting.journal.postings import SellerCurrency
 from ledger.states import ReplayState
-from workers.escrow.holds.provider_fee_store import may_pay_own_fee_sql
-from workers.escrow.holds.release_conditions_store import is_releasable_sql
+from workers.escrow.holds.overdue_store import RELEASABLE
 from workers.escrow.interruptions.store import due_at_sql
+from workers.ordering.recovery_store import is_in_recovery_sql, is_refund_set_aside_sql, is_set_aside_sql
 from workers.ordering.replay_store import QUEUES_BEFORE_RELEASES, waits_for_replay
 from workers.payment.statement_entries.overdue_store import find_matchable_credits
 from workers.payout.withdrawals.terms_store import find_conditions
@@ -226,19 +226,43 @@ def give_up_replay(connection: Connection) -> int | None:
 def find_undecided_withdrawals(connection: Connection, *, since: datetime) -> dict[tuple[str, str], datetime]:
     """Return the sellers with an undecided withdrawal from before the restore point, and its latest time."""
     rows = connection.execute(
-        text("""
+        text(f"""
             SELECT shop_id, seller_id, max(requested_at) AS requested_at FROM (
-                SELECT shop_id, seller_id, requested_at FROM password_attempts
+                SELECT shop_id, seller_id, requested_at FROM password_attempts AS a
                 WHERE state IN ('waiting', 'counted') AND purpose = 'withdrawal' AND NOT is_replayed
+                  AND NOT {is_set_aside_sql("a.payout_id")}
                 UNION ALL
-                SELECT shop_id, seller_id, requested_at FROM withdrawals
+                SELECT shop_id, seller_id, requested_at FROM withdrawals AS w
                 WHERE state = 'checking' AND schedule_id IS NOT NULL AND NOT is_replayed
+                  AND NOT {is_set_aside_sql("w.payout_id")}
             ) AS undecided
             WHERE requested_at <= :since GROUP BY shop_id, seller_id
         """),
         {"since": since},
     )
     return {(row.shop_id, row.seller_id): row.requested_at for row in rows}
+
+
+def find_set_aside_sellers(connection: Connection) -> dict[tuple[str, str], bool]:
+    """
+    Return the sellers with a withdrawal that was set aside and need not wait for the replay's end.
+
+    The value is whether the payout worker is about to move it on.
+    """
+    rows = connection.execute(
+        text(f"""
+            SELECT shop_id, seller_id,
+                   bool_or(w.recovery_state <> 'paid' OR w.amount_minor <= b.available_minor) AS is_moving
+            FROM withdrawals AS w LEFT JOIN available_balances AS b USING (shop_id, seller_id, currency)
+            WHERE {is_in_recovery_sql("w")} AND w.recovery_state <> 'unpaid' AND NOT EXISTS (
+                SELECT FROM password_attempts AS a, replays AS r
+                WHERE (a.shop_id, a.seller_id, a.payout_id) = (w.shop_id, w.seller_id, w.payout_id)
+                  AND a.state = 'waiting' AND NOT a.is_replayed
+                  AND r.state <> 'finished' AND r.since < a.requested_at)
+            GROUP BY shop_id, seller_id
+        """)
+    )
+    return {(row.shop_id, row.seller_id): bool(row.is_moving) for row in rows}
 
 
 # Inbox rows written by earlier releases have a source without the scope.
@@ -249,21 +273,26 @@ def find_not_taken_in(connection: Connection, keys: Sequence[tuple[str, str]]) -
     """
     Return events, by source and id, that have not arrived or still await their password check or decision.
 
-    A lost withdrawal that its shop resent first is not awaited, because it waits for the replay.
+    A lost withdrawal that its shop resent first is not awaited, because it waits for the replay. Nor is a
+    request that is set aside.
     """
     return {
         (row.source, row.id)
         for row in connection.execute(
             text(f"""
                 SELECT * FROM unnest(CAST(:sources AS text[]), CAST(:ids AS text[])) AS g (source, id)
-                WHERE NOT EXISTS (SELECT FROM inbox AS i WHERE {_IS_THAT})
+                WHERE NOT EXISTS (SELECT FROM inbox AS i WHERE {_IS_THAT}) AND NOT EXISTS (
+                       SELECT FROM pending_events AS e
+                       WHERE (e.source, e.event_id) = (g.source, g.id) AND {is_refund_set_aside_sql("e")})
                    OR EXISTS (
                        SELECT FROM password_attempts AS a
                        WHERE '/shops/' || a.shop_id = split_part(g.source, '#', 1) AND a.event_id = g.id
-                         AND a.state IN ('waiting', 'counted') AND NOT {waits_for_replay("a")})
+                         AND a.state IN ('waiting', 'counted') AND NOT {waits_for_replay("a")}
+                         AND NOT {is_set_aside_sql("a.payout_id")})
                    OR (g.source, g.id) IN (
-                       SELECT '/shops/' || shop_id || '#sellers', event_id FROM withdrawals
-                       WHERE state = 'checking' AND schedule_id IS NOT NULL AND is_replayed)
+                       SELECT '/shops/' || shop_id || '#sellers', event_id FROM withdrawals AS w
+                       WHERE state = 'checking' AND schedule_id IS NOT NULL AND is_replayed
+                         AND NOT {is_set_aside_sql("w.payout_id")})
             """),
             {"sources": [source for source, _ in keys], "ids": [id_ for _, id_ in keys]},
         )
@@ -310,13 +339,6 @@ def _replay(row: Row[tuple[object, ...]]) -> Replay:
     return Replay(**values | {"state": ReplayState(row.state)})
 
 
-# A hold that waits for its shop's exposure limit is not released on request, so a replay does not await it.
-_RELEASABLE = f"""
-    JOIN payments AS p ON p.payment_id = h.payment_id
-    JOIN shops AS s ON s.shop_id = h.shop_id
-    WHERE h.state = 'held' AND ({is_releasable_sql("h", "p", "s")} OR {may_pay_own_fee_sql("h", "p")})
-"""
-
 _GIVEN = """
     unnest(CAST(:shops AS text[]), CAST(:sellers AS text[]), CAST(:currencies AS text[]),
            CAST(:amounts AS numeric[]), CAST(:times AS timestamptz[]))
@@ -340,7 +362,7 @@ def find_due_holds(
         row.hold_id
         for row in connection.execute(
             text(f"""
-                SELECT h.hold_id FROM holds AS h {_RELEASABLE}
+                SELECT h.hold_id FROM holds AS h {RELEASABLE}
                   AND h.release_at <= (
                       SELECT least(min(reached_at), clock_timestamp()) FROM replays
                       WHERE state IN ('asked', 'in_order'))
@@ -392,7 +414,7 @@ def have_money_soon(
                     SELECT FROM {_GIVEN}
                     LEFT JOIN available_balances AS b USING (shop_id, seller_id, currency)
                     WHERE g.amount <= coalesce(b.available_minor, 0) + (
-                        SELECT sum(h.amount_minor - h.refunded_minor) FROM holds AS h {_RELEASABLE}
+                        SELECT sum(h.amount_minor - h.refunded_minor) FROM holds AS h {RELEASABLE}
                           AND h.release_at <= statement_timestamp() + :within
                           AND (h.shop_id, h.seller_id, h.currency) = (g.shop_id, g.seller_id, g.currency))
                 ) OR EXISTS (

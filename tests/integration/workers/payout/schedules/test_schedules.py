@@ -23,7 +23,7 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     set_limits,
     withdrawal_answers,
 )
-from tests.workflow_support.banks import SETTLED, ScriptedBank
+from tests.workflow_support.banks import SETTLED, ScriptedBank, UnreliableBank
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     PASSWORD,
@@ -46,6 +46,7 @@ from workers.payout.sellers.commands import freeze_seller
 from workers.payout.withdrawals.commands import RejectWithdrawal
 from workers.query.withdrawal_history import trace_withdrawal
 from workers.recovery.replay.store import ask_for_replay, find_not_taken_in, give_up_replay
+from workers.recovery.undecided_withdrawals import review_undecided
 from workers.relay.reconciler import sweep
 from workers.shops.terms.commands import AddShop
 
@@ -356,6 +357,8 @@ def test_a_replay_keeps_that_order_while_a_new_refund_waits_for_it(
         harness.book_withdrawals(replace(second, is_replayed=True))
         harness.commands.reverse()
         harness.run()
+        harness.fire_timers()
+        review_undecided(harness.engine, UnreliableBank())
         harness.fire_timers()
         assert money(harness, platform, seller) == ((0, 10_000) if run_is_first else (6_000, 4_000))
         assert withdrawal_answers(harness.emitted) == [

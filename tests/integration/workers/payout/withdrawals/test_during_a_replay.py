@@ -9,6 +9,7 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     money,
     withdrawal_answers,
 )
+from tests.workflow_support.banks import UnreliableBank
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
 from workers.recovery.replay.store import (
     ask_for_replay,
@@ -17,6 +18,7 @@ from workers.recovery.replay.store import (
     give_up_replay,
 )
 from workers.recovery.replay.windows import RequestedWithdrawal
+from workers.recovery.undecided_withdrawals import review_undecided
 from workers.relay.reconciler import sweep
 
 
@@ -63,6 +65,10 @@ def test_a_withdrawal_from_before_the_loss_keeps_its_place(harness, platform, se
     begin_replay(harness)
     harness.seller_withdraws(replace(platform.withdraws(seller, 6_000), is_replayed=True))
     assert money(harness, platform, seller) == (3_000, 7_000)
+    review_undecided(harness.engine, UnreliableBank())
+    assert withdrawal_answers(harness.fire_timers("check_password")) == [
+        ("withdrawal.rejected", "insufficient_funds")
+    ]
 
 
 def test_the_replay_does_not_wait_for_a_lost_withdrawal_that_the_shop_resent_first(harness, platform, seller):
