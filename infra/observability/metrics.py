@@ -127,6 +127,12 @@ QUEUE_LOOK_REFUSED = Gauge(
     " Normal: 0.",
     ["queue"],
 )
+RELAY_LOOP_STALLED = Gauge(
+    "holdfast_relay_loop_stalled",
+    "1 while the last round of one of the relay's loops has failed, or its round has lasted for 5 minutes."
+    " Normal: 0.",
+    ["loop"],
+)
 STALE_DISPUTES = Gauge(
     "holdfast_stale_disputes",
     "Disputes open for longer than HOLDFAST_DISPUTE_ALARM_SECONDS. Normal: 0.",

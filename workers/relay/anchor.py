@@ -38,22 +38,22 @@ def extend_chain(process: WorkerProcess) -> bool:
     return max(chained) >= POSTINGS_AT_ONCE
 
 
-def sign_and_export_head(process: WorkerProcess) -> None:
+def sign_and_export_head(process: WorkerProcess) -> bool:
     """
     Sign the newest link, if it is time, and write signed heads to the export folder, if there is one.
 
     If an exported link is missing from the database, log that and sign nothing more: the database was
-    rewritten or restored to an earlier point.
+    rewritten or restored to an earlier point. Return False then, or if the export is damaged.
     """
     folder = process.settings.chain_export_folder
     if folder is not None and not _export_heads(process):
-        return
+        return False
     with process.engine.begin() as connection:
         pause = timedelta(seconds=process.settings.chain_head_seconds)
         head = find_unsigned_head(connection, older_than=pause)
         keys = find_own_keys(connection, process.vault, KeyUse.SIGN) if head is not None else []
         if head is None or not keys:
-            return
+            return True
         now = read_now(connection).astimezone(UTC)
         signed = sign_head(keys[0], head, now)
         write_signed_head(connection, signed)
@@ -64,8 +64,7 @@ def sign_and_export_head(process: WorkerProcess) -> None:
         total_postings=head.total_postings,
         kid=signed.kid,
     )
-    if folder is not None:
-        _export_heads(process)
+    return folder is None or _export_heads(process)
 
 
 def _export_heads(process: WorkerProcess) -> bool:

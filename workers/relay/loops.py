@@ -1,5 +1,6 @@
 """The relay's periodic jobs: outbox publishing, rollup, hash chain, overdue scan and cleanup."""
 
+import math
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -26,6 +27,7 @@ from infra.messaging.outbox import (
 from infra.messaging.outbox_publisher import Published
 from infra.messaging.queue_progress import delete_old_reports, find_processed_until
 from infra.messaging.recorded_messages import delete_discarded
+from infra.observability.metrics import RELAY_LOOP_STALLED
 from infra.postgres.polling import poll
 from infra.rabbitmq.availability import Availability
 from infra.rabbitmq.kept_inbound import kept_inbound
@@ -44,6 +46,7 @@ from workers.relay.lost_events import resend_lost_events
 from workers.relay.reconciler import RECONCILED_QUEUES, ask_for_returns, report_manual_reviews, sweep
 from workers.relay.sealed_messages import SealedBodies
 from workers.relay.store import has_leftovers
+from workers.runtime.errors import RoundFailed
 from workers.runtime.failures import describe_failure, is_unavailable
 from workers.runtime.process import WorkerProcess
 from workers.runtime.trace_store import delete_old_traces
@@ -56,6 +59,7 @@ _ROWS_OF_A_SHOP_AT_ONCE = 100
 _BYTES_AT_ONCE = 1024 * 1024
 _LONGEST_OUTBOX_PAUSE_SECONDS = 2.0
 _AFTER_ERROR_SECONDS = 1.0
+_STALLED_SECONDS = 300.0
 # Rollup interval. A longer one writes busy subtotals less often; newer postings are read directly.
 _SEAL_SECONDS = 10.0
 _CHAIN_SECONDS = 10.0
@@ -179,7 +183,8 @@ def chain(process: WorkerProcess) -> bool:
     while has_more := extend_chain(process):
         if time.monotonic() >= sign_at or process.broker.stopping.is_set():
             break
-    sign_and_export_head(process)
+    if not sign_and_export_head(process):
+        raise RoundFailed
     return has_more
 
 
@@ -290,11 +295,19 @@ def repeat(
     they notice an outage even when no messages arrive; the metric and its alert rely on that.
     """
     failing_since: float | None = None
+    # A round of `replay` lasts for the whole replay, whose progress has its own alert.
+    patience_seconds = math.inf if name == "replay" else _STALLED_SECONDS
+    stalled_from = time.monotonic() + patience_seconds
+    RELAY_LOOP_STALLED.labels(name).set_function(lambda: time.monotonic() >= stalled_from)
     with ExitStack() as waiting:
         while not stopping.is_set():
             try:
                 more = act()
+                stalled_from = time.monotonic() + pause_seconds + patience_seconds
+            except RoundFailed:
+                more, stalled_from = False, -math.inf
             except Exception as error:
+                stalled_from = -math.inf
                 if failing_since is None:
                     failing_since = time.monotonic()
                     unavailable = isinstance(error, SQLAlchemyError | OSError)

@@ -7,6 +7,10 @@ class LostRace(Exception):
     """Another transaction took the same key between two statements; the message is tried again."""
 
 
+class RoundFailed(Exception):
+    """A periodic job could not do its work, and has logged why. It runs again after its usual pause."""
+
+
 class CannotImport(CommandFailed):
     """A payout or refund lost in a restore cannot be imported; the message says why. Roll back."""
 

@@ -136,5 +136,6 @@ def test_a_round_reads_little_of_a_long_export_and_later_rounds_find_old_damage(
     with capture_logs() as logged:
         for _ in range(10):
             sign_and_export_head(relay)
+    assert not sign_and_export_head(relay), "the loop counts as stalled"
     assert [line["event"] for line in logged[-2:]] == ["chain_export_damaged"] * 2
     assert f"at byte {len(line) * 1_000} " in logged[-1]["problem"]

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -15,6 +16,7 @@ from infra.rabbitmq.topology import KEPT_FOR_A_DAY, KeptInbound
 from schemas.envelope import size_before_truncation
 from tests.integration.infra.rabbitmq.rabbitmq_support import send
 from workers.relay.stream_coverage import export_coverage
+from workers.runtime.errors import RoundFailed
 
 PATIENCE_SECONDS = 90.0
 
@@ -214,7 +216,8 @@ def test_a_header_with_a_timestamp_in_milliseconds_does_not_hide_the_offset(url:
 
 def coverage(url: str, kept: KeptInbound) -> list[float | None]:
     """Measure the stream as a relay does; return its exported age and shortfall."""
-    export_coverage(url, kept)
+    with suppress(RoundFailed):
+        export_coverage(url, kept)
     return [
         REGISTRY.get_sample_value(f"holdfast_replay_stream_{name}_seconds", {"stream": kept.queue.name})
         for name in ("age", "shortfall")
@@ -252,3 +255,5 @@ def test_a_stream_that_cannot_be_read_exports_no_age(url: str) -> None:
     with pika.BlockingConnection(pika.URLParameters(url)) as connection:
         connection.channel().queue_delete(KEPT_FOR_A_DAY.queue.name)
     assert coverage(url, KEPT_FOR_A_DAY) == [None, None]
+    with pytest.raises(RoundFailed):
+        export_coverage(url, KEPT_FOR_A_DAY)

@@ -4,10 +4,12 @@ import threading
 from unittest.mock import Mock
 
 import pytest
+from prometheus_client import REGISTRY
 from sqlalchemy.exc import OperationalError
 
 from infra.rabbitmq.availability import Availability
 from workers.relay import loops
+from workers.runtime.errors import RoundFailed
 
 
 @pytest.fixture(autouse=True)
@@ -62,3 +64,28 @@ def test_a_backlog_of_the_chain_delays_neither_a_head_nor_the_end(
     monkeypatch.setattr(loops, "sign_and_export_head", sign)
     assert loops.chain(process), "there is more"
     assert (extend.call_count, sign.call_count) == (1, 1)
+
+
+def stalled_in_each_round(name: str, outcomes: list[Exception | None]) -> list[float | None]:
+    stopping, seen = threading.Event(), []
+
+    def act() -> bool:
+        seen.append(REGISTRY.get_sample_value("holdfast_relay_loop_stalled", {"loop": name}))
+        if len(seen) > len(outcomes):
+            stopping.set()
+        elif outcome := outcomes[len(seen) - 1]:
+            raise outcome
+        return False
+
+    loops.repeat(name, act, 0.0, stopping, None)
+    return seen
+
+
+def test_a_loop_is_stalled_from_a_failure_until_its_next_success() -> None:
+    assert stalled_in_each_round("test", [ValueError(), None, RoundFailed(), None]) == [0, 1, 0, 1, 0]
+
+
+def test_a_long_round_is_a_stall_unless_it_is_a_replay(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(loops, "_STALLED_SECONDS", 0.0)
+    assert stalled_in_each_round("test", [None]) == [1, 1]
+    assert stalled_in_each_round("replay", [None, ValueError()]) == [0, 0, 1]

@@ -180,6 +180,20 @@ groups:
           summary: 'The overdue scan requeued {{ $value | humanize }} {{ $labels.what }} in 30 minutes, and has found some for over an hour'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-overdue-scan-finds-work'
 
+      # A relay that finds another one at work succeeds at once, so failures need not be continuous. An outage raises
+      # HoldfastDatabaseUnavailable instead.
+      - alert: HoldfastRelayLoopStalled
+        expr: |-
+          max by (loop) (
+            max_over_time(holdfast_relay_loop_stalled[2m])
+            unless on (instance) holdfast_database_available == 0
+          ) == 1
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The relay loop {{ $labels.loop }} has been failing or hanging for 15 minutes'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-relay-loop-is-stalled'
+
       # The relay's broker user lacks a permission. Stuck work goes undetected meanwhile.
       - alert: HoldfastSweepRefused
         expr: max by (queue) (holdfast_queue_look_refused) > 0

@@ -781,3 +781,44 @@ tests:
       - eval_time: 20m
         alertname: HoldfastCertificateExpires
         exp_alerts: []
+
+  - name: HoldfastRelayLoopStalled fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_relay_loop_stalled{instance="a",loop="sweep"}'
+        values: '1x8 0 1x12'
+      - series: 'holdfast_database_available{instance="a"}'
+        values: '1x22'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: HoldfastRelayLoopStalled
+        exp_alerts:
+          - exp_labels: {severity: critical, loop: sweep}
+            exp_annotations:
+              summary: 'The relay loop sweep has been failing or hanging for 15 minutes'
+              runbook_url: 'https://docs.example.com/runbook.html#a-relay-loop-is-stalled'
+
+  - name: HoldfastRelayLoopStalled stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_relay_loop_stalled{instance="a",loop="sweep"}'
+        values: '0x5 1x8 0x10'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: HoldfastRelayLoopStalled
+        exp_alerts: []
+
+  - name: HoldfastRelayLoopStalled stays quiet in an outage
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_relay_loop_stalled{instance="a",loop="sweep"}'
+        values: '1x22'
+      - series: 'holdfast_database_available{instance="a"}'
+        values: '0x22'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: HoldfastRelayLoopStalled
+        exp_alerts: []
