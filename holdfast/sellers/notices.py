@@ -10,7 +10,7 @@ from datetime import timedelta
 from enum import StrEnum
 from typing import Any, Final
 
-from sqlalchemy import Row, RowMapping
+from sqlalchemy import RowMapping
 from starlette.responses import Response
 
 from holdfast.gateway.responses import json_response
@@ -125,7 +125,7 @@ def show_notices(visit: Visit) -> Response:
     return json_response({"items": items})
 
 
-def _about_password(visit: Visit, enrolment: Row[Any] | None) -> Iterator[Notice]:
+def _about_password(visit: Visit, enrolment: store.Enrolment | None) -> Iterator[Notice]:
     if enrolment is None:
         yield Notice(Cause.NOT_ENROLLED, Step.ENROL)
         return
@@ -145,7 +145,7 @@ def _about_password(visit: Visit, enrolment: Row[Any] | None) -> Iterator[Notice
         yield from _about_lost_access(visit, enrolment, request)
 
 
-def _about_lost_access(visit: Visit, enrolment: Row[Any], request: Request | None) -> Iterator[Notice]:
+def _about_lost_access(visit: Visit, enrolment: store.Enrolment, request: Request | None) -> Iterator[Notice]:
     now = visit.now
     reset = Step.FORGOT if Gate.PROMISES.is_open(visit.connection) else Step.SHOP
     if request is not None and max(enrolment.password_changed_at, now - _REPORTED_FOR) < request.requested_at:

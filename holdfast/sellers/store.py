@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from sqlalchemy import Connection, Engine, Row, RowMapping, Select, and_, case, func, or_, select, text
+from sqlalchemy import Connection, Engine, RowMapping, Select, and_, case, func, or_, select, text
 
 from accounting.facts import is_open_hold_sql
 from infra.postgres.tables import destinations, holds, sellers, transfers, withdrawals
@@ -38,14 +38,22 @@ def find_reach(connection: Connection) -> object:
     return connection.execute(text("SELECT reach FROM bank_reach")).scalar_one_or_none()
 
 
-def find_enrolment(connection: Connection, link: LiveLink) -> Row[Any] | None:
+class Enrolment(NamedTuple):
+    enrolled_at: datetime
+    password_changed_at: datetime
+    password_reset_until: datetime | None
+    money_waited: bool
+    failed_attempts: int
+    locked_until: datetime | None
+    locked_by_failures: bool
+    erased_at: datetime | None
+
+
+def find_enrolment(connection: Connection, link: LiveLink) -> Enrolment | None:
     """Return the state of the seller's password; None if they have not enrolled."""
-    s = sellers.c
-    query: Select[Any] = select(
-        *(s.enrolled_at, s.password_changed_at, s.password_reset_until, s.money_waited),
-        *(s.failed_attempts, s.locked_until, s.locked_by_failures, s.erased_at),
-    )
-    return connection.execute(query.filter_by(shop_id=link.shop_id, seller_id=link.seller_id)).one_or_none()
+    query = select(*sellers.c[Enrolment._fields]).filter_by(shop_id=link.shop_id, seller_id=link.seller_id)
+    row = connection.execute(query).one_or_none()
+    return None if row is None else Enrolment(*row)
 
 
 def find_holds(connection: Connection, link: LiveLink, currency: str, after: str | None) -> Page[RowMapping]:
@@ -147,9 +155,14 @@ def find_last_paid_account(connection: Connection, link: LiveLink, currency: str
     return connection.scalar(query.order_by(w.reserved_at.desc()).limit(1))
 
 
-def find_announced_stops(connection: Connection, link: LiveLink) -> Row[Any]:
+class Stops(NamedTuple):
+    is_paused: bool
+    is_frozen: bool
+
+
+def find_announced_stops(connection: Connection, link: LiveLink) -> Stops:
     """Return `is_paused`, and `is_frozen` unless the freeze is silent."""
-    return connection.execute(
+    row = connection.execute(
         text("""
             SELECT EXISTS (SELECT FROM stopped_payouts WHERE shop_id IN ('*', :shop)) AS is_paused,
                    EXISTS (SELECT FROM seller_freezes WHERE (shop_id, seller_id) = (:shop, :seller)
@@ -157,13 +170,14 @@ def find_announced_stops(connection: Connection, link: LiveLink) -> Row[Any]:
         """),
         {"shop": link.shop_id, "seller": link.seller_id},
     ).one()
+    return Stops(**row._asdict())
 
 
 def find_share_ends(
     connection: Connection, link: LiveLink, currency: str, *, days: int, now: datetime
-) -> Row[Any]:
-    """Return when the `first` and the `last` of the recent releases stop counting towards the holdback."""
-    return connection.execute(
+) -> tuple[datetime | None, datetime | None]:
+    """Return when the first and the last of the recent releases stop counting towards the holdback."""
+    first, last = connection.execute(
         text("""
             SELECT min(booked_at + period) AS first, max(booked_at + period) AS last
             FROM make_interval(
@@ -181,3 +195,4 @@ def find_share_ends(
             "now": now,
         },
     ).one()
+    return first, last

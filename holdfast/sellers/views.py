@@ -12,7 +12,7 @@ from http import HTTPStatus
 from itertools import count, islice
 from typing import Any, Final
 
-from sqlalchemy import Connection, Row, RowMapping
+from sqlalchemy import Connection, RowMapping
 from starlette.responses import Response
 
 from accounting.journal.balances import read_seller_balances
@@ -142,7 +142,7 @@ def show_overview(visit: Visit) -> Response:
     )
 
 
-def _describe_password(visit: Visit, enrolment: Row[Any]) -> Document:
+def _describe_password(visit: Visit, enrolment: store.Enrolment) -> Document:
     now, request = visit.now, find_latest(visit.connection, visit.link.shop_id, visit.link.seller_id)
     for_good, failures = enrolment.locked_by_failures, enrolment.failed_attempts
     locked = is_locked(locked_until=enrolment.locked_until, locked_by_failures=for_good, now=now)
@@ -159,7 +159,7 @@ def _describe_password(visit: Visit, enrolment: Row[Any]) -> Document:
     }
 
 
-def _describe_accounts(visit: Visit, enrolment: Row[Any]) -> Iterator[Document]:
+def _describe_accounts(visit: Visit, enrolment: store.Enrolment) -> Iterator[Document]:
     for account in list_destinations(
         visit.connection, visit.link.shop_id, visit.link.seller_id, "closed_at", "is_by_operators"
     ):
@@ -212,12 +212,14 @@ def _describe_holdback(visit: Visit, currency: str, conditions: Conditions) -> D
     fixed: Document = {"fixed": terms.holdback_minor or 0}
     if terms.share is None or conditions.holdback_minor == terms.holdback_minor:
         return fixed
-    ends = store.find_share_ends(visit.connection, visit.link, currency, days=terms.share.days, now=visit.now)
+    first, last = store.find_share_ends(
+        visit.connection, visit.link, currency, days=terms.share.days, now=visit.now
+    )
     return fixed | {
         "bps": terms.share.bps,
         "days": terms.share.days,
-        "falls_at": ends.first,
-        "ends_at": ends.last,
+        "falls_at": first,
+        "ends_at": last,
     }
 
 

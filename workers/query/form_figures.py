@@ -1,10 +1,10 @@
 """Figures that the console shows beside a form, or uses to offer one."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from dataclasses import fields
-from typing import Any
+from typing import NamedTuple
 
-from sqlalchemy import BigInteger, Connection, Row, func, literal_column, select, text
+from sqlalchemy import BigInteger, Connection, func, literal_column, select, text
 
 from accounting.facts import left_of_hold_sql, left_of_refund_sql
 from accounting.reconciliation.settlement_store import awaits_bank_entry_sql
@@ -25,9 +25,15 @@ def sum_orders(connection: Connection, shop_id: ShopId, order_ids: Collection[st
     return {currency: int(total) for currency, total in connection.execute(query)} if order_ids else {}
 
 
-def find_disputed_holds(
-    connection: Connection, shop_id: ShopId, dispute_id: str
-) -> Sequence[Row[*tuple[Any, ...]]]:
+class DisputedHold(NamedTuple):
+    order_id: str
+    complaint: str
+    seller_id: str
+    currency: str
+    held_minor: int
+
+
+def find_disputed_holds(connection: Connection, shop_id: ShopId, dispute_id: str) -> list[DisputedHold]:
     """Return the holds that a dispute froze, with what each can still refund as `held_minor`."""
     held_minor = literal_column(left_of_hold_sql("holds"), BigInteger).label("held_minor")
     query = (
@@ -36,12 +42,16 @@ def find_disputed_holds(
         .join(holds, holds.c.hold_id == dispute_holds.c.hold_id)
         .where(disputes.c.shop_id == shop_id, disputes.c.dispute_id == dispute_id)
     )
-    return connection.execute(query.order_by(holds.c.seller_id)).all()
+    return [DisputedHold(**row._asdict()) for row in connection.execute(query.order_by(holds.c.seller_id))]
 
 
-def find_refund(
-    connection: Connection, shop_id: ShopId, origin: str, refund_id: str
-) -> Row[*tuple[Any, ...]] | None:
+class OpenRefund(NamedTuple):
+    order_id: str
+    currency: str | None
+    open_minor: int
+
+
+def find_refund(connection: Connection, shop_id: ShopId, origin: str, refund_id: str) -> OpenRefund | None:
     """Return a refund's order, currency and `open_minor`: the amount less what was charged back."""
     of = refunds.c
     query = select(
@@ -49,7 +59,8 @@ def find_refund(
         of.currency,
         literal_column(left_of_refund_sql("refunds"), BigInteger).label("open_minor"),
     )
-    return connection.execute(query.filter_by(shop_id=shop_id, origin=origin, refund_id=refund_id)).first()
+    row = connection.execute(query.filter_by(shop_id=shop_id, origin=origin, refund_id=refund_id)).first()
+    return None if row is None else OpenRefund(**row._asdict())
 
 
 def find_terms(connection: Connection, shop_id: ShopId) -> dict[str, object] | None:
@@ -59,7 +70,17 @@ def find_terms(connection: Connection, shop_id: ShopId) -> dict[str, object] | N
     return None if row is None else Terms(*row).reported()
 
 
-def find_waiting_settlements(connection: Connection, amounts_minor: Collection[int]) -> Sequence[Row[Any]]:
+class WaitingSettlement(NamedTuple):
+    provider: str
+    settlement_id: str
+    bank_id: str
+    net_minor: int
+    currency: str
+
+
+def find_waiting_settlements(
+    connection: Connection, amounts_minor: Collection[int]
+) -> list[WaitingSettlement]:
     """Return the settlements that lack only a bank entry, a credit or debit of one of these amounts."""
     query = f"""
         SELECT s.provider, s.settlement_id, s.bank_id, s.net_minor, s.currency
@@ -67,7 +88,8 @@ def find_waiting_settlements(connection: Connection, amounts_minor: Collection[i
         WHERE {awaits_bank_entry_sql("s", "v")} AND abs(s.net_minor) = ANY(CAST(:amounts AS bigint[]))
         ORDER BY s.received_at
     """
-    return connection.execute(text(query), {"amounts": [*amounts_minor]}).all()
+    rows = connection.execute(text(query), {"amounts": [*amounts_minor]})
+    return [WaitingSettlement(**row._asdict()) for row in rows]
 
 
 def find_account_currency(connection: Connection, bank_id: str, account: str) -> str | None:
