@@ -74,7 +74,7 @@ def find_holds(connection: Connection, link: LiveLink, currency: str, after: str
     ).where(
         *(h.shop_id == link.shop_id, h.seller_id == link.seller_id, h.currency == currency),
         # The predicate of `holds_of_seller_idx`.
-        text(is_open_hold_sql("h")),
+        text(is_open_hold_sql("holds")),
     )
     return read_page(connection, query, ("release_at", "hold_id"), after, size=_PAGE_SIZE)
 
