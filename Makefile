@@ -25,7 +25,7 @@ side_by_side = log=$$(mktemp); trap 'rm -f "$$log"' EXIT; status=0; \
 
 tests_of_dir = $(if $(DIR),$(wildcard tests/unit/$(DIR) tests/integration/$(DIR)))
 
-.PHONY: help demo demo-bank test test-system test-core audit-packages test-servers test-crashes test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-systemd test-compose test-upgrade test-cluster one quick model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract schema diagrams dependencies
+.PHONY: help demo demo-bank test test-system test-core audit-packages test-servers test-crashes test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-systemd test-compose test-upgrade test-cluster one quick model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract migration schema diagrams dependencies
 
 help: ## this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -198,6 +198,11 @@ contract: ## regenerate JSON Schemas, the AsyncAPI document, the reference pages
 	@$(bin)/python -m tools.settings_page
 	@$(bin)/python -m tools.metrics_page
 	@$(bin)/python -m tools.process_files
+
+migration: ## write the migration for edited views and functions: make migration NAME=new_stop
+	@$(set_up) runtime
+	@$(bin)/python -m tools.definitions $(NAME)
+	@$(bin)/python -m tools.schema_file
 
 schema: ## regenerate docs/schema.sql, after adding a migration
 	@$(set_up) runtime

@@ -4,6 +4,8 @@ import os
 import re
 import shutil
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from holdfast.sandbox.programs import find_database
@@ -44,7 +46,9 @@ def dump(database_url: str) -> str:
     return re.sub(r"\n{3,}", "\n\n", _NOISE.sub("", printed)).strip() + "\n"
 
 
-def main() -> None:
+@contextmanager
+def migrated_database() -> Iterator[str]:
+    """Yield the URL of a newly migrated database on a temporary server."""
     folder = CHECKOUT / ".local" / f"schema-{os.getpid()}"
     services = services_in(folder, broker=False)
     assert services.postgres is not None  # noqa: S101 - it was asked for
@@ -53,10 +57,15 @@ def main() -> None:
         services.postgres.create_database("holdfast")
         url = services.postgres.url("holdfast")
         migrate(url, schema=PUBLIC_SCHEMA)
-        FILE.write_text(HEADER + dump(url), encoding="utf-8")
+        yield url
     finally:
         services.discard()
         shutil.rmtree(folder, ignore_errors=True)
+
+
+def main() -> None:
+    with migrated_database() as url:
+        FILE.write_text(HEADER + dump(url), encoding="utf-8")
 
 
 if __name__ == "__main__":

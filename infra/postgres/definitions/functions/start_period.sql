@@ -1,0 +1,18 @@
+-- Trigger on `holds`: record the first delivery at the database's time. It moves `release_at` only if the
+-- period waits for a delivery, and only to an earlier time.
+CREATE OR REPLACE FUNCTION start_period() RETURNS trigger
+LANGUAGE plpgsql
+AS $$
+BEGIN
+    IF OLD.delivered_at IS NOT NULL OR NEW.delivered_at IS NULL THEN
+        RAISE EXCEPTION 'a hold is delivered once' USING ERRCODE = 'restrict_violation';
+    END IF;
+    NEW.delivered_at := greatest(pg_catalog.clock_timestamp(), OLD.held_at);
+    IF OLD.delivery_days IS NOT NULL THEN
+        NEW.release_at := least(
+            OLD.release_at,
+            NEW.delivered_at + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds));
+    END IF;
+    RETURN NEW;
+END
+$$;
