@@ -16,6 +16,7 @@ from typing import Final
 from sqlalchemy import Connection, text
 
 from accounting.audit.invariants.check import derived_id, has_prefix, prefix_of
+from accounting.facts import lacks_money_sql
 from accounting.reconciliation.store import (
     BOOKED_CASH,
     CASH_CAUSES,
@@ -148,19 +149,19 @@ _LATE: Final = f"""
 # Orders that may lack a credit at the end of the day: all others are covered in full. A line may be reported,
 # and matched, some days before or after the day on which the bank booked it. An order that has its credit now
 # had it then, unless one of its postings counts later or some of its money was returned.
-_ORDERS: Final = """
+_ORDERS: Final = f"""
     changed_orders AS MATERIALIZED (
         SELECT cause_id AS payment_id FROM late WHERE kind = 'payment_received'
         UNION SELECT payment_id FROM holds WHERE hold_id IN (SELECT cause_id FROM late)
         UNION SELECT payment_id FROM bank_credits WHERE credit_id IN (SELECT cause_id FROM late)
-        UNION SELECT unnest(freed_from || payment_id) FROM bank_credits WHERE freed_from <> '{}'
+        UNION SELECT unnest(freed_from || payment_id) FROM bank_credits WHERE freed_from <> '{{}}'
         UNION SELECT payment_id FROM bank_debits WHERE payment_id IS NOT NULL
         UNION SELECT payment_id FROM taken_parts
         UNION SELECT payment_id FROM refunds
     ),
     open_orders AS MATERIALIZED (
         SELECT payment_id FROM payments
-        WHERE currency = :currency AND state = 'received' AND (funded_at IS NULL OR missing_minor > 0)
+        WHERE currency = :currency AND state = 'received' AND {lacks_money_sql("payments")}
         UNION
         SELECT payment_id FROM payments JOIN changed_orders USING (payment_id)
         WHERE currency = :currency AND state = 'received'

@@ -2,9 +2,10 @@
 
 import json
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from datetime import datetime
+from typing import Any, Final, NamedTuple
 
-from sqlalchemy import Connection, Row, text
+from sqlalchemy import Connection, text
 
 # Workers of earlier releases would quarantine the event, or one with a kind of line that they do not know, so
 # it waits until none can run.
@@ -34,15 +35,22 @@ def insert_parts(connection: Connection, file: str, parts: Sequence[tuple[str, M
     ).rowcount
 
 
-def find_unpublished(connection: Connection, *, limit: int) -> Sequence[Row[Any]]:
+class UnpublishedPart(NamedTuple):
+    event_id: str
+    data: dict[str, Any]
+    read_at: datetime
+
+
+def find_unpublished(connection: Connection, *, limit: int) -> list[UnpublishedPart]:
     """Return the oldest parts that the broker has not confirmed."""
-    return connection.execute(
+    rows = connection.execute(
         text(f"""
             SELECT event_id, data, read_at FROM connector.settlement_parts
             WHERE published_at IS NULL AND {_IS_KNOWN} ORDER BY seq LIMIT :limit
         """),
         {"limit": limit},
-    ).all()
+    )
+    return [UnpublishedPart(**row._asdict()) for row in rows]
 
 
 def mark_published(connection: Connection, event_ids: Sequence[str]) -> None:

@@ -11,12 +11,12 @@ import hashlib
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Final
+from typing import Final, NamedTuple
 from uuid import UUID
 
 from msgspec import Struct
 from msgspec.json import Decoder, Encoder
-from sqlalchemy import Connection, Row, text
+from sqlalchemy import Connection, text
 
 from schemas.inbound import INBOUND
 
@@ -124,16 +124,23 @@ def has_sealed(types: Collection[str]) -> bool:
     return not SEALED_TYPES.isdisjoint(types)
 
 
-def lock_unverified(connection: Connection, *, after: UUID, limit: int) -> Sequence[Row[Any]]:
+class UnverifiedMessages(NamedTuple):
+    proof_id: UUID
+    received_at: datetime
+    messages: bytes
+
+
+def lock_unverified(connection: Connection, *, after: UUID, limit: int) -> list[UnverifiedMessages]:
     """Lock the next rows, by `proof_id`, whose encrypted payloads are still stored; skip locked ones."""
-    return connection.execute(
+    rows = connection.execute(
         text("""
             SELECT proof_id, received_at, messages FROM signed_messages
             WHERE is_sealed AND proven_at IS NULL AND proof_id > :after
             ORDER BY proof_id LIMIT :limit FOR UPDATE SKIP LOCKED
         """),
         {"limit": limit, "after": after},
-    ).all()
+    )
+    return [UnverifiedMessages(**row._asdict()) for row in rows]
 
 
 def drop_bodies(connection: Connection, proof_id: UUID, verified: Sequence[KeptMessage]) -> None:

@@ -3,10 +3,10 @@
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any
+from typing import NamedTuple
 from uuid import UUID
 
-from sqlalchemy import Connection, Row, select, text
+from sqlalchemy import Connection, select, text
 
 from accounting.facts import is_funded_sql, lacks_money_sql, owes_money_sql
 from accounting.journal.debts import fee_to_return_sql, left_to_claw_back_sql
@@ -389,10 +389,15 @@ def find_refund_contents(
     }
 
 
-def find_opening(connection: Connection, shop_id: ShopId, dispute_id: str) -> Row[Any, Any] | None:
-    """Return a dispute's `order_id` and `opened_at`."""
+class Opening(NamedTuple):
+    order_id: OrderId
+    opened_at: datetime
+
+
+def find_opening(connection: Connection, shop_id: ShopId, dispute_id: str) -> Opening | None:
     opening = select(disputes.c.order_id, disputes.c.opened_at)
-    return connection.execute(opening.filter_by(shop_id=shop_id, dispute_id=dispute_id)).one_or_none()
+    row = connection.execute(opening.filter_by(shop_id=shop_id, dispute_id=dispute_id)).one_or_none()
+    return None if row is None else Opening(**row._asdict())
 
 
 def is_resolved_as(connection: Connection, shop_id: ShopId, dispute_id: str, content_hash: bytes) -> bool:
@@ -411,9 +416,15 @@ def is_refunded_as(connection: Connection, shop_id: ShopId, refund_id: str, cont
     return connection.scalar(requested.where(refunds.c.state != "rejected")) is not None
 
 
+class RefundOutcome(NamedTuple):
+    state: str
+    reason: str | None
+    currency: str | None
+
+
 def find_refund_outcome(
     connection: Connection, refund_key: UUID, *, lock: bool = False
-) -> Row[Any, Any, Any] | None:
-    """Return a refund's `state`, the `reason` for a rejection, and its `currency`."""
+) -> RefundOutcome | None:
     outcome = select(refunds.c.state, refunds.c.reason, refunds.c.currency).filter_by(refund_key=refund_key)
-    return connection.execute(outcome.with_for_update() if lock else outcome).one_or_none()
+    row = connection.execute(outcome.with_for_update() if lock else outcome).one_or_none()
+    return None if row is None else RefundOutcome(**row._asdict())

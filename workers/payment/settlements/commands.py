@@ -2,10 +2,9 @@
 
 from collections.abc import Sequence
 from dataclasses import asdict, replace
-from typing import Annotated, Any, ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
 from pydantic import AfterValidator
-from sqlalchemy import Row
 
 from accounting.actions import fields
 from accounting.actions.command import Command
@@ -34,6 +33,7 @@ from workers.payment.settlements.decisions import (
 )
 from workers.payment.settlements.handlers import request_booking, resume_settlements
 from workers.payment.settlements.records import BankEntry, Settlement
+from workers.payment.settlements.review_store import LineInReview
 
 # Each line is an action that the approver is shown.
 _MAX_LINES_AT_ONCE: Final = 10_000
@@ -270,7 +270,7 @@ class ResolveLine(Command):
 
     def execute(self, context: Context) -> Result:
         connection, provider = context.connection, _require_provider(context, self.name)
-        lines: Sequence[Row[Any]] = ()
+        lines: Sequence[LineInReview] = ()
         settlement = review_store.find_matched(connection, self.name, self.settlement)
         if settlement is not None:
             store.lock_clearing(connection, provider.shop_id, settlement.currency)
@@ -292,11 +292,11 @@ class ResolveLine(Command):
         to = f"shop {provider.shop_id}" if self.to_shop else f"order {self.order}"
         return Result(details, f"{money(line.gross_minor, currency)} of {self.line} is assigned to {to}")
 
-    def _subject(self, line: Row[Any]) -> str:
+    def _subject(self, line: LineInReview) -> str:
         return f"{self.name}/{self.settlement}/{line.line_id}"
 
     def _assign_all(
-        self, context: Context, shop_id: ShopId, found: Sequence[Row[Any]], currency: str
+        self, context: Context, shop_id: ShopId, found: Sequence[LineInReview], currency: str
     ) -> Result:
         # A line that names an order is a buyer's or a seller's money until operators decide otherwise.
         lines = [line for line in found if line.order_id is None][:_MAX_LINES_AT_ONCE]
@@ -322,7 +322,7 @@ class ResolveLine(Command):
         )
 
     def _assign_to_order(
-        self, context: Context, provider: store.Provider, order_id: OrderId, line: Row[Any], currency: str
+        self, context: Context, provider: store.Provider, order_id: OrderId, line: LineInReview, currency: str
     ) -> LineKind:
         connection, kind = context.connection, self._kind_of(context, line)
         order = review_store.find_order(connection, provider, order_id, currency)
@@ -349,7 +349,7 @@ class ResolveLine(Command):
             f" Name another order, or {advice}"
         )
 
-    def _kind_of(self, context: Context, line: Row[Any]) -> LineKind:
+    def _kind_of(self, context: Context, line: LineInReview) -> LineKind:
         if line.kind != LineKind.OTHER:
             if self.kind not in {None, line.kind}:
                 raise CommandFailed(f"line {self.line} is a {line.kind}: --kind is for lines of kind other")

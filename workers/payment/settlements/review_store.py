@@ -1,11 +1,11 @@
 """SQL for operators' decisions on providers' settlements and their lines."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from datetime import datetime
-from typing import Any, Final
+from typing import Final, NamedTuple
 from uuid import UUID
 
-from sqlalchemy import Connection, Row, text, update
+from sqlalchemy import Connection, text, update
 
 from accounting.facts import credited_sql
 from infra.postgres.arrays import uuid_array
@@ -15,7 +15,7 @@ from schemas.provider_settled import LineKind
 from workers.payment.settlements.store import Provider
 
 _IN_REVIEW: Final = """
-    SELECT l.*, (
+    SELECT l.line_key, l.line_id, l.kind, l.gross_minor, l.order_reference, (
         SELECT order_id FROM payments AS p
         WHERE (p.provider, p.provider_reference) = (l.provider, l.order_reference) AND p.state = 'received'
     ) AS order_id
@@ -26,27 +26,49 @@ _IN_REVIEW: Final = """
 """
 
 
-def find_matched(connection: Connection, provider: str, settlement_id: str) -> Row[Any] | None:
+class MatchedSettlement(NamedTuple):
+    settlement_key: UUID
+    currency: str
+
+
+def find_matched(connection: Connection, provider: str, settlement_id: str) -> MatchedSettlement | None:
     """Return the key and currency of a settlement; None unless it is matched to its bank entry."""
-    return connection.execute(
+    row = connection.execute(
         text("""
             SELECT settlement_key, currency FROM settlements
             WHERE (provider, settlement_id) = (:provider, :settlement) AND counted_at IS NOT NULL
         """),
         {"provider": provider, "settlement": settlement_id},
     ).one_or_none()
+    return None if row is None else MatchedSettlement(**row._asdict())
 
 
-def find_in_review(connection: Connection, settlement_key: UUID, line_id: str | None) -> Sequence[Row[Any]]:
+class LineInReview(NamedTuple):
+    line_key: UUID
+    line_id: str
+    kind: str
+    gross_minor: int
+    order_reference: str | None
+    order_id: OrderId | None
+
+
+def find_in_review(connection: Connection, settlement_key: UUID, line_id: str | None) -> list[LineInReview]:
     """Return one or all of a settlement's undecided lines, each with the order that it names, if any."""
-    return connection.execute(text(_IN_REVIEW), {"settlement": settlement_key, "line": line_id}).all()
+    rows = connection.execute(text(_IN_REVIEW), {"settlement": settlement_key, "line": line_id})
+    return [LineInReview(**row._asdict()) for row in rows]
+
+
+class OrderAmounts(NamedTuple):
+    provider_reference: str
+    amount_minor: int
+    credited_minor: int
 
 
 def find_order(
     connection: Connection, provider: Provider, order_id: OrderId, currency: str
-) -> Row[Any] | None:
+) -> OrderAmounts | None:
     """Return the reference and amounts of an accepted order of this provider and currency."""
-    return connection.execute(
+    row = connection.execute(
         text(f"""
             SELECT provider_reference, amount_minor,
                    {credited_sql("payments")} AS credited_minor
@@ -56,6 +78,7 @@ def find_order(
         """),
         {"shop": provider.shop_id, "order": order_id, "provider": provider.provider, "currency": currency},
     ).one_or_none()
+    return None if row is None else OrderAmounts(**row._asdict())
 
 
 def assign_to_order(connection: Connection, line_key: UUID, order_reference: str, kind: LineKind) -> None:

@@ -8,14 +8,15 @@ like any entry, but the bank knows only the whole, so parts count in no statemen
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Final
+from typing import Final
 from uuid import UUID
 
-from sqlalchemy import Connection, Row, select, text
+from sqlalchemy import Connection, select, text
 
 from infra.postgres.tables import bank_credits, bank_debits
 from ledger.ids import derive_id
 from workers.payment.statement_entries import store
+from workers.payment.statement_entries.suspense_store import StoredCredit
 
 # With its suffix, a part's name stays within the 64 characters of an entry's id.
 _NAME_CHARACTERS: Final = 48
@@ -74,10 +75,11 @@ def split_entry(
     return [parts[part_id] for part_id in ids]
 
 
-def find_parts(connection: Connection, bank_id: str, statement_line: str) -> Sequence[Row[Any]]:
+def find_parts(connection: Connection, bank_id: str, statement_line: str) -> list[StoredCredit]:
     """Return the parts of a credit."""
-    query = select(bank_credits).filter_by(bank_id=bank_id, part_of=statement_line)
-    return connection.execute(query.order_by(bank_credits.c.statement_line)).all()
+    query = select(*bank_credits.c[StoredCredit._fields]).filter_by(bank_id=bank_id, part_of=statement_line)
+    rows = connection.execute(query.order_by(bank_credits.c.statement_line))
+    return [StoredCredit(**row._asdict()) for row in rows]
 
 
 def find_reversed_line(connection: Connection, bank_id: str, debit_line: str) -> str | None:

@@ -1,8 +1,8 @@
 """Operator action: match a credit in suspense to the transfer that it returns."""
 
-from typing import Annotated, Any
+from typing import Annotated
 
-from sqlalchemy import Connection, Row
+from sqlalchemy import Connection
 
 from accounting.actions import fields
 from accounting.actions.command import Command
@@ -18,7 +18,8 @@ from infra.rabbitmq.topology import PAYOUT_BANK
 from schemas.bank_line import CreditKind
 from workers.messages import BookLines
 from workers.payment.settlements.store import find_paying_provider
-from workers.payment.statement_entries import return_store
+from workers.payment.statement_entries import suspense_store
+from workers.payment.statement_entries.suspense_store import StoredCredit
 from workers.payout.transfers import bank_report_store
 from workers.payout.transfers.decisions import Instruction, ReportedLine, matches_instruction
 
@@ -45,7 +46,7 @@ class MatchReturn(Command):
 
     def execute(self, context: Context) -> Result:
         context.require_finalized(Gate.PROMISES, "may not book returns from statement entries")
-        credit = return_store.lock_credit(context.connection, self.bank, self.line)
+        credit = suspense_store.lock_credits(context.connection, self.bank, [self.line]).get(self.line)
         if credit is None:
             raise CommandFailed(f"bank {self.bank} has no credit {self.line}")
         details = {"credit_id": credit.credit_id, "end_to_end_id": self.transfer}
@@ -56,7 +57,7 @@ class MatchReturn(Command):
         )
         if not again:
             sent = self._require_fitting(context.connection, credit)
-            return_store.mark_as_return(context.connection, credit.credit_id, self.transfer)
+            suspense_store.mark_as_return(context.connection, credit.credit_id, self.transfer)
             context.work.command(PAYOUT_BANK, BookLines(line_ids=(credit.credit_id,)))
             shortfall = {"short": sent.amount_minor - credit.amount_minor}
             context.record("return_matched", f"{self.bank}/{self.line}", details | shortfall)
@@ -64,7 +65,7 @@ class MatchReturn(Command):
         text = f"{amount} of {self.line} is {'already ' * again}matched as the return of {self.transfer}"
         return Result(details | {"again": again}, text)
 
-    def _require_fitting(self, connection: Connection, credit: Row[Any]) -> Instruction:
+    def _require_fitting(self, connection: Connection, credit: StoredCredit) -> Instruction:
         if credit.payment_id or credit.booked_as or credit.taken_back_at:
             raise CommandFailed(f"{self.line} is not in suspense")
         if credit.part_of or credit.match_id or credit.taken_minor:

@@ -2,10 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
 from uuid import UUID
-
-from sqlalchemy import Row
 
 from accounting.actions.errors import CommandFailed
 from accounting.amounts import money
@@ -21,6 +18,7 @@ from workers.payment.settlements.store import find_paying_provider
 from workers.payment.statement_entries import part_store, store, suspense_store
 from workers.payment.statement_entries.part_store import Part
 from workers.payment.statement_entries.suspense import assign_part
+from workers.payment.statement_entries.suspense_store import StoredCredit
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,7 +117,7 @@ def repay_debt(
     return Repaid(credit.credit_id, part, credit.currency, left_minor, rest)
 
 
-def _lock_credit(work: UnitOfWork, bank_id: str, statement_line: str, shop_id: ShopId) -> Row[Any]:
+def _lock_credit(work: UnitOfWork, bank_id: str, statement_line: str, shop_id: ShopId) -> StoredCredit:
     credit = suspense_store.lock_credits(work.connection, bank_id, [statement_line]).get(statement_line)
     if credit is None:
         raise CommandFailed(f"bank {bank_id} has reported no credit {statement_line}")
@@ -131,7 +129,7 @@ def _lock_credit(work: UnitOfWork, bank_id: str, statement_line: str, shop_id: S
     return credit
 
 
-def _require_in_suspense(work: UnitOfWork, credit: Row[Any]) -> None:
+def _require_in_suspense(work: UnitOfWork, credit: StoredCredit) -> None:
     line = credit.statement_line
     if credit.payment_id is not None:
         raise CommandFailed(f"credit {line} is already matched to an order")
@@ -149,7 +147,9 @@ def _require_in_suspense(work: UnitOfWork, credit: Row[Any]) -> None:
         )
 
 
-def _split(work: UnitOfWork, credit: Row[Any], amounts_minor: list[int]) -> tuple[list[Part], Part | None]:
+def _split(
+    work: UnitOfWork, credit: StoredCredit, amounts_minor: list[int]
+) -> tuple[list[Part], Part | None]:
     """Split a credit in suspense into parts of these amounts; return the parts and any remainder."""
     if credit.part_of is not None:
         raise CommandFailed(f"{credit.statement_line} is a part of a credit, and cannot be split again")
@@ -169,9 +169,9 @@ def _split(work: UnitOfWork, credit: Row[Any], amounts_minor: list[int]) -> tupl
     return parts[: len(amounts_minor)], parts[-1] if rest_minor else None
 
 
-def _house_posting(kind: PostingKind, cause_id: UUID, credit: Row[Any], amount_minor: int) -> Posting:
+def _house_posting(kind: PostingKind, cause_id: UUID, credit: StoredCredit, amount_minor: int) -> Posting:
     return Posting(kind, cause_id, HOUSE, NO_SELLER, credit.currency, amount_minor, credit.cash_account)
 
 
-def _as_part(credit: Row[Any]) -> Part:
+def _as_part(credit: StoredCredit) -> Part:
     return Part(credit.credit_id, credit.statement_line, credit.amount_minor)

@@ -3,10 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import Any
 from uuid import UUID
-
-from sqlalchemy import Row
 
 from accounting.actions.errors import CommandFailed
 from accounting.amounts import money
@@ -40,6 +37,7 @@ from workers.payment.statement_entries.matching import (
     lock_payable_fees,
     unblock_orders,
 )
+from workers.payment.statement_entries.suspense_store import StoredCredit, StoredPayment
 from workers.payout.refunds import store as refund_store
 
 
@@ -63,7 +61,7 @@ class Assigned:
 
 def lock_assignment(
     work: UnitOfWork, *, bank_id: str, statement_line: str, shop_id: ShopId, order_id: OrderId
-) -> tuple[Row[Any], Row[Any]]:
+) -> tuple[StoredCredit, StoredPayment]:
     """
     Lock a credit and then an order's payment, check that they can be or already are matched, and return both.
 
@@ -180,10 +178,10 @@ def combine_credits(
 
 def _lock_both(
     work: UnitOfWork, bank_id: str, statement_line: str, shop_id: ShopId, order_id: OrderId
-) -> tuple[Row[Any], Row[Any]]:
+) -> tuple[StoredCredit, StoredPayment]:
     """Lock a credit, then the order to confirm; the credit must not belong to another shop."""
     credit = suspense_store.lock_credits(work.connection, bank_id, [statement_line]).get(statement_line)
-    payment = suspense_store.lock_payment(work.connection, shop_id, order_id)
+    payment = suspense_store.lock_payments(work.connection, shop_id, [order_id]).get(order_id)
     if credit is None:
         raise CommandFailed(f"bank {bank_id} has reported no credit {statement_line}")
     if payment is None or payment.state != PaymentState.RECEIVED:
@@ -204,7 +202,9 @@ def _lock_both(
     return credit, payment
 
 
-def _require_unmatched(credit: Row[Any], payment: Row[Any], statement_line: str, order_id: OrderId) -> None:
+def _require_unmatched(
+    credit: StoredCredit, payment: StoredPayment, statement_line: str, order_id: OrderId
+) -> None:
     if credit.payment_id is not None:
         raise CommandFailed(f"credit {statement_line} is already matched to another order")
     if credit.taken_minor:
@@ -215,14 +215,14 @@ def _require_unmatched(credit: Row[Any], payment: Row[Any], statement_line: str,
         raise CommandFailed(f"order {order_id} is already confirmed by another credit")
 
 
-def _two_amounts(credit: Row[Any], payment: Row[Any]) -> str:
+def _two_amounts(credit: StoredCredit, payment: StoredPayment) -> str:
     return (
         f"the credit is {money(credit.amount_minor, credit.currency)}, the order"
         f" {money(payment.amount_minor, payment.currency)}"
     )
 
 
-def _cover_shortage(work: UnitOfWork, payment: Row[Any], short_minor: int) -> int:
+def _cover_shortage(work: UnitOfWork, payment: StoredPayment, short_minor: int) -> int:
     """Return the part of a shortage that unsent refunds offset; refuse it if fees cannot cover the rest."""
     netted = suspense_store.find_netted(work.connection, payment.payment_id, short_minor, now=work.now)
     if short_minor > netted:
@@ -238,7 +238,11 @@ def _cover_shortage(work: UnitOfWork, payment: Row[Any], short_minor: int) -> in
 
 
 def _confirm(
-    work: UnitOfWork, credit: Row[Any], payment: Row[Any], short_minor: int, others: Sequence[Row[Any]] = ()
+    work: UnitOfWork,
+    credit: StoredCredit,
+    payment: StoredPayment,
+    short_minor: int,
+    others: Sequence[StoredCredit] = (),
 ) -> None:
     """Confirm an order. A negative `short_minor` is a surplus, which is recorded on `credit`."""
     suspense_store.mark_assigned(work.connection, payment.payment_id, credit, others)
@@ -252,7 +256,7 @@ def _confirm(
     )
 
 
-def _assigned(credit: Row[Any], short_minor: int, netted_minor: int = 0) -> Assigned:
+def _assigned(credit: StoredCredit, short_minor: int, netted_minor: int = 0) -> Assigned:
     return Assigned(
         credit.credit_id,
         credit.amount_minor,
@@ -263,7 +267,7 @@ def _assigned(credit: Row[Any], short_minor: int, netted_minor: int = 0) -> Assi
     )
 
 
-def _open_credit(credit: Row[Any]) -> OpenCredit:
+def _open_credit(credit: StoredCredit) -> OpenCredit:
     return OpenCredit(
         credit.credit_id,
         comparable(credit.bank_reference),
@@ -274,7 +278,7 @@ def _open_credit(credit: Row[Any]) -> OpenCredit:
     )
 
 
-def _unfunded_payment(payment: Row[Any]) -> UnfundedPayment:
+def _unfunded_payment(payment: StoredPayment) -> UnfundedPayment:
     return UnfundedPayment(
         payment.payment_id,
         payment.shop_id,
@@ -439,7 +443,7 @@ def undo_match(work: UnitOfWork, *, bank_id: str, statement_line: str) -> Undone
     return Undone(order.shop_id, order.order_id, ids, amount_minor, order.currency)
 
 
-def _free(work: UnitOfWork, credit: Row[Any], order: Credited) -> UUID:
+def _free(work: UnitOfWork, credit: StoredCredit, order: Credited) -> UUID:
     """Put a credit back into suspense; return the new cause id for its postings."""
     freed = match_undone_id(credit.credit_id, len(credit.freed_from))
     work.post(

@@ -2,19 +2,19 @@
 
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Any, Final
+from typing import Final, NamedTuple
 from uuid import UUID
 
-from sqlalchemy import Connection, Row, case, func, select, text, update
+from sqlalchemy import Connection, case, func, select, text, update
 
 from accounting.facts import is_unsent_refund_sql, left_of_credit_sql, left_of_refund_sql
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
 from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
 from infra.postgres.tables import bank_credits, bank_debits, holds, payments
 from ledger.ids import OrderId, SellerId, ShopId
+from schemas.bank_line import CreditKind
 
 _CREDIT: Final = bank_credits.c
-_LOCKED_CREDITS: Final = select(bank_credits).order_by(_CREDIT.credit_id).with_for_update()
 # Money sent back to a payer may bounce, and would then be in suspense next to the booked amount.
 _CREDIT_IN_SUSPENSE: Final = f"""
     {is_unmatched_or_booked_sql("bank_credits")} AND NOT EXISTS (
@@ -23,28 +23,74 @@ _CREDIT_IN_SUSPENSE: Final = f"""
 """
 
 
-def lock_credits(connection: Connection, bank_id: str, statement_lines: Sequence[str]) -> dict[str, Row[Any]]:
+class StoredCredit(NamedTuple):
+    """The columns of `bank_credits` that operators' actions depend on."""
+
+    credit_id: UUID
+    bank_id: str
+    statement_line: str
+    bank_reference: str
+    amount_minor: int
+    taken_minor: int
+    surplus_minor: int
+    currency: str
+    kind: str | None
+    end_to_end_id: str | None
+    cash_account: str | None
+    part_of: str | None
+    payment_id: UUID | None
+    match_id: UUID | None
+    freed_from: list[UUID]
+    booked_as: str | None
+    judged_at: datetime | None
+    taken_back_at: datetime | None
+
+
+_LOCKED_CREDITS: Final = select(*_CREDIT[StoredCredit._fields]).order_by(_CREDIT.credit_id).with_for_update()
+
+
+def lock_credits(
+    connection: Connection, bank_id: str, statement_lines: Sequence[str]
+) -> dict[str, StoredCredit]:
     """Lock credits in id order, as all code that locks credits does; return them by statement entry."""
     query = _LOCKED_CREDITS.where(_CREDIT.bank_id == bank_id, _CREDIT.statement_line.in_(statement_lines))
-    return {row.statement_line: row for row in connection.execute(query)}
+    return {row.statement_line: StoredCredit(**row._asdict()) for row in connection.execute(query)}
 
 
-def lock_credits_of(connection: Connection, payment_id: UUID) -> Sequence[Row[Any]]:
+def lock_credits_of(connection: Connection, payment_id: UUID) -> list[StoredCredit]:
     """Lock the credits that confirm a payment, in id order."""
-    return connection.execute(_LOCKED_CREDITS.where(_CREDIT.payment_id == payment_id)).all()
+    rows = connection.execute(_LOCKED_CREDITS.where(_CREDIT.payment_id == payment_id))
+    return [StoredCredit(**row._asdict()) for row in rows]
 
 
-def lock_payment(connection: Connection, shop_id: ShopId, order_id: OrderId) -> Row[Any] | None:
-    query = select(payments).where(payments.c.shop_id == shop_id, payments.c.order_id == order_id)
-    return connection.execute(query.with_for_update()).one_or_none()
+class StoredPayment(NamedTuple):
+    """The columns of `payments` that decide whether a credit can fund the order."""
+
+    payment_id: UUID
+    shop_id: ShopId
+    order_id: OrderId
+    state: str
+    bank_reference: str
+    provider: str | None
+    amount_minor: int
+    missing_minor: int
+    short_minor: int
+    currency: str
+    funded_at: datetime | None
+    charged_back_at: datetime | None
+    cancelled_at: datetime | None
 
 
 def lock_payments(
     connection: Connection, shop_id: ShopId, order_ids: Sequence[OrderId]
-) -> dict[str, Row[Any]]:
+) -> dict[str, StoredPayment]:
     """Lock payments in id order; return them by order."""
-    query = select(payments).where(payments.c.shop_id == shop_id, payments.c.order_id.in_(order_ids))
-    return {row.order_id: row for row in connection.execute(query.order_by("payment_id").with_for_update())}
+    p = payments.c
+    query = select(*p[StoredPayment._fields]).where(p.shop_id == shop_id, p.order_id.in_(order_ids))
+    return {
+        row.order_id: StoredPayment(**row._asdict())
+        for row in connection.execute(query.order_by("payment_id").with_for_update())
+    }
 
 
 def find_possible_reversal(connection: Connection, credit_id: UUID) -> str | None:
@@ -60,12 +106,21 @@ def find_possible_reversal(connection: Connection, credit_id: UUID) -> str | Non
     return line
 
 
-def lock_debit(connection: Connection, bank_id: str, statement_line: str) -> Row[*tuple[Any, ...]] | None:
+class StoredDebit(NamedTuple):
+    debit_id: UUID
+    amount_minor: int
+    currency: str
+    takes_nothing: bool
+    kind: str
+    reversed_line: str | None
+
+
+def lock_debit(connection: Connection, bank_id: str, statement_line: str) -> StoredDebit | None:
     """Lock a debit. `kind` is what it was booked as, if it was; `reversed_line` is its credit's entry."""
     debit = bank_debits.c
-    return connection.execute(
+    row = connection.execute(
         select(
-            *debit["debit_id", "credit_id", "amount_minor", "currency", "takes_nothing"],
+            *debit["debit_id", "amount_minor", "currency", "takes_nothing"],
             func.coalesce(debit.booked_as, debit.kind, "reversal").label("kind"),
             _CREDIT.statement_line.label("reversed_line"),
         )
@@ -73,9 +128,19 @@ def lock_debit(connection: Connection, bank_id: str, statement_line: str) -> Row
         .where(debit.bank_id == bank_id, debit.statement_line == statement_line)
         .with_for_update(of=bank_debits)
     ).one_or_none()
+    return None if row is None else StoredDebit(**row._asdict())
 
 
-def lock_entry(connection: Connection, bank_id: str, statement_line: str) -> Row[Any] | None:
+class StoredEntry(NamedTuple):
+    line_id: UUID
+    amount_minor: int
+    currency: str
+    booked_as: str | None
+    in_suspense: bool
+    is_credit: bool
+
+
+def lock_entry(connection: Connection, bank_id: str, statement_line: str) -> StoredEntry | None:
     """Lock an entry, and read its remaining amount. A debit precedes a credit with the same id."""
     found = None
     for table, id_, minor, in_suspense in (
@@ -91,7 +156,7 @@ def lock_entry(connection: Connection, bank_id: str, statement_line: str) -> Row
             {"bank": bank_id, "line": statement_line},
         ).one_or_none()
         if row is not None:
-            found = row
+            found = StoredEntry(**row._asdict())
     return found
 
 
@@ -129,7 +194,13 @@ def find_netted(connection: Connection, payment_id: UUID, short_minor: int, *, n
     return max(0, min(short_minor, int(refunded)))
 
 
-def lock_and_find_movements(connection: Connection, payment_id: UUID) -> Row[Any]:
+class Movements(NamedTuple):
+    released: bool
+    refunded: bool
+    charged_back: bool
+
+
+def lock_and_find_movements(connection: Connection, payment_id: UUID) -> Movements:
     """Lock a payment's holds; return whether any of it was `released`, `refunded` or `charged_back`."""
     connection.execute(
         select(holds.c.hold_id)
@@ -137,7 +208,7 @@ def lock_and_find_movements(connection: Connection, payment_id: UUID) -> Row[Any
         .order_by(holds.c.hold_id)
         .with_for_update()
     )
-    return connection.execute(
+    row = connection.execute(
         text("""
             SELECT EXISTS (SELECT FROM holds WHERE payment_id = :payment AND state = 'released') AS released,
                    EXISTS (SELECT FROM refunds WHERE payment_id = :payment
@@ -146,10 +217,11 @@ def lock_and_find_movements(connection: Connection, payment_id: UUID) -> Row[Any
         """),
         {"payment": payment_id},
     ).one()
+    return Movements(**row._asdict())
 
 
 def mark_assigned(
-    connection: Connection, payment_id: UUID, first: Row[Any], others: Sequence[Row[Any]]
+    connection: Connection, payment_id: UUID, first: StoredCredit, others: Sequence[StoredCredit]
 ) -> None:
     """Record that operators matched locked credits to a payment; `first` is the one reported to the shop."""
     reported = first.match_id or first.credit_id
@@ -205,3 +277,12 @@ def find_order_sellers(connection: Connection, shop_id: ShopId, order_id: OrderI
             {"shop": shop_id, "order": order_id},
         )
     }
+
+
+def mark_as_return(connection: Connection, credit_id: UUID, end_to_end_id: str) -> None:
+    """Give a locked credit the kind and whole id that its bank left out, and flag it for reconciliation."""
+    connection.execute(
+        update(bank_credits)
+        .filter_by(credit_id=credit_id)
+        .values(kind=CreditKind.TRANSFER_RETURN.value, end_to_end_id=end_to_end_id, judged_at=None)
+    )

@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Final
+from typing import Final, NamedTuple
 from uuid import UUID
 
-from sqlalchemy import Connection, Row, select, text
+from sqlalchemy import Connection, select, text
 
 from accounting.facts import left_of_credit_sql
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
@@ -113,10 +113,18 @@ def lock_credit(connection: Connection, bank_id: str, statement_line: str) -> Cr
     return None if credit is None else Credit(**credit._asdict())
 
 
-def find_returns(connection: Connection, credit_id: UUID) -> Sequence[Row[Any]]:
+class EarlierReturn(NamedTuple):
+    refund_key: UUID | None
+    end_to_end_id: str
+    state: str
+    amount_minor: int
+    currency: str
+
+
+def find_returns(connection: Connection, credit_id: UUID) -> list[EarlierReturn]:
     """Return all returns of a credit, the oldest first."""
-    query = select(credit_returns).filter_by(credit_id=credit_id).order_by(credit_returns.c.created_at)
-    return connection.execute(query).all()
+    query = select(*credit_returns.c[EarlierReturn._fields]).filter_by(credit_id=credit_id)
+    return [EarlierReturn(*row) for row in connection.execute(query.order_by(credit_returns.c.created_at))]
 
 
 def find_last_return(connection: Connection, bank_id: str, statement_line: str) -> UUID | None:

@@ -1,12 +1,11 @@
 """SQL for seller freezes: a frozen seller still receives money, but gets no payouts."""
 
-from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
-from typing import Any
+from typing import Any, NamedTuple
 from uuid import UUID
 
-from sqlalchemy import Connection, Row, insert, select, text, update
+from sqlalchemy import Connection, insert, select, text, update
 
 from accounting.actions.store import call
 from infra.postgres.tables import seller_freezes
@@ -73,16 +72,25 @@ def find_frozen_sellers(
     return [row._asdict() for row in connection.execute(query.order_by(f.frozen_at.desc(), f.freeze_id))]
 
 
-def find_pending(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> Sequence[Row[Any]]:
+class FrozenWithdrawal(NamedTuple):
+    payout_id: UUID
+    withdrawal_id: str
+    amount_minor: int
+    currency: str
+    destination_id: str
+
+
+def find_pending(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> list[FrozenWithdrawal]:
     """Return the pending withdrawals that wait only for a freeze to end."""
-    return connection.execute(
+    rows = connection.execute(
         text(f"""
             SELECT payout_id, withdrawal_id, amount_minor, currency, destination_id FROM withdrawals AS w
             WHERE (w.shop_id, w.seller_id) = (:shop, :seller) AND {awaits_unfreezing_sql("w")}
             ORDER BY w.payout_id
         """),
         {"shop": shop_id, "seller": seller_id},
-    ).all()
+    )
+    return [FrozenWithdrawal(**row._asdict()) for row in rows]
 
 
 def find_unsent(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> list[UUID]:

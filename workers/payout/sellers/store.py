@@ -1,12 +1,12 @@
 """SQL for sellers' and shops' destinations; `sellers` itself is written by passwords/."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
-from sqlalchemy import Connection, Row, select, text, update
+from sqlalchemy import Connection, select, text, update
 
 from infra.crypto.destinations import ERASED_MASK
 from infra.postgres.bulk import insert_rows
@@ -128,9 +128,15 @@ def lift_refusal(connection: Connection, key: DestinationKey) -> None:
     )
 
 
-def find_with_refused(connection: Connection, key: DestinationKey) -> Sequence[Row[Any]]:
+class EncryptedDestination(NamedTuple):
+    destination_id: str
+    details_encrypted: bytes
+    refused_payout_id: UUID | None
+
+
+def find_with_refused(connection: Connection, key: DestinationKey) -> list[EncryptedDestination]:
     """Return a destination and its seller's refused ones, except those that an erasure has overwritten."""
-    return connection.execute(
+    rows = connection.execute(
         text("""
             SELECT destination_id, details_encrypted, refused_payout_id FROM destinations
             WHERE (shop_id, seller_id) = (:shop_id, :seller_id) AND details_encrypted <> ''
@@ -138,7 +144,8 @@ def find_with_refused(connection: Connection, key: DestinationKey) -> Sequence[R
             ORDER BY destination_id
         """),
         _columns(key),
-    ).all()
+    )
+    return [EncryptedDestination(**row._asdict()) for row in rows]
 
 
 def mark_destinations_erased(

@@ -2,9 +2,7 @@
 
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Annotated, Any
-
-from sqlalchemy import Row
+from typing import Annotated
 
 from accounting.actions import fields
 from accounting.actions.command import Command
@@ -106,7 +104,9 @@ class VerifySeller(_RecordVerdict):
         return self._result(context, f"is verified{until}")
 
 
-def _refuse_later_verdicts(verdicts: Sequence[Row[Any]], request: Request | None, *, now: datetime) -> None:
+def _refuse_later_verdicts(
+    verdicts: Sequence[store.NamedVerdict], request: Request | None, *, now: datetime
+) -> None:
     """Refuse if a later verdict would win, or if a negative one was recorded since the proposal."""
     for verdict in verdicts:
         if verdict.decided_at >= now:

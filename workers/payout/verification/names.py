@@ -3,10 +3,9 @@
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Any
 from uuid import UUID
 
-from sqlalchemy import Connection, Row
+from sqlalchemy import Connection
 
 from infra.crypto.destinations import destination_context, verified_name_context
 from infra.crypto.encryption import Vault
@@ -29,8 +28,10 @@ def encrypt_name(vault: Vault, verdict: store.Verdict, name: str) -> bytes:
     return vault.encrypt(name.encode(), context)
 
 
-def decrypt_name(vault: Vault, verdict: Row[Any]) -> str | None:
-    """Return the name of a verdict's row; None if it was recorded without one, or the name was erased."""
+def decrypt_name(
+    vault: Vault, verdict: store.NamedVerdict | store.Holder | store.ApprovedMismatch
+) -> str | None:
+    """Return the name of a verdict; None if it was recorded without one, or the name was erased."""
     if verdict.name_encrypted is None:
         return None
     context = verified_name_context(verdict.shop_id, verdict.seller_id, verdict.verdict_id)
@@ -73,9 +74,9 @@ def read_mismatches(
         if not is_same_name(name, details["holder_name"]):
             mismatched[key] = Mismatch(row.verdict_id, name, details["holder_name"])
     approved: set[DestinationKey] = set()
-    for row in store.find_approved_mismatches(connection, mismatched) if mismatched else ():
-        key = (row.shop_id, row.seller_id, row.destination_id)
+    for earlier in store.find_approved_mismatches(connection, mismatched) if mismatched else ():
+        key = (earlier.shop_id, earlier.seller_id, earlier.destination_id)
         verdict_id, name = mismatched[key].verdict_id, mismatched[key].verified_name
-        if row.verdict_id == verdict_id or is_same_name(name, decrypt_name(vault, row) or ""):
+        if earlier.verdict_id == verdict_id or is_same_name(name, decrypt_name(vault, earlier) or ""):
             approved.add(key)
     return {key: mismatch for key, mismatch in mismatched.items() if key not in approved}

@@ -8,15 +8,16 @@ in which they were recorded makes no difference.
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
-from sqlalchemy import Connection, Row, select, text, update
+from sqlalchemy import Connection, select, text, update
 
 from infra.postgres.arrays import text_array
 from infra.postgres.bulk import insert_rows
 from infra.postgres.lookups import FENCE
 from infra.postgres.tables import seller_verdicts, verified_names
+from ledger.ids import SellerId, ShopId
 from ledger.states import Verification
 from workers.payout.gate.store import gate_sql
 from workers.payout.sellers.store import DestinationKey
@@ -147,21 +148,41 @@ def lift_revocation(connection: Connection, shop_id: str, seller_id: str, *, now
     )
 
 
-def list_verdicts(connection: Connection, shop_id: str, seller_id: str) -> Sequence[Row[Any]]:
+class NamedVerdict(NamedTuple):
+    shop_id: ShopId
+    seller_id: SellerId
+    verdict_id: UUID
+    status: str
+    decided_at: datetime
+    recorded_at: datetime
+    name_encrypted: bytes | None
+
+
+def list_verdicts(connection: Connection, shop_id: str, seller_id: str) -> list[NamedVerdict]:
     """Return all of a seller's verdicts with their encrypted names, the earliest decision first."""
     v, n = seller_verdicts.c, verified_names.c
     is_its_name = (n.shop_id == v.shop_id) & (n.seller_id == v.seller_id) & (n.verdict_id == v.verdict_id)
-    return connection.execute(
-        select(seller_verdicts, n.name_encrypted)
-        .outerjoin(verified_names, is_its_name)
+    rows = connection.execute(
+        select(v.shop_id, v.seller_id, v.verdict_id, v.status, v.decided_at, v.recorded_at, n.name_encrypted)
+        .outerjoin_from(seller_verdicts, verified_names, is_its_name)
         .where(v.shop_id == shop_id, v.seller_id == seller_id)
         .order_by(v.decided_at, v.verdict_id)
-    ).all()
+    )
+    return [NamedVerdict(**row._asdict()) for row in rows]
 
 
-def find_holders(connection: Connection, keys: Collection[DestinationKey]) -> Sequence[Row[Any]]:
+class Holder(NamedTuple):
+    shop_id: ShopId
+    seller_id: SellerId
+    destination_id: str
+    details_encrypted: bytes
+    verdict_id: UUID
+    name_encrypted: bytes | None
+
+
+def find_holders(connection: Connection, keys: Collection[DestinationKey]) -> list[Holder]:
     """Return destinations with their sellers' verified names, if their shops require verification."""
-    return connection.execute(
+    rows = connection.execute(
         text(f"""
             SELECT given.*, d.details_encrypted, v.verdict_id, n.name_encrypted
             FROM {_GIVEN_DESTINATIONS}
@@ -176,12 +197,23 @@ def find_holders(connection: Connection, keys: Collection[DestinationKey]) -> Se
             WHERE v.status = 'verified'
         """),
         _destination_keys(keys),
-    ).all()
+    )
+    return [Holder(**row._asdict()) for row in rows]
 
 
-def find_approved_mismatches(connection: Connection, keys: Collection[DestinationKey]) -> Sequence[Row[Any]]:
+class ApprovedMismatch(NamedTuple):
+    shop_id: ShopId
+    seller_id: SellerId
+    destination_id: str
+    verdict_id: UUID
+    name_encrypted: bytes | None
+
+
+def find_approved_mismatches(
+    connection: Connection, keys: Collection[DestinationKey]
+) -> list[ApprovedMismatch]:
     """Return the verdicts despite whose names operators have approved a payout to these destinations."""
-    return connection.execute(
+    rows = connection.execute(
         text(f"""
             SELECT given.*, v.verdict_id, n.name_encrypted FROM {_GIVEN_DESTINATIONS}
             CROSS JOIN LATERAL (
@@ -193,7 +225,8 @@ def find_approved_mismatches(connection: Connection, keys: Collection[Destinatio
             {_NAME_OF_VERDICT}
         """),
         _destination_keys(keys),
-    ).all()
+    )
+    return [ApprovedMismatch(**row._asdict()) for row in rows]
 
 
 def _destination_keys(keys: Collection[DestinationKey]) -> dict[str, object]:

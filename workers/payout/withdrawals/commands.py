@@ -4,7 +4,7 @@ from dataclasses import asdict, dataclass
 from typing import Any, ClassVar
 from uuid import UUID
 
-from sqlalchemy import Connection, Row
+from sqlalchemy import Connection
 
 from accounting.actions import fields
 from accounting.actions.command import Command, Facts
@@ -365,7 +365,7 @@ def adopt_payout(work: UnitOfWork, lost: LostPayout) -> ImportedPayout:
     return ImportedPayout(end_to_end_id, advanced)
 
 
-def _lock_known(work: UnitOfWork, lost: LostPayout) -> Row[Any] | None:
+def _lock_known(work: UnitOfWork, lost: LostPayout) -> store.StoredWithdrawal | None:
     known = store.lock_withdrawal(work.connection, lost.payout_id)
     if known is None:
         return None

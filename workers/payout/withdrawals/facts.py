@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from sqlalchemy import Connection, Row
+from sqlalchemy import Connection
 
 from accounting.actions.command import Facts
 from accounting.actions.result import command_line
@@ -54,7 +54,7 @@ def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id
     ]
 
 
-def _describe_state(connection: Connection, withdrawal: Row[Any]) -> str:
+def _describe_state(connection: Connection, withdrawal: store.StoredWithdrawal) -> str:
     transfer = find_open_transfer(connection, end_to_end_id_of(withdrawal.payout_id))
     if transfer is not None and is_unsent(transfer):
         return "accepted, and not sent yet" + "; in review" * transfer.in_review

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass, fields
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
 from sqlalchemy import Connection, Row, select, text, update
@@ -523,15 +523,36 @@ def find_withdrawal_state(
     return None if row is None else (row.payout_id, row.state)
 
 
-def find_withdrawal(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> Row[Any] | None:
+class StoredWithdrawal(NamedTuple):
+    payout_id: UUID
+    event_id: str
+    seller_id: SellerId
+    destination_id: str
+    amount_minor: int
+    currency: str
+    state: str
+    pending_reason: str | None
+    pending_until: datetime | None
+    over_limit: str | None
+    mismatched_verdict: UUID | None
+    reserved_at: datetime | None
+    adopted_at: datetime | None
+
+
+_STORED: Final = select(*withdrawals.c[StoredWithdrawal._fields])
+
+
+def find_withdrawal(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> StoredWithdrawal | None:
     """Return a withdrawal's row, without a lock."""
-    query = select(withdrawals).filter_by(shop_id=shop_id, withdrawal_id=withdrawal_id)
-    return connection.execute(query).first()
+    query = _STORED.filter_by(shop_id=shop_id, withdrawal_id=withdrawal_id)
+    row = connection.execute(query).first()
+    return None if row is None else StoredWithdrawal(**row._asdict())
 
 
-def lock_withdrawal(connection: Connection, payout_id: UUID) -> Row[Any] | None:
+def lock_withdrawal(connection: Connection, payout_id: UUID) -> StoredWithdrawal | None:
     """Lock a withdrawal in any state, and return its row."""
-    return connection.execute(select(withdrawals).filter_by(payout_id=payout_id).with_for_update()).first()
+    row = connection.execute(_STORED.filter_by(payout_id=payout_id).with_for_update()).first()
+    return None if row is None else StoredWithdrawal(**row._asdict())
 
 
 def insert_by_operator(
