@@ -184,7 +184,7 @@ def defer_delayed_transfers(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set
     """
     recently = work.now - _VERDICT_LAG
     payouts = {
-        transfer.payout_id: _Payout(transfer.shop_id, transfer.seller_id, max(transfer.created_at, recently))
+        transfer.payout_id: _Payout(transfer.shop_id, transfer.seller_id, max(transfer.since, recently))
         for transfer in store.find_delayed_transfers(work.connection, payout_ids, before=recently)
     }
     return _await_sellers(work, payouts, SubmitTransfer)
@@ -201,7 +201,7 @@ def defer_for_verdicts(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID
         work,
         {
             transfer.payout_id: Prerequisite(
-                max(transfer.allowed_at, work.now - _VERDICT_LAG),
+                max(transfer.since, work.now - _VERDICT_LAG),
                 seller_subject(transfer.shop_id, transfer.seller_id),
             )
             for transfer in store.find_transfers_needing_verdicts(work.connection, payout_ids)
@@ -240,7 +240,7 @@ def wake_earlier_withdrawals(work: UnitOfWork, sellers: Collection[tuple[str, st
     work.command_for_each(PAYOUT_PASSWORD, attempts, lambda ids: CheckPassword(attempt_ids=ids))
 
 
-def _arrival(request: Request) -> datetime:
+def _arrival(request: Request | store.UndecidedRun) -> datetime:
     """Return when a request arrived; a replay has already awaited all that arrived before a replayed one."""
     return NEVER if request.is_replayed else request.requested_at
 

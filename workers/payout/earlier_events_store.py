@@ -1,14 +1,16 @@
 """SQL that finds the requests and refunds which an earlier event may still affect."""
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime
-from typing import Any
+from typing import NamedTuple
 from uuid import UUID
 
-from sqlalchemy import Connection, Row, text
+from sqlalchemy import Connection, text
 
+from accounting.facts import is_unsent_refund_sql
 from infra.postgres.arrays import uuid_array
 from infra.rabbitmq.topology import PAYMENT_INTAKE
+from ledger.ids import OrderId, SellerId, ShopId
 from ledger.states import Purpose
 from workers.ordering.recovery_store import is_refund_set_aside_sql, is_set_aside_sql
 from workers.ordering.replay_store import follows_lost_backlog, precedes_replayed, waits_for_replay
@@ -42,8 +44,21 @@ def find_refunded_balances(connection: Connection, subjects: Collection[str]) ->
     return set(connection.scalars(blocked, {"subjects": list(subjects), "of_orders": PAYMENT_INTAKE}))
 
 
-def find_waiting_attempts(connection: Connection, attempt_ids: Collection[UUID]) -> Sequence[Row[Any]]:
-    return connection.execute(
+class WaitingAttempt(NamedTuple):
+    attempt_id: UUID
+    shop_id: ShopId
+    seller_id: SellerId
+    purpose: str
+    requested_at: datetime
+    is_replayed: bool
+    waits_for_replay: bool
+    precedes_replayed: bool
+    needs_enrolment: bool
+    follows_run: bool
+
+
+def find_waiting_attempts(connection: Connection, attempt_ids: Collection[UUID]) -> list[WaitingAttempt]:
+    rows = connection.execute(
         text(f"""
             SELECT attempt_id, shop_id, seller_id, purpose, requested_at, is_replayed,
                    {waits_for_replay("a")} OR {is_set_aside_sql("a.payout_id")} AS waits_for_replay,
@@ -60,24 +75,46 @@ def find_waiting_attempts(connection: Connection, attempt_ids: Collection[UUID])
             FROM password_attempts AS a WHERE attempt_id = ANY(CAST(:ids AS uuid[])) AND state = 'waiting'
         """),
         {"ids": uuid_array(attempt_ids)},
-    ).all()
+    )
+    return [WaitingAttempt(**row._asdict()) for row in rows]
+
+
+class AllowedPayout(NamedTuple):
+    """A payout to a seller, and since when it may leave."""
+
+    payout_id: UUID
+    shop_id: ShopId
+    seller_id: SellerId
+    since: datetime
 
 
 def find_due_withdrawals(
     connection: Connection, payout_ids: Iterable[UUID], *, now: datetime
-) -> Sequence[Row[Any]]:
-    return connection.execute(
+) -> list[AllowedPayout]:
+    rows = connection.execute(
         text("""
             SELECT payout_id, shop_id, seller_id, coalesce(pending_until, requested_at) AS since
             FROM withdrawals WHERE payout_id = ANY(CAST(:ids AS uuid[])) AND state = 'pending'
               AND coalesce(pending_until, requested_at) <= :now
         """),
         {"ids": uuid_array(payout_ids), "now": now},
-    ).all()
+    )
+    return [AllowedPayout(**row._asdict()) for row in rows]
 
 
-def find_undecided_runs(connection: Connection, payout_ids: Iterable[UUID]) -> Sequence[Row[Any]]:
-    return connection.execute(
+class UndecidedRun(NamedTuple):
+    payout_id: UUID
+    shop_id: ShopId
+    seller_id: SellerId
+    requested_at: datetime
+    is_replayed: bool
+    follows_withdrawal: bool
+    waits_for_replay: bool
+    precedes_replayed: bool
+
+
+def find_undecided_runs(connection: Connection, payout_ids: Iterable[UUID]) -> list[UndecidedRun]:
+    rows = connection.execute(
         text(f"""
             SELECT payout_id, shop_id, seller_id, requested_at, is_replayed, EXISTS (
                        SELECT FROM password_attempts AS a
@@ -92,28 +129,37 @@ def find_undecided_runs(connection: Connection, payout_ids: Iterable[UUID]) -> S
             WHERE state = 'checking'
         """),
         {"ids": uuid_array(payout_ids)},
-    ).all()
+    )
+    return [UndecidedRun(**row._asdict()) for row in rows]
 
 
-def find_unsent_refunds(connection: Connection, refund_keys: Iterable[UUID]) -> Sequence[Row[Any]]:
-    return connection.execute(
-        text("""
+class UnsentRefund(NamedTuple):
+    refund_key: UUID
+    shop_id: ShopId
+    order_id: OrderId
+    since: datetime
+
+
+def find_unsent_refunds(connection: Connection, refund_keys: Iterable[UUID]) -> list[UnsentRefund]:
+    rows = connection.execute(
+        text(f"""
             SELECT refund_key, shop_id, order_id, greatest(
                 requested_at, (SELECT funded_at FROM payments WHERE payment_id = refunds.payment_id)) AS since
             FROM refunds
-            WHERE refund_key = ANY(CAST(:keys AS uuid[])) AND state IN ('waiting', 'ready')
+            WHERE refund_key = ANY(CAST(:keys AS uuid[])) AND {is_unsent_refund_sql("refunds")}
         """),
         {"keys": uuid_array(refund_keys)},
-    ).all()
+    )
+    return [UnsentRefund(**row._asdict()) for row in rows]
 
 
 def find_delayed_transfers(
     connection: Connection, payout_ids: Iterable[UUID], *, before: datetime
-) -> Sequence[Row[Any]]:
+) -> list[AllowedPayout]:
     """Return the unsent transfers to sellers that operators allowed, or that were accepted `before`."""
-    return connection.execute(
+    rows = connection.execute(
         text("""
-            SELECT t.payout_id, w.shop_id, w.seller_id, t.created_at
+            SELECT t.payout_id, w.shop_id, w.seller_id, t.created_at AS since
             FROM unnest(CAST(:ids AS uuid[])) AS given(id)
             CROSS JOIN LATERAL (SELECT * FROM withdrawals WHERE payout_id = given.id LIMIT 1) AS w
             CROSS JOIN LATERAL (SELECT * FROM transfers WHERE payout_id = given.id LIMIT 1) AS t
@@ -123,16 +169,19 @@ def find_delayed_transfers(
                                          OR w.withdrawal_id = replace(CAST(w.payout_id AS text), '-', ''))
         """),
         {"ids": uuid_array(payout_ids), "before": before},
-    ).all()
+    )
+    return [AllowedPayout(**row._asdict()) for row in rows]
 
 
-def find_transfers_needing_verdicts(connection: Connection, payout_ids: Iterable[UUID]) -> Sequence[Row[Any]]:
+def find_transfers_needing_verdicts(
+    connection: Connection, payout_ids: Iterable[UUID]
+) -> list[AllowedPayout]:
     """Return the transfers that may yet be submitted, of shops that require verification."""
-    return connection.execute(
+    rows = connection.execute(
         text("""
             SELECT t.payout_id, w.shop_id, w.seller_id, greatest(t.created_at, (
                 SELECT recorded_at FROM seller_verifications
-                WHERE (shop_id, seller_id) = (w.shop_id, w.seller_id))) AS allowed_at
+                WHERE (shop_id, seller_id) = (w.shop_id, w.seller_id))) AS since
             FROM unnest(CAST(:ids AS uuid[])) AS given(id)
             CROSS JOIN LATERAL (SELECT * FROM withdrawals WHERE payout_id = given.id LIMIT 1) AS w
             JOIN shops AS s ON s.shop_id = w.shop_id AND s.verification_since IS NOT NULL
@@ -140,7 +189,8 @@ def find_transfers_needing_verdicts(connection: Connection, payout_ids: Iterable
             WHERE t.state IN ('ready', 'sending', 'unknown')
         """),
         {"ids": uuid_array(payout_ids)},
-    ).all()
+    )
+    return [AllowedPayout(**row._asdict()) for row in rows]
 
 
 def find_open_attempts(

@@ -10,6 +10,7 @@ from sqlalchemy import Connection, DateTime, Text, column, select, text
 from sqlalchemy.types import NullType
 
 from accounting.day_close.store import NEWEST_RECORDS
+from accounting.facts import is_unsent_refund_sql, left_of_refund_sql, owes_money_sql
 from accounting.reconciliation.open_transfers import is_sent_transfer_sql
 from accounting.reconciliation.settlement_store import is_replaced_sql
 from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATORS
@@ -248,18 +249,18 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         **_MONEY,
     ),
     TaskKind.FAILED_REFUNDS: _cases(
-        "refunds AS t WHERE state = 'failed' AND coalesce(open_minor, 1) > 0",
+        f"refunds AS t WHERE state = 'failed' AND {owes_money_sql('t')}",
         "touched_at",
         "refund_key",
         what="'order'",
         id="order_id",
         detail="'refund ' || refund_id || coalesce(': ' || reason, '')",
         target=_REFUND,
-        **_MONEY | {"amount": "coalesce(open_minor, amount_minor)"},
+        **_MONEY | {"amount": left_of_refund_sql("t")},
     ),
     TaskKind.CARD_REFUNDS: _cases(
         f"""refunds AS t JOIN payments AS p USING (payment_id)
-           WHERE t.state IN ('waiting', 'ready') AND coalesce(t.open_minor, 1) > 0 AND p.provider IS NOT NULL
+           WHERE {is_unsent_refund_sql("t")} AND {owes_money_sql("t")} AND p.provider IS NOT NULL
              AND p.charged_back_at IS NULL AND t.requested_at < statement_timestamp() - interval '14 days'
              AND NOT EXISTS ({_DISPUTE_REVERSAL})""",
         "t.requested_at",
@@ -267,21 +268,21 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         what="'order'",
         shop="t.shop_id",
         id="t.order_id",
-        amount="coalesce(t.open_minor, t.amount_minor)",
+        amount=left_of_refund_sql("t"),
         currency="t.currency",
         detail="'refund ' || refund_id || ' at ' || provider",
         target=_REFUND,
     ),
     TaskKind.WON_DISPUTES: _cases(
         f"""refunds AS t JOIN payments AS p USING (payment_id) CROSS JOIN LATERAL ({_DISPUTE_REVERSAL}) AS won
-            WHERE t.state IN ('waiting', 'ready') AND coalesce(t.open_minor, 1) > 0
+            WHERE {is_unsent_refund_sql("t")} AND {owes_money_sql("t")}
               AND p.charged_back_at IS NULL""",
         "won.changed_at",
         "refund_key",
         what="'order'",
         shop="t.shop_id",
         id="t.order_id",
-        amount="coalesce(t.open_minor, t.amount_minor)",
+        amount=left_of_refund_sql("t"),
         currency="t.currency",
         detail="'dispute ' || refund_id || ': ' || provider || ' reversed its chargeback, line ' || line_id",
         target=_REFUND,

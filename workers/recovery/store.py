@@ -9,6 +9,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, select, text
 
+from accounting.facts import left_of_refund_sql
 from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import lookup_sql
@@ -65,7 +66,7 @@ def find_known_transfers(connection: Connection) -> list[KnownTransfer]:
 
 
 _REFUNDS = f"""
-    SELECT r.refund_key, r.end_to_end_id, coalesce(r.open_minor, r.amount_minor) AS open_minor, r.attempt,
+    SELECT r.refund_key, r.end_to_end_id, {left_of_refund_sql("r")} AS open_minor, r.attempt,
            -- A split refund is sent as `credit_returns`, and a card refund is made at the provider.
            NOT r.by_credits AND p.provider IS NULL AS is_one_transfer,
            CASE WHEN r.state = 'failed' AND (r.sent_at IS NULL OR r.refused_at IS NOT NULL) THEN '{ABANDONED}'

@@ -95,3 +95,16 @@ def test_a_partial_index_serves_the_predicate(engine, table, predicate, index):
 def test_the_predicate_is_pasted_nowhere(pattern, homes):
     found = {path for path, tree in sources().items() if any(re.search(pattern, one) for one in texts(tree))}
     assert found == {*homes, "accounting/audit/invariants/conditions.py"}
+
+
+def test_a_shared_fact_is_spelled_only_in_its_home_and_the_audit():
+    spelled = re.compile(
+        r"coalesce\(\S*open_minor,|amount_minor - \S*refunded_minor|funded_at IS (NOT )?NULL"
+    )
+    found = {
+        path
+        for path, tree in sources().items()
+        if not path.startswith(("accounting/audit/", "infra/postgres/tables/"))
+        and any(map(spelled.search, texts(tree)))
+    }
+    assert found == {"accounting/facts.py"}

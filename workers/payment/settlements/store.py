@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
 from sqlalchemy import Connection, Row, insert, select, text, update
@@ -312,9 +312,14 @@ def mark_counted(
     )
 
 
-def find_reversal(connection: Connection, shop_id: ShopId, currency: str) -> Row[Any] | None:
+class ReversedCredit(NamedTuple):
+    debit_id: UUID
+    credit_id: UUID
+
+
+def find_reversal(connection: Connection, shop_id: ShopId, currency: str) -> ReversedCredit | None:
     """Return an unmatched debit, and the one settlement credit of this shop that it reverses."""
-    return connection.execute(
+    row = connection.execute(
         text(f"""
             SELECT r.debit_id, r.credit_id FROM ({_REVERSALS}) AS r
             JOIN ({_SETTLEMENTS}) ON s.entry_id = r.credit_id
@@ -322,11 +327,18 @@ def find_reversal(connection: Connection, shop_id: ShopId, currency: str) -> Row
         """),
         {"shop": shop_id, "currency": currency},
     ).one_or_none()
+    return None if row is None else ReversedCredit(**row._asdict())
 
 
-def find_paid_by(connection: Connection, bank_id: str, statement_line: str) -> Row[Any] | None:
+class PaidSettlement(NamedTuple):
+    settlement_key: UUID
+    amount_minor: int
+    currency: str
+
+
+def find_paid_by(connection: Connection, bank_id: str, statement_line: str) -> PaidSettlement | None:
     """Return a settlement that this credit pays, and the credit's amount and currency."""
-    return connection.execute(
+    row = connection.execute(
         text("""
             SELECT s.settlement_key, c.amount_minor, c.currency
             FROM bank_credits AS c JOIN settlements AS s ON s.entry_id = c.credit_id
@@ -334,6 +346,7 @@ def find_paid_by(connection: Connection, bank_id: str, statement_line: str) -> R
         """),
         {"bank": bank_id, "line": statement_line},
     ).one_or_none()
+    return None if row is None else PaidSettlement(**row._asdict())
 
 
 def mark_reversed(connection: Connection, credit_id: UUID) -> None:

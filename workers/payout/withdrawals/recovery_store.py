@@ -7,7 +7,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from accounting.facts import left_of_hold_sql
+from accounting.facts import is_open_hold_sql, left_of_hold_sql
 from accounting.journal.postings import SellerCurrency
 from infra.postgres.arrays import uuid_array
 from ledger.states import RecoveryState
@@ -95,7 +95,7 @@ def find_undecided(connection: Connection) -> list[Undecided]:
                    {follows_refund_sql("w")} AS follows_refund,
                    (SELECT available_minor FROM available_balances AS b WHERE {_is_same_balance_sql("b")}),
                    (SELECT sum({left_of_hold_sql("h")}) FROM holds AS h
-                    WHERE {_is_same_balance_sql("h")} AND h.state IN ('held', 'frozen')) AS held_minor
+                    WHERE {_is_same_balance_sql("h")} AND {is_open_hold_sql("h")}) AS held_minor
             FROM withdrawals AS w WHERE {is_in_recovery_sql("w")} ORDER BY w.requested_at
         """)
     )

@@ -9,6 +9,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
+from accounting.facts import left_of_hold_sql
 from accounting.journal.postings import SellerCurrency
 from ledger.states import ReplayState
 from workers.escrow.holds.overdue_store import RELEASABLE
@@ -414,7 +415,7 @@ def have_money_soon(
                     SELECT FROM {_GIVEN}
                     LEFT JOIN available_balances AS b USING (shop_id, seller_id, currency)
                     WHERE g.amount <= coalesce(b.available_minor, 0) + (
-                        SELECT sum(h.amount_minor - h.refunded_minor) FROM holds AS h {RELEASABLE}
+                        SELECT sum({left_of_hold_sql("h")}) FROM holds AS h {RELEASABLE}
                           AND h.release_at <= statement_timestamp() + :within
                           AND (h.shop_id, h.seller_id, h.currency) = (g.shop_id, g.seller_id, g.currency))
                 ) OR EXISTS (
@@ -440,7 +441,7 @@ def find_possible(
         for row in connection.execute(
             text(f"""
                 WITH given AS (SELECT * FROM {_GIVEN}), held AS MATERIALIZED (
-                    SELECT shop_id, seller_id, currency, sum(amount_minor - refunded_minor) AS minor
+                    SELECT shop_id, seller_id, currency, sum({left_of_hold_sql("holds")}) AS minor
                     FROM holds
                     WHERE state = 'held' AND (shop_id, seller_id) IN (SELECT shop_id, seller_id FROM given)
                     GROUP BY shop_id, seller_id, currency
@@ -501,7 +502,7 @@ def find_covered(
             )
             SELECT g.place, shop_id, seller_id, currency, statement_timestamp() AS now,
                    b.available_minor - g.amount - (
-                       SELECT coalesce(sum(h.amount_minor - h.refunded_minor - h.fee_minor), 0)
+                       SELECT coalesce(sum({left_of_hold_sql("h")} - h.fee_minor), 0)
                        FROM released AS h
                        WHERE (h.shop_id, h.seller_id, h.currency) = (g.shop_id, g.seller_id, g.currency)
                          AND {due_at_sql("h")} > g.signed_at) AS left_minor
