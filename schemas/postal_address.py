@@ -26,6 +26,9 @@ def _known_country(code: str) -> str:
     return code
 
 
+Country = Annotated[str, Field(strict=True, pattern=r"^[A-Z]{2}$"), AfterValidator(_known_country)]
+
+
 _Max16Text = Annotated[OneLine, Len(1, 16), AfterValidator(_printable)]
 _Max35Text = Annotated[OneLine, Len(1, 35), AfterValidator(_printable)]
 _Max70Text = Annotated[OneLine, Len(1, 70), AfterValidator(_printable)]
@@ -40,4 +43,4 @@ class PostalAddress(Strict):
     town: Annotated[_Max35Text, Field(repr=False)]
     # A state, province or county.
     region: Annotated[_Max35Text | None, Field(repr=False)] = None
-    country: Annotated[str, Field(strict=True, pattern=r"^[A-Z]{2}$"), AfterValidator(_known_country)]
+    country: Country

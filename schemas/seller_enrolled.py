@@ -14,7 +14,7 @@ from schemas.countries import COUNTRIES
 from schemas.event_data import EventData, Strict
 from schemas.fields import ExternalId, OneLine, OwnerId, Password, SealedToken
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
-from schemas.postal_address import PostalAddress
+from schemas.postal_address import Country, PostalAddress
 from schemas.unicode_text import is_nameable
 
 # An IBAN as people write it. schwifty would also swallow line breaks and other space.
@@ -45,12 +45,6 @@ def _nameable(text: str) -> str:
     return text
 
 
-def _known_country(code: str) -> str:
-    if code not in COUNTRIES:
-        raise PydanticCustomError("country", "Input should be an ISO 3166-1 country code")
-    return code
-
-
 HolderName = Annotated[OneLine, Len(1, 140), AfterValidator(_nameable)]  # ISO 20022's Max140Text
 # A destination without an optional field serialises to the same bytes as in earlier releases, whose stored
 # destinations are compared with it.
@@ -72,7 +66,7 @@ class IbanDestination(Strict):
 
 class BankAccountDestination(Strict):
     type: Literal["bank_account"]
-    country: Annotated[str, Field(strict=True, pattern=r"^[A-Z]{2}$"), AfterValidator(_known_country)]
+    country: Country
     bank_code: Annotated[str, Field(strict=True, pattern=r"^[A-Za-z0-9][A-Za-z0-9-]{0,34}$")]
     account_number: Annotated[str, Field(strict=True, pattern=r"^[A-Za-z0-9][A-Za-z0-9-]{0,33}$", repr=False)]
     holder_name: HolderName

@@ -22,7 +22,8 @@ from banks.iso20022.profile import Profile
 from banks.iso20022.statements import extract_store
 from banks.iso20022.statements.overlaps import Overlaps
 from banks.iso20022.statements.reading_store import find_read_times
-from banks.iso20022.transport.kept_files import KeptFiles, list_in_batches, sync_folder
+from banks.iso20022.transport.kept_files import KeptFiles, list_in_batches
+from infra.files import sync_path
 from infra.postgres.engine import read_now
 
 log = structlog.get_logger(__name__)
@@ -124,7 +125,7 @@ class RetentionPass:
                 is_counted = self._store_extracts(connection, name)
             if is_counted:
                 (done / name).unlink(missing_ok=True)
-                sync_folder(done)
+                sync_path(done)
                 self._erased["done_files"] += 1
             else:
                 log.warning("bank_file_not_deleted", file=name)

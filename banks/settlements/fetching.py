@@ -14,8 +14,9 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from banks.iso20022.transport.kept_files import sync_folder, write_durably, write_unfinished
+from banks.iso20022.transport.kept_files import write_durably, write_unfinished
 from banks.settlements.reports import recognise
+from infra.files import sync_path
 
 TIMEOUT_SECONDS: Final = 60
 _RETRY_SECONDS: Final = (1, 4, 15)
@@ -61,7 +62,7 @@ class Fetch:
             raise FetchFailed("the provider's answer is not a settlement report")
         name = f"{self.provider}_{settlement_id}.csv"
         unfinished.replace(self.incoming / name)
-        sync_folder(self.incoming)
+        sync_path(self.incoming)
         self.record.delivered.add(settlement_id)
         self.save()
         self.files.append(name)

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from banks.startup_errors import CannotStart
+from infra.files import sync_path
 
 Entry = Mapping[str, Any]
 
@@ -42,7 +43,7 @@ class Journal:
         except BlockingIOError:
             os.close(self._file)
             raise CannotStart(f"another bank has {self.path} open") from None
-        _sync_folder(folder)
+        sync_path(folder)
         self._size = self._drop_torn_line()
         self._next_seq = 1
         self._failed = False
@@ -123,11 +124,3 @@ def _end_of_last_line(file: int, size: int) -> int:
             return start + found + 1
         end = start
     return 0
-
-
-def _sync_folder(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

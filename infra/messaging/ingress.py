@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from functools import cache
+from typing import TypeVar
 
 from msgspec import Struct, field, structs
 from prometheus_client import Histogram
@@ -92,6 +93,9 @@ def _check_route(delivery: Delivery, type_: str) -> Refusal | None:
     return None
 
 
+_Data = TypeVar("_Data")
+
+
 class InboundEvent(Struct, frozen=True, gc=False):
     """
     One authentic event.
@@ -115,6 +119,12 @@ class InboundEvent(Struct, frozen=True, gc=False):
     def shop_id(self) -> ShopId:
         """The id of the sending shop, for an event type that only shops send."""
         return ShopId(self.sender_id)
+
+    def data_as(self, model: type[_Data]) -> _Data:
+        """Return the data of an event whose type the caller knows."""
+        if not isinstance(self.data, model):
+            raise TypeError(f"{self.envelope.type} is not {model.__name__}")
+        return self.data
 
     @property
     def subject_id(self) -> str:

@@ -14,7 +14,8 @@ from banks.iso20022.formats.detection import ASK_FOR, MAX_FILE_BYTES, Format, ar
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.xml_files import read_documents
 from banks.iso20022.transport.folders import free_path, safe_name
-from banks.iso20022.transport.kept_files import sync_file, sync_folder
+from banks.iso20022.transport.kept_files import sync_file
+from infra.files import sync_path
 
 _MAX_MEMBERS = 10_000
 _MAX_NESTING = 3
@@ -55,7 +56,7 @@ def unpack(path: Path, name: str, folder: Path) -> Unpacked:
         unpacking = _Unpacking(staging, path.stat().st_size)
         unpacking.extract(path, name, depth=1)
         files = [staged.replace(free_path(folder / named)) for staged, named in unpacking.staged]
-        sync_folder(folder)
+        sync_path(folder)
         return Unpacked(files, unpacking.damaged)
     except _Damaged as error:
         raise Unreadable(f"cannot be unpacked as an archive: {error}") from None

@@ -11,7 +11,8 @@ from typing import Protocol
 
 from banks.iso20022.formats.detection import decode
 from banks.iso20022.profile import Folders
-from banks.iso20022.transport.kept_files import sync_file, sync_folder
+from banks.iso20022.transport.kept_files import sync_file
+from infra.files import sync_path
 
 # Names under which files are still being written, here and in most programs that copy.
 _UNFINISHED = (".part", ".tmp", ".filepart", ".writing", ".swp", ".reason.txt")
@@ -73,7 +74,7 @@ class OutFolder:
         with file:
             file.write(content)
             sync_file(file)
-        sync_folder(self._folder)
+        sync_path(self._folder)
 
     def size(self, name: str) -> int | None:
         try:
@@ -135,7 +136,7 @@ def settled_files(folder: Path, settle_seconds: float) -> Iterator[Path]:
 def move(path: Path, target: Path) -> None:
     """Move a file; a crash leaves it at one of the two places."""
     path.replace(target)
-    sync_folder(target.parent)
+    sync_path(target.parent)
 
 
 def claim(path: Path) -> Path:

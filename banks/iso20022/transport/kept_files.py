@@ -20,6 +20,7 @@ from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.pain001 import KeptFile, read_payment_file
 from banks.iso20022.transport.upload_stages import Stage, Upload
 from banks.startup_errors import CannotStart
+from infra.files import sync_path
 
 _OWNER_ONLY = 0o600
 _LISTED_AT_ONCE = 2_000
@@ -141,7 +142,7 @@ class KeptFiles:
             unfinished.replace(path)
         finally:
             unfinished.unlink(missing_ok=True)
-        sync_folder(self._folder)
+        sync_path(self._folder)
 
     def close(self) -> None:
         os.close(self._lock)
@@ -178,7 +179,7 @@ def write_durably(path: Path, content: bytes) -> None:
     unfinished = path.with_name(f".{path.name.lstrip('.')}.part")
     write_unfinished(unfinished, content)
     unfinished.replace(path)
-    sync_folder(path.parent)
+    sync_path(path.parent)
 
 
 def write_unfinished(path: Path, content: bytes) -> None:
@@ -197,12 +198,3 @@ def sync_file(file: IO[bytes]) -> None:
     """Flush an open file to disk."""
     file.flush()
     os.fsync(file.fileno())
-
-
-def sync_folder(folder: Path) -> None:
-    """Flush a folder's directory entries to disk."""
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -100,9 +100,7 @@ def _book(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
 
 
 def _credit(event: InboundEvent, day: date | None = None) -> Credit:
-    data = event.data
-    if not isinstance(data, CreditRequested):
-        raise TypeError(f"{event.envelope.type} is not a credit request")
+    data = event.data_as(CreditRequested)
     content = (SellerId(data.seller_id), data.amount, data.currency, data.reason)
     return Credit(event.shop_id, data.credit_id, *content, event.envelope.id, day)
 

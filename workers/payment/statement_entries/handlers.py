@@ -144,14 +144,8 @@ def _entry_keys(event: InboundEvent) -> tuple[object, ...]:
         return event.key, _statement_key(event)
     if not isinstance(event.data, BankLine):
         return (event.key,)
-    line = _entry(event)
+    line = event.data_as(BankLine)
     return event.key, (event.envelope.type, event.sender_id, line.statement_line)
-
-
-def _entry(event: InboundEvent) -> BankLine:
-    if not isinstance(event.data, BankLine):
-        raise TypeError(f"{event.envelope.type} is not a statement entry")
-    return event.data
 
 
 def _no_answers(events: Sequence[InboundEvent]) -> list[None]:
@@ -290,7 +284,7 @@ def _receive_debits(
 
 def _entry_id(kind: str, event: InboundEvent) -> UUID:
     """Derive a statement entry's id, from which the ids of its events derive."""
-    entry = _entry(event)
+    entry = event.data_as(BankLine)
     (id_,) = dated_key_ids(kind, [(event.sender_id, entry.statement_line)], [entry.booked_at])
     return id_
 
@@ -317,9 +311,7 @@ def _entry_fields(event: InboundEvent, entry: BankCredited | BankDebited, now: d
 
 
 def _debit_row(event: InboundEvent, now: datetime) -> store.NewDebit:
-    debit = event.data
-    if not isinstance(debit, BankDebited):
-        raise TypeError(f"{event.envelope.type} is not bank.debited")
+    debit = event.data_as(BankDebited)
     return store.NewDebit(
         debit_id=_entry_id("debit", event),
         reason=debit.reason,
@@ -329,9 +321,7 @@ def _debit_row(event: InboundEvent, now: datetime) -> store.NewDebit:
 
 
 def _credit_row(event: InboundEvent, now: datetime) -> store.NewCredit:
-    credit = event.data
-    if not isinstance(credit, BankCredited):
-        raise TypeError(f"{event.envelope.type} is not bank.credited")
+    credit = event.data_as(BankCredited)
     return store.NewCredit(
         credit_id=_entry_id("credit", event),
         collection_account=credit.collection_account,
@@ -351,7 +341,7 @@ _STATEMENT_CONTENT: Final = (
 
 def _statement_key(event: InboundEvent) -> StatementKey:
     """Return the business key of a statement."""
-    statement = _statement(event)
+    statement = event.data_as(BankStatementClosed)
     return event.sender_id, comparable(statement.account), statement.statement_id
 
 
@@ -379,14 +369,8 @@ def _receive_statements(work: UnitOfWork, events: Sequence[InboundEvent]) -> Non
             )
 
 
-def _statement(event: InboundEvent) -> BankStatementClosed:
-    if not isinstance(event.data, BankStatementClosed):
-        raise TypeError(f"{event.envelope.type} is not a statement closing event")
-    return event.data
-
-
 def _statement_row(key: StatementKey, event: InboundEvent, now: datetime) -> dict[str, object]:
-    statement = _statement(event)
+    statement = event.data_as(BankStatementClosed)
     bank_id, account_key, statement_id = key
     return {
         "bank_id": bank_id,

@@ -689,17 +689,10 @@ def find_tolerances(connection: Connection, shops: Iterable[str]) -> dict[tuple[
 def find_differing(connection: Connection, credit_ids: Collection[UUID]) -> list[Differing]:
     """Return the credits that identify exactly one order but differ from its expected amount."""
     return [
-        Differing(
-            credit_id=row.credit_id,
-            shop_id=row.shop_id,
-            order_id=row.order_id,
-            amount_minor=row.amount_minor,
-            expected_minor=row.expected_minor,
-            currency=row.currency,
-        )
+        Differing(**row._asdict())
         for row in connection.execute(
             text(f"""
-                SELECT * FROM (
+                SELECT credit_id, shop_id, order_id, amount_minor, expected_minor, currency FROM (
                     SELECT c.credit_id, p.shop_id, p.order_id, c.amount_minor, c.currency,
                            CASE WHEN p.missing_minor > 0 THEN p.missing_minor ELSE p.amount_minor END
                                AS expected_minor,

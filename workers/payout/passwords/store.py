@@ -48,16 +48,7 @@ def lock_sellers(connection: Connection, keys: Iterable[SellerKey]) -> dict[Sell
 def _read_sellers(connection: Connection, keys: Iterable[SellerKey], locking: str) -> dict[SellerKey, Seller]:
     ordered = sorted(set(keys))
     return {
-        (row.shop_id, row.seller_id): Seller(
-            row.shop_id,
-            row.seller_id,
-            row.password_hash,
-            row.failed_attempts,
-            row.locked_until,
-            row.locked_by_failures,
-            row.password_reset_until,
-            row.is_erased,
-        )
+        (row.shop_id, row.seller_id): Seller(**row._asdict())
         for row in connection.execute(
             text(f"""
                 SELECT shop_id, seller_id, password_hash, failed_attempts, locked_until, locked_by_failures,

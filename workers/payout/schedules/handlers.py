@@ -107,12 +107,17 @@ def _book(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
     schedules = store.find_schedules(connection, map(_key, events))
     active = seller_store.find_active_shops(connection, (event.sender_id for event in events))
     offering = store.find_scheduling_shops(connection, active)
-    booked = withdrawal_store.find_contents(connection, ((e.shop_id, _run(e).withdrawal_id) for e in events))
+    booked = withdrawal_store.find_contents(
+        connection, ((e.shop_id, e.data_as(WithdrawalRequested).withdrawal_id) for e in events)
+    )
     rows: list[withdrawal_store.NewWithdrawal] = []
     advanced: dict[ScheduleKey, tuple[UUID, date]] = {}
     refusals: dict[tuple[str, str], UUID | None] = {}
     for event in events:
-        schedule, row = schedules.get(_key(event)), new_withdrawal(work, event, _run(event))
+        schedule, row = (
+            schedules.get(_key(event)),
+            new_withdrawal(work, event, event.data_as(WithdrawalRequested)),
+        )
         due = _validate(work, event, schedule)
         if event.sender_id not in offering:
             due = DISABLED if event.sender_id in active else _SUSPENDED
@@ -136,7 +141,7 @@ def _book(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
 def _validate(work: UnitOfWork, event: InboundEvent, schedule: Schedule | None) -> date | Refused:
     if schedule is None:
         return UNKNOWN_SCHEDULE
-    run = _run(event)
+    run = event.data_as(WithdrawalRequested)
     return validate_run(
         schedule,
         withdrawal_id=run.withdrawal_id,
@@ -180,21 +185,15 @@ def _decide(work: UnitOfWork, keys: Mapping[UUID, ScheduleKey], requests: Withdr
         work.book_postings()
 
 
-def _run(event: InboundEvent) -> WithdrawalRequested:
-    if not isinstance(event.data, WithdrawalRequested):
-        raise TypeError(f"{event.envelope.type} is not withdrawal.requested")
-    return event.data
-
-
 def _key(event: InboundEvent) -> ScheduleKey:
-    run = _run(event)
+    run = event.data_as(WithdrawalRequested)
     return ScheduleKey(event.shop_id, SellerId(run.seller_id), run.schedule_id or "")
 
 
 def _answer_id(event: InboundEvent) -> UUID:
-    return withdrawal_answer_id(event.shop_id, _run(event).withdrawal_id)
+    return withdrawal_answer_id(event.shop_id, event.data_as(WithdrawalRequested).withdrawal_id)
 
 
 def _rejection(event: InboundEvent, reason: Reason, detail: str) -> WithdrawalRejected:
-    facts = _run(event).model_dump(exclude={"destination_id", "sealed"})
+    facts = event.data_as(WithdrawalRequested).model_dump(exclude={"destination_id", "sealed"})
     return WithdrawalRejected(**facts, event_id=event.envelope.id, reason=reason, detail=detail)

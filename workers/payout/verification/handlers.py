@@ -39,7 +39,7 @@ def book_verdicts(
     active = find_active_shops(work.connection, (event.sender_id for event in fresh))
     accepted: list[tuple[store.Verdict, str | None]] = []
     for event in fresh:
-        data = _data(event)
+        data = event.data_as(SellerVerificationChanged)
         name = _check(event, opener, now=work.now, is_shop_active=event.sender_id in active)
         if isinstance(name, Refused):
             work.emit(_answer_id(event), event.shop_id, _rejection(event, name.reason, name.detail))
@@ -92,7 +92,7 @@ def _check(
     event: InboundEvent, opener: Callable[[], Opener], *, now: datetime, is_shop_active: bool
 ) -> Refused | str | None:
     """Return the verified name, or None for an `unverified` verdict, which only its time can invalidate."""
-    data = _data(event)
+    data = event.data_as(SellerVerificationChanged)
     is_verified = data.status == "verified"
     if is_verified and not is_shop_active:
         return Refused(Reason.SHOP_SUSPENDED, "the shop is suspended")
@@ -111,12 +111,6 @@ def _check(
         if field != "sealed" and getattr(content, field) != value:
             return Refused(Reason.INVALID_DATA, f"sealed.{field}: differs from the unencrypted field")
     return content.holder_name
-
-
-def _data(event: InboundEvent) -> SellerVerificationChanged:
-    if not isinstance(event.data, SellerVerificationChanged):
-        raise TypeError(f"{event.envelope.type} is not a verdict")
-    return event.data
 
 
 def _answer_id(event: InboundEvent) -> UUID:

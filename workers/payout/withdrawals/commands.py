@@ -132,17 +132,16 @@ class _ReviewWithdrawal(Command):
         )
 
     def _lock(self, connection: Connection) -> store.PendingWithdrawal:
-        payout_id, _ = _find_withdrawal(connection, self.shop, self.withdrawal)
+        found = _find_withdrawal(connection, self.shop, self.withdrawal)
+        payout_id = found.payout_id
         # The verdict also applies to the seller's other withdrawals, which are decided under this lock.
-        if (row := store.find_withdrawal(connection, self.shop, self.withdrawal)) is not None:
-            password_store.lock_sellers(connection, [(self.shop, row.seller_id)])
+        password_store.lock_sellers(connection, [(self.shop, found.seller_id)])
         locked = store.lock_pending(connection, [payout_id])
-        if row is not None:
-            lock_payouts_of_seller(connection, self.shop, row.seller_id)
+        lock_payouts_of_seller(connection, self.shop, found.seller_id)
         if locked:
             return locked[0]
         transfer = lock_unsent_payout(connection, payout_id)
-        _, state = _find_withdrawal(connection, self.shop, self.withdrawal)
+        state = _find_withdrawal(connection, self.shop, self.withdrawal).state
         problem = f"withdrawal {self.withdrawal} of shop {self.shop} is not pending: it is {state}"
         if transfer is None:
             raise CommandFailed(
@@ -271,12 +270,11 @@ class ResolveWithdrawal(ResolveInstruction):
         return self.shop, self.withdrawal
 
     def find_instruction(self, connection: Connection) -> tuple[LifeCycle[Any], UUID]:
-        payout_id, _ = _find_withdrawal(connection, self.shop, self.withdrawal)
-        return PAYOUT, payout_id
+        return PAYOUT, _find_withdrawal(connection, self.shop, self.withdrawal).payout_id
 
 
-def _find_withdrawal(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> tuple[UUID, str]:
-    found = store.find_withdrawal_state(connection, shop_id, withdrawal_id)
+def _find_withdrawal(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> store.StoredWithdrawal:
+    found = store.find_withdrawal(connection, shop_id, withdrawal_id)
     if found is None:
         raise CommandFailed(f"shop {shop_id} has no withdrawal {withdrawal_id}")
     return found

@@ -76,7 +76,7 @@ def receive_withdrawals(
             event for event in events if event.is_replayed and isinstance(event.data, WithdrawalRequested)
         ]
         wake_earlier_withdrawals(
-            work, {(event.sender_id, _withdrawal(event).seller_id) for event in replayed}
+            work, {(event.sender_id, event.data_as(WithdrawalRequested).seller_id) for event in replayed}
         )
     return deferrals
 
@@ -86,7 +86,10 @@ def _await_destinations(work: UnitOfWork, events: Sequence[InboundEvent]) -> lis
     valid = [event for event in events if isinstance(event.data, WithdrawalRequested) and event.sender_active]
     if not valid:
         return []
-    subjects = {event.key: seller_subject(event.sender_id, _withdrawal(event).seller_id) for event in valid}
+    subjects = {
+        event.key: seller_subject(event.sender_id, event.data_as(WithdrawalRequested).seller_id)
+        for event in valid
+    }
     deferrer = EventDeferrer(work, subjects, awaits=PAYOUT_SELLER)
     enrolling = password_store.find_destinations_being_added(work.connection, map(_destination_key, valid))
     known = seller_store.find_destinations(work.connection, map(_destination_key, valid))
@@ -103,14 +106,8 @@ def _withdrawal_keys(event: InboundEvent) -> tuple[object, ...]:
     return (event.key,)
 
 
-def _withdrawal(event: InboundEvent) -> WithdrawalRequested:
-    if not isinstance(event.data, WithdrawalRequested):
-        raise TypeError(f"{event.envelope.type} is not withdrawal.requested")
-    return event.data
-
-
 def _withdrawal_answer(event: InboundEvent) -> UUID:
-    return withdrawal_answer_id(event.shop_id, _withdrawal(event).withdrawal_id)
+    return withdrawal_answer_id(event.shop_id, event.data_as(WithdrawalRequested).withdrawal_id)
 
 
 def _withdrawal_rejection(event: InboundEvent, reason: Reason, detail: str) -> OutgoingData:
@@ -127,7 +124,7 @@ def _withdrawal_rejection(event: InboundEvent, reason: Reason, detail: str) -> O
 
 
 def _find_known(connection: Connection, event: InboundEvent) -> Known | None:
-    request = _withdrawal(event)
+    request = event.data_as(WithdrawalRequested)
     known = store.find_request(connection, event.shop_id, request.withdrawal_id)
     if known is None:
         return None
@@ -176,14 +173,15 @@ def _decide_requests(
     """Check what needs no password: the shop, the seller, the destination and the sealed field."""
     shops = seller_store.find_active_shops(work.connection, (event.sender_id for event in events))
     sellers = password_store.find_sellers(
-        work.connection, ((event.shop_id, SellerId(_withdrawal(event).seller_id)) for event in events)
+        work.connection,
+        ((event.shop_id, SellerId(event.data_as(WithdrawalRequested).seller_id)) for event in events),
     )
     locked = find_locked(work, sellers)
     stored = seller_store.find_destinations(work.connection, (_destination_key(event) for event in events))
     destinations = {key for key, destination in stored.items() if not destination.is_removed}
     requests: list[_Request] = []
     for event in events:
-        data = _withdrawal(event)
+        data = event.data_as(WithdrawalRequested)
         seller = sellers.get((event.shop_id, SellerId(data.seller_id)))
         decision = decide_request(
             shop_active=event.sender_id in shops,
@@ -219,7 +217,7 @@ def _answer_duplicates(work: UnitOfWork, duplicates: Sequence[_Request]) -> None
 
 
 def _destination_key(event: InboundEvent) -> tuple[str, str, str]:
-    request = _withdrawal(event)
+    request = event.data_as(WithdrawalRequested)
     return event.sender_id, request.seller_id, request.destination_id
 
 
@@ -235,7 +233,7 @@ def _withdrawal_attempt(
         answer_id=_withdrawal_answer(event),
         payout_id=row.payout_id,
         destination_id=row.destination_id,
-        sealed=_withdrawal(event).sealed or "",
+        sealed=event.data_as(WithdrawalRequested).sealed or "",
         state=AttemptState.WAITING.value,
         requested_at=work.now,
         is_replayed=event.is_replayed,

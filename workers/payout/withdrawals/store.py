@@ -514,15 +514,6 @@ def count_in_review(connection: Connection) -> tuple[int, datetime | None]:
     return row.waiting, row.oldest
 
 
-def find_withdrawal_state(
-    connection: Connection, shop_id: ShopId, withdrawal_id: str
-) -> tuple[UUID, str] | None:
-    """Return payout id and state of a withdrawal."""
-    query = select(withdrawals.c.payout_id, withdrawals.c.state)
-    row = connection.execute(query.filter_by(shop_id=shop_id, withdrawal_id=withdrawal_id)).first()
-    return None if row is None else (row.payout_id, row.state)
-
-
 class StoredWithdrawal(NamedTuple):
     payout_id: UUID
     event_id: str
