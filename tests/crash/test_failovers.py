@@ -31,12 +31,8 @@ pytestmark = pytest.mark.timeout(900)
 
 @pytest.fixture(scope="module")
 def started_pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PostgresPair]:
-    pair = PostgresPair(tmp_path_factory.mktemp("pair"))
-    try:
-        pair.start()
+    with PostgresPair(tmp_path_factory.mktemp("pair")).running() as pair:
         yield pair
-    finally:
-        pair.stop()
 
 
 @pytest.fixture

@@ -10,7 +10,10 @@ from sqlalchemy import Engine
 from infra.settings import DAY_SECONDS
 from tests.workflow_support.banks import ScriptedBank
 from tests.workflow_support.books import find_violations
+from tests.workflow_support.cards import audit_findings
+from tests.workflow_support.events import register_signers
 from tests.workflow_support.harness import Harness, database_engine
+from tests.workflow_support.stepped_clock import SteppedClock, stepped_clock
 
 # Longer than any module that depends on the date takes.
 _MODULE_SECONDS = 120
@@ -28,6 +31,21 @@ def _within_one_day() -> None:
 def engine(database_url: str) -> Iterator[Engine]:
     with database_engine(database_url) as engine:
         yield engine
+
+
+@pytest.fixture(scope="module")
+def clock(database_url: str) -> Iterator[SteppedClock]:
+    """Give the module's database a stepped clock; request it before anything connects."""
+    with stepped_clock(database_url) as clock:
+        yield clock
+
+
+@pytest.fixture(scope="module")
+def audit_at_the_end(engine: Engine) -> Iterator[None]:
+    yield
+    with engine.begin() as connection:
+        register_signers(connection)
+    assert audit_findings(engine) == {}
 
 
 @pytest.fixture

@@ -9,6 +9,7 @@ import pytest
 from holdfast.sandbox.postgres import PrivatePostgres
 from tests.recovery.archived_postgres import ArchivedPostgres
 from tests.recovery.losable_broker import LosableBroker
+from tests.workflow_support.postgres_pair import PostgresPair
 from tests.workflow_support.system import System
 
 pytest.register_assert_rewrite("tests.recovery.restored_system")
@@ -66,3 +67,10 @@ def say(capsys: pytest.CaptureFixture[str]) -> Callable[[str], None]:
             print(f"  {line}", flush=True)  # noqa: T201 - it is a drill, people watch
 
     return say_it
+
+
+@pytest.fixture
+def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PostgresPair]:
+    with PostgresPair(tmp_path_factory.mktemp("pair")).running() as pair:
+        pair.primary.ensure_database("holdfast")
+        yield pair

@@ -29,17 +29,6 @@ ORDERS_A_SECOND = 20
 
 
 @pytest.fixture
-def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PostgresPair]:
-    pair = PostgresPair(tmp_path_factory.mktemp("pair"))
-    try:
-        pair.start()
-        pair.primary.ensure_database("holdfast")
-        yield pair
-    finally:
-        pair.stop()
-
-
-@pytest.fixture
 def system(pair: PostgresPair, make_vhost: Callable[[], str], tmp_path: Path) -> Iterator[System]:
     # The settings want a host where a URL has its host; the two that count are parameters.
     url = pair.url("holdfast").replace("@/", f"@{LOOPBACK}/")

@@ -22,17 +22,6 @@ _LOST = 20
 
 
 @pytest.fixture
-def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PostgresPair]:
-    pair = PostgresPair(tmp_path_factory.mktemp("pair"))
-    try:
-        pair.start()
-        pair.primary.ensure_database("holdfast")
-        yield pair
-    finally:
-        pair.stop()
-
-
-@pytest.fixture
 def system(pair: PostgresPair, make_vhost: Callable[[], str], tmp_path: Path) -> Iterator[System]:
     running = System(broker_url=make_vhost(), database_url=pair.url("holdfast"), folder=tmp_path)
     # What is forgotten stays so until somebody says otherwise.

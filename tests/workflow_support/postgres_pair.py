@@ -122,6 +122,14 @@ class PostgresPair:
         self.standby = Member(folder / "second", settings=both)
         self._synchronous = synchronous
 
+    @contextmanager
+    def running(self) -> Iterator["PostgresPair"]:
+        try:
+            self.start()
+            yield self
+        finally:
+            self.stop()
+
     def start(self) -> None:
         """Start both and return when the standby follows."""
         self.primary.start()

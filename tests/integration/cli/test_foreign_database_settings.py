@@ -246,17 +246,13 @@ def test_too_few_sessions_for_the_pools_are_reported(
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PostgresPair]:
     """Two servers without fsync, of which the second follows the first."""
-    pair = PostgresPair(tmp_path_factory.mktemp("pair"), settings={"fsync": "off"})
-    try:
-        pair.start()
+    with PostgresPair(tmp_path_factory.mktemp("pair"), settings={"fsync": "off"}).running() as pair:
         pair.primary.create_database("holdfast")
         migrate(pair.primary.url("holdfast"))
         with database_engine(pair.primary.url("holdfast")) as engine, engine.begin() as connection:
             ensure_day_length(connection, DAY_SECONDS)
         pair.wait_until_caught_up()
         yield pair
-    finally:
-        pair.stop()
 
 
 def several_hosts(pair: PostgresPair, query: str = "") -> str:

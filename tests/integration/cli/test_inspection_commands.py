@@ -10,7 +10,6 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from accounting.journal.postings import roll_up_postings
 from infra.crypto.own_keys import decode_base64url
 from infra.crypto.signatures import Scheme, VerifyingKey, verify
-from infra.rabbitmq import declaring
 from tests.integration.cli.broker_access import channel, take_all
 from tests.integration.cli.command_runs import Holdfast
 from tests.workflow_support.banks import SETTLED, ScriptedBank
@@ -28,12 +27,9 @@ from tests.workflow_support.events import (
     statement_closed,
     statement_data,
 )
-from tests.workflow_support.harness import DAY_SECONDS, Harness
+from tests.workflow_support.harness import Harness
 
-
-@pytest.fixture(scope="module", autouse=True)
-def _topology(broker_url: str) -> None:
-    declaring.apply(broker_url, DAY_SECONDS)
+pytestmark = pytest.mark.usefixtures("topology")
 
 
 def test_balances_follow_the_money_through_sealing_and_payout(set_up: Holdfast, harness: Harness) -> None:

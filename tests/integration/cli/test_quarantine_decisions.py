@@ -5,17 +5,12 @@ from collections.abc import Callable
 import pytest
 from sqlalchemy import Engine, text
 
-from infra.rabbitmq import declaring
 from tests.integration.cli.broker_access import take_all
 from tests.integration.cli.command_runs import Holdfast
 from tests.integration.cli.recorded_messages import HEADERS, a_message, record, rows
 from tests.workflow_support.events import fresh
-from tests.workflow_support.harness import DAY_SECONDS
 
-
-@pytest.fixture(scope="module", autouse=True)
-def _topology(broker_url: str) -> None:
-    declaring.apply(broker_url, DAY_SECONDS)
+pytestmark = pytest.mark.usefixtures("topology")
 
 
 def actions(engine: Engine, why: str) -> list[tuple[str, str, str]]:

@@ -11,7 +11,7 @@ from sqlalchemy import event, text
 from holdfast.gateway import list_store, profile_store, resources
 from holdfast.gateway.problems import Problem
 from holdfast.gateway.reads import READS
-from infra.postgres.roles import grant_roles, role_name
+from infra.postgres.roles import role_name
 from ledger.states import DisputeState
 from ledger.waiting import OrderState
 from tests.workflow_support import events
@@ -21,12 +21,6 @@ from workers.payout.refunds.commands import RetryRefund
 from workers.payout.sellers.commands import FreezeSeller
 from workers.query.shown_states import REFUND_STATES
 from workers.query.snapshots import Snapshots
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _roles(engine):
-    with engine.begin() as connection:
-        grant_roles(connection)
 
 
 class Shop:

@@ -12,15 +12,9 @@ from sqlalchemy import Engine
 from tests.integration.model.model_comparison import EXAMPLES, IS_LONG_RUN, PERIOD_SECONDS, SEED, STEPS
 from tests.integration.model.workflow_machine import Workflow
 from tests.workflow_support.harness import database_engine
-from tests.workflow_support.stepped_clock import SteppedClock, stepped_clock
+from tests.workflow_support.stepped_clock import SteppedClock
 from workers.escrow.holds import handlers
 from workers.escrow.holds.release_conditions import Hold, Release, ReleaseDecision, decide_release
-
-
-@pytest.fixture(scope="module")
-def clock(database_url: str) -> Iterator[SteppedClock]:
-    with stepped_clock(database_url) as clock:
-        yield clock
 
 
 @pytest.fixture(scope="module")

@@ -20,7 +20,6 @@ from tests.integration.ordering.simulated_queues import BEGINNING, SECOND, Promp
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.links import enable_page
-from tests.workflow_support.stepped_clock import stepped_clock
 from workers.query.order_history import trace_order
 
 HISTORIES = int(os.environ.get("HOLDFAST_ORDERING_HISTORIES", "45"))
@@ -50,12 +49,6 @@ _STATE = {
     "refund": "SELECT shop_id, refund_id, replace(state, 'waiting', 'ready') FROM refunds",
     "withdrawal": "SELECT shop_id, withdrawal_id, (state, reason) FROM withdrawals",
 }
-
-
-@pytest.fixture(scope="module")
-def clock(database_url):
-    with stepped_clock(database_url) as clock:
-        yield clock
 
 
 @pytest.fixture(scope="module")

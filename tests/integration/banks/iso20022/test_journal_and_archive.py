@@ -2,14 +2,12 @@
 
 import json
 import shutil
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from sqlalchemy import Engine
 from sqlalchemy.exc import OperationalError
 
 from banks.iso20022 import server
@@ -17,7 +15,6 @@ from banks.iso20022.book import reencrypt_payers
 from banks.iso20022.formats.pain001 import read_payment_file
 from banks.iso20022.payments import store
 from banks.iso20022.payments.writing import FilesMissing
-from banks.iso20022.profile import read_profile
 from banks.iso20022.server import ConnectorLock
 from banks.iso20022.transport.kept_files import KeptFiles
 from banks.startup_errors import CannotStart
@@ -28,17 +25,8 @@ from infra.postgres.advisory_locks import AdvisoryLock
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import database_engine
-from tests.workflow_support.iso_connector import PROFILE, Connector
+from tests.workflow_support.iso_connector import Connector
 from tests.workflow_support.races import wait_for_waiters
-
-
-@pytest.fixture
-def connector(engine: Engine, tmp_path: Path) -> Iterator[Connector]:
-    (tmp_path / "bank.toml").write_text(PROFILE)
-    connector = Connector(engine, read_profile(tmp_path / "bank.toml"))
-    connector.forget_everything()
-    yield connector
-    connector.kept.close()
 
 
 def test_payouts_lost_in_a_restore_are_never_paid_again(connector: Connector) -> None:

@@ -2,26 +2,14 @@
 
 import io
 import zipfile
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 from lxml import etree
-from sqlalchemy import Engine
 
-from banks.iso20022.profile import Profile, read_profile
+from banks.iso20022.profile import Profile
 from infra import failpoints
 from tests.workflow_support import iso_files as iso
-from tests.workflow_support.iso_connector import PROFILE, Connector
-
-
-@pytest.fixture
-def connector(engine: Engine, tmp_path: Path) -> Iterator[Connector]:
-    (tmp_path / "bank.toml").write_text(PROFILE)
-    connector = Connector(engine, read_profile(tmp_path / "bank.toml"))
-    connector.forget_everything()
-    yield connector
-    connector.kept.close()
+from tests.workflow_support.iso_connector import Connector
 
 
 def statement(number: int) -> bytes:

@@ -12,13 +12,9 @@ from tests.workflow_support.postgres_pair import Member, PostgresPair
 
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PostgresPair]:
-    pair = PostgresPair(tmp_path_factory.mktemp("pair"))
-    try:
-        pair.start()
+    with PostgresPair(tmp_path_factory.mktemp("pair")).running() as pair:
         pair.primary.run("CREATE TABLE kept (number integer)")
         yield pair
-    finally:
-        pair.stop()
 
 
 def kept(member: Member) -> int:

@@ -32,15 +32,11 @@ DATABASE = "holdfast"
 
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PostgresPair]:
-    pair = PostgresPair(tmp_path_factory.mktemp("pair"))
-    try:
-        pair.start()
+    with PostgresPair(tmp_path_factory.mktemp("pair")).running() as pair:
         pair.primary.create_database(DATABASE)
         migrate(pair.primary.url(DATABASE))
         pair.wait_until_caught_up()
         yield pair
-    finally:
-        pair.stop()
 
 
 def settings_of(pair: PostgresPair, *, statement_timeout_ms: int = 1_000, commit: float = 60.0) -> Settings:

@@ -21,12 +21,8 @@ DATABASE = "holdfast"
 
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PostgresPair]:
-    pair = PostgresPair(tmp_path_factory.mktemp("pair"))
-    try:
-        pair.start()
+    with PostgresPair(tmp_path_factory.mktemp("pair")).running() as pair:
         yield pair
-    finally:
-        pair.stop()
 
 
 def test_a_replica_answers_as_of_what_it_has_replayed_and_not_at_all_when_it_is_too_far_behind(

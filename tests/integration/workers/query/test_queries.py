@@ -5,10 +5,9 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from sqlalchemy import Engine, event
+from sqlalchemy import event
 
 from infra.messaging.outbox import delete_old_answers
-from infra.postgres.roles import grant_roles
 from tests.integration.workers.query.query_support import query_tools, send_query
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
@@ -26,12 +25,6 @@ from tests.workflow_support.harness import Harness
 from workers.payout.sellers.commands import FreezeSeller
 from workers.query import store
 from workers.query.handlers import answer_questions
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _roles(engine: Engine) -> None:
-    with engine.begin() as connection:
-        grant_roles(connection)
 
 
 def _now(harness: Harness) -> str:

@@ -19,14 +19,13 @@ from tests.integration.workers.escrow.disputes.dispute_support import (
 )
 from tests.workflow_support.banks import PENDING, REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.books import balance
-from tests.workflow_support.cards import CardShop, audit_findings, line
+from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     fresh,
     order_cancelled,
     order_delivered,
     refund_requested,
-    register_signers,
 )
 from tests.workflow_support.harness import unfinalized
 from workers.escrow.disputes.commands import CancelOrder
@@ -35,13 +34,7 @@ from workers.payout.refunds.commands import RetryRefund
 from workers.query.status import find_order_statuses
 from workers.shops.remaining_store import find_remaining
 
-
-@pytest.fixture(scope="module", autouse=True)
-def _audit_passes(engine):
-    yield
-    with engine.begin() as connection:
-        register_signers(connection)
-    assert audit_findings(engine) == {}
+pytestmark = pytest.mark.usefixtures("audit_at_the_end")
 
 
 @pytest.fixture

@@ -11,8 +11,6 @@ from ledger.waiting import Why
 from tests.integration.workers.escrow.disputes.dispute_support import disputed, held_order, state_of
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import bank_credited, credit_data
-from tests.workflow_support.harness import database_engine
-from tests.workflow_support.stepped_clock import stepped_clock
 from workers.escrow.holds.exposure_store import find_fitting_again
 from workers.escrow.interruptions.commands import PauseReleases, ResumeReleases
 from workers.escrow.interruptions.store import find_in_force, record_outage, restore_lost
@@ -21,19 +19,9 @@ from workers.query.orders import list_orders
 from workers.query.status import Delay, find_order_statuses
 from workers.relay.store import find_overdue_holds
 
+pytestmark = pytest.mark.usefixtures("clock")
+
 _MONTHS = count()
-
-
-@pytest.fixture(scope="module")
-def clock(database_url):
-    with stepped_clock(database_url) as clock:
-        yield clock
-
-
-@pytest.fixture(scope="module")
-def engine(database_url, clock):
-    with database_engine(database_url) as engine:
-        yield engine
 
 
 class Day:

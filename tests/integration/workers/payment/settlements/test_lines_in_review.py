@@ -6,10 +6,10 @@ from sqlalchemy import event, text
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.audit.inbox_signatures import prove_inbox
 from accounting.audit.invariants import settlements as audit
-from accounting.journal.platform_balance import find_platform_balance
-from infra.postgres.roles import grant_roles, role_name
+from infra.postgres.roles import role_name
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
 from schemas.provider_settled import SIGN_OF_KIND
+from tests.integration.workers.payment.settlements.card_support import payable
 from tests.integration.workers.query.query_support import query_tools, send_query
 from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.commands import execute
@@ -20,12 +20,6 @@ from workers.query.settlements import find_open_lines
 
 # Safeguarding is by currency, so each shop has its own.
 _CURRENCIES = iter(sorted(CURRENCY_DIGITS.keys() - WITHDRAWN_CURRENCIES - {"CNY"}, reverse=True))
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _roles(engine):
-    with engine.begin() as connection:
-        grant_roles(connection)
 
 
 def _as_approvals(connection):
@@ -56,11 +50,6 @@ def shop(new_shop):
     shop = new_shop()
     shop.deposit(1_000)
     return shop
-
-
-def payable(shop):
-    with shop.harness.engine.connect() as connection:
-        return find_platform_balance(connection, shop.id, shop.currency).payable_minor("fees")
 
 
 def open_lines(shop):

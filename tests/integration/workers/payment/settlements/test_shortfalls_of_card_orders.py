@@ -9,15 +9,8 @@ from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.days import today, yesterday
 from tests.workflow_support.events import statement_closed, statement_data
 from tests.workflow_support.harness import Harness, database_engine
-from tests.workflow_support.stepped_clock import stepped_clock
 from workers.payment.statement_entries.store import close_statements
 from workers.relay.days import Days
-
-
-@pytest.fixture(scope="module")
-def clock(database_url):
-    with stepped_clock(database_url) as clock:
-        yield clock
 
 
 @pytest.mark.parametrize(

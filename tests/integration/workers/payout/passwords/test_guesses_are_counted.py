@@ -4,6 +4,13 @@ from collections.abc import Callable
 
 from prometheus_client import REGISTRY
 
+from tests.integration.workers.payout.withdrawals.withdrawal_support import (
+    drain,
+    failures,
+    guess,
+    rejected,
+    withdrawal_answers,
+)
 from tests.workflow_support.banks import PENDING, ScriptedBank
 from tests.workflow_support.books import balance
 from tests.workflow_support.events import (
@@ -11,46 +18,11 @@ from tests.workflow_support.events import (
     WRONG_PASSWORD,
     SellersPlatform,
 )
-from tests.workflow_support.harness import EmittedEvent, Harness, command_of
+from tests.workflow_support.harness import Harness, command_of
 from tests.workflow_support.races import met_at_a_lock
 from workers.payout.passwords import handlers as password_handlers
 
-
-def withdrawal_answers(emitted: list[EmittedEvent]) -> list[tuple[str, str | None]]:
-    """Return the answers to withdrawals, without what the bank made of them."""
-    return [(e.type, e.data.get("reason")) for e in emitted if e.type.startswith("withdrawal.")]
-
-
 ACCEPTED = [("withdrawal.accepted", None)]
-
-
-def rejected(reason: str) -> list[tuple[str, str | None]]:
-    return [("withdrawal.rejected", reason)]
-
-
-def failures(harness: Harness, platform: SellersPlatform, seller: str) -> int:
-    return harness.value(
-        "SELECT failed_attempts FROM sellers WHERE (shop_id, seller_id) = (:shop, :seller)",
-        shop=platform.shop,
-        seller=seller,
-    )
-
-
-def drain(harness: Harness) -> None:
-    """Let everybody have their turn whose password could not be checked at once."""
-    while any(row.command == "check_password" for row in harness.delayed):
-        harness.fire_timers("check_password")
-
-
-def guess(
-    harness: Harness, platform: SellersPlatform, seller: str, times: int
-) -> list[tuple[str, str | None]]:
-    answers: list[tuple[str, str | None]] = []
-    for _ in range(times):
-        answers += withdrawal_answers(
-            harness.seller_withdraws(platform.withdraws(seller, 1, password=WRONG_PASSWORD))
-        )
-    return answers
 
 
 def test_the_fifth_wrong_password_locks_and_the_right_one_is_refused_then(

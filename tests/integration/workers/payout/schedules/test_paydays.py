@@ -9,16 +9,9 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import mone
 from tests.workflow_support.events import an_event
 from tests.workflow_support.harness import database_engine
 from tests.workflow_support.schedules import allow_schedules, signed_at
-from tests.workflow_support.stepped_clock import stepped_clock
 from workers.payout.schedules.planning import RESEND_AFTER, Planner
 
 MONDAY = datetime(2027, 1, 4, 6, tzinfo=UTC)
-
-
-@pytest.fixture(scope="module")
-def clock(database_url):
-    with stepped_clock(database_url) as clock:
-        yield clock
 
 
 @pytest.fixture(scope="module")

@@ -1,6 +1,6 @@
 """Setting and ending schedules, and the runs that the payout worker accepts."""
 
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from itertools import permutations
 
 import pytest
@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from sqlalchemy import text
 
 from accounting.actions.errors import CommandFailed
-from accounting.audit.run import CHECKS, run_audit
+from accounting.audit.run import CHECKS
 from infra.messaging.outbox import CommandRow
 from infra.rabbitmq.topology import PAYMENT_BANK, PAYOUT_SELLER
 from schemas.outgoing import FreezeReason
@@ -25,6 +25,7 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
 )
 from tests.workflow_support.banks import SETTLED, ScriptedBank, UnreliableBank
 from tests.workflow_support.commands import execute
+from tests.workflow_support.days import today
 from tests.workflow_support.events import (
     PASSWORD,
     WRONG_PASSWORD,
@@ -32,7 +33,6 @@ from tests.workflow_support.events import (
     debit_data,
     fresh,
     refund_requested,
-    register_signers,
 )
 from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.links import by_agent
@@ -50,21 +50,12 @@ from workers.recovery.undecided_withdrawals import review_undecided
 from workers.relay.reconciler import sweep
 from workers.shops.terms.commands import AddShop
 
+pytestmark = pytest.mark.usefixtures("audit_at_the_end")
+
 ENDED = ("withdrawal.rejected", "unknown_schedule")
 INVALID = ("withdrawal.rejected", "invalid_data")
 DAY = timedelta(days=1)
 BLOCKED = TransferAnswer(BankStatus.REJECTED, "AC06")
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _audit_passes(engine):
-    yield
-    with engine.begin() as connection:
-        register_signers(connection)
-    with engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
-        failed = {one.check.name: one.examples for one in run_audit(connection) if one.violations}
-    # No relay extends the chain here.
-    assert failed.keys() <= {"postings_are_chained_in_time"}, failed
 
 
 @pytest.fixture
@@ -81,10 +72,6 @@ def seller(harness, platform):
     assert answers(harness.send_seller_requests(platform.sets_schedule(seller))) == [None]
     harness.emitted.clear()
     return seller
-
-
-def today():
-    return datetime.now(UTC).date()
 
 
 def answers(emitted):

@@ -1,6 +1,5 @@
 """An enrolment or password change under a used id succeeds only with the first one's sealed content."""
 
-import pytest
 from psycopg import sql
 
 from holdfast.gateway.answers import find_progress, sent_of
@@ -12,11 +11,6 @@ from workers.payout.passwords.repeats import MAX_MISMATCHES
 
 CORRECTED = DESTINATION | {"iban": "GB82WEST12345698765432"}
 CONFLICT = "conflicting_duplicate"
-
-
-@pytest.fixture
-def platform(harness):
-    return harness.platform(harness.a_shop())
 
 
 def progress(harness, event, process="api"):

@@ -5,7 +5,6 @@ from contextlib import nullcontext
 import pytest
 from msgspec.structs import replace
 
-from accounting.audit.run import run_audit
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     ACCEPTED,
     COOLING_OFF,
@@ -17,7 +16,7 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
 )
 from tests.workflow_support.banks import REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.commands import execute
-from tests.workflow_support.events import fresh, register_signers
+from tests.workflow_support.events import fresh
 from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.races import side_by_side
 from tests.workflow_support.schedules import a_run, allow_schedules
@@ -27,22 +26,13 @@ from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdra
 from workers.payout.withdrawals.facts import read_withdrawal_facts
 from workers.query.status import find_withdrawal_statuses
 
+pytestmark = pytest.mark.usefixtures("audit_at_the_end")
+
 IN_REVIEW = ("withdrawal.pending", "under_review")
 STRANGERS = {"type": "iban", "iban": "GB82WEST12345698765432", "holder_name": "Eve Stranger"}
 RENAMED = STRANGERS | {"iban": "gb82 west 1234 5698 7654 32", "holder_name": "Ada Seller"}
 NATIONAL = {"type": "bank_account", "country": "GB", "bank_code": "123456", "account_number": "98765432"}
 NATIONAL |= {"holder_name": "Ada Seller"}
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _audit_passes(engine):
-    yield
-    with engine.begin() as connection:
-        register_signers(connection)
-    with engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
-        failed = {one.check.name: one.examples for one in run_audit(connection) if one.violations}
-    # No relay extends the chain here.
-    assert failed.keys() <= {"postings_are_chained_in_time"}, failed
 
 
 class Seller:

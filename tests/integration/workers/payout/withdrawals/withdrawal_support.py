@@ -4,7 +4,7 @@ from typing import Any
 
 from infra.messaging.outbox import CommandRow
 from tests.workflow_support.books import balance
-from tests.workflow_support.events import PASSWORD, SellersPlatform
+from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD, SellersPlatform
 from tests.workflow_support.harness import EmittedEvent, Harness
 
 NEW_PASSWORD = "an entirely new one"
@@ -70,3 +70,32 @@ def timer_about(harness: Harness, seller: str, state: str) -> Any:
         "SELECT payout_id FROM withdrawals WHERE seller_id = :s AND state = :state", s=seller, state=state
     )
     return CommandRow("payout.bank", "resume_withdrawal", f'{{"payout_ids": ["{payout_id}"]}}')
+
+
+def rejected(reason: str) -> list[tuple[str, str | None]]:
+    return [("withdrawal.rejected", reason)]
+
+
+def failures(harness: Harness, platform: SellersPlatform, seller: str) -> int:
+    return harness.value(
+        "SELECT failed_attempts FROM sellers WHERE (shop_id, seller_id) = (:shop, :seller)",
+        shop=platform.shop,
+        seller=seller,
+    )
+
+
+def drain(harness: Harness) -> None:
+    """Let everybody have their turn whose password could not be checked at once."""
+    while any(row.command == "check_password" for row in harness.delayed):
+        harness.fire_timers("check_password")
+
+
+def guess(
+    harness: Harness, platform: SellersPlatform, seller: str, times: int
+) -> list[tuple[str, str | None]]:
+    answers: list[tuple[str, str | None]] = []
+    for _ in range(times):
+        answers += withdrawal_answers(
+            harness.seller_withdraws(platform.withdraws(seller, 1, password=WRONG_PASSWORD))
+        )
+    return answers
