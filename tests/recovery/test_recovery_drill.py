@@ -34,22 +34,6 @@ def narrate(say: Callable[[str], None]) -> Callable[[str], None]:
     return say if "HOLDFAST_DRILL" in os.environ else lambda _line: None
 
 
-class RememberingShop:
-    """A shop that keeps what it published, as the contract advises, and can publish it again."""
-
-    def __init__(self, shop: Shop) -> None:
-        self.shop = shop
-        self.published: list[Message] = []
-        publish = shop.publish
-
-        def keep_and_publish(*messages: Message) -> None:
-            self.published += messages
-            publish(*messages)
-
-        shop.publish = keep_and_publish  # type: ignore[method-assign]
-        self.publish_again = publish
-
-
 @dataclass(frozen=True, slots=True)
 class Afterwards:
     """What happens after the moment that is restored: two orders, three payouts and a refund."""
@@ -114,18 +98,15 @@ def hear_statement_again(system: System, *orders: dict[str, Any]) -> None:
     assert {one["subject"] for one in decisions["credit_without_order"]} == wanted
 
 
-def say_again(
-    replay_recovery: RememberingShop, again: Sequence[Message], waiting: dict[str, Any], forgotten: Afterwards
-) -> None:
+def say_again(shop: Shop, again: Sequence[Message], waiting: dict[str, Any], forgotten: Afterwards) -> None:
     """Orders first, then what is about them, and withdrawals once their money is released."""
-    shop = replay_recovery.shop
     orders = [message for message in again if message.routing_key == "order.paid"]
     others = [
         message for message in again if message.routing_key not in {"order.paid", "withdrawal.requested"}
     ]
-    replay_recovery.publish_again(*orders)
+    shop.publish(*orders)
     shop.wait_for_event("order.funded", order_id=forgotten.refunded_order["order_id"])
-    replay_recovery.publish_again(*others)
+    shop.publish(*others)
     shop.wait_for_event("refund.accepted", refund_id=forgotten.refund)
     for order in (waiting, forgotten.late_order, forgotten.refunded_order):
         shop.wait_for_event("hold.released", order_id=order["order_id"], patience=60)
@@ -135,7 +116,7 @@ def say_again(
         if message.routing_key == "withdrawal.requested"
         and forgotten.never_resent.encode() not in message.body
     ]
-    replay_recovery.publish_again(*withdrawals)
+    shop.publish(*withdrawals)
     for withdrawal in (forgotten.from_old_money, forgotten.from_new_money):
         shop.wait_for_event("withdrawal.accepted", withdrawal_id=withdrawal)
 
@@ -169,8 +150,7 @@ def test_back_at_an_earlier_moment_nothing_is_paid_twice_and_the_audit_passes(
     broker: LosableBroker,
     narrate: Callable[[str], None],
 ) -> None:
-    replay_recovery = RememberingShop(system.a_shop())
-    shop = replay_recovery.shop
+    shop = system.a_shop()
     enrol(shop, ADA, BEN)
     postgres.back_up()
     narrate("a base backup is taken; WAL is archived")
@@ -180,7 +160,7 @@ def test_back_at_an_earlier_moment_nothing_is_paid_twice_and_the_audit_passes(
     waiting = a_held_order(shop, {BEN: 9_000})
     fund(system, shop, waiting)
     moment = database_time(postgres)
-    said_before = len(replay_recovery.published)
+    said_before = len(shop.published)
     narrate(f"{moment:%H:%M:%S.%f}: this moment will be restored")
 
     forgotten = go_on(system, shop)
@@ -208,7 +188,7 @@ def test_back_at_an_earlier_moment_nothing_is_paid_twice_and_the_audit_passes(
     hear_statement_again(system, forgotten.late_order, forgotten.refunded_order)
     narrate("the bank says its statement again: two credits wait for orders that were forgotten")
 
-    say_again(replay_recovery, replay_recovery.published[said_before:], waiting, forgotten)
+    say_again(shop, shop.published[said_before:], waiting, forgotten)
     assert report(system) == (True, {}), "everything that the bank has made is known again"
     assert ids_at_bank(system) == paid_before, "nothing went to the bank while payouts were paused"
     narrate("the shop says again what was forgotten; nothing is left to decide")

@@ -4,14 +4,11 @@ import hashlib
 import json
 
 from accounting.audit.run import run_audit
-from accounting.safeguarding.store import read_requirement
 from schemas.provider_settled import MAX_LINES_PER_PART
-from tests.workflow_support.commands import execute
-from tests.workflow_support.days import today
-from tests.workflow_support.events import an_event, bank_credited, bank_debited, fresh, order_data, order_paid
+from tests.workflow_support.events import an_event, fresh
+from tests.workflow_support.shops import HandlerShop
 from workers.payment.settlements.commands import AddProvider, BookDeposit
 from workers.payment.settlements.handlers import resume_settlements
-from workers.query.status import find_order_statuses
 
 
 def line(kind, order=None, gross=None, fee=0, **changes):
@@ -50,29 +47,18 @@ def loss_withdrawn(shop, order, loss_id, **event):
     return an_event(f"/shops/{shop}", "loss.withdrawn", data, **event)
 
 
-class CardShop:
-    """A new shop with a provider. `on_entries` is added to every bank entry."""
+class CardShop(HandlerShop):
+    """A new shop with a provider."""
 
-    def __init__(self, harness, *, currency="CNY", payer=None, on_entries=None, refund_days=0, **terms):
-        self.harness, self.currency, self.provider = harness, currency, fresh("psp")
-        self.on_entries = on_entries or {}
-        self.id = harness.a_shop(**terms)
+    def __init__(self, harness, *, payer=None, refund_days=0, **terms):
+        super().__init__(harness, **terms)
+        self.provider = fresh("psp")
         harness.execute("UPDATE shops SET refund_days = :n WHERE shop_id = :id", n=refund_days, id=self.id)
         self.command(AddProvider(name=self.provider, shop=self.id, format="generic", payer_account=payer))
 
-    def command(self, command):
-        result = execute(self.harness, command)
-        self.harness.run()
-        return result
-
     def order_data(self, amount=10_000, **changes):
-        card = {"provider": self.provider, "provider_reference": fresh("pi"), "currency": self.currency}
-        return order_data(**{"splits": {"s-1": amount}} | card | changes)
-
-    def order(self, amount=10_000, **changes):
-        order = self.order_data(amount, **changes)
-        self.harness.send_orders(order_paid(self.id, order))
-        return order
+        card = {"provider": self.provider, "provider_reference": fresh("pi")}
+        return super().order_data(amount, **card | changes)
 
     def report(self, *lines, settlement_id=None, **changes):
         """Publish a settlement and return its id."""
@@ -80,21 +66,6 @@ class CardShop:
         parts = parts_of(self.provider, settlement_id, list(lines), currency=self.currency, **changes)
         self.harness.send_bank_events(*map(provider_settled, parts))
         return settlement_id
-
-    def entry(self, amount, reference="", **more):
-        """Book a credit, or a debit if the amount is negative; return its statement entry."""
-        data = {"bank_reference": reference, "amount": abs(amount), "currency": self.currency}
-        data |= {
-            "booked_at": f"{today()}T00:00:00Z",
-            "statement_line": fresh("line"),
-            **self.on_entries,
-            **more,
-        }
-        self.harness.send_bank_events(
-            bank_credited(data) if amount > 0 else bank_debited(data | {"reason": "recalled"})
-        )
-        self.harness.fire_timers("match_credits")
-        return data["statement_line"]
 
     def settle(self, *lines):
         """Publish a settlement and pay it; return the statement entry."""
@@ -116,43 +87,6 @@ class CardShop:
         with self.harness.transactions.begin("scan") as work:
             resume_settlements(work, with_lines=True)
         self.harness.run()
-
-    def release(self, *orders):
-        for order in orders:
-            self.harness.pass_protection(self.id, order["order_id"])
-        ids = [order["order_id"] for order in orders]
-        if holds := self.harness.execute("SELECT hold_id FROM holds WHERE order_id = ANY(:ids)", ids=ids):
-            self.harness.release(*(row.hold_id for row in holds))
-        self.harness.run()
-
-    def credited(self, *orders):
-        query = """
-            SELECT CASE WHEN funded_at IS NULL THEN 0 ELSE amount_minor - missing_minor END
-            FROM payments WHERE order_id = :order
-        """
-        return [self.harness.value(query, order=order["order_id"]) for order in orders]
-
-    def why(self, order):
-        with self.harness.engine.connect() as connection:
-            [status] = find_order_statuses(connection, [(self.id, order["order_id"])]).values()
-        return status.why
-
-    def balances(self):
-        """Return the shop's accounts that are not 0; credit balances are positive."""
-        rows = self.harness.execute(
-            "SELECT account, sum(net_minor) FROM balance_lines WHERE shop_id = :shop GROUP BY 1", shop=self.id
-        )
-        return {account: int(minor) for account, minor in rows if minor}
-
-    def surplus(self, day=None):
-        """Return the currency's cash less the safeguarding requirement."""
-        cash = self.harness.value(
-            "SELECT coalesce(-sum(net_minor), 0) FROM balance_lines"
-            " WHERE (account, currency) = ('bank_cash', :c)",
-            c=self.currency,
-        )
-        with self.harness.engine.connect() as connection:
-            return cash - read_requirement(connection, self.currency, day or today()).minor
 
 
 def audit_findings(engine, audit=run_audit):

@@ -185,6 +185,7 @@ class Shop:
         self._verifying = [_public_key(jwk) for jwk in holdfast_keys if jwk["use"] == "sig"]
         [self._sealing_jwk] = [jwk for jwk in holdfast_keys if jwk["use"] == "enc"]
         self._amqp = Amqp(broker_url)
+        self.published: list[Message] = []
         self.received: list[Received] = []
 
     def close(self) -> None:
@@ -219,6 +220,7 @@ class Shop:
         return Message(body, first["type"], signed(self.key, message_id, body), BATCH if batch else SINGLE)
 
     def publish(self, *messages: Message) -> None:
+        self.published += messages
         self._amqp.publish(*messages)
 
     def send_event(self, type_: str, data: object, **event: Any) -> str:

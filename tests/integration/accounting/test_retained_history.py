@@ -39,6 +39,7 @@ from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness,
 from tests.workflow_support.links import link_requested
 from tests.workflow_support.schedules import allow_schedules
 from tests.workflow_support.shop_costs import allow_costs
+from tests.workflow_support.shops import HandlerShop
 from tests.workflow_support.stepped_clock import stepped_clock
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.payment.settlements.commands import AddProvider
@@ -60,13 +61,12 @@ _EFFECTS = (
 )
 
 
-class Shop:
+class Shop(HandlerShop):
     """Sends events to their handlers, and remembers each with its first answers."""
 
     def __init__(self, harness):
-        self.harness, self.sent = harness, []
-        self.id = harness.a_shop(prefix="OLD")
-        self.platform = harness.platform(self.id)
+        super().__init__(harness, prefix="OLD")
+        self.sent = []
 
     def deliver(self, event):
         harness, type_ = self.harness, event.envelope.type

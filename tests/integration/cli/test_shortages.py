@@ -31,6 +31,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import EmittedEvent, Harness, ask_about_ended, database_engine
 from tests.workflow_support.races import met_at_a_lock
+from tests.workflow_support.shops import HandlerShop
 from workers.messages import SettleClawbacks
 from workers.payment.statement_entries.handlers import receive_bank_events
 from workers.payment.statement_entries.suspense import accept_credit
@@ -39,12 +40,12 @@ from workers.relay.reconciler import sweep
 BY_TWO = ("--why", "the buyer's bank took a fee", "--operator", "ada", "--second-operator", "grace")
 
 
-class Shop:
+class Shop(HandlerShop):
     """A shop with 100 of fees, and what operators and its bank do."""
 
     def __init__(self, holdfast: Holdfast, harness: Harness) -> None:
-        self.holdfast, self.harness = holdfast, harness
-        self.id = harness.a_shop(fee_bps=1_000)
+        super().__init__(harness, fee_bps=1_000)
+        self.holdfast = holdfast
         harness.released_order(self.id, splits={"s-1": 1_000})
 
     def bears(self, minor: int) -> None:
@@ -66,8 +67,7 @@ class Shop:
 
     @property
     def fees(self) -> int:
-        said = "SELECT sum(net_minor) FROM balance_lines WHERE shop_id = :shop AND account = 'fees'"
-        return int(self.harness.value(said, shop=self.id))
+        return self.balances().get("fees", 0)
 
 
 @pytest.fixture

@@ -17,17 +17,14 @@ from ledger.waiting import OrderState
 from tests.workflow_support import events
 from tests.workflow_support.banks import REJECTED, ScriptedBank
 from tests.workflow_support.commands import execute
+from tests.workflow_support.shops import HandlerShop
 from workers.payout.refunds.commands import RetryRefund
 from workers.payout.sellers.commands import FreezeSeller
 from workers.query.shown_states import REFUND_STATES
 from workers.query.snapshots import Snapshots
 
 
-class Shop:
-    def __init__(self, harness, **terms):
-        self.harness, self.id = harness, harness.a_shop(**terms)
-        self.platform = harness.platform(self.id)
-
+class Shop(HandlerShop):
     @contextmanager
     def snapshot(self):
         with Snapshots(self.harness.engine, self.harness.engine, max_age_seconds=30).open() as snapshot:
@@ -45,11 +42,6 @@ class Shop:
         page = self.get(name, **query)
         found = [one[f"{name[:-1]}_id"] for one in page["items"]]
         return found + (self.ids(name, **query | {"cursor": page["next"]}) if "next" in page else [])
-
-    def holds(self, **order):
-        data = events.order_data(**order)
-        self.harness.send_orders(events.order_paid(self.id, data))
-        return data
 
     def disputes(self, order, dispute_id, **more):
         self.harness.send_buyer_requests(events.dispute_opened(self.id, order, dispute_id=dispute_id, **more))
@@ -72,13 +64,13 @@ def test_the_responses_know_every_state():
 @pytest.mark.parametrize("scanned", [2, 5_000])
 def test_pages_have_each_order_of_the_shop_once_latest_first(harness, shop, monkeypatch, scanned):
     monkeypatch.setattr(list_store, "MAX_SCANNED", scanned)
-    Shop(harness).holds()
+    Shop(harness).order()
     released = harness.released_order(shop.id)["order_id"]
     # One batch, so that they have the same time.
     batch = [events.order_data(splits={"s-1": 100, "s-2": 100, "s-3": 100}) for _ in range(5)]
     harness.send_orders(*(events.order_paid(shop.id, one) for one in batch))
     shop.disputes(batch[0], "d-1", seller_ids=["s-2"])
-    last = shop.holds(splits={"s-2": 100})["order_id"]
+    last = shop.order(splits={"s-2": 100})["order_id"]
     listed = shop.ids("orders", limit=200)
     assert (listed[0], sorted(listed[1:-1]), listed[-1]) == (
         last,
@@ -95,9 +87,9 @@ def test_pages_have_each_order_of_the_shop_once_latest_first(harness, shop, monk
 
 def test_each_order_is_listed_under_the_state_that_it_has(harness, shop):
     states = ("held", "refunded", "cancelled")
-    orders = {state: shop.holds() for state in states} | {"released": harness.released_order(shop.id)}
-    orders["partly_released"] = partly = shop.holds(splits={"s-1": 100, "s-2": 200})
-    orders["rejected"] = shop.holds(bank_reference=partly["bank_reference"])
+    orders = {state: shop.order() for state in states} | {"released": harness.released_order(shop.id)}
+    orders["partly_released"] = partly = shop.order(splits={"s-1": 100, "s-2": 200})
+    orders["rejected"] = shop.order(bank_reference=partly["bank_reference"])
     harness.send_bank_events(
         *(events.bank_credited(events.credit_data(one)) for one in (partly, orders["refunded"]))
     )
@@ -121,7 +113,7 @@ def test_withdrawals_refunds_and_disputes_are_listed_by_state_and_seller(harness
     seller = harness.a_seller(shop.platform, available=10_000)
     for id_, amount in (("w-1", 900), ("w-2", 99_000)):
         harness.seller_withdraws(shop.platform.withdraws(seller, amount, withdrawal_id=id_))
-    order = shop.holds(splits={"s-1": 100, "s-2": 200})
+    order = shop.order(splits={"s-1": 100, "s-2": 200})
     shop.refunds(order, {"s-1": 10}, "r-1")
     shop.refunds(order, {"s-2": 9_999}, "r-2")
     shop.disputes(order, "d-1", seller_ids=["s-1"])
@@ -139,7 +131,7 @@ def test_withdrawals_refunds_and_disputes_are_listed_by_state_and_seller(harness
 def test_a_retried_refund_is_listed_as_cancelled_with_its_order(make_harness):
     harness = make_harness(ScriptedBank(submit=[REJECTED]))
     shop = Shop(harness)
-    order = shop.holds(splits={"s-1": 100})
+    order = shop.order(splits={"s-1": 100})
     harness.send_bank_events(events.bank_credited(events.credit_data(order)))
     shop.refunds(order, {"s-1": 10}, "r-1")
     harness.send_bank_events(events.bank_debited(events.debit_data(order)))
@@ -150,8 +142,8 @@ def test_a_retried_refund_is_listed_as_cancelled_with_its_order(make_harness):
 
 
 def test_a_cursor_of_another_list_is_refused(shop):
-    shop.holds()
-    shop.holds()
+    shop.order()
+    shop.order()
     for cursor in (shop.get("orders", limit=1)["next"], "abc"):
         with pytest.raises(Problem, match="cursor"):
             shop.get("refunds", cursor=cursor)
@@ -180,8 +172,8 @@ def test_a_seller_profile_says_why_they_cannot_withdraw(harness, shop):
 def test_no_read_shows_a_silent_freeze(harness, shop):
     seller = harness.a_seller(shop.platform, available=10_000)
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
-    shop.holds(splits={seller: 100})
-    unpaid = shop.holds(splits={seller: 100}, currency="EUR")
+    shop.order(splits={seller: 100})
+    unpaid = shop.order(splits={seller: 100}, currency="EUR")
     harness.seller_withdraws(shop.platform.withdraws(seller, 900))
     queries = {"/v1/shop": {}, "/v1/payment-instructions": {"order_id": unpaid["order_id"]}}
 

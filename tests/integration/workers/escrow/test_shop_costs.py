@@ -14,7 +14,6 @@ from accounting.actions.errors import CommandFailed
 from accounting.amounts import money
 from infra.postgres.roles import grant_roles, role_name
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
-from tests.workflow_support.books import balance
 from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.events import (
     bank_credited,
@@ -44,20 +43,9 @@ class Shop(CardShop):
 
     def __init__(self, harness, currency=None):
         super().__init__(harness, currency=currency or next(_CURRENCIES), fee_bps=1_000, refund_days=14)
-        self.platform = harness.platform(self.id)
 
     def allow(self, **limits):
         allow_costs(self.harness, self.id, currency=self.currency, **limits)
-
-    def sell(self, **splits):
-        return self.harness.released_order(self.id, splits=splits, currency=self.currency)
-
-    def enrol(self, *sellers):
-        self.harness.send_seller_requests(*map(self.platform.enrols, sellers))
-
-    def pay_out(self, seller, amount):
-        self.harness.seller_withdraws(self.platform.withdraws(seller, amount, currency=self.currency))
-        self.harness.fire_timers("check_transfer")
 
     def credit(self, seller, amount, **more):
         return credit_requested(self.id, seller, amount, currency=self.currency, **more)
@@ -79,12 +67,6 @@ class Shop(CardShop):
             and one.data.get("asked_again_by", one.data["event_id"]) == request.envelope.id
         }
         return reason
-
-    def has(self, seller):
-        """Return a seller's withdrawable balance, less their debt."""
-        own = balance(self.harness.engine, self.id, seller, currency=self.currency)
-        assert not (own.get("available") and own.get("receivable"))
-        return own.get("available", 0) + own.get("receivable", 0)
 
 
 @pytest.fixture

@@ -5,13 +5,16 @@ import pytest
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
 from tests.workflow_support.cards import CardShop
 
-# Safeguarding is by currency, so each shop has its own.
-_CURRENCIES = iter(sorted(CURRENCY_DIGITS.keys() - WITHDRAWN_CURRENCIES - {"CNY"}))
+
+@pytest.fixture(scope="module")
+def currencies():
+    """Safeguarding is by currency, so each shop in a database has its own."""
+    return iter(sorted(CURRENCY_DIGITS.keys() - WITHDRAWN_CURRENCIES - {"CNY"}))
 
 
 @pytest.fixture
-def new_shop(harness):
-    return lambda **terms: CardShop(harness, **{"currency": next(_CURRENCIES)} | terms)
+def new_shop(harness, currencies):
+    return lambda **terms: CardShop(harness, **{"currency": next(currencies)} | terms)
 
 
 @pytest.fixture

@@ -9,8 +9,7 @@ from sqlalchemy import event
 
 from infra.postgres.roles import grant_roles, role_name
 from infra.rabbitmq.topology import ESCROW_DISPUTE
-from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
-from tests.workflow_support.cards import CardShop, audit_findings, line
+from tests.workflow_support.cards import audit_findings, line
 from tests.workflow_support.events import dispute_opened, dispute_resolved, fresh, refund_requested
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.races import while_paused
@@ -20,13 +19,10 @@ from workers.payment.settlements.handlers import apply_settlements
 from workers.recovery.replay.store import find_due_holds
 from workers.relay.reconciler import sweep
 
-# Safeguarding is by currency, so each shop has its own.
-_CURRENCIES = iter(sorted(CURRENCY_DIGITS.keys() - WITHDRAWN_CURRENCIES))
-
 
 @pytest.fixture
-def shop(harness):
-    yield CardShop(harness, currency=next(_CURRENCIES), fee_bps=1_000)
+def shop(harness, new_shop):
+    yield new_shop(fee_bps=1_000)
     assert audit_findings(harness.engine) == {}
 
 

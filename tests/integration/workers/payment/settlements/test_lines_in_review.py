@@ -1,55 +1,19 @@
 """A line in manual review stops only itself, and operators can always decide it."""
 
 import pytest
-from sqlalchemy import event, text
+from sqlalchemy import text
 
 from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.audit.inbox_signatures import prove_inbox
 from accounting.audit.invariants import settlements as audit
-from infra.postgres.roles import role_name
-from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
 from schemas.provider_settled import SIGN_OF_KIND
 from tests.integration.workers.payment.settlements.card_support import payable
 from tests.integration.workers.query.query_support import query_tools, send_query
 from tests.workflow_support.cards import CardShop, audit_findings, line
-from tests.workflow_support.commands import execute
 from tests.workflow_support.events import an_event, register_signers
 from workers.payment.settlements.commands import BookDeposit, MatchSettlement, ResolveLine
 from workers.query.orders import find_order_ids
 from workers.query.settlements import find_open_lines
-
-# Safeguarding is by currency, so each shop has its own.
-_CURRENCIES = iter(sorted(CURRENCY_DIGITS.keys() - WITHDRAWN_CURRENCIES - {"CNY"}, reverse=True))
-
-
-def _as_approvals(connection):
-    connection.exec_driver_sql(f"SET LOCAL ROLE {role_name('approvals')}")
-
-
-class Shop(CardShop):
-    """Its commands run with the rights of the process that executes them in production."""
-
-    def command(self, command):
-        event.listen(self.harness.engine, "begin", _as_approvals)
-        try:
-            result = execute(self.harness, command)
-        finally:
-            event.remove(self.harness.engine, "begin", _as_approvals)
-        self.harness.run()
-        return result
-
-
-@pytest.fixture
-def new_shop(harness):
-    return lambda **terms: Shop(harness, currency=next(_CURRENCIES), **terms)
-
-
-@pytest.fixture
-def shop(new_shop):
-    """Return a shop that has paid in 10.00."""
-    shop = new_shop()
-    shop.deposit(1_000)
-    return shop
 
 
 def open_lines(shop):
