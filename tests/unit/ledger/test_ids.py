@@ -9,11 +9,17 @@ from uuid import UUID
 from hypothesis import given
 from hypothesis import strategies as st
 
+from ledger import ids
 from ledger.ids import dated_key_ids, derive_id, derive_ids, key_id, key_ids, new_id, new_ids
+from workers.payout.withdrawals.ids import payout_id_of
+
+# The literal ids in this file never change: databases, shops and banks have stored ids made this way.
+MOMENT = datetime(2026, 11, 23, 8, 0, 0, 123_999, tzinfo=UTC)
+PAYMENT = UUID("01a2076b-447b-827b-96bf-a60ab2287c37")
+HOLD = UUID("01a2076b-447b-898b-91ee-ae3359b3e83d")
+REFUND = UUID("7f4110a9-1051-86e7-8d03-1d46976b1c52")
 
 parents = st.uuids(version=4)
-
-
 kinds = st.text(min_size=1, max_size=20)
 
 
@@ -25,9 +31,23 @@ def _as_version_8(raw: bytes) -> int:
     return int.from_bytes(octets, "big")
 
 
-@given(kinds, parents)
-def test_a_derived_id_is_the_same_whenever_it_is_derived(kind: str, parent: UUID) -> None:
-    assert derive_id(kind, parent) == derive_id(kind, parent)
+def test_a_derived_id_is_the_same_whenever_it_is_derived() -> None:
+    assert derive_id("hold:s-1", PAYMENT) == HOLD
+    assert ids.hold_scheduled_id(HOLD) == UUID("01a2076b-447b-8199-ae34-82b46f704ee8")
+    assert ids.period_started_id(HOLD, MOMENT) == UUID("01a2076b-447b-8f8a-9032-dddae05ced53")
+    assert ids.refund_part_id(REFUND, HOLD) == UUID("7f4110a9-1051-8907-8fea-8a6e62758823")
+    assert ids.refund_part_id(REFUND, HOLD, 2) == UUID("7f4110a9-1051-8455-acca-e372c19cda6a")
+    assert ids.refund_clawback_id(REFUND, HOLD) == UUID("7f4110a9-1051-8051-99b9-b06599c95c9d")
+    assert ids.match_undone_id(PAYMENT, 0) == UUID("01a2076b-447b-86da-a9d9-d9ec11a28e6f")
+    assert ids.difference_id(PAYMENT) == UUID("01a2076b-447b-8fa6-bb15-47c84e1a7d49")
+    assert ids.refund_attempt_id(REFUND, 0) == REFUND.hex
+    assert ids.refund_attempt_id(REFUND, 1) == "7f4110a9105181f68f5035b07ee4b203"
+
+
+def test_the_id_of_a_business_key_never_changes() -> None:
+    assert ids.order_answer_id("acme", "o-1") == UUID("8e724016-4431-8d91-a745-c4ec5d34414f")
+    assert ids.order_closed_id("acme", "o-1") == UUID("d39b739e-c566-8854-bde8-9406c2b08ef3")
+    assert payout_id_of("acme", "w-1") == UUID("1986ed42-fe32-8e16-a454-4846ddffaea0")
 
 
 @given(kinds, kinds, parents, parents)
@@ -49,12 +69,10 @@ def test_a_derived_id_is_a_uuid_v8_beside_its_parent(kind: str, parent: UUID) ->
 def test_an_id_of_a_key_and_its_moment_is_the_same_whenever_it_is_made(
     kind: str, given: list[tuple[tuple[str, str], datetime]]
 ) -> None:
-    def made() -> list[UUID]:
-        return dated_key_ids(kind, [key for key, _ in given], [moment for _, moment in given])
-
-    assert made() == made()
-    assert {id_.version for id_ in made()} <= {8}
-    assert len(set(made())) == len({(key, int(at.timestamp() * 1000)) for key, at in given})
+    assert dated_key_ids("payment", [("acme", "o-1")], [MOMENT]) == [PAYMENT]
+    made = dated_key_ids(kind, [key for key, _ in given], [moment for _, moment in given])
+    assert {id_.version for id_ in made} <= {8}
+    assert len(set(made)) == len({(key, int(at.timestamp() * 1000)) for key, at in given})
 
 
 def test_id_derived_from_key_and_time_sorts_by_that_time() -> None:

@@ -6,10 +6,12 @@ from collections.abc import Callable
 import pytest
 
 from tests.workflow_support.books import balance
+from tests.workflow_support.commands import execute
 from tests.workflow_support.events import dispute_opened, fresh, order_data, order_paid
 from tests.workflow_support.harness import EmittedEvent, Harness
 from tests.workflow_support.races import side_by_side
 from workers.relay.reconciler import sweep
+from workers.shops.terms.commands import AddShop
 
 
 def refusal(emitted: EmittedEvent) -> tuple[str, str]:
@@ -34,6 +36,17 @@ def test_an_order_is_held_for_each_of_its_sellers(harness: Harness) -> None:
     assert {part["seller_id"]: part["amount"] for part in held.data["holds"]} == {"s-1": 7_000, "s-2": 3_000}
     assert balance(harness.engine, shop, "s-1") == {"held": 7_000, "received": -7_000}
     assert balance(harness.engine, shop) == {"incoming": -10_000, "received": 10_000}
+
+
+def test_the_ids_of_an_order_never_change(harness: Harness) -> None:
+    """A replay after a restore must produce the ids that an earlier release gave out."""
+    execute(harness, AddShop(shop="acme"))
+    order = order_data(order_id="o-1", paid_at="2026-11-23T09:00:00.123999+01:00")
+    [held] = harness.send_orders(order_paid("acme", order))
+    assert str(held.event_id) == "8e724016-4431-8d91-a745-c4ec5d34414f"
+    assert harness.execute("SELECT payment_id::text, hold_id::text FROM holds WHERE shop_id = 'acme'") == [
+        ("01a2076b-447b-827b-96bf-a60ab2287c37", "01a2076b-447b-898b-91ee-ae3359b3e83d")
+    ]
 
 
 def test_the_orders_own_period_wins_over_the_shops(harness: Harness) -> None:
