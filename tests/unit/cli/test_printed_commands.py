@@ -3,7 +3,7 @@
 import ast
 import re
 
-from tests.unit.docs.test_commands_in_docs import problem_of
+from tests.unit.docs.command_lines import problem_of
 from tests.workflow_support.sources import sources
 
 _QUOTED = re.compile(r"`(holdfast [^`]+)`")

@@ -1,8 +1,7 @@
 """Every kind of to-do item raises an alert. `HoldfastTodoOverdue` covers a new kind without any change."""
 
 from holdfast.launcher.catalogue import PROCESSES
-from tests.unit.infra.observability.promtool import promtool
-from tests.unit.infra.observability.test_alerts import RULES, write_yaml
+from tests.unit.infra.observability.promtool import RULES, promtool, write_yaml
 from workers.exporter.todo import REQUIRED_PROCESSES, TODO_ITEMS, TODO_OLDEST_SECONDS
 from workers.query.tasks import TaskKind
 
