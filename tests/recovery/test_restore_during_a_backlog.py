@@ -7,6 +7,7 @@ from tests.recovery.restored_system import (
     ADA,
     BEN,
     an_order,
+    back_to,
     database_time,
     enrol,
     fund,
@@ -14,7 +15,6 @@ from tests.recovery.restored_system import (
     report,
     settled,
 )
-from tests.recovery.test_replay_after_data_loss import back_to
 from tests.workflow_support.outsider import PASSWORD, Ed25519Key, fresh, now, order_data
 from tests.workflow_support.postgres_pair import eventually
 

@@ -33,6 +33,18 @@ def test_the_suites_divide_all_test_files():
     assert {suite_of(file) for file in TESTS.rglob("test_*.py")} == SUITES
 
 
+def test_no_other_file_imports_a_test_file():
+    """Shared helpers belong in a support module, and shared fixtures in a `conftest.py`."""
+    imports = re.compile(r"^ *(?:from|import) (?:tests\b|\.)[^(\n]*(?:\([^)]*\))?", flags=re.MULTILINE)
+    found = [
+        (file.name, statement)
+        for file in TESTS.rglob("*.py")
+        for statement in imports.findall(file.read_text())
+        if set(re.findall(r"\btest_\w+", statement)) - {file.stem}
+    ]
+    assert found == []
+
+
 def test_the_suite_that_checks_for_unaudited_commands_has_the_tests_of_commands():
     files = [*TESTS.glob("integration/cli/test_*.py"), *TESTS.glob("integration/approvals/test_*.py")]
     files += [file for file in TESTS.glob("integration/**/test_*.py") if "cli.main(" in file.read_text()]
