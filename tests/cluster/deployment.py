@@ -130,7 +130,7 @@ class Deployment:
             lambda: set(self._consumers().values()) == {len(self.copies)},
             what=f"{len(self.copies)} consumers on each queue",
             log=lambda: str(self._consumers()),
-            pause=0.5,
+            poll_seconds=0.5,
         )
 
     def stalled_delay_queues(self) -> dict[str, int]:

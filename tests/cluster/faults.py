@@ -33,7 +33,7 @@ class Faults:
             what="the shop is served",
             log=lambda: f"still waiting: {', '.join(sorted(self._waits.behind(now)))}",
             patience=patience,
-            pause=0.2,
+            poll_seconds=0.2,
         )
 
     def none(self) -> None:
@@ -69,7 +69,7 @@ class Faults:
         wait_until(
             lambda: "db" not in leader.run("SHOW synchronous_standby_names"),
             what="Patroni notices that it has no standby",
-            pause=0.5,
+            poll_seconds=0.5,
         )
         time.sleep(_WITHOUT_REPLICATION_SECONDS)
         # Holds that fell due in the meantime count too.

@@ -179,11 +179,11 @@ class PatroniCluster:
         answer = self._http.post(f"http://{old.api}/switchover", json=request, timeout=60)
         # Patroni reports an unknown status if the switchover takes longer than a few of its loops.
         assert answer.is_success or "status unknown" in answer.text, answer.text
-        wait_until(lambda: self.with_role("leader") == [new], what="the switchover ends", pause=0.5)
+        wait_until(lambda: self.with_role("leader") == [new], what="the switchover ends", poll_seconds=0.5)
 
     def wait_until_healthy(self) -> None:
         """Wait until both standbys stream from the leader, and Patroni may promote one of them."""
-        wait_until(self._is_healthy, what="a leader and two standbys", log=self._logs, pause=0.5)
+        wait_until(self._is_healthy, what="a leader and two standbys", log=self._logs, poll_seconds=0.5)
 
     def _is_healthy(self) -> bool:
         assert all(member.is_running for member in self.members), f"Patroni has exited:\n{self._logs()}"

@@ -144,7 +144,7 @@ class _Run:
             return not unfinished
 
         with suppress(AssertionError):
-            wait_until(is_finished, what="all work finishes", patience=_SETTLE_SECONDS, pause=0.5)
+            wait_until(is_finished, what="all work finishes", patience=_SETTLE_SECONDS, poll_seconds=0.5)
         self._problems += [f"unfinished: {count} {name}" for name, count in unfinished.items()]
         self._problems += [
             f"{name} has stalled with {count} expired messages" for name, count in self._find_stalls().items()

@@ -32,7 +32,7 @@ class Place:
             lambda: self.held(orders) == len(orders),
             what="all orders are held",
             log=self.site.read_log,
-            pause=0.1,
+            poll_seconds=0.1,
         )
 
     def nothing_was_blamed_on_a_message(self) -> None:

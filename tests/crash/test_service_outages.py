@@ -123,7 +123,7 @@ def test_sigterm_under_load_ends_well_and_loses_nothing(place: Place) -> None:
     child = site.start()
     site.wait_until_ready()
     orders = place.orders(3 * ORDERS)
-    wait_until(lambda: place.held(orders) > 0, what="the work has begun", pause=0.005)
+    wait_until(lambda: place.held(orders) > 0, what="the work has begun", poll_seconds=0.005)
     began = time.monotonic()
     assert child.terminate() == 0
     assert time.monotonic() - began < Settings.model_fields["drain_seconds"].default + CLOSING_SECONDS

@@ -154,7 +154,7 @@ def kubectl(tmp_path):
             lambda: run("get", "--raw=/readyz", check=False).returncode == 0,
             what="the API server is ready",
             log=(folder / "kube-apiserver.out").read_text,
-            pause=1,
+            poll_seconds=1,
         )
         yield run
 

@@ -165,7 +165,7 @@ class Site:
             what=f"{statement} gives {rows}",
             log=lambda: str(self.sql(statement)),
             patience=60,
-            pause=0.2,
+            poll_seconds=0.2,
         )
 
     def deliver(self, name, content):

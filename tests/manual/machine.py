@@ -160,7 +160,7 @@ class Machine:
             what=script,
             log=self.read_log,
             patience=PATIENCE_SECONDS,
-            pause=1,
+            poll_seconds=1,
         )
 
     def read_log(self):

@@ -9,6 +9,7 @@ import psycopg
 
 from holdfast.sandbox.errors import LocalServiceError
 from holdfast.sandbox.postgres import PrivatePostgres
+from tests.workflow_support.child_processes import wait_until
 
 _POLL_SECONDS = 0.05
 _ARCHIVE_SECONDS = 60.0
@@ -57,11 +58,7 @@ class ArchivedPostgres(PrivatePostgres):
             connection.execute("SELECT pg_catalog.txid_current()")
             row = connection.execute("SELECT pg_walfile_name(pg_switch_wal())").fetchone()
         segment = self._archive / str(row[0] if row else "")
-        deadline = time.monotonic() + _ARCHIVE_SECONDS
-        while not segment.exists():
-            if time.monotonic() > deadline:
-                raise LocalServiceError(f"{segment.name} was not archived, see {self.log}")
-            time.sleep(_POLL_SECONDS)
+        wait_until(segment.exists, f"{segment.name} is archived, see {self.log}", patience=_ARCHIVE_SECONDS)
 
     def restore(self, moment: datetime) -> None:
         """Restore the database to a point in time and restart it.

@@ -55,7 +55,7 @@ def wait_until_trace_names(system, shop, cause, *what):
     wait_until(
         lambda: cause in system.holdfast_json("trace", "--shop", shop.id, *what).get("deferred", ""),
         what=f"trace names {cause}",
-        pause=0.5,
+        poll_seconds=0.5,
     )
 
 

@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any
 
-import psycopg
 import pytest
 
 from schemas.envelope import truncated_body
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import (
     BATCH,
     SINGLE,
@@ -23,7 +23,7 @@ from tests.workflow_support.outsider import (
     order_data,
     signed,
 )
-from tests.workflow_support.system import System
+from tests.workflow_support.system import System, sql
 
 Spoil = Callable[[Shop], Message]
 PATIENCE_SECONDS = 20.0
@@ -48,16 +48,8 @@ def _every_worker_lives_on(system: System, shop: Shop) -> Iterator[None]:
 
 def recorded(system: System, body: bytes) -> tuple[str, str]:
     """Wait until a message with this very body is recorded; return (kind, reason)."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    with psycopg.connect(system.environment["HOLDFAST_DATABASE_URL"], autocommit=True) as connection:
-        while True:
-            row = connection.execute(
-                "SELECT kind, reason FROM recorded_messages WHERE body = %s", (body,)
-            ).fetchone()
-            if row is not None:
-                return row[0], row[1]
-            assert time.monotonic() < deadline, "it was not recorded"
-            time.sleep(0.02)
+    query = "SELECT kind, reason FROM recorded_messages WHERE body = %s"
+    return wait_until(lambda: sql(system, query, body), "it is recorded", patience=PATIENCE_SECONDS)[0]
 
 
 def an_order(shop: Shop, **attributes: Any) -> Message:

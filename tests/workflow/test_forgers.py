@@ -9,8 +9,9 @@ from urllib.parse import urlsplit
 import psycopg
 import pytest
 
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import BATCH, Amqp, Shop, order_data, signed
-from tests.workflow_support.system import System
+from tests.workflow_support.system import System, sql
 
 PATIENCE_SECONDS = 30.0
 REVOKED_EVERYWHERE_SECONDS = 1.0
@@ -23,16 +24,8 @@ def shop(system: System) -> Shop:
 
 def reason_for(system: System, body: bytes) -> str:
     """Wait until a message is recorded in quarantine; return why."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    with psycopg.connect(system.environment["HOLDFAST_DATABASE_URL"], autocommit=True) as connection:
-        while time.monotonic() < deadline:
-            row = connection.execute(
-                "SELECT reason FROM recorded_messages WHERE body = %s AND kind = 'quarantine'", [body]
-            ).fetchone()
-            if row is not None:
-                return str(row[0])
-            time.sleep(0.05)
-    raise AssertionError("it did not come into quarantine")
+    query = "SELECT reason FROM recorded_messages WHERE body = %s AND kind = 'quarantine'"
+    return wait_until(lambda: sql(system, query, body), "it is quarantined", patience=PATIENCE_SECONDS)[0][0]
 
 
 def test_the_key_of_one_shop_signs_no_order_of_another(system: System, shop: Shop) -> None:

@@ -17,10 +17,10 @@ from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
 from tests.workflow_support.broken_servers import (
     dead_synchronous_standby,
     disk_alarm,
-    eventually,
     memory_alarm,
     read_only_database,
 )
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.frozen_link import FrozenLink
 from tests.workflow_support.system import Process, System
 
@@ -50,12 +50,12 @@ class Health:
             status, text = self.ask("/readyz")
             return status == 503 and words in text
 
-        eventually(says)
+        wait_until(says, patience=90)
         assert self.ask("/livez") == (200, "ok"), "starting it again would not help"
         self._must_have_answered_at_once()
 
     def must_become_ready(self) -> None:
-        eventually(lambda: self.ask("/readyz") == (200, "ok"), patience=60)
+        wait_until(lambda: self.ask("/readyz") == (200, "ok"), patience=60)
         self._must_have_answered_at_once()
 
     def _must_have_answered_at_once(self) -> None:
@@ -178,7 +178,7 @@ def test_a_worker_that_waits_for_its_database_says_so_from_the_start(system: Sys
             except httpx.ConnectError:
                 return False
 
-        eventually(listens)
+        wait_until(listens, patience=90)
         health.must_say("the database")
         link.thaw()
         health.must_become_ready()

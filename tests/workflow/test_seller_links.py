@@ -195,7 +195,7 @@ def test_a_disabled_page_can_do_nothing_and_enabling_it_again_revives_no_link(sy
         shop.amqp.publish(sent[-1])
         return sql(system, "SELECT 1 FROM recorded_messages WHERE body = ANY(%s)", [one.body for one in sent])
 
-    wait_until(is_quarantined, what="the key is refused", pause=0.3)
+    wait_until(is_quarantined, what="the key is refused", poll_seconds=0.3)
     assert quarantined(system, shop, enrolment(shop, "s-1")) == {"bad_signature"}
     system.holdfast("shop", "page", "enable", shop.id, "--name", "Acme", "--ed25519", shop.page_key.public)
     assert send(shop, enrolment(shop, "s-1")) == ("seller.rejected", "no_link")

@@ -38,7 +38,7 @@ def test_a_suspended_shops_dispute_freezes_the_hold(system):
         shop.send_event("order.paid", an_order())
         return shop.count_received("order.rejected", reason="shop_suspended")
 
-    wait_until(is_refused, what="the workers' cached keys show the suspension", pause=0.5)
+    wait_until(is_refused, what="the workers' cached keys show the suspension", poll_seconds=0.5)
     shop.send_event("dispute.opened", dispute_of(disputed))
     shop.wait_for_event("dispute.accepted")
     system.holdfast("releases", "resume", "--shop", shop.id, "--why", "a test")

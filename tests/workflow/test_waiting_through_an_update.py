@@ -7,8 +7,9 @@ from typing import Any
 import psycopg
 import pytest
 
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import Amqp, Message, fresh, now
-from tests.workflow_support.system import System
+from tests.workflow_support.system import System, sql
 
 RELEASES = sorted((Path(__file__).parents[1] / "integration" / "changing").glob("release_*"))
 
@@ -47,14 +48,8 @@ def test_queued_event_and_command_from_an_old_release_are_processed(system: Syst
 
 def _payment_of(system: System, order_id: str) -> str:
     """Wait until the order is booked; return its payment's id."""
-    with psycopg.connect(system.environment["HOLDFAST_DATABASE_URL"], autocommit=True) as connection:
-        while True:
-            rows = connection.execute(
-                "SELECT payment_id FROM payments WHERE order_id = %s", (order_id,)
-            ).fetchall()
-            if rows:
-                return str(rows[0][0])
-            connection.execute("SELECT pg_sleep(0.05)")
+    query = "SELECT payment_id FROM payments WHERE order_id = %s"
+    return str(wait_until(lambda: sql(system, query, order_id))[0][0])
 
 
 def _dead_letters_about(system: System, *ids: str) -> list[Any]:

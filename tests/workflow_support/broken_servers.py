@@ -2,10 +2,8 @@
 
 import os
 import signal
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any
 from urllib.parse import quote, urlsplit
 
 import httpx
@@ -13,17 +11,9 @@ import psycopg
 
 from holdfast.launcher.process_records import find_running
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
+from tests.workflow_support.child_processes import wait_until
 
 _PATIENCE_SECONDS = 90.0
-
-
-def eventually(condition: Callable[[], Any], *, patience: float = _PATIENCE_SECONDS) -> Any:
-    """Return the first true answer; fail when there is none in time."""
-    deadline = time.monotonic() + patience
-    while not (answer := condition()):
-        assert time.monotonic() < deadline, f"not within {patience:.0f} s"
-        time.sleep(0.05)
-    return answer
 
 
 @contextmanager
@@ -31,11 +21,11 @@ def memory_alarm(broker: PrivateRabbitMQ) -> Iterator[None]:
     """Raise the memory alarm, as when consumers fall behind: the broker blocks publishers."""
     broker._evaluate("vm_memory_monitor:set_vm_memory_high_watermark(0.000001).")
     try:
-        eventually(lambda: _alarmed(broker))
+        wait_until(lambda: _alarmed(broker), patience=_PATIENCE_SECONDS)
         yield
     finally:
         broker._evaluate("vm_memory_monitor:set_vm_memory_high_watermark(0.4).")
-        eventually(lambda: not _alarmed(broker))
+        wait_until(lambda: not _alarmed(broker), patience=_PATIENCE_SECONDS)
 
 
 @contextmanager
@@ -43,11 +33,11 @@ def disk_alarm(broker: PrivateRabbitMQ) -> Iterator[None]:
     """Raise the broker's disk alarm."""
     broker._evaluate("rabbit_disk_monitor:set_disk_free_limit(1000000000000000).")
     try:
-        eventually(lambda: _alarmed(broker))
+        wait_until(lambda: _alarmed(broker), patience=_PATIENCE_SECONDS)
         yield
     finally:
         broker._evaluate("rabbit_disk_monitor:set_disk_free_limit(50000000).")
-        eventually(lambda: not _alarmed(broker))
+        wait_until(lambda: not _alarmed(broker), patience=_PATIENCE_SECONDS)
 
 
 def _alarmed(broker: PrivateRabbitMQ) -> bool:
@@ -117,7 +107,7 @@ def _set_standbys(server_url: str, names: str) -> None:
             row = connection.execute("SHOW synchronous_standby_names").fetchone()
             return row == (names,)
 
-    eventually(known)
+    wait_until(known, patience=_PATIENCE_SECONDS)
 
 
 def _end_other_sessions(database_url: str) -> None:

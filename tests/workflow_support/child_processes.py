@@ -14,6 +14,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 CHECKOUT = Path(__file__).parent.parent.parent
 PATIENCE_SECONDS = 120.0
@@ -25,18 +26,19 @@ def place_of_death(log: Path) -> Path:
 
 
 def wait_until(
-    met: Callable[[], bool],
+    met: Callable[[], Any],
+    what: str = "the condition holds",
     *,
-    what: str,
-    log: Callable[[], str] = str,
+    log: Callable[[], object] = str,
     patience: float = PATIENCE_SECONDS,
-    pause: float = 0.05,
-) -> None:
-    """Wait for a condition; on timeout, fail with the current content of a log."""
+    poll_seconds: float = 0.05,
+) -> Any:
+    """Return the condition's first true value; on timeout, fail with the current content of a log."""
     deadline = time.monotonic() + patience
-    while not met():
+    while not (value := met()):
         assert time.monotonic() < deadline, f"not within {patience} s: {what}\n{log()}"
-        time.sleep(pause)
+        time.sleep(poll_seconds)
+    return value
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,9 +8,9 @@ nothing more, a promotion. `url` names both servers and asks for the one that ta
 import os
 import shutil
 import signal
-import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,18 +19,10 @@ import psycopg
 from holdfast.launcher.process_records import children_of, find_running
 from holdfast.sandbox.ports import LOOPBACK, choose_ports, remembered_ports
 from holdfast.sandbox.postgres import SUPERUSER, PrivatePostgres
+from tests.workflow_support.child_processes import wait_until
 
-_PATIENCE_SECONDS = 240.0
-_POLL_SECONDS = 0.02
+eventually = partial(wait_until, patience=240, poll_seconds=0.02)
 _CONNECT_SECONDS = 5
-
-
-def eventually(holds: Callable[[], bool], what: str, *, poll_seconds: float = _POLL_SECONDS) -> None:
-    """Wait until the condition holds; fail on timeout."""
-    deadline = time.monotonic() + _PATIENCE_SECONDS
-    while not holds():
-        assert time.monotonic() < deadline, f"did not come about: {what}"
-        time.sleep(poll_seconds)
 
 
 class Member(PrivatePostgres):

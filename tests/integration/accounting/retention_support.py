@@ -5,8 +5,8 @@ from sqlalchemy import text
 from accounting.audit.archives import check_archives
 from accounting.audit.run import CHECKS
 from tests.integration.cli.marks_of_audits import a_relay
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.events import register_signers
-from tests.workflow_support.inbound import wait_for
 from workers.relay.anchor import extend_chain, sign_and_export_head
 from workers.relay.sealed_messages import drop_what_is_sealed
 
@@ -22,7 +22,7 @@ def sign_chain(harness):
         return harness.value(is_chained, latest=latest)
 
     # Transaction ids are the server's, so another test's open transaction delays the chain.
-    wait_for(extended, timeout_s=120)
+    wait_until(extended, patience=120)
     sign_and_export_head(relay)
 
 

@@ -11,9 +11,10 @@ from banks.keys import make_signing_key
 from schemas.envelope import parse_message
 from tests.integration.banks.iso20022.connector_process import START_SECONDS
 from tests.workflow_support import iso_files as iso
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.days import today
 from tests.workflow_support.events import an_event, fresh
-from tests.workflow_support.inbound import Inbound, wait_for
+from tests.workflow_support.inbound import Inbound
 from tests.workflow_support.iso_connector import PROFILE
 
 STRIPE = "GB33BUKB20201555555555"
@@ -67,7 +68,7 @@ class Bank:
             (written := self.incoming.parent / name).write_bytes(content)
             written.rename(self.incoming / name)
         before = len(self.published)
-        wait_for(lambda: self.receive() >= before + events, START_SECONDS)
+        wait_until(lambda: self.receive() >= before + events, patience=START_SECONDS)
         published = list(self.published.values())[before:]
         self.harness.send_bank_events(*(an_event(one.source, one.type, one.data) for one in published))
         self.harness.fire_timers("match_credits")
@@ -92,7 +93,7 @@ def bank(set_up, harness, environment, broker_url, tmp_path):
         command = [sys.executable, "-m", "banks.iso20022"]
         process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
         try:
-            wait_for((tmp_path / "ready").exists, START_SECONDS)
+            wait_until((tmp_path / "ready").exists, patience=START_SECONDS)
             yield Bank(harness, inbound, tmp_path / "in")
         finally:
             process.terminate()

@@ -2,7 +2,6 @@
 
 import secrets
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -21,6 +20,7 @@ from holdfast.cli import app as cli
 from infra.postgres.roles import role_name
 from infra.settings import load_settings
 from tests.integration.cli.command_runs import Ran
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import Harness, database_engine
 
 ROLES = ("--role", "support", "--role", "finance", "--role", "admin")
@@ -140,12 +140,6 @@ def claim(shop: str, seller: str, amount: int, name: str) -> tuple[str, ...]:
 
 
 def wait_until_judged(url: str, proposal: int) -> str:
+    query = "SELECT state FROM proposals WHERE proposal_id = %s AND state <> 'given'"
     with psycopg.connect(url, autocommit=True) as connection:
-        for _ in range(3_000):
-            row = connection.execute(
-                "SELECT state FROM proposals WHERE proposal_id = %s", [proposal]
-            ).fetchone()
-            if row and row[0] != "given":
-                return str(row[0])
-            time.sleep(0.01)
-    raise AssertionError("nobody has judged it")
+        return wait_until(lambda: connection.execute(query, [proposal]).fetchone(), patience=30)[0]

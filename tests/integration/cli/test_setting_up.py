@@ -13,7 +13,7 @@ from infra.rabbitmq.declaring import declare
 from infra.rabbitmq.topology import topology
 from tests.integration.cli.broker_access import channel
 from tests.integration.cli.command_runs import Holdfast, a_public_key
-from tests.workflow_support.broken_servers import eventually
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
 
 HMAC_SECRET = "whsec_" + base64.b64encode(b"a secret of thirty-two bytes .. ").decode()
@@ -152,7 +152,7 @@ def _check_pruning(registered: Holdfast, broker_url: str) -> None:
     assert (pruned["waiting"], pruned["deleted"]) == (lanes[:1], lanes[1:])
     with channel(broker_url) as open_channel:
         open_channel.queue_purge(lanes[0])
-    eventually(lambda: registered("topology", "prune", "--json").json["waiting"] == [])
+    wait_until(lambda: registered("topology", "prune", "--json").json["waiting"] == [], patience=90)
     assert registered("topology", "verify", "--json").json["ok"]
 
 

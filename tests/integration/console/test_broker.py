@@ -1,7 +1,6 @@
 """What the console shows of RabbitMQ, and has done there, without a broker user of its own."""
 
 import re
-import time
 
 import pytest
 
@@ -10,6 +9,7 @@ from holdfast.console import readings
 from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
 from tests.integration.console.books import a_message
 from tests.integration.console.office import open_office, text_of
+from tests.workflow_support.child_processes import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -28,8 +28,5 @@ def test_a_replayed_message_shows_in_its_queues_depth(office, broker_url, test_s
         assert "Message replayed sam key added" in text_of(
             sam.run(f"/actions/replay?id={record}", why="key added")
         )
-        deadline = time.monotonic() + 60
         # Depths are added up over the vhosts, and other tests may have messages in theirs.
-        while not re.search(r"payment\.intake [1-9]", text := sam.read("/")):
-            assert time.monotonic() < deadline, text
-            time.sleep(0.3)
+        wait_until(lambda: re.search(r"payment\.intake [1-9]", sam.read("/")), patience=60, poll_seconds=0.3)

@@ -134,7 +134,7 @@ class Machine:
                     lambda port=port: workers.poll() is not None or is_ready(port),
                     what=f"{name} is ready",
                     log=log.read_text,
-                    pause=0.3,
+                    poll_seconds=0.3,
                 )
             assert workers.poll() is None, log.read_text()
             yield

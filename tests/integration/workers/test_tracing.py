@@ -23,7 +23,6 @@ from banks.keys import make_signing_key
 from infra.postgres.engine import create_database_engine
 from infra.rabbitmq.publisher import Publisher
 from infra.settings import Settings
-from tests.workflow_support.broken_servers import eventually
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import Shop, fresh, order_data
 from tests.workflow_support.system import DAY_SECONDS, Process, System
@@ -329,7 +328,7 @@ def test_a_worker_sends_its_spans_to_the_collector(
     shop.send_event("order.paid", order_data(), traceparent=traceparent)
     with psycopg.connect(outside.environment["HOLDFAST_DATABASE_URL"], autocommit=True) as database:
         booked = "SELECT 1 FROM payments WHERE shop_id = %s"
-        eventually(lambda: database.execute(booked, (shop.id,)).fetchall())
+        wait_until(lambda: database.execute(booked, (shop.id,)).fetchall(), patience=90)
     assert process.stop() == 0
     collector.shutdown()
     names = {attribute.value.string_value for spans in received for attribute in spans.resource.attributes}

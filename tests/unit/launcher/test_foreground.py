@@ -5,7 +5,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -15,6 +14,7 @@ from holdfast.cli.app import main
 from holdfast.launcher.catalogue import LaunchError, read_scale
 from holdfast.launcher.env_files import read_variables
 from holdfast.launcher.process_records import record_of
+from tests.workflow_support.child_processes import wait_until
 
 CHECKOUT = Path(__file__).parents[3]
 HOLDFAST = Path(sys.executable).with_name("holdfast")
@@ -120,10 +120,7 @@ def test_processes_end_when_run_is_killed(tmp_path):
     (tmp_path / "relay.env").touch()
     with running(tmp_path, "run", "relay") as process:
         pid = next_event(process, "stand_in")["pid"]
-    deadline = time.monotonic() + 30
-    while record_of(pid):
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_until(lambda: not record_of(pid), patience=30)
 
 
 @pytest.mark.parametrize(

@@ -3,12 +3,12 @@
 import os
 import signal
 import sys
-import time
 from collections.abc import Callable
 
 from holdfast.launcher.process_records import find_running, is_alive, record_of
 from holdfast.launcher.supervisor import Plan, pause_seconds
 from tests.unit.sandbox.supervisors import PATIENCE_SECONDS, Running, pid_of, supervise
+from tests.workflow_support.child_processes import wait_until
 
 __all__ = ["supervise"]
 
@@ -114,10 +114,7 @@ def test_supervisor_that_fails_stops_its_processes(supervise):
     running.folders.instance_log("worker.2").mkdir()
     running.follow(Plan(commands, {"worker": 2}, 5.0))
     assert running.process.wait(PATIENCE_SECONDS) == 1
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while is_alive(record):
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_until(lambda: not is_alive(record), patience=PATIENCE_SECONDS)
 
 
 def test_pauses_between_restarts_grow_to_half_a_minute() -> None:

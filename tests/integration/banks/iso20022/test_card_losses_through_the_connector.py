@@ -9,8 +9,9 @@ from tests.integration.banks.iso20022.connector_process import START_SECONDS, en
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.books import balance, find_violations
 from tests.workflow_support.cards import CardShop, provider_settled
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.events import an_event, bank_credited, bank_debited, refund_requested
-from tests.workflow_support.inbound import Inbound, wait_for
+from tests.workflow_support.inbound import Inbound
 
 __all__ = ["environment"]
 
@@ -60,7 +61,7 @@ def test_each_way_to_return_money_costs_the_seller_once(environment, harness, br
     with (tmp_path / "bank.log").open("w") as log:
         process = subprocess.Popen([sys.executable, "-m", "banks.iso20022"], env=environment, stderr=log)
     try:
-        wait_for((tmp_path / "ready").exists, START_SECONDS)
+        wait_until((tmp_path / "ready").exists, patience=START_SECONDS)
         deliver(0)
         the_shop("dispute.opened", dispute_id="d-1", order_id=orders["dispute"]["order_id"], reason="fraud")
         for seller, amount in (("parts", 5_000), ("failed", 3_000)):

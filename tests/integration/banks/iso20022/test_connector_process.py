@@ -13,7 +13,8 @@ from schemas.bank_debited import BankDebited
 from schemas.bank_statement_closed import BankStatementClosed
 from tests.integration.banks.iso20022.connector_process import START_SECONDS, environment, take
 from tests.workflow_support import iso_files as iso
-from tests.workflow_support.inbound import Inbound, wait_for
+from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.inbound import Inbound
 from workers.payout.bank import HttpBank
 from workers.payout.instructions import BankStatus, TransferInstruction
 
@@ -33,7 +34,7 @@ def test_payouts_out_and_credits_in_by_the_real_client_and_broker(
     log = (tmp_path / "bank.log").open("w")
     process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
     try:
-        wait_for((tmp_path / "ready").exists, START_SECONDS)
+        wait_until((tmp_path / "ready").exists, patience=START_SECONDS)
         second = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         assert (second.returncode, "another connector is using" in second.stderr) == (2, True)
 
@@ -43,7 +44,7 @@ def test_payouts_out_and_credits_in_by_the_real_client_and_broker(
         bank = HttpBank(url, timeout_s=5)
         assert bank.find("w-1").word is BankStatus.NEVER_SEEN
         assert bank.submit(SOLD).word is BankStatus.PENDING
-        wait_for(lambda: any((tmp_path / "out").glob("*.xml")), START_SECONDS)
+        wait_until(lambda: any((tmp_path / "out").glob("*.xml")), patience=START_SECONDS)
         [file] = (tmp_path / "out").glob("*.xml")
         assert [payment.end_to_end_id for payment in read_payment_file(file).payments] == ["w-1"]
 
@@ -52,7 +53,7 @@ def test_payouts_out_and_credits_in_by_the_real_client_and_broker(
             iso.Entry("12.50", text=["ACME-1"]),
         ]
         (tmp_path / "in" / "day.xml").write_bytes(iso.statement(entries, "100.00", "102.50"))
-        wait_for(lambda: bank.find("w-1").word is BankStatus.SETTLED, START_SECONDS)
+        wait_until(lambda: bank.find("w-1").word is BankStatus.SETTLED, patience=START_SECONDS)
         bank.close()
 
         emitted = [take(inbound, public_key) for _ in entries]

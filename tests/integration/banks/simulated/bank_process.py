@@ -8,8 +8,7 @@ from typing import Any
 import httpx
 
 from banks.keys import make_signing_key
-from tests.workflow_support.child_processes import Child, start_process
-from tests.workflow_support.inbound import wait_for
+from tests.workflow_support.child_processes import Child, start_process, wait_until
 from workers.payout.bank import HttpBank
 from workers.payout.instructions import TransferInstruction
 
@@ -39,7 +38,7 @@ class BankProcess:
     def start(self) -> "BankProcess":
         self.ready_file.unlink(missing_ok=True)
         self.process = start_process(["banks.simulated"], self.environment, self.log)
-        wait_for(self.ready_file.exists, READY_SECONDS)
+        wait_until(self.ready_file.exists, patience=READY_SECONDS)
         return self
 
     def kill(self) -> None:

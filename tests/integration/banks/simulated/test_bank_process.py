@@ -9,8 +9,7 @@ import pytest
 
 from infra.crypto.signatures import parse_ed25519_public
 from tests.integration.banks.simulated.bank_process import IBAN, BankProcess, an_instruction, credits_of
-from tests.workflow_support.child_processes import start_process
-from tests.workflow_support.inbound import wait_for
+from tests.workflow_support.child_processes import start_process, wait_until
 from workers.payout.instructions import BankStatus
 
 
@@ -38,7 +37,7 @@ def test_it_ends_in_good_order_even_with_requests_that_it_never_answers(bank: Ba
     bank.behave(behaviour="time_out_after_accepting")
     with ThreadPoolExecutor(1) as pool:
         waiting = pool.submit(bank.client(timeout_s=10).submit, an_instruction())
-        wait_for(lambda: "settled" in bank.counts()["transfers"])
+        wait_until(lambda: "settled" in bank.counts()["transfers"], patience=15)
         assert bank.terminate() == 0
         assert waiting.result().word is BankStatus.UNKNOWN
 

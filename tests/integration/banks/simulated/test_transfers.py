@@ -4,7 +4,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.integration.banks.simulated.bank_process import IBAN, BankProcess, an_instruction
-from tests.workflow_support.inbound import wait_for
+from tests.workflow_support.child_processes import wait_until
 from workers.payout.instructions import BankStatus
 
 
@@ -40,8 +40,8 @@ def test_a_late_transfer_and_a_return_survive_a_kill(bank: BankProcess) -> None:
     assert bank.client().submit(an_instruction("e-back")).word is BankStatus.SETTLED
     bank.kill()
     client = bank.start().client()
-    wait_for(lambda: client.find("e-late").word is BankStatus.SETTLED)
-    wait_for(lambda: client.find("e-back").word is BankStatus.RETURNED)
+    wait_until(lambda: client.find("e-late").word is BankStatus.SETTLED, patience=15)
+    wait_until(lambda: client.find("e-back").word is BankStatus.RETURNED, patience=15)
     (returned,) = client.returns_after(0, 10)
     assert (returned.end_to_end_id, returned.reason) == ("e-back", "AC06")
     assert client.returns_after(returned.position, 10) == []

@@ -4,7 +4,7 @@ import re
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 
@@ -22,6 +22,7 @@ from infra.postgres.migrate import migrate
 from infra.postgres.probe import ReadOnlyServer, must_be_the_primary
 from infra.rabbitmq.availability import Availability
 from infra.settings import Settings, load_settings
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import ENCRYPTION_KEY
 from tests.workflow_support.postgres_pair import PostgresPair
 from workers.runtime.database_watch import DatabaseWatch
@@ -164,10 +165,10 @@ def test_a_process_without_work_notices_a_read_only_server(
         thread.start()
         try:
             with pair.read_only():
-                _until(lambda: not availability.open)
+                wait_until(lambda: not availability.open, patience=20)
                 assert watch.problem is not None
                 assert "25006 ReadOnlySqlTransaction: the server is read-only" in watch.problem
-            _until(lambda: availability.open)
+            wait_until(lambda: availability.open, patience=20)
             assert watch.problem is None
         finally:
             stopping.set()
@@ -286,10 +287,3 @@ def test_a_frozen_primary_is_waited_for_until_the_deadline_and_the_promoted_serv
         assert server_of(engine) == pair.primary.port
         writes(engine)
     pair.thaw(old)
-
-
-def _until(met: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 20
-    while not met():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)

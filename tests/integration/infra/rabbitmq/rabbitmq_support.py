@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Self
 from urllib.parse import urlsplit
 
@@ -20,22 +21,16 @@ from infra.rabbitmq.broker import HoldfastBroker
 from infra.rabbitmq.messages import Delivery, Failure
 from infra.rabbitmq.pika_internals import server_properties
 from infra.rabbitmq.publisher import Publisher
+from tests.workflow_support import child_processes
 
 PATIENCE_SECONDS = 20.0
+wait_until = partial(child_processes.wait_until, patience=PATIENCE_SECONDS, poll_seconds=0.01)
 
 # Three days of the test's protection periods last three seconds.
 DAY_SECONDS = 1
 
 # Bodies of more messages than one batch takes.
 NUMBERS = [str(number).encode() for number in range(300)]
-
-
-def wait_until(true: Callable[[], object], *, patience: float = PATIENCE_SECONDS) -> None:
-    """Return as soon as it is true; fail when it does not become true."""
-    deadline = time.monotonic() + patience
-    while not true():
-        assert time.monotonic() < deadline, "did not become true in time"
-        time.sleep(0.01)
 
 
 @contextmanager

@@ -19,7 +19,7 @@ from infra.rabbitmq.kept_inbound import KeptReader
 from infra.rabbitmq.publisher import Publisher
 from infra.rabbitmq.topology import KEPT_FOR_A_DAY
 from infra.settings import Settings
-from tests.workflow_support.broken_servers import eventually
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.events import dispute_opened, fresh, order_data, register_signers
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
 from workers.ordering.replay_store import find_release_limit
@@ -104,7 +104,7 @@ class Site:
             first = reader.find_first(now)
             return now if first is not None and first >= came else None
 
-        now = eventually(moment_behind_them, patience=20)
+        now = wait_until(moment_behind_them, patience=20)
         with pika.BlockingConnection(pika.URLParameters(self.broker_url)) as connection:
             connection.channel().queue_purge(_QUEUE)
         with self.engine.begin() as connection:
@@ -113,7 +113,7 @@ class Site:
         replaying = threading.Thread(target=replay_next, args=(self.process, stopping))
         replaying.start()
         try:
-            eventually(lambda: self._count() >= wanted)
+            wait_until(lambda: self._count() >= wanted, patience=90)
         finally:
             stopping.set()
             replaying.join(30)
@@ -141,7 +141,7 @@ class Site:
         replaying = threading.Thread(target=replay_next, args=(self.process, stopping))
         replaying.start()
         try:
-            eventually(lambda: self._count(_WITHDRAWALS))
+            wait_until(lambda: self._count(_WITHDRAWALS), patience=90)
             with self.engine.connect() as connection:
                 return replays.find_replay(connection, replay.replay_id).state.value
         finally:
@@ -222,7 +222,7 @@ def test_only_an_authentic_timestamp_lets_releases_advance(site, harness, is_for
     replaying = threading.Thread(target=replay_next, args=(site.process, stopping))
     replaying.start()
     try:
-        eventually(lambda: site._count("escrow.dispute") == 2)
+        wait_until(lambda: site._count("escrow.dispute") == 2, patience=90)
     finally:
         stopping.set()
         replaying.join(30)
@@ -285,7 +285,7 @@ def test_a_replay_that_begins_right_after_an_outage_leaves_the_relay_consuming(s
     [loop] = [thread for thread in build_loops(site.process, stopping) if thread.name == "replay"]
     loop.start()
     try:
-        eventually(lambda: site._count() == 2)
+        wait_until(lambda: site._count() == 2, patience=90)
         assert site.process.broker.availability.open
         assert lease(site) is None, "one relay at a time"
     finally:
@@ -317,7 +317,7 @@ def test_a_lease_is_renewed_in_the_background_and_never_for_long(site: Site) -> 
         return left.total_seconds() if left > timedelta(0) else None
 
     with Lease(site.engine, replay.replay_id, held_until):
-        assert eventually(seconds_left) <= 5
+        assert wait_until(seconds_left, patience=90) <= 5
 
 
 def test_progress_without_a_time_leaves_the_release_limit(site):
