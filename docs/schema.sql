@@ -3579,7 +3579,11 @@ CREATE INDEX payments_arrival_idx ON public.payments USING btree (received_at);
 
 CREATE INDEX payments_cancelled_idx ON public.payments USING btree (shop_id) WHERE (cancelled_at IS NOT NULL);
 
+CREATE INDEX payments_ended_idx ON public.payments USING btree (buyer_id, COALESCE(funded_at, cancelled_at)) WHERE ((COALESCE(funded_at, cancelled_at) IS NOT NULL) AND (provider IS NULL));
+
 CREATE UNIQUE INDEX payments_provider_reference_key ON public.payments USING btree (provider, provider_reference) WHERE ((state = 'received'::text) AND (provider IS NOT NULL));
+
+CREATE INDEX payments_quoted_idx ON public.payments USING btree (translate(reference_key, '/?:().,''+-'::text, ''::text)) WHERE (((num_nonnulls(funded_at, cancelled_at, provider) = 0) AND (state = 'received'::text)) IS TRUE);
 
 CREATE UNIQUE INDEX payments_reference_key ON public.payments USING btree (reference_key, shop_id) WHERE (state = 'received'::text);
 

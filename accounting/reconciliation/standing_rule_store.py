@@ -11,7 +11,7 @@ from accounting.reconciliation.reversal_store import awaits_debit_sql, could_rev
 from accounting.reconciliation.settlement_store import is_from_provider_sql
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, is_unmatched_credit_sql
 from infra.postgres.lookups import FENCE, filter_sql
-from infra.postgres.references import comparable_sql
+from infra.postgres.references import bare_sql, comparable_sql, phrases_sql
 
 _DAY_SECONDS: Final = "(SELECT coalesce(max(protection_day_seconds), 86400) FROM deployment)"
 
@@ -103,16 +103,57 @@ def lacks_timely_credit_sql(p: str) -> str:
         END"""
 
 
-def other_orders_sql(p: str, *amounts_minor: str) -> str:
-    """A query for the other unpaid orders of `p`'s buyer that cost one of these amounts, each or together."""
-    amounts = ", ".join(amounts_minor)
+# A rule acts only where a credit has one plausible reading. The next functions find the other readings.
+
+
+# `is_unpaid_transfer_sql`, spelled so that the planner can use only `payments_quoted_idx`.
+_IS_QUOTABLE: Final = "(num_nonnulls(funded_at, cancelled_at, provider) = 0 AND state = 'received') IS TRUE"
+
+
+def quoted_orders_sql(c: str, p: str) -> str:
+    """
+    A query for the unpaid orders that the credit `c` quotes in time, besides `p`, which it names (or null).
+
+    Another shop's reference must look like one, or an order called `INVOICE` would stop everybody's rules.
+    """
+    # Most credits have no text but their reference, and then nothing is searched.
+    texts = f"""concat_ws(' ', nullif({c}.bank_reference, {p}.bank_reference),
+                          nullif({c}.text, {c}.bank_reference), {c}.end_to_end_id)"""
+    return f"""
+        SELECT quoted.payment_id FROM ({phrases_sql(texts)}) AS phrases
+        CROSS JOIN LATERAL (
+            SELECT * FROM payments AS o
+            WHERE {bare_sql("o.reference_key")} = phrase AND {_IS_QUOTABLE} {FENCE}) AS quoted
+        WHERE quoted.currency = {c}.currency
+          AND {bare_sql("quoted.reference_key")} NOT IN ({phrases_sql(f"{p}.bank_reference")})
+          AND (quoted.shop_id = coalesce({p}.shop_id, quoted.shop_id)
+               OR length(phrase) > 5 AND phrase ~ '[0-9]')
+          AND coalesce({utc_day_sql(f"{c}.booked_at")} <= {utc_day_sql(deadline_sql("quoted"))}, true)"""
+
+
+def misfit_sql(p: str, paid_minor: str) -> str:
+    """How much of an amount in suspense the order `p` leaves unexplained. A duplicate is explained."""
+    return f"""least(abs({paid_minor} - {p}.amount_minor),
+                     CASE WHEN NOT {is_unpaid_transfer_sql(p)} THEN {paid_minor} END)"""
+
+
+def buyers_orders_sql(c: str, p: str, paid_minor: str, misfit_minor: str | None = None) -> str:
+    """
+    A query for the other unpaid orders of `p`'s buyer that the credit `c` may pay, instead of `p` or with it.
+
+    Each or together, they cost what the credit has, or come closer than `p` to `paid_minor`, which is all the
+    money in suspense that names `p`.
+    """
+    open_minor = open_minor_sql(c)
     return f"""
         SELECT other.payment_id FROM (
             SELECT o.payment_id, o.amount_minor, sum(o.amount_minor) OVER () AS total_minor FROM payments AS o
             WHERE (o.shop_id, o.buyer_id) = ({p}.shop_id, {p}.buyer_id) AND {is_unpaid_transfer_sql("o")}
               AND o.currency = {p}.currency AND o.payment_id <> {p}.payment_id
-        ) AS other
-        WHERE other.amount_minor IN ({amounts}) OR other.total_minor IN ({amounts})"""
+        ) AS other, LATERAL (VALUES (other.amount_minor), (other.total_minor)) AS price (minor)
+        WHERE price.minor IN ({c}.amount_minor, {open_minor}, {open_minor} - {p}.amount_minor)
+           OR least(abs({paid_minor} - price.minor), abs({paid_minor} - {p}.amount_minor - price.minor))
+              < {misfit_minor or misfit_sql(p, paid_minor)}"""
 
 
 # The conditions of `returnable_sql`, on its credit `c` and that credit's payment `p`.
@@ -135,6 +176,9 @@ _MAY_BE_REPORTED_TWICE: Final = f"""EXISTS (
     WHERE (twin.bank_id, twin.amount_minor, {utc_day_sql("twin.booked_at")})
         = (c.bank_id, c.amount_minor, {utc_day_sql("c.booked_at")})
       AND (twin.statement_id IS NULL) <> (c.statement_id IS NULL))"""
+_ALL_OPEN: Final = f"""(
+    SELECT sum({open_minor_sql("bank_credits")}) FROM {credits_like_sql("p")} AS bank_credits
+    WHERE {IS_OPEN_CREDIT} AND currency = p.currency)"""
 _HAS_BOUNCED: Final = """(
     EXISTS (SELECT FROM credit_returns WHERE credit_id = c.credit_id AND refund_key IS NULL)
     OR EXISTS (SELECT FROM credit_returns WHERE end_to_end_id = c.end_to_end_id)
@@ -156,7 +200,8 @@ def returnable_sql(credits_: str) -> str:
         AND NOT {awaits_debit_sql("p")}
         AND NOT EXISTS (
             SELECT FROM bank_debits AS d WHERE {is_open_reversal_sql("d")} AND {could_reverse_sql("d", "c")})
-        AND NOT EXISTS ({other_orders_sql("p", open_minor, f"{open_minor} - p.amount_minor")})"""
+        AND NOT EXISTS ({buyers_orders_sql("c", "p", f"greatest({open_minor}, {_ALL_OPEN})")})
+        AND NOT EXISTS ({quoted_orders_sql("c", "p")})"""
     return f"""
         SELECT c.credit_id, c.bank_id, c.statement_line, c.currency, {open_minor} AS amount_minor,
                p.shop_id, p.order_id, limits.return_limit_minor,

@@ -367,6 +367,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "losses": "r",
         "needed_deposits": "riu",
         "shop_cost_limits": "r",
+        "shop_tolerances": "r",
         "balance_lines": "r",
         "day_records": "ri",
         "archives": "r",

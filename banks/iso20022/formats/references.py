@@ -22,6 +22,8 @@ _FULL_LINES = frozenset({35, 70, 140})
 _FULL_SUBFIELD = frozenset({27})
 MAX_REFERENCE = 140
 MAX_TEXT = 500
+# In a published text, it precedes references from the entry's other fields. Stored lines rely on it.
+ALSO_QUOTED = " | also quoted: "
 
 # Tags that German banks put before parts of the text; the payer's own text follows SVWZ.
 _MARKED = re.compile(r"(?:^|\s)(?:SVWZ|EREF|KREF|MREF|CRED|DEBT|ABWA|ABWE|IBAN|BIC|COAM|OAMT)(?:\+|: ?)")
@@ -115,6 +117,15 @@ class ReferenceFinder:
             if len(found) == 1:
                 return found.pop()
         return chosen if len(chosen) <= MAX_REFERENCE else ""
+
+    def with_quoted(self, text: str, entry: Entry, detail: Detail) -> str:
+        """Add to the text of an ambiguous credit the references that it lacks, for the standing rules."""
+        others = [*detail.other_remittance, detail.information, text_of(entry.information.splitlines())]
+        quoted = {one.strip() for one in detail.structured} | self._matches(others)
+        lacking = sorted(one for one in quoted if without_separators(one) not in without_separators(text))
+        if not lacking or len(text + ALSO_QUOTED) >= MAX_TEXT:
+            return text
+        return text + ALSO_QUOTED + ", ".join(lacking)
 
     @property
     def has_patterns(self) -> bool:

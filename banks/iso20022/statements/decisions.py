@@ -346,6 +346,8 @@ class _Explanation:
         reference = self.rules.references.find(source, detail)
         if detail.is_several and (detail.text or self.rules.references.is_reference(reference)):
             reference = ""
+        if entry.is_credit and not (reference or detail.is_several):
+            text = self.rules.references.with_quoted(text, source, detail)
         reason = reason_code(detail.return_reason) or entry.code or entry.own_code or "debited"
         return Line(
             is_credit=entry.is_credit,

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from datetime import date
 
 from banks.iso20022.formats.entries import Detail, Entry
-from banks.iso20022.formats.references import MAX_REFERENCE, MAX_TEXT, text_of
+from banks.iso20022.formats.references import ALSO_QUOTED, MAX_REFERENCE, MAX_TEXT, text_of
 from banks.iso20022.formats.typed_references import without_separators
 from ledger.references import comparable
 
@@ -177,6 +177,7 @@ def _reads_alike(entry: Entry, booked: BookedEntry) -> bool:
     if without_separators(booked.bank_reference) not in everything:
         return False
     texts = {comparable(text[:MAX_TEXT]) for text in (own, information, "")}
+    stored = (booked.text, booked.text.rsplit(ALSO_QUOTED, 1)[0])
     # The text of a batch that was not split is that of its first transactions.
-    is_of_batch = len(details) > 1 and text_of(lines).startswith(booked.text)
-    return not (own or information) or comparable(booked.text) in texts or is_of_batch
+    is_of_batch = len(details) > 1 and text_of(lines).startswith(stored)
+    return not (own or information) or not texts.isdisjoint(map(comparable, stored)) or is_of_batch

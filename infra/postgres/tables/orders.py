@@ -17,7 +17,7 @@ from sqlalchemy import (
 )
 from sqlalchemy.dialects.postgresql import JSON
 
-from infra.postgres.references import comparable_sql
+from infra.postgres.references import bare_sql, comparable_sql
 from infra.postgres.tables.columns import is_one_of, metadata, minor_units, moment
 from ledger.states import DisputeState, HoldState, PaymentState
 
@@ -100,6 +100,18 @@ payments = Table(
         postgresql_where=text(
             "coalesce(funded_at, cancelled_at) IS NULL AND provider IS NULL AND state = 'received'"
         ),
+    ),
+    Index(
+        "payments_quoted_idx",
+        text(f"({bare_sql('reference_key')})"),
+        postgresql_where=text(
+            "(num_nonnulls(funded_at, cancelled_at, provider) = 0 AND state = 'received') IS TRUE"
+        ),
+    ),
+    Index(
+        "payments_ended_idx",
+        *("buyer_id", text("coalesce(funded_at, cancelled_at)")),
+        postgresql_where=text("coalesce(funded_at, cancelled_at) IS NOT NULL AND provider IS NULL"),
     ),
     Index("payments_cancelled_idx", "shop_id", postgresql_where=text("cancelled_at IS NOT NULL")),
     Index("payments_rejected_idx", "shop_id", postgresql_where=text("state = 'rejected'")),  # `order list`

@@ -9,13 +9,14 @@ from sqlalchemy import Connection, text
 
 from accounting.reconciliation.standing_rule_store import (
     IS_RECOVERING,
+    buyers_orders_sql,
     deadline_sql,
     is_buyers_credit_sql,
     is_unpaid_transfer_sql,
     lacks_timely_credit_sql,
     named_payment_sql,
     open_minor_sql,
-    other_orders_sql,
+    quoted_orders_sql,
     utc_day_sql,
 )
 from accounting.reconciliation.statement_store import HAS_ALL_LINES
@@ -59,23 +60,30 @@ _IS_COVERED: Final = f"""(
           AND coalesce(gap_day < {utc_day_sql("p.received_at")}, true)))
     FROM accounts AS a WHERE a.currency = p.currency)"""
 
-_ALSO_PAID: Final = other_orders_sql(
-    "p", "c.open_minor", "c.open_minor - p.amount_minor", "c.together_minor - p.amount_minor"
-)
 # Credits in suspense, and the orders that they may pay besides the one that they name.
 _SUSPENSE: Final = f"""
     suspense AS MATERIALIZED (
         SELECT *, sum(open_minor) OVER (PARTITION BY named_id) AS together_minor FROM (
-            SELECT c.credit_id, c.currency, c.booked_at, {open_minor_sql("c")} AS open_minor,
-                   {named_payment_sql("c")} AS named_id
+            SELECT c.*, {open_minor_sql("c")} AS open_minor, {named_payment_sql("c")} AS named_id
             FROM (SELECT * FROM bank_credits WHERE {IS_OPEN_CREDIT} {FENCE}) AS c
             WHERE {filter_sql(is_buyers_credit_sql("c"))} {FENCE}
         ) AS open_
     ),
+    quotes AS MATERIALIZED (
+        SELECT other.payment_id, c.credit_id, c.open_minor FROM suspense AS c
+        LEFT JOIN LATERAL (SELECT * FROM payments WHERE payment_id = c.named_id {FENCE}) AS p ON true
+        CROSS JOIN LATERAL ({quoted_orders_sql("c", "p")}) AS other
+    ),
     also_paid AS MATERIALIZED (
-        SELECT other.payment_id FROM suspense AS c
-        CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = c.named_id {FENCE}) AS p
-        CROSS JOIN LATERAL ({_ALSO_PAID}) AS other
+        SELECT payment_id FROM quotes
+        UNION ALL
+        SELECT other.payment_id FROM (
+            SELECT credit_id, named_id, together_minor FROM suspense
+            UNION ALL SELECT credit_id, payment_id, open_minor FROM quotes
+        ) AS reading
+        CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = reading.named_id {FENCE}) AS p
+        CROSS JOIN LATERAL (SELECT * FROM bank_credits WHERE credit_id = reading.credit_id {FENCE}) AS c
+        CROSS JOIN LATERAL ({buyers_orders_sql("c", "p", "reading.together_minor")}) AS other
     )"""
 # A credit of the order's amount that names no order may be its payment with a damaged reference.
 _MAY_BE_PAID: Final = f"""(

@@ -181,9 +181,9 @@ def decide_shortages(
     return matches
 
 
-def decide_sum(credits_: Iterable[OpenCredit], payment: UnfundedPayment, refunds_minor: int) -> list[Match]:
+def decide_sum(credits_: Iterable[OpenCredit], payment: UnfundedPayment, excused_minor: int) -> list[Match]:
     """
-    Fund a payment with as few of its credits as reach its amount, less its unsent refunds; else with none.
+    Fund a payment with as few of its credits as reach its amount, less `excused_minor`; else with none.
 
     The largest credit carries the surplus or the shortage, and is the one reported to the shop.
     """
@@ -193,7 +193,7 @@ def decide_sum(credits_: Iterable[OpenCredit], payment: UnfundedPayment, refunds
         if missing_minor > 0:
             needed.append(credit)
             missing_minor -= credit.amount_minor
-    if not needed or missing_minor > refunds_minor:
+    if not needed or missing_minor > excused_minor:
         return []
     first, *others = needed
     return [

@@ -363,14 +363,16 @@ def accept_differences(work: UnitOfWork, credit_ids: Sequence[UUID]) -> None:
     refunds = store.find_unsent_refunds(
         work.connection, [payment.payment_id for payment in payments], now=work.now
     )
-    matches = _match_sums(work, credits_, payments, refunds)
+    tolerances = store.find_tolerances(work.connection, (payment.shop_id for payment in payments))
+    matches = _match_sums(work, credits_, payments, tolerances, refunds)
     used = {id_ for match in matches for id_ in (match.credit.credit_id, match.payment.payment_id)}
-    matches += _match_shortages(
-        work,
+    matches += decide_shortages(
         [credit for credit in credits_ if credit.credit_id not in used],
         [payment for payment in payments if payment.payment_id not in used],
+        tolerances,
         refunds,
     )
+    matches = _drop_unacceptable_shortages(work, matches, refunds)
     overpayment_store.mark_combined(work.connection, matches)
     accepted = confirm_matches(work, matches)
     emit_amount_mismatches(work, [c.credit_id for c in credits_ if c.credit_id not in accepted])
@@ -380,39 +382,38 @@ def _match_sums(
     work: UnitOfWork,
     credits_: Sequence[OpenCredit],
     payments: Sequence[UnfundedPayment],
+    tolerances: Mapping[tuple[str, str], int],
     refunds: Mapping[UUID, int],
 ) -> list[Match]:
     """Match the orders that are paid in full, where their shops accept overpayments."""
     locked = {credit.credit_id: credit for credit in credits_}
     paid = overpayment_store.find_paid_in_full(work.connection, locked)
-    return [
-        match
-        for payment in payments
-        for own in [[locked[id_] for id_ in paid.get(payment.payment_id, ()) if id_ in locked]]
-        for match in decide_sum(own, payment, refunds.get(payment.payment_id, 0))
-    ]
+    matches: list[Match] = []
+    for payment in payments:
+        own = [locked[id_] for id_ in paid.get(payment.payment_id, ()) if id_ in locked]
+        tolerance = tolerances.get((payment.shop_id, payment.currency), 0)
+        matches += decide_sum(own, payment, max(tolerance, refunds.get(payment.payment_id, 0)))
+    return matches
 
 
-def _match_shortages(
-    work: UnitOfWork,
-    credits_: Sequence[OpenCredit],
-    payments: Sequence[UnfundedPayment],
-    refunds: Mapping[UUID, int],
+def _drop_unacceptable_shortages(
+    work: UnitOfWork, matches: Sequence[Match], refunds: Mapping[UUID, int]
 ) -> list[Match]:
-    """Match the short credits that refunds cover, or the shop's tolerance and payable fees."""
-    tolerances = store.find_tolerances(work.connection, (payment.shop_id for payment in payments))
-    borne: list[Match] = []
-    tolerated: list[Match] = []
-    for match in decide_shortages(credits_, payments, tolerances, refunds):
-        # Refunds are netted against the shortage, so it costs the shop nothing.
-        is_refunded = match.short_minor <= refunds.get(match.payment.payment_id, 0)
-        (borne if is_refunded else tolerated).append(match)
-    payable = lock_payable_fees(work, (_balance_key(match) for match in tolerated))
-    for match in tolerated:
-        if match.short_minor <= payable[_balance_key(match)]:
+    """Leave out the short orders whose credits are ambiguous, or whose shop's payable fees do not suffice."""
+    # Refunds are netted against a shortage, which then costs the shop nothing.
+    tolerated = {
+        match.payment.payment_id: match
+        for match in matches
+        if match.short_minor > refunds.get(match.payment.payment_id, 0)
+    }
+    dropped = overpayment_store.find_ambiguous(work.connection, tolerated)
+    payable = lock_payable_fees(work, map(_balance_key, tolerated.values()))
+    for payment_id, match in tolerated.items():
+        if payment_id in dropped or match.short_minor > payable[_balance_key(match)]:
+            dropped.add(payment_id)
+        else:
             payable[_balance_key(match)] -= match.short_minor
-            borne.append(match)
-    return borne
+    return [match for match in matches if match.payment.payment_id not in dropped]
 
 
 def _balance_key(match: Match) -> ShopCurrency:

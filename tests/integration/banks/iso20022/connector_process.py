@@ -51,6 +51,11 @@ def environment(
 
 def take(inbound: Inbound, public_key: str) -> object:
     """Wait for one event that is signed by the bank; return its data."""
+    [data] = take_batch(inbound, public_key)
+    return data
+
+
+def take_batch(inbound: Inbound, public_key: str) -> list[object]:
     found: list[tuple[object, object, bytes]] = []
     wait_for(lambda: bool((got := inbound.take()) and not found.append(got)), START_SECONDS)
     [(_, properties, body)] = found
@@ -63,6 +68,6 @@ def take(inbound: Inbound, public_key: str) -> object:
         max_ahead_s=5,
         scopes=None,
     )
-    [event] = parse_message(body, properties.content_type)  # type: ignore[attr-defined]
-    assert event.source == "/banks/haus"
-    return event.data
+    events = parse_message(body, properties.content_type)  # type: ignore[attr-defined]
+    assert {event.source for event in events} == {"/banks/haus"}
+    return [event.data for event in events]

@@ -46,6 +46,16 @@ def test_two_statements_with_one_entry_reference_are_two_credits(bank, second, s
         assert bank.send(again).startswith("0 lines booked")
 
 
+@pytest.mark.parametrize("text", ["", "two orders"])
+def test_a_credit_with_two_references_shows_both_and_is_booked_once(bank, text):
+    both = "".join(tag("RmtInf/Strd/CdtrRefInf/Ref", one) for one in (B, C))
+    for words in (text, "two orders"):
+        booked = entry("25.00", tx("25.00", words, more=both), more=NTRY_REF)
+        bank.send(statement("0", "25", booked, id_=f"S-{len(bank.emitted())}"))
+    [line] = bank.emitted()
+    assert (line["bank_reference"], line["text"]) == ("", f"{text} | also quoted: {B}, {C}")
+
+
 def test_notifications_with_one_entry_reference_are_told_apart_by_content(bank):
     bank.configure('book_by = "camt.054"')
     structured = [tx("25.00", more=tag("RmtInf/Strd/CdtrRefInf/Ref", one)) for one in (B, C)]

@@ -1,17 +1,26 @@
 """A shop's standing rules fund, return and cancel without operators, and leave doubtful cases to them."""
 
 import itertools
+import subprocess
+import sys
+from contextlib import closing
 from datetime import UTC, datetime, timedelta
 
 import pytest
 
 from accounting.actions.errors import CommandFailed
 from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATORS
+from banks.iso20022.formats.amounts import decimal_text
+from banks.iso20022.transport.kept_files import write_durably
+from banks.keys import make_signing_key
 from infra.rabbitmq.topology import PAYMENT_BANK
 from ledger.ids import derive_id
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
+from tests.integration.banks.iso20022.connector_process import START_SECONDS, environment, take_batch
+from tests.workflow_support import iso_files as iso
 from tests.workflow_support.banks import REJECTED, ScriptedBank
 from tests.workflow_support.cards import audit_findings
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     bank_credited,
@@ -27,6 +36,8 @@ from tests.workflow_support.events import (
     statement_data,
 )
 from tests.workflow_support.harness import DAY_SECONDS, Harness, database_engine
+from tests.workflow_support.inbound import Inbound
+from tests.workflow_support.iso_connector import PROFILE
 from tests.workflow_support.stepped_clock import stepped_clock
 from workers.escrow.disputes.expiry import expire_orders
 from workers.messages import ExpireOrders, ReturnDueCredits
@@ -38,10 +49,14 @@ from workers.relay.reconciler import sweep
 from workers.shops.store import ensure_bank
 from workers.shops.terms.commands import AddShop
 
+__all__ = ["environment"]
+
 # Statements count by currency, so each shop has its own.
 _CURRENCIES = iter(sorted(CURRENCY_DIGITS.keys() - WITHDRAWN_CURRENCIES))
 RETURNS = {"return_after_days": 2, "return_limit": "20000"}
 ALL_RULES = {"accept_overpayments": True, **RETURNS, "unpaid_days": 5}
+TOLERANT = {"tolerance": "200", "fee_bps": 1_000, "protection_days": 3}
+_NUMBERS = itertools.count(100_000)
 
 
 @pytest.fixture(scope="module")
@@ -98,6 +113,17 @@ class Shop:
         found = sweep(self.harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)
         self.harness.run()
         assert not found["matchable_credits"]
+
+    def pass_deadline(self):
+        """Let every rule act that can."""
+        self.wait(6)
+        self.statement()
+        self.wait()
+        self.wait(2)
+
+    def earn_fees(self):
+        self.credit(self.order())
+        self.wait(4)
 
     def events(self, type_, order):
         emitted = (one for one in self.harness.emitted if one.type == type_)
@@ -289,6 +315,164 @@ def test_one_transfer_for_a_buyers_orders_is_left_to_operators(shop, others):
     named = [order["order_id"] for order in orders]
     execute(shop.harness, SplitCredit(bank="sim", line=line, shop=shop.id, order=named, why="x"))
     assert {shop.state(order) for order in orders} == {"funded"}
+
+
+def in_every_order(shop, prices, pay, *, is_one_buyer=False):
+    """Report orders and pay in every sequence, each with a new buyer; return the orders by sequence."""
+    found = {}
+    for history in itertools.permutations((*range(len(prices)), "pay")):
+        buyer = {"buyer_id": fresh("b")} if is_one_buyer else {}
+        orders = found[history] = [
+            shop.new_order(price, bank_reference=f"ACME-{next(_NUMBERS)}", **buyer) for price in prices
+        ]
+        for step in history:
+            pay(*orders) if step == "pay" else shop.report(orders[step])
+    return found
+
+
+@pytest.mark.parametrize("names_first", [False, True])
+def test_no_rule_touches_the_orders_that_one_transfer_quotes(shop, names_first):
+    def pay(first, second):
+        text = f"Orders {first['bank_reference']},{second['bank_reference'].replace('-', ' ').lower()}thanks"
+        shop.credit(first, 10_300, text=text, **({} if names_first else {"bank_reference": ""}))
+
+    found = in_every_order(shop, (6_100, 4_200), pay)
+    shop.pass_deadline()
+    for history, orders in found.items():
+        # Until the second order is reported, the credit has one reading.
+        first = "funded" if names_first and history[-1] == 1 else "unpaid"
+        assert [*map(shop.state, orders)] == [first, "unpaid"], history
+    assert (shop.returned, shop.to_do) == ([], len(found))
+
+
+def test_only_a_timely_quote_of_the_whole_reference_keeps_an_order_open(shop):
+    shorter, late, inside, named = (
+        shop.order(bank_reference=one) for one in ("QQ-100", "QQ-200", "QQ-300", "QQ-300-2")
+    )
+    shop.credit(shorter, 700, bank_reference="QQ-1001 QQ-1002")
+    shop.credit(named, 10_500, text="for QQ-300-2")
+    shop.wait(6)
+    shop.credit(late, 701, bank_reference="QQ-200 QQ-201")
+    shop.pass_deadline()
+    assert [*map(shop.state, (shorter, late, inside, named))] == [*["closed"] * 3, "funded"]
+
+
+def test_another_shop_cannot_stop_a_rule_with_a_common_word(shop, harness):
+    other = fresh("shop")
+    execute(harness, AddShop(shop=other))
+    for reference in ("INVOICE", "2035", "OTHER-123"):
+        harness.send_orders(order_paid(other, shop.new_order(bank_reference=reference)))
+    plain, shared = shop.order(), shop.order()
+    shop.credit(plain, 10_500, text="Invoice of May 2035")
+    shop.credit(shared, 20_000, text="and OTHER-123")
+    assert (shop.state(plain), shop.state(shared)) == ("funded", "unpaid")
+
+
+def test_a_payment_under_an_abandoned_orders_reference_is_left_to_operators(shop):
+    found = in_every_order(shop, (5_000, 8_000), lambda old, _: shop.credit(old, 8_000), is_one_buyer=True)
+    shop.pass_deadline()
+    for history, orders in found.items():
+        assert [*map(shop.state, orders)] == ["funded" if history[-1] == 1 else "unpaid", "unpaid"], history
+    assert (shop.returned, shop.to_do) == ([], len(found))
+
+
+def test_an_abandoned_order_is_not_funded_when_the_real_one_ends(shop):
+    for end in (shop.credit, lambda real: shop.harness.send_buyer_requests(order_cancelled(shop.id, real))):
+        old = shop.order(5_000)
+        real = shop.order(8_000, buyer_id=old["buyer_id"])
+        shop.credit(old, 8_000)
+        end(real)
+        shop.wait(2)
+        assert shop.state(old) == "unpaid"
+    assert (shop.returned, shop.to_do) == ([], 2)
+
+
+def test_the_buyers_other_order_counts_if_it_fits_the_money_better(harness, clock):
+    shop = Shop(harness, clock, **ALL_RULES, **TOLERANT)
+    shop.earn_fees()
+    # The named order costs 5,000. By the other orders' prices and the credits: whether operators decide.
+    cases = {
+        ((8_000,), (7_950,)): True,
+        ((8_000,), (8_100,)): True,
+        ((8_000,), (4_000, 4_000)): True,
+        ((4_900,), (4_900,)): True,
+        ((1_000, 1_500, 30_000), (7_500,)): True,
+        ((8_000,), (5_100,)): False,
+        ((5_000,), (4_900,)): False,
+        ((5_000,), (3_000, 2_000)): False,
+    }
+    found = {}
+    for prices, amounts in cases:
+        named = shop.order(5_000)
+        found[prices, amounts] = [named, *(shop.order(one, buyer_id=named["buyer_id"]) for one in prices)]
+        for amount in amounts:
+            shop.credit(named, amount)
+    shop.pass_deadline()
+    for case, orders in found.items():
+        assert [*map(shop.state, orders[:2])] == (["unpaid"] * 2 if cases[case] else ["funded", "closed"]), (
+            case
+        )
+    assert shop.returned == [100]
+
+
+def test_parts_within_the_tolerance_fund_an_order_once_fees_cover_it(harness, clock):
+    shop = Shop(harness, clock, **ALL_RULES, **TOLERANT)
+    uncovered, too_short = shop.order(), shop.order()
+    for order, amount in ((uncovered, 6_000), (uncovered, 3_950), (too_short, 6_000), (too_short, 3_799)):
+        shop.credit(order, amount)
+    shop.wait()
+    assert (len(shop.events("order.payment_differs", uncovered)), shop.to_do) == (2, 4)
+    shop.earn_fees()
+    shop.wait()
+    assert (shop.state(uncovered), shop.state(too_short)) == ("funded", "unpaid")
+    for history in itertools.permutations((0, 6_000, 3_950)):
+        order = shop.new_order()
+        for amount in history:
+            shop.credit(order, amount) if amount else shop.report(order)
+        assert [one["credited"] for one in shop.events("order.funded", order)] == [9_950], history
+    borne = "SELECT sum(amount_minor) FROM postings WHERE shop_id = :shop AND kind = 'shortage_borne'"
+    assert (harness.value(borne, shop=shop.id), shop.to_do) == (7 * 50, 2)
+    harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 10_000}))
+    assert sum(shop.returned) == 9_950
+
+
+def test_doubtful_transfers_read_by_a_running_connector_are_left_to_operators(
+    shop, environment, broker_url, tmp_path
+):
+    prices = (6_100, 4_200, 6_100, 4_200, 5_000, 8_000)
+    orders = [
+        shop.order(price, bank_reference=f"RUN-{at}", buyer_id=f"b-{min(at, 4)}")
+        for at, price in enumerate(prices)
+    ]
+    unpaid = shop.order()
+    day, currency = shop.now.date(), shop.currency
+    entries = [
+        iso.Entry(decimal_text(amount, currency), currency=currency, day=day, **quoted)
+        for amount, quoted in (
+            (10_300, {"text": ["RUN-0 and RUN-1"]}),
+            (10_300, {"text": ["RUN-2"], "structured": "RUN-3"}),
+            (8_000, {"text": ["RUN-4"]}),
+        )
+    ]
+    content = iso.statement(entries, "0", decimal_text(28_600, currency), day=day)
+    profile = f'{PROFILE}[statements]\nreferences = ["RUN-[0-9]"]'
+    (tmp_path / "bank.toml").write_text(
+        profile.replace("EUR", currency).replace("[payments]", '[payments]\nservice_level = "NURG"')
+    )
+    public_key = make_signing_key(tmp_path / "bank.key")
+    with (
+        closing(Inbound(broker_url)) as inbound,
+        subprocess.Popen([sys.executable, "-m", "banks.iso20022"], env=environment) as process,
+    ):
+        try:
+            wait_until((tmp_path / "ready").exists, what="the connector", patience=START_SECONDS)
+            write_durably(tmp_path / "in" / "day.xml", content.replace(b"EUR", currency.encode()))
+            shop.harness.send_bank_events(*map(bank_credited, take_batch(inbound, public_key)))
+        finally:
+            process.terminate()
+    shop.pass_deadline()
+    assert [*map(shop.state, orders)] == ["unpaid"] * len(prices)
+    assert (shop.state(unpaid), shop.returned, shop.to_do) == ("closed", [], 3)
 
 
 def test_a_second_payment_that_fits_the_buyers_next_order_is_left_to_operators(shop):
