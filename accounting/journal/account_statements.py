@@ -9,10 +9,10 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Final, NamedTuple
 from uuid import UUID
 
-from sqlalchemy import Connection, Row, text
+from sqlalchemy import Connection, text
 
 from accounting.audit.invariants.check import has_prefix, prefix_of
 from accounting.journal.balances import IS_SELLERS_POSTING, lines_at_sql
@@ -28,6 +28,25 @@ _CONFIRMATION_SKEW: Final = timedelta(days=31)
 
 # Seller, account, currency, and the operating account if cash is broken down by account.
 AccountKey = tuple[SellerId, str, str, str]
+
+
+class BookedPosting(NamedTuple):
+    """A stored posting. `account` is the bank account of a cash posting."""
+
+    booked_at: datetime
+    posting_id: UUID
+    kind: str
+    cause_id: UUID
+    shop_id: ShopId
+    seller_id: SellerId
+    debit: str
+    credit: str
+    amount_minor: int
+    currency: str
+    account: str | None
+
+
+POSTING_COLUMNS: Final = ", ".join(BookedPosting._fields)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,22 +94,21 @@ def read_statement(
     so the running balance shows no false dip. Bank cash is broken down by bank account.
     """
     openings = read_balances_at(connection, shop_id, seller_id, at=start)
-    changes: dict[AccountKey, list[tuple[int, Row[Any]]]] = defaultdict(list)
-    rows = connection.execute(
+    changes: dict[AccountKey, list[tuple[int, BookedPosting]]] = defaultdict(list)
+    found = connection.execute(
         text(f"""
-            SELECT posting_id, kind, cause_id, seller_id, currency, debit, credit, amount_minor, booked_at,
-                   coalesce(account, '') AS lies_on
-            FROM postings
+            SELECT {POSTING_COLUMNS} FROM postings
             WHERE shop_id = :shop AND booked_at >= :start AND booked_at < :end
               AND {"true" if seller_id is None else f"seller_id = :seller AND {IS_SELLERS_POSTING}"}
         """),
         {"shop": shop_id, "seller": seller_id, "start": start, "end": end},
-    ).all()
+    )
+    rows = [BookedPosting(*row) for row in found]
     causes, instructions = _find_causes(connection, shop_id, {row.cause_id for row in rows})
     lines = _find_lines(connection, rows, instructions, start)
     for row in rows:
         for account, sign in ((row.debit, -1), (row.credit, 1)):
-            key = _key(shop_id, row.seller_id, account, row.currency, row.lies_on)
+            key = _key(shop_id, row.seller_id, account, row.currency, row.account or "")
             if seller_id is None or key[0]:
                 changes[key].append((sign * _direction(account) * row.amount_minor, row))
     return [
@@ -111,7 +129,7 @@ def final_from(end: datetime) -> datetime:
 def _add_up(
     key: AccountKey,
     opening_minor: int,
-    changes: Sequence[tuple[int, Row[Any]]],
+    changes: Sequence[tuple[int, BookedPosting]],
     causes: Mapping[UUID, tuple[OrderId | None, str | None]],
     lines: Mapping[UUID, str],
 ) -> AccountStatement:
@@ -206,7 +224,7 @@ def _find_causes(
 
 
 def _find_lines(
-    connection: Connection, rows: Sequence[Row[Any]], instructions: Mapping[UUID, str], start: datetime
+    connection: Connection, rows: Sequence[BookedPosting], instructions: Mapping[UUID, str], start: datetime
 ) -> dict[UUID, str]:
     """Look up the statement line that caused or confirms each cash posting."""
     told = connection.execute(

@@ -6,6 +6,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
+from accounting.journal.account_statements import BookedPosting
 from infra.postgres.lookups import FENCE
 from ledger.ids import derive_id, difference_id, match_undone_id, refund_part_id
 from ledger.postings import PostingKind
@@ -98,7 +99,7 @@ class CauseReader:
         # By id prefix, for the last batch: all lines of a settlement share one, and may span many batches.
         self._derived: dict[int, dict[UUID, Cause]] = {}
 
-    def name(self, postings: Sequence[Row[Any]]) -> list[Cause]:
+    def name(self, postings: Sequence[BookedPosting]) -> list[Cause]:
         """Return each posting's cause; an empty one if it concerns no order or withdrawal of its shop."""
         ids = {one.cause_id for one in postings}
         found = {
@@ -112,7 +113,7 @@ class CauseReader:
         causes = (found.get(one.cause_id) or self._find_derived(one) for one in postings)
         return [one if one.shop_id == of.shop_id else _NONE for one, of in zip(causes, postings, strict=True)]
 
-    def _find_derived(self, posting: Row[Any]) -> Cause:
+    def _find_derived(self, posting: BookedPosting) -> Cause:
         known = self._derived[_prefix(posting.cause_id)]
         # The id that undoes one match is also the cause of the next, which may be another order's.
         undone = known.get(_undoing(posting.cause_id)) if posting.kind in UNDOING else None

@@ -2,12 +2,13 @@
 
 from collections.abc import Iterable, Iterator
 from datetime import UTC, date, datetime
-from typing import Any, Final
+from typing import Final
 
-from sqlalchemy import Connection, Row, text
+from sqlalchemy import Connection, text
 
 from accounting.audit.invariants.check import listed
 from accounting.day_close.evidence import EVIDENCE_COLUMNS, read_evidence_rows
+from accounting.journal.account_statements import POSTING_COLUMNS, BookedPosting
 from accounting.journal.balances import lines_at_sql
 from infra.postgres.lookups import FENCE
 from ledger.ids import ShopId
@@ -89,9 +90,7 @@ _TRIAL_BALANCE: Final = f"""
 """
 
 _JOURNAL: Final = f"""
-    SELECT booked_at, posting_id, kind, cause_id, shop_id, seller_id, debit, credit, amount_minor, currency,
-           account
-    FROM postings WHERE booked_at >= :start AND booked_at < :end AND {_OF_SHOP}
+    SELECT {POSTING_COLUMNS} FROM postings WHERE booked_at >= :start AND booked_at < :end AND {_OF_SHOP}
     ORDER BY booked_at, posting_id
 """
 
@@ -141,13 +140,14 @@ def report_journal(
     records = (
         line
         for batch in read_batches(connection, text(_JOURNAL), values)
-        for posting, cause in zip(batch, causes.name(batch), strict=True)
+        for postings in [[BookedPosting._make(row) for row in batch]]
+        for posting, cause in zip(postings, causes.name(postings), strict=True)
         for line in _journal_lines(posting, cause)
     )
     return Export(_JOURNAL_COLUMNS, _SIDES, records)
 
 
-def _journal_lines(posting: Row[Any], cause: Cause) -> Iterator[Record]:
+def _journal_lines(posting: BookedPosting, cause: Cause) -> Iterator[Record]:
     both = {
         "booked_at": format_rfc3339(posting.booked_at),
         "posting_id": posting.posting_id,
