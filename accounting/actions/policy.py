@@ -67,6 +67,8 @@ class SecondCall:
     """The command that approves the proposal; `proposal approve` runs it for the checker."""
     alternatives: tuple[str, ...] = ()
     """The options of `about` in which a new proposal may differ from the one that it replaces."""
+    switches: tuple[str, ...] = ()
+    """Further options on which both runs must agree; a run that differs replaces the proposal."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -103,7 +103,8 @@ class Executor:
                 self._execute(proposal, command, approver=proposal.approver.name)
             else:
                 # The maker's call has run, so the approval runs as the checker's own command.
-                about = {name: value for name, value in proposal.content.items() if name in call.about}
+                agreed = (*call.about, *call.switches)
+                about = {name: value for name, value in proposal.content.items() if name in agreed}
                 why = (proposal.decided_why or "").strip() or f"approved proposal {proposal.proposal_id}"
                 command = self._commands[call.approve].decode(about, why=why, source=source)
                 self._execute(proposal, command, actor=proposal.approver)
@@ -176,7 +177,7 @@ class Executor:
         actor = request.approver if request.topic is not None and request.approver else request.proposer
         about = {name: value for name, value in command.encode().items() if name in call.about}
         related = self._lock_related(connection, call, about)
-        first = self._find_first(connection, related, call, about)
+        first = self._find_first(connection, related, call, command.encode())
         approves = (
             first is not None
             and command.policy.name == call.approve
@@ -227,12 +228,12 @@ class Executor:
         return store.lock_open_calls(connection, commands, subject)
 
     def _find_first(
-        self, connection: Connection, related: Sequence[Proposal], call: SecondCall, about: Content
+        self, connection: Connection, related: Sequence[Proposal], call: SecondCall, options: Content
     ) -> Proposal | None:
         """Return the latest proposal for exactly this action whose author is still an operator."""
         for one in reversed(related):
             is_same = self._commands[one.command].policy.second_call == call and all(
-                one.content.get(name) == about.get(name) for name in call.about
+                one.content.get(name) == options.get(name) for name in (*call.about, *call.switches)
             )
             if is_same and store.find_roles(connection, one.proposer):
                 return one

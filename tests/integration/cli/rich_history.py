@@ -58,6 +58,7 @@ from workers.payout.withdrawals.commands import (
     execute_rejection,
 )
 from workers.payout.withdrawals.decisions import Proposal, Verdict
+from workers.payout.withdrawals.refusals import refuse_account
 from workers.payout.withdrawals.seller_payout_commands import (
     Payee,
     approve_seller_payout,
@@ -224,6 +225,8 @@ def _withdrawals_that_wait(harness: Harness, platform: SellersPlatform) -> None:
             )
             mark_decided_by(work.connection, payout_id, by="bob", why="", now=work.now)
             act(work, pending)
+            if verdict == "reject":
+                refuse_account(work, pending.withdrawal)
         harness.run()
     changed = harness.a_seller(platform, available=5_000)
     harness.send_seller_requests(platform.enrols(changed, destination_id="d-2"))

@@ -177,6 +177,21 @@ def test_separate_commands_by_two_operators_also_form_a_proposal(house: House, h
     assert waiting(house.ben, "withdrawal reject") == []
 
 
+@pytest.mark.parametrize("by_proposal", [False, True])
+def test_both_operators_must_agree_to_reject_only_the_amount(house, harness, by_proposal):
+    shop = harness.a_shop()
+    seller = harness.a_seller(platform := harness.platform(shop), available=10_000)
+    house.ada("shop", "limits", shop, "--currency", "CNY", "--per-withdrawal", "100", "--why", "x")
+    harness.seller_withdraws(platform.withdraws(seller, 5_000, withdrawal_id="w-1"))
+    reject = ("withdrawal", "reject", shop, "w-1", "--why", "x")
+    house.ada(*reject)
+    assert "it needs a second operator" in house.ben(*reject, "--amount-only").out
+    [proposal] = waiting(house.ada, "withdrawal reject")
+    approve = ("proposal", "approve", str(proposal["proposal"]), "--why", "x")
+    assert "available again" in house.ada(*(approve if by_proposal else (*reject, "--amount-only"))).out
+    assert harness.seller_withdraws(platform.withdraws(seller, 100))[0].type == "withdrawal.accepted"
+
+
 def test_two_support_operators_cannot_approve_moving_money(house: House, harness: Harness) -> None:
     shop = harness.a_shop()
     seller = harness.a_seller(platform := harness.platform(shop), available=10_000)

@@ -36,7 +36,8 @@ def with_stop_report(result: Result, covered: Iterable[OpenTransfer]) -> Result:
         "stopped": [transfer.end_to_end_id for transfer in stopped],
         "may_be_at_bank": [transfer.end_to_end_id for transfer in gone],
     }
-    return replace(result, data=data, text=[cast("str", result.text), *lines] if lines else result.text)
+    before = [result.text] if isinstance(result.text, str) else cast("Sequence[str]", result.text)
+    return replace(result, data=data, text=[*before, *lines] if lines else result.text)
 
 
 def describe_leaving(transfers: Iterable[OpenTransfer]) -> list[str]:

@@ -38,10 +38,10 @@ def end_schedules(
     return end_by_key(work, dict.fromkeys(keys, reason))
 
 
-def end_schedules_of_payouts(work: UnitOfWork, reasons: Mapping[UUID, ScheduleEnd]) -> None:
-    """End the schedules whose runs these failed, returned or rejected payouts are; ignore other payouts."""
+def end_schedules_of_payouts(work: UnitOfWork, reasons: Mapping[UUID, ScheduleEnd]) -> int:
+    """End the schedules whose runs these failed, returned or rejected payouts are; return how many."""
     of_runs = store.find_schedules_of_runs(work.connection, reasons)
-    end_by_key(work, {key: reasons[payout_id] for payout_id, key in of_runs.items()})
+    return end_by_key(work, {key: reasons[payout_id] for payout_id, key in of_runs.items()})
 
 
 def end_by_key(work: UnitOfWork, reasons: Mapping[ScheduleKey, ScheduleEnd]) -> int:

@@ -1,7 +1,7 @@
 """Operator actions: review or resolve a withdrawal, or import a payout that was lost in a restore."""
 
 from dataclasses import asdict, dataclass
-from typing import Any, ClassVar
+from typing import Annotated, Any, ClassVar
 from uuid import UUID
 
 from sqlalchemy import Connection
@@ -10,9 +10,11 @@ from accounting.actions import fields
 from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context, Session
 from accounting.actions.errors import CommandFailed
+from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy, SecondCall
 from accounting.actions.result import Result, command_line
+from accounting.actions.store import find_actions
 from accounting.amounts import money
 from accounting.journal.netting import reserve_with_advance
 from accounting.journal.postings import SellerCurrency
@@ -60,14 +62,14 @@ from workers.payout.withdrawals.processing import (
     emit_cooling_off,
     find_needed_for_debts,
 )
-from workers.payout.withdrawals.refusals import refuse_account
+from workers.payout.withdrawals.refusals import Refusal, refuse_account
 from workers.recovery.restore_reconciliation import may_have_been_paid
 from workers.refusals import Refused
 from workers.runtime.errors import CannotImport
 
 
-def _review_policy(name: str) -> Policy:
-    call = SecondCall("withdrawal", ("shop", "withdrawal"), "withdrawal_reviewed", name)
+def _review_policy(name: str, *switches: str) -> Policy:
+    call = SecondCall("withdrawal", ("shop", "withdrawal"), "withdrawal_reviewed", name, switches=switches)
     return Policy(name, Approval.TWO_CALLS, second_call=call)
 
 
@@ -89,7 +91,9 @@ class _ReviewWithdrawal(Command):
         withdrawal, draft, is_accepted = pending.withdrawal, pending.proposal, pending.transfer is not None
         if is_accepted and verdict is Verdict.REJECT:
             context.require_finalized(Gate.PROMISES, "would send a rejected payout")
-        maker = context.first_approver(draft.proposed_by) if draft and draft.verdict is verdict else None
+        subject, state, refusal = f"{self.shop}/{self.withdrawal}", "proposed", None
+        is_same = draft and draft.verdict is verdict and self._has_same_scope(work.connection, subject)
+        maker = context.first_approver(draft.proposed_by) if draft and is_same else None
         first = None if maker is None else Proposal(verdict, maker)
         details = {
             "verdict": verdict,
@@ -97,11 +101,11 @@ class _ReviewWithdrawal(Command):
             "payout_id": withdrawal.payout_id,
             "amount": withdrawal.amount_minor,
             "currency": withdrawal.currency,
-        }
-        subject, state = f"{self.shop}/{self.withdrawal}", "proposed"
+        } | ({"amount_only": True} if self._is_amount_only else {})
+        action = f"{verdict} with --amount-only" if self._is_amount_only else verdict
         match decide_review(first, verdict=verdict, by=by):
             case ReviewStep.ALREADY_PROPOSED:
-                text = f"{by} has already decided; it needs a second operator to {verdict}"
+                text = f"{by} has already decided; it needs a second operator to {action}"
             case ReviewStep.PROPOSED:
                 store.write_proposal(
                     work.connection,
@@ -112,7 +116,7 @@ class _ReviewWithdrawal(Command):
                     is_accepted=is_accepted,
                 )
                 context.record("withdrawal_reviewed", subject, details)
-                text = f"{by} proposed to {verdict}; it needs a second operator"
+                text = f"{by} proposed to {action}; it needs a second operator"
             case ReviewStep.DECIDED:
                 store.mark_decided_by(
                     work.connection,
@@ -124,12 +128,22 @@ class _ReviewWithdrawal(Command):
                 )
                 state = "approved" if verdict is Verdict.APPROVE else "rejected"
                 text = f"{state}; {self._apply(work, pending)}"
+                if verdict is Verdict.REJECT:
+                    refusal = Refusal() if self._is_amount_only else refuse_account(work, withdrawal)
                 context.record(f"withdrawal_{state}", subject, details)
         amount = money(withdrawal.amount_minor, withdrawal.currency)
-        return Result(
-            {"shop": self.shop, "withdrawal": self.withdrawal, "verdict": verdict, "state": state},
-            f"withdrawal {self.withdrawal} of shop {self.shop} for {amount}: {text}",
-        )
+        data = {"shop": self.shop, "withdrawal": self.withdrawal, "verdict": verdict, "state": state}
+        text = f"withdrawal {self.withdrawal} of shop {self.shop} for {amount}: {text}"
+        return Result(data, text) if refusal is None else refusal.add_to(data, text)
+
+    @property
+    def _is_amount_only(self) -> bool:
+        return False
+
+    def _has_same_scope(self, connection: Connection, subject: str) -> bool:
+        """Return whether the first operator's run agrees with this one about `--amount-only`."""
+        first = find_actions(connection, action="withdrawal_reviewed", subject=subject, limit=1)
+        return any(run["details"].get("amount_only") for run in first) == self._is_amount_only
 
     def _lock(self, connection: Connection) -> store.PendingWithdrawal:
         found = _find_withdrawal(connection, self.shop, self.withdrawal)
@@ -207,14 +221,23 @@ class RejectWithdrawal(_ReviewWithdrawal):
     for two operators to agree, even if that proposal is rejected or expires.
 
     The seller's other payouts to that account number then go to review, until operators approve one. If the
-    withdrawal is a scheduled payout, its schedule ends.
+    withdrawal is a scheduled payout, its schedule ends. With --amount-only, neither happens.
     """
 
-    policy = _review_policy("withdrawal reject")
+    policy = _review_policy("withdrawal reject", "amount_only")
     example = "acme w-1 --why 'ticket 4711'"
     button = "reject the withdrawal"
     form = Form("Reject a withdrawal", name="reject-withdrawal")
     verdict = Verdict.REJECT
+
+    amount_only: Annotated[
+        bool,
+        Option(help="End only this withdrawal, and do not refuse its account. Both operators must agree."),
+    ] = False
+
+    @property
+    def _is_amount_only(self) -> bool:
+        return self.amount_only
 
     def prepare(self, session: Session) -> None:
         if may_have_been_paid(session.engine, session.settings, payout_id_of(self.shop, self.withdrawal)):
@@ -226,9 +249,7 @@ class RejectWithdrawal(_ReviewWithdrawal):
 
     def _apply(self, work: UnitOfWork, pending: store.PendingWithdrawal) -> str:
         if pending.transfer is not None:
-            outcome = cancel_payout(work, pending.transfer.key)
-            refuse_account(work, pending.withdrawal)
-            return outcome
+            return cancel_payout(work, pending.transfer.key)
         execute_rejection(work, pending)
         return "its money is available again"
 
@@ -397,4 +418,3 @@ def execute_approval(work: UnitOfWork, pending: store.PendingWithdrawal) -> bool
 def execute_rejection(work: UnitOfWork, pending: store.PendingWithdrawal) -> None:
     """Cancel a locked withdrawal rejected under dual control; its funds pay debts or become withdrawable."""
     cancel(work, pending.withdrawal, Refused(pending.reason, "refused in review"))
-    refuse_account(work, pending.withdrawal)

@@ -341,18 +341,19 @@ def send_to_review(work: UnitOfWork, seller: password_store.SellerKey) -> int:
 
     Call it when the password is replaced: whoever requested them may have stolen the old one.
     """
-    return put_in_review(work, store.find_pending_of_seller(work.connection, seller), store.PASSWORD_CHANGED)
+    pending = store.find_pending_of_seller(work.connection, seller)
+    return len(put_in_review(work, pending, store.PASSWORD_CHANGED))
 
 
-def put_in_review(work: UnitOfWork, payout_ids: Collection[UUID], cause: str) -> int:
-    """Put those of a locked seller's withdrawals that are pending into manual review; return how many."""
+def put_in_review(work: UnitOfWork, payout_ids: Collection[UUID], cause: str) -> list[store.Withdrawal]:
+    """Put those of a locked seller's withdrawals that are pending into manual review, and return them."""
     if not payout_ids:
-        return 0
+        return []
     pending = [locked.withdrawal for locked in store.lock_pending(work.connection, payout_ids)]
     store.mark_in_review(work.connection, [withdrawal.payout_id for withdrawal in pending], cause)
     for withdrawal in pending:
         _emit_pending(work, withdrawal, Reason.UNDER_REVIEW, _CAUSE_DETAILS[cause])
-    return len(pending)
+    return pending
 
 
 @dataclass(frozen=True, slots=True)

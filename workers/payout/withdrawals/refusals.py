@@ -4,8 +4,16 @@ Make the operators' rejection of a payout last, so that the same money cannot le
 The refusal applies to an account number of one seller, whatever destination id or holder it is added under.
 """
 
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from accounting.actions.result import Result
+from accounting.amounts import money
 from accounting.journal.unit_of_work import UnitOfWork
 from ledger.states import ScheduleEnd
+from workers.payout.gate.decisions import OpenTransfer
+from workers.payout.gate.reports import with_stop_report
+from workers.payout.gate.store import block_uploads, find_open_transfers
 from workers.payout.schedules.ending import end_schedules_of_payouts
 from workers.payout.sellers import store as seller_store
 from workers.payout.withdrawals import store
@@ -13,7 +21,30 @@ from workers.payout.withdrawals.decisions import ACCOUNT_REFUSED
 from workers.payout.withdrawals.processing import put_in_review
 
 
-def refuse_account(work: UnitOfWork, rejected: store.Withdrawal) -> None:
+@dataclass(frozen=True, slots=True)
+class Refusal:
+    """What else a rejection affects: pending withdrawals, open transfers, and the schedule that it ended."""
+
+    in_review: Sequence[store.Withdrawal] = ()
+    transfers: Sequence[OpenTransfer] = ()
+    schedule_id: str | None = None
+
+    def add_to(self, data: Mapping[str, object], text: str) -> Result:
+        """Return the rejection's result with a list of these."""
+        lines = [text]
+        for one in self.in_review:
+            amount = money(one.amount_minor, one.currency)
+            lines.append(f"sent to review: withdrawal {one.shop_id}/{one.withdrawal_id}, {amount}")
+        if self.schedule_id:
+            lines.append(f"ended: schedule {self.schedule_id}")
+        ids = [one.withdrawal_id for one in self.in_review]
+        result = Result(
+            {**data, "sent_to_review": ids, "ended_schedule": self.schedule_id}, lines if lines[1:] else text
+        )
+        return with_stop_report(result, self.transfers)
+
+
+def refuse_account(work: UnitOfWork, rejected: store.Withdrawal) -> Refusal:
     """
     Send the seller's other payouts to a rejected withdrawal's account to review, until one is approved.
 
@@ -21,5 +52,17 @@ def refuse_account(work: UnitOfWork, rejected: store.Withdrawal) -> None:
     """
     seller_store.mark_refused(work.connection, rejected.destination, rejected.payout_id)
     others = set(store.find_unreviewed_to_refused(work.connection, rejected.seller)) - {rejected.payout_id}
-    put_in_review(work, others, ACCOUNT_REFUSED)
-    end_schedules_of_payouts(work, {rejected.payout_id: ScheduleEnd.PAYOUT_REJECTED})
+    in_review = put_in_review(work, others, ACCOUNT_REFUSED)
+    ended = end_schedules_of_payouts(work, {rejected.payout_id: ScheduleEnd.PAYOUT_REJECTED})
+    refusals = {
+        row.destination_id: row.refused_payout_id
+        for row in seller_store.find_with_refused(work.connection, rejected.destination)
+    }
+    same = {id_ for id_, cause in refusals.items() if cause == refusals.get(rejected.destination_id)}
+    block_uploads(work.connection)
+    transfers = [
+        transfer
+        for transfer in find_open_transfers(work.connection, *rejected.seller)
+        if transfer.destination_id in same and transfer.key != rejected.payout_id
+    ]
+    return Refusal(in_review, transfers, rejected.schedule_id if ended else None)

@@ -1,0 +1,77 @@
+"""What a rejection does to the account's other payouts, judged by the connector's payment files."""
+
+import pytest
+
+from tests.workflow_support.schedules import a_run, allow_schedules
+from workers.payout.sellers.commands import FreezeSeller, UnfreezeSeller
+from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal
+
+PAID, SMALL, APPROVED, TOO_MUCH = 5_00, 7_00, 20_00, 40_00
+
+
+def review(command, market, amount, **options):
+    return command(shop=market.shop, withdrawal=f"w-{amount}", why="x", **options)
+
+
+@pytest.fixture(autouse=True)
+def _with_a_limit_of_ten_and_an_approved_payout_at_the_connector(market):
+    market.harness.execute(
+        "INSERT INTO withdrawal_limits (shop_id, scope, seller_id, currency, per_withdrawal_minor)"
+        " VALUES (:shop, 'seller', :seller, 'EUR', 1000)",
+        shop=market.shop,
+        seller=market.seller,
+    )
+    market.withdraw(PAID)
+    assert market.go_on() == {PAID}
+    market.withdraw(APPROVED)
+    market.by_two(review(ApproveWithdrawal, market, APPROVED))
+    market.withdraw(TOO_MUCH)
+    market.submit()
+
+
+def test_amount_only_ends_only_that_withdrawal(market):
+    result = market.by_two(review(RejectWithdrawal, market, TOO_MUCH, amount_only=True))
+    market.withdraw(SMALL)
+    assert (result.data["stopped"], market.go_on()) == ([], {PAID, APPROVED, SMALL})
+    assert market.money()["available"] == 90_00 - PAID - APPROVED - SMALL
+    assert market.violations() == []
+
+
+def test_a_plain_rejection_lists_what_else_it_stopped(market):
+    market.run(FreezeSeller(**market.whom, reason="legal"))
+    market.withdraw(SMALL)
+    result = market.by_two(review(RejectWithdrawal, market, TOO_MUCH))
+    ids = {amount: [transfer.end_to_end_id] for amount, transfer in market.open_transfers().items()}
+    assert (result.data["stopped"], result.data["may_be_at_bank"]) == (ids[APPROVED], ids[PAID])
+    assert result.data["sent_to_review"] == [f"w-{SMALL}"]
+    assert f"sent to review: withdrawal {market.shop}/w-{SMALL}, 7.00 EUR" in result.text
+    market.run(UnfreezeSeller(**market.whom))
+    assert market.go_on() == {PAID}
+
+
+@pytest.mark.parametrize("amount_only", [False, True])
+def test_operators_who_differ_about_the_account_decide_nothing(market, amount_only):
+    market.run(review(RejectWithdrawal, market, TOO_MUCH, amount_only=not amount_only), "ada")
+    second = review(RejectWithdrawal, market, TOO_MUCH, amount_only=amount_only)
+    assert [market.run(second, name).data["state"] for name in ("ben", "ada")] == ["proposed", "rejected"]
+    assert (APPROVED in market.go_on()) == amount_only
+
+
+def test_amount_only_lifts_no_earlier_refusal(market):
+    market.by_two(review(RejectWithdrawal, market, TOO_MUCH))
+    market.withdraw(SMALL)
+    market.by_two(review(RejectWithdrawal, market, SMALL, amount_only=True))
+    market.withdraw(SMALL + 1)
+    assert market.go_on() == {PAID}
+
+
+@pytest.mark.parametrize(("amount_only", "ended"), [(False, "sch-1"), (True, None)])
+def test_only_a_plain_rejection_ends_the_schedule_of_a_run(harness, market, amount_only, ended):
+    allow_schedules(harness, market.shop)
+    harness.send_seller_requests(market.platform.sets_schedule(market.seller, currency="EUR"))
+    harness.seller_withdraws(run := a_run(market.shop, market.seller, 15_00, currency="EUR"))
+    options = {"withdrawal": run.data.withdrawal_id, "amount_only": amount_only}
+    assert (
+        market.by_two(RejectWithdrawal(shop=market.shop, why="x", **options)).data["ended_schedule"] == ended
+    )
+    assert any(one.type == "seller.schedule_ended" for one in harness.emitted) != amount_only
