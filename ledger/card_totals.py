@@ -13,9 +13,14 @@ share of 60.00 for the first seller:
 
     deducted 60.00: the first seller bears 60.00
     declared 60.00 for that seller, deducted 120.00: the shop bears 60.00, and the second seller nothing
+
+A dispute that names a seller has no amount, so it takes only what no refund or standing share explains:
+
+    the first seller is disputed, deducted 60.00: that seller bears 60.00
+    the same with a share of 40.00 for the second, deducted 40.00: the first seller bears nothing
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -24,13 +29,21 @@ from ledger.money import share_out
 
 
 class Share(Struct, frozen=True, gc=False):
-    """The sum of the losses that are assigned to one seller of an order; minor units."""
+    """The sum of the losses that are assigned or directed to one seller of an order; minor units."""
 
     seller_id: SellerId
     # The seller's split, less refunds.
     room_minor: int
     standing_minor: int
     withdrawn_minor: int
+    # The seller's split while an open dispute names them.
+    disputed_minor: int = 0
+    # For each won dispute: what awaited reversal, and the order's `reversed_minor` once that has arrived.
+    won: tuple[tuple[int, int], ...] = ()
+
+    def awaited_minor(self, reversed_minor: int) -> int:
+        """Return what the provider has yet to reverse of the seller's won disputes."""
+        return sum(max(0, min(minor, until_minor - reversed_minor)) for minor, until_minor in self.won)
 
 
 class Totals(Struct, frozen=True, gc=False):
@@ -50,6 +63,8 @@ class Totals(Struct, frozen=True, gc=False):
     shares: tuple[Share, ...] = ()
     # False while workers may run that expect a paid order's payments to reach its amount.
     may_be_short: bool = True
+    # Chargeback reversal lines, which `deducted_minor` already allows for.
+    reversed_minor: int = 0
 
     @property
     def is_paid(self) -> bool:
@@ -85,7 +100,7 @@ def decide_position(totals: Totals) -> Position:
     settled_minor = min(totals.declared_minor, returned_minor)
     loss_minor = returned_minor - settled_minor
     if totals.shares:
-        assigned = zip(totals.shares, _assign(loss_minor, totals.shares), strict=True)
+        assigned = zip(totals.shares, _assign(loss_minor, totals), strict=True)
         loss_minor -= sum(max(0, minor - share.room_minor) for share, minor in assigned)
     undeclared_minor = totals.amount_minor - totals.declared_minor - totals.reimbursed_minor
     credited_minor = totals.amount_minor - min(loss_minor, undeclared_minor)
@@ -105,12 +120,12 @@ def divide_chargeback(
     """
     chargeback_minor = totals.amount_minor - position.credited_minor
     loss_minor = chargeback_minor + position.excess_minor
-    shares, assigned = totals.shares, _assign(loss_minor, totals.shares)
+    shares, assigned = totals.shares, _assign(loss_minor, totals)
     borne = _fill(
         chargeback_minor, [min(minor, one.room_minor) for one, minor in zip(shares, assigned, strict=True)]
     )
     spare = [
-        min(one.standing_minor + one.withdrawn_minor, one.room_minor) - minor
+        min(sum(_limits(one, totals)), one.room_minor) - minor
         for one, minor in zip(shares, borne, strict=True)
     ]
     kept = _fill(max(0, chargeback_minor - sum(borne) - (loss_minor - sum(assigned))), spare)
@@ -123,11 +138,53 @@ def divide_chargeback(
     return {id_: minor + more for (id_, minor), more in zip(named.items(), rest, strict=True)}
 
 
-def _assign(loss_minor: int, shares: Sequence[Share]) -> list[int]:
-    """Return what falls on each share: standing losses come first, then withdrawn ones."""
-    standing = _fill(loss_minor, [share.standing_minor for share in shares])
-    withdrawn = _fill(loss_minor - sum(standing), [share.withdrawn_minor for share in shares])
-    return [sum(pair) for pair in zip(standing, withdrawn, strict=True)]
+def divide_awaited(
+    totals: Totals, seller_ids: Collection[SellerId], unexplained_minor: int
+) -> dict[SellerId, tuple[int, int]]:
+    """
+    Return the entry of `Share.won` for each seller of a dispute that is won now.
+
+    `unexplained_minor` is the unreversed chargebacks that no resolution or standing share explains. Other
+    disputes come first, so that a closed inquiry does not keep their chargeback.
+    """
+    awaited_minor = sum(one.awaited_minor(totals.reversed_minor) for one in totals.shares)
+    others_minor = sum(one.disputed_minor for one in totals.shares if one.seller_id not in seller_ids)
+    named = [one for one in totals.shares if one.seller_id in seller_ids]
+    parts = _fill_in_turn(
+        max(0, unexplained_minor - awaited_minor - others_minor),
+        [_dispute_limits(one, totals) for one in named],
+    )
+    until_minor, won = totals.reversed_minor + awaited_minor, dict.fromkeys(seller_ids, (0, 0))
+    for one, minor in zip(named, parts, strict=True):
+        until_minor += minor
+        won[one.seller_id] = minor, until_minor
+    return won
+
+
+def _assign(loss_minor: int, totals: Totals) -> list[int]:
+    """Return what falls on each share."""
+    return _fill_in_turn(loss_minor, [_limits(share, totals) for share in totals.shares])
+
+
+def _limits(share: Share, totals: Totals) -> tuple[int, ...]:
+    """Return what a share can take, by priority: standing, won, disputed and withdrawn losses."""
+    awaited_minor = share.awaited_minor(totals.reversed_minor)
+    return share.standing_minor, awaited_minor, *_dispute_limits(share, totals), share.withdrawn_minor
+
+
+def _dispute_limits(share: Share, totals: Totals) -> tuple[int, int]:
+    """Split a disputed amount into what its seller has left, and the rest, which would fall on the shop."""
+    left_minor = share.room_minor - share.standing_minor - share.awaited_minor(totals.reversed_minor)
+    own_minor = max(0, min(share.disputed_minor, left_minor))
+    return own_minor, share.disputed_minor - own_minor
+
+
+def _fill_in_turn(minor: int, limits_minor: Sequence[Sequence[int]]) -> list[int]:
+    """Divide an amount over everyone's first limit, the rest over their second, and so on."""
+    parts = [0] * len(limits_minor)
+    for turn in zip(*limits_minor, strict=True):
+        parts = [sum(pair) for pair in zip(parts, _fill(minor - sum(parts), turn), strict=True)]
+    return parts
 
 
 def _fill(minor: int, limits_minor: Sequence[int]) -> list[int]:

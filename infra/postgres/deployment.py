@@ -1,5 +1,6 @@
 """SQL for the single `deployment` row, which holds this database's deployment-wide settings."""
 
+from datetime import datetime
 from enum import Enum, unique
 from typing import Final
 
@@ -161,13 +162,20 @@ def are_logins_enforced(connection: Connection) -> bool:
 def require_this_code(connection: Connection) -> None:
     """Record this release as the oldest allowed on the database, so that no older process can start."""
     connection.execute(
-        text("""
+        text(f"""
             UPDATE deployment
-            SET oldest_code = :head, signed_since = coalesce(signed_since, clock_timestamp())
+            SET oldest_code = :head, signed_since = coalesce(signed_since, clock_timestamp()),
+                disputes_direct_since = CASE WHEN {Gate.RELEASE_0_6.sql} THEN disputes_direct_since
+                                             ELSE clock_timestamp() END
             WHERE oldest_code IS DISTINCT FROM :head
         """),
         {"head": head_revision()},
     )
+
+
+def find_disputes_direct_since(connection: Connection) -> datetime | None:
+    """Return when an upgrade made card disputes direct losses; None in a database that began with that."""
+    return connection.execute(text("SELECT disputes_direct_since FROM deployment")).scalar_one_or_none()
 
 
 def is_single_operator_mode(connection: Connection) -> bool:

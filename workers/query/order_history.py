@@ -122,9 +122,12 @@ _LOSSES: Final = """
     FROM losses AS l JOIN payments AS p USING (shop_id, order_id)
     CROSS JOIN LATERAL (
         SELECT string_agg(seller_id, ', ') AS sellers, CAST(sum(amount) AS bigint) AS amount_minor
-        FROM json_to_recordset(l.shares) AS share(seller_id text, amount bigint)
+        FROM json_to_recordset(coalesce(l.shares, l.dispute_shares)) AS share(seller_id text, amount bigint)
+        WHERE amount > 0
     ) AS shared
-    WHERE l.shop_id = :shop AND l.order_id = :order ORDER BY l.assigned_at, l.loss_id
+    WHERE l.shop_id = :shop AND l.order_id = :order
+      AND (shared.sellers IS NOT NULL OR coalesce(l.withdrawn_at, l.waits_since) IS NOT NULL)
+    ORDER BY l.assigned_at, l.loss_id
 """
 _DISPUTES: Final = """
     SELECT dispute_key, dispute_id, event_id, complaint, state, reason, opened_at, resolved_at

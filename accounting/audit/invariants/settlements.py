@@ -3,6 +3,7 @@
 from typing import Final
 
 from accounting.audit.invariants.check import Check, derived_id, key_id
+from accounting.audit.invariants.signed_content import DISPUTE_SHARES_WERE_SIGNED
 from accounting.journal.card_refunds import open_sql, reimbursed_sql
 from infra.postgres.lookups import FENCE
 from ledger.accounts import AccountKind
@@ -112,24 +113,49 @@ _CARD_PAYMENTS_ADD_UP = f"""
 """
 
 _K: Final = PostingKind
+# The booked shares of the order `p`: those of assignments, and of the disputes that none replaces.
+_SHARES: Final = """
+    SELECT share.* FROM losses AS l CROSS JOIN LATERAL (
+        SELECT seller_id, l.booked_as AS kind, amount, 0 AS until
+        FROM json_to_recordset(l.shares) AS assigned(seller_id text, amount bigint)
+        UNION ALL
+        SELECT seller_id, CASE kind WHEN 'lost' THEN coalesce(l.booked_as, 'standing') ELSE kind END,
+               amount, until
+        FROM json_to_recordset(l.booked_dispute_shares)
+            AS directed(seller_id text, kind text, amount bigint, until bigint)
+        WHERE NOT EXISTS (
+            SELECT FROM json_to_recordset(l.shares) AS assigned(seller_id text)
+            WHERE l.booked_as IS NOT NULL AND (kind <> 'lost' OR assigned.seller_id = directed.seller_id))
+    ) AS share
+    WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id)
+"""
+# Each of these takes what those before it have left of the loss.
+_TURNS: Final = ("standing", "won", "disputed_rest", "(disputed - disputed_rest)", "withdrawn")
+_ASSIGNED: Final = " + ".join(
+    f"""coalesce(least(greatest(lost.minor - sum({" + ".join(("0", *_TURNS[:at]))}) OVER (), 0),
+                       sum({turn}) OVER ()) * {turn} / nullif(sum({turn}) OVER (), 0), 0)"""
+    for at, turn in enumerate(_TURNS)
+)
 # For each hold `h` of the order `p`: what falls on its seller's shares of `lost.minor`, before rounding,
 # what the hold has left after refunds, and what it bears.
-_OF_SELLERS: Final = """
-    SELECT coalesce(least(lost.minor, total.standing) * own.standing / nullif(total.standing, 0), 0)
-           + coalesce(least(greatest(lost.minor - total.standing, 0), total.withdrawn) * own.withdrawn
-                      / nullif(total.withdrawn, 0), 0) AS assigned,
-           h.amount_minor - (
-               SELECT coalesce(sum(part.amount_minor - part.cancelled_minor), 0)
-               FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
-               WHERE (r.shop_id, r.order_id, part.hold_id) = (p.shop_id, p.order_id, h.hold_id)) AS room,
+_OF_SELLERS: Final = f"""
+    SELECT {_ASSIGNED} AS assigned, standing + won + disputed + withdrawn > 0 AS is_named, room,
            h.taken_back_minor + clawed.minor AS borne, clawed.by_operators
     FROM holds AS h
     CROSS JOIN LATERAL (
-        SELECT sum(amount) FILTER (WHERE booked_as = 'standing') AS standing,
-               sum(amount) FILTER (WHERE booked_as = 'withdrawn') AS withdrawn
-        FROM losses AS l CROSS JOIN json_to_recordset(l.shares) AS share(seller_id text, amount bigint)
-        WHERE (l.shop_id, l.order_id, share.seller_id) = (p.shop_id, p.order_id, h.seller_id)
+        SELECT h.amount_minor - coalesce(sum(part.amount_minor - part.cancelled_minor), 0) AS room
+        FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
+        WHERE (r.shop_id, r.order_id, part.hold_id) = (p.shop_id, p.order_id, h.hold_id)
+    ) AS unrefunded
+    CROSS JOIN LATERAL (
+        SELECT coalesce(sum(amount) FILTER (WHERE kind = 'standing'), 0) AS standing,
+               coalesce(sum(greatest(least(amount, until - lines.reversed), 0)) FILTER (WHERE kind = 'won'),
+                        0) AS won,
+               coalesce(max(amount) FILTER (WHERE kind = 'open'), 0) AS disputed,
+               coalesce(sum(amount) FILTER (WHERE kind = 'withdrawn'), 0) AS withdrawn
+        FROM ({_SHARES}) AS share WHERE share.seller_id = h.seller_id
     ) AS own
+    CROSS JOIN LATERAL (SELECT greatest(least(disputed, room - standing - won), 0) AS disputed_rest) AS rest
     CROSS JOIN LATERAL (
         SELECT coalesce(sum(amount_minor + fee_minor) FILTER (WHERE cause = 'chargeback'), 0) AS minor,
                coalesce(sum(amount_minor) FILTER (WHERE cause = 'operator'), 0) AS by_operators
@@ -145,7 +171,7 @@ _CARD_LOSSES_COUNT_ONCE = f"""
            lines.is_unmatched
            OR NOT back.is_paid AND (credited.minor, asked.declared - asked.open) <> (0, 0)
            OR back.is_paid AND NOT total.is_waiting AND (
-               abs(booked.chargeback - due.chargeback) > 2 * total.shares
+               abs(booked.chargeback - due.chargeback) > 2 * sellers.named
                OR asked.declared - asked.open <> least(asked.declared, back.minor))
            OR p.card_rest_minor <> lines.paid - lines.deducted - credited.minor + asked.declared - asked.open
            OR (greatest(p.card_rest_minor, 0), greatest(-p.card_rest_minor, 0))
@@ -164,6 +190,7 @@ _CARD_LOSSES_COUNT_ONCE = f"""
                    AS paid,
                coalesce(-sum(l.gross_minor) FILTER (WHERE l.kind NOT IN ('payment', 'capture_reversal')), 0)
                    AS deducted,
+               coalesce(sum(l.gross_minor) FILTER (WHERE l.kind = 'chargeback_reversal'), 0) AS reversed,
                coalesce(bool_or(l.gross_minor > 0 AND s.counted_at IS NULL), false) AS is_unmatched
         FROM settlement_lines AS l JOIN settlements AS s USING (settlement_key)
         WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
@@ -188,16 +215,13 @@ _CARD_LOSSES_COUNT_ONCE = f"""
     ) AS back
     CROSS JOIN LATERAL (SELECT greatest(back.minor - asked.declared, 0) AS minor) AS lost
     CROSS JOIN LATERAL (
-        SELECT coalesce(sum(amount) FILTER (WHERE booked_as = 'standing'), 0) AS standing,
-               coalesce(sum(amount) FILTER (WHERE booked_as = 'withdrawn'), 0) AS withdrawn,
-               count(DISTINCT share.seller_id) AS shares,
-               coalesce(bool_or(waits_since IS NOT NULL), false) AS is_waiting
-        FROM losses AS l CROSS JOIN json_to_recordset(l.shares) AS share(seller_id text, amount bigint)
+        SELECT coalesce(bool_or(waits_since IS NOT NULL), false) AS is_waiting FROM losses AS l
         WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id)
     ) AS total
     CROSS JOIN LATERAL (
         SELECT coalesce(sum(borne), 0) AS borne, coalesce(sum(by_operators), 0) AS by_operators,
                coalesce(sum(greatest(assigned - room, 0)), 0) AS unborne,
+               count(*) FILTER (WHERE is_named) AS named,
                coalesce(max(least(assigned, room) - borne - by_operators), 0) AS most_missed
         FROM ({_OF_SELLERS}) AS seller
     ) AS sellers
@@ -223,6 +247,8 @@ _CARD_LOSSES_COUNT_ONCE = f"""
                WHERE (r.refund_key, r.payment_id, part.seller_id)
                    = (a.refund_key, a.payment_id, booked.seller_id))
     FROM card_adjustments AS a LEFT JOIN postings AS booked ON booked.cause_id = a.adjustment_id
+    UNION ALL
+    {DISPUTE_SHARES_WERE_SIGNED}
 """
 
 CHECKS: Final = (

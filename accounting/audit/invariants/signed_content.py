@@ -177,6 +177,50 @@ LOSSES_ARE_AUTHORIZED: Final = f"""
     WHERE step.is_taken
 """
 
+_OPENING: Final = _content_hash(
+    "dispute.opened",
+    *(_text("dispute_id", "d.dispute_id"), _text("order_id", "l.order_id")),
+    _text("reason", "d.complaint") + _if_given(_number("seller_ids", "listed.sellers")),
+)
+_RESOLUTION: Final = _content_hash(
+    "dispute.resolved", _text("dispute_id", "d.dispute_id"), _number("refunds", "listed.refunds")
+)
+# A dispute's shares name the sellers of its opening. Once it is lost, they and its refund add up to its
+# resolution. The join with `payments` limits an incremental audit to the changed orders.
+DISPUTE_SHARES_WERE_SIGNED: Final = f"""
+    SELECT 'shares of dispute ' || l.shop_id || '/' || l.loss_id AS example,
+           NOT coalesce(listed.fits, true)
+           OR listed.is_lost IS NOT TRUE AND d.content_hash IS DISTINCT FROM {_OPENING}
+           OR d.state = 'resolved' AND d.resolution_hash <> {_RESOLUTION}
+           OR l.waits_since IS NULL
+              AND CAST(l.booked_dispute_shares AS jsonb) IS DISTINCT FROM CAST(l.dispute_shares AS jsonb)
+           AS broken
+    FROM losses AS l JOIN payments AS p USING (shop_id, order_id)
+    LEFT JOIN disputes AS d ON (d.shop_id, d.order_id, d.dispute_id) = (l.shop_id, l.order_id, l.loss_id)
+    CROSS JOIN LATERAL (
+        SELECT '[' || string_agg(CAST(to_json(share.seller_id) AS text), ',' ORDER BY place) || ']'
+                   AS sellers,
+               '[' || coalesce(string_agg(
+                   '{{' || {_text("seller_id", "share.seller_id")} || ','
+                   || {_number("amount", "(amount + refunded.minor)")} || '}}', ',' ORDER BY place
+               ) FILTER (WHERE kind = 'lost'), '') || ']' AS refunds,
+               bool_or(kind = 'lost') AS is_lost,
+               bool_and(CASE d.state WHEN 'resolved'
+                            THEN kind IN ('won', 'lost') AND amount BETWEEN 0 AND h.amount_minor
+                            ELSE kind = 'open' AND amount = h.amount_minor END IS TRUE) AS fits
+        FROM ROWS FROM (json_to_recordset(l.dispute_shares) AS (seller_id text, kind text, amount bigint))
+            WITH ORDINALITY AS share(seller_id, kind, amount, place)
+        LEFT JOIN holds AS h ON (h.payment_id, h.seller_id) = (p.payment_id, share.seller_id)
+        CROSS JOIN LATERAL (
+            SELECT coalesce(sum(part.amount_minor), 0) AS minor
+            FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
+            WHERE (r.shop_id, r.order_id, r.origin, r.refund_id, part.hold_id)
+                = (l.shop_id, l.order_id, 'dispute', l.loss_id, h.hold_id)
+        ) AS refunded
+    ) AS listed
+    WHERE coalesce(l.dispute_shares, l.booked_dispute_shares) IS NOT NULL
+"""
+
 CHECKS: Final = (
     Check(
         6,

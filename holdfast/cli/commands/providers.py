@@ -97,10 +97,11 @@ def list_lines(*, shop: _ShopOption = None, limit: LimitOption = 100, json: Json
 @example("--shop acme")
 def list_overcharges(*, shop: _ShopOption = None, json: JsonOption = False) -> None:
     """
-    List the card orders whose refunds and chargebacks release 0.3.1 booked differently from their totals.
+    List the card orders whose refunds and chargebacks an earlier release booked differently.
 
     `twice` is what their sellers bore too much. The remedy `correct` is `provider correct`. With `resolve`,
     the order has a line of kind other in review: if that is a failed refund, use `provider resolve`.
+    With `assign`, a dispute from before 0.6 costs or may cost other sellers: use `loss assign` with its id.
     """
     with Environment(Resource.DATABASE).reading() as connection:
         rows = find_overcharges(connection, shop)
@@ -115,7 +116,7 @@ def list_overcharges(*, shop: _ShopOption = None, json: JsonOption = False) -> N
                 row["shop"],
                 row["order"],
                 *(money(row[name], row["currency"]) for name in amounts),
-                row["remedy"],
+                f"{row['remedy']} {row.get('dispute', '')}".rstrip(),
             )
             for row in rows
         ],

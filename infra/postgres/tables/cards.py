@@ -173,6 +173,9 @@ losses = Table(
     moment("waits_since", nullable=True),
     # How much of that balance the order waits for; the same in all its rows.
     Column("cover_minor", BigInteger, nullable=True),
+    # What the card dispute with this id directs to each seller: as requested, and as booked.
+    Column("dispute_shares", JSON, nullable=True),
+    Column("booked_dispute_shares", JSON, nullable=True),
     CheckConstraint("booked_as IN ('standing', 'withdrawn')", name="booked_as"),
     # The overdue scan retries these.
     Index("losses_waiting_idx", "waits_since", postgresql_where=text("waits_since IS NOT NULL")),

@@ -42,6 +42,8 @@ deployment = Table(
     Column("production", Boolean, nullable=True),
     # Single-operator mode: nothing needs an approver.
     Column("one_operator", Boolean, nullable=False, server_default=text("false")),
+    # When `migrate --finalize` made card disputes direct losses. A replay keeps earlier ones as they were.
+    moment("disputes_direct_since", nullable=True),
     CheckConstraint("deployment_id = 1", name="one_row"),
     CheckConstraint("protection_day_seconds > 0", name="day_length"),
 )

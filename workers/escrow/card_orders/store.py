@@ -1,15 +1,16 @@
-"""SQL for the losses that shops assign. The caller has locked the order of each row that it writes."""
+"""SQL for assigned and disputed losses. The caller has locked the order of each row that it writes."""
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Final
+from typing import Final, Literal, NotRequired, TypedDict
 from uuid import UUID
 
 from sqlalchemy import Connection, text
 from sqlalchemy.dialects.postgresql import insert
 
 from accounting.facts import is_unfunded_sql
+from accounting.reconciliation.settlement_store import is_replaced_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import lookup_sql
 from infra.postgres.tables import losses
@@ -19,14 +20,26 @@ _PAYMENTS: Final = lookup_sql("payments", "*", {"payment_id": "CAST(:ids AS uuid
 _OF_ORDER: Final = "(shop_id, order_id) = (:shop, :order)"
 
 
+class DisputeShare(TypedDict):
+    """The most that a card dispute directs to one seller, as stored; minor units."""
+
+    seller_id: SellerId
+    kind: Literal["open", "won", "lost"]
+    # Open: the split. Won: what awaited reversal. Lost: what the resolution asked beyond the seller's rest.
+    amount: int
+    # Won: the sum of the order's chargeback reversals once the awaited one has arrived.
+    until: NotRequired[int]
+
+
 @dataclass(frozen=True, slots=True)
 class Loss:
-    """A stored loss; minor units. It has no `shares` while only its withdrawal has arrived."""
+    """A stored loss; minor units. It has no `shares` while only its withdrawal or dispute has arrived."""
 
     shares: Mapping[SellerId, int] | None
     assignment_event_id: str | None
     is_withdrawn: bool
     is_waiting: bool
+    dispute_shares: list[DisputeShare] | None
 
 
 def find_losses(connection: Connection, shop_id: ShopId, order_id: str) -> dict[str, Loss]:
@@ -37,6 +50,7 @@ def find_losses(connection: Connection, shop_id: ShopId, order_id: str) -> dict[
             assignment_event_id=row.assignment_event_id,
             is_withdrawn=row.withdrawn_at is not None,
             is_waiting=row.waits_since is not None,
+            dispute_shares=row.dispute_shares,
         )
         for row in connection.execute(losses.select().filter_by(shop_id=shop_id, order_id=order_id))
     }
@@ -45,7 +59,7 @@ def find_losses(connection: Connection, shop_id: ShopId, order_id: str) -> dict[
 def write_loss(
     connection: Connection, shop_id: ShopId, order_id: OrderId, loss_id: str, **values: object
 ) -> None:
-    """Store a loss's assignment or withdrawal, whichever comes first."""
+    """Store a loss's assignment, withdrawal or dispute, whichever comes first."""
     key = {"shop_id": shop_id, "order_id": order_id, "loss_id": loss_id}
     connection.execute(
         insert(losses).values(key | values).on_conflict_do_update(index_elements=list(key), set_=values)
@@ -73,7 +87,7 @@ def mark_booked(connection: Connection, shop_id: ShopId, order_id: OrderId) -> N
     """Put all that is stored about an order's losses in force."""
     connection.execute(
         text(f"""
-            UPDATE losses SET waits_since = NULL, cover_minor = NULL,
+            UPDATE losses SET waits_since = NULL, cover_minor = NULL, booked_dispute_shares = dispute_shares,
                 booked_as = CASE WHEN withdrawn_at IS NULL THEN 'standing' ELSE 'withdrawn' END
             WHERE {_OF_ORDER}
         """),
@@ -94,6 +108,39 @@ def find_orders_to_rebook(connection: Connection, payment_ids: Collection[UUID])
         {"ids": uuid_array(payment_ids)},
     )
     return [(row.shop_id, row.order_id) for row in rows]
+
+
+def find_unexplained_chargebacks(connection: Connection, payment_id: UUID, *, standing_minor: int) -> int:
+    """
+    Return an order's unreversed chargebacks beyond its resolutions and standing shares; minor units.
+
+    Deductions that are reported but not booked yet count. Refund lines without a request use up resolutions
+    and shares first.
+    """
+    query = text(f"""
+        SELECT lines.charged_back - greatest(
+                   0, asked.resolved + :standing - greatest(0, lines.refunded - asked.requested))
+        FROM payments AS p
+        CROSS JOIN LATERAL (
+            SELECT coalesce(-sum(gross_minor) FILTER (WHERE kind IN ('chargeback', 'chargeback_reversal')), 0)
+                       AS charged_back,
+                   coalesce(-sum(gross_minor) FILTER (WHERE kind IN ('refund', 'refund_reversal')), 0)
+                       AS refunded
+            FROM settlement_lines AS l JOIN settlements AS s USING (settlement_key)
+            JOIN providers AS v ON v.provider = s.provider
+            WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference) AND NOT l.is_for_shop
+              AND (l.state = 'applied' OR l.gross_minor < 0 AND NOT {is_replaced_sql("s", "v")})
+        ) AS lines
+        CROSS JOIN LATERAL (
+            SELECT coalesce(sum(minor) FILTER (WHERE origin = 'dispute'), 0) AS resolved,
+                   coalesce(sum(minor) FILTER (WHERE origin = 'refund'), 0) AS requested
+            FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
+            CROSS JOIN LATERAL (SELECT part.amount_minor - part.cancelled_minor AS minor) AS accepted
+            WHERE (r.shop_id, r.order_id) = (p.shop_id, p.order_id)
+        ) AS asked
+        WHERE p.payment_id = :id
+    """)
+    return max(0, int(connection.execute(query, {"id": payment_id, "standing": standing_minor}).scalar_one()))
 
 
 def count_bookings(connection: Connection, payment_id: UUID) -> int:

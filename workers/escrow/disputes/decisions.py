@@ -1,6 +1,6 @@
 """Pure rules for disputes and refunds on holds. Each cent of a hold has exactly one outcome."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from fractions import Fraction
@@ -131,6 +131,29 @@ def decide_refund(holds: Iterable[ProtectedHold], asked: Mapping[SellerId, int])
                 f"refunds: the amount exceeds what is still held for seller {seller_id}",
             )
     return GiveBack(tuple(RefundOf(of_order[seller_id], amount) for seller_id, amount in asked.items()))
+
+
+def decide_resolution(
+    holds: Sequence[ProtectedHold],
+    frozen_ids: Collection[UUID],
+    named: Collection[SellerId] | None,
+    asked: Mapping[SellerId, int],
+) -> tuple[GiveBack | Refused, dict[SellerId, int]]:
+    """
+    Decide `dispute.resolved`: return its refund, and what it asks beyond each seller's rest.
+
+    Only a card dispute, for which `named` is not None, may ask more, up to the split. If 30.00 of a split of
+    60.00 is refunded already, a resolution of 60.00 refunds 30.00 and has an excess of 30.00.
+    """
+    excess = dict.fromkeys(asked, 0)
+    for hold in holds if named is not None else ():
+        # A hold that was already refunded in full had nothing to freeze.
+        was_empty = hold.state is HoldState.REFUNDED and (not named or hold.seller_id in named)
+        minor = asked.get(hold.seller_id, 0)
+        if (was_empty or hold.hold_id in frozen_ids) and hold.remaining_minor < minor <= hold.amount_minor:
+            excess[hold.seller_id] = minor - hold.remaining_minor
+    refunds = {id_: minor - excess[id_] for id_, minor in asked.items() if minor > excess[id_]}
+    return decide_refund((hold for hold in holds if hold.hold_id in frozen_ids), refunds), excess
 
 
 def decide_late_refund(

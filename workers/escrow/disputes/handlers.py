@@ -26,10 +26,17 @@ from schemas.order_updates import OrderCancelled, OrderDelivered
 from schemas.outgoing import DisputeAccepted, HoldFrozen, HoldUnfrozen
 from schemas.reasons import Reason
 from workers.escrow.card_orders.assignments import receive_losses
+from workers.escrow.card_orders.disputes import find_named_sellers, record_opening, record_resolution
 from workers.escrow.card_orders.takeover import holds_to_refund
 from workers.escrow.credits.handlers import receive_credits
 from workers.escrow.disputes import store
-from workers.escrow.disputes.decisions import ProtectedHold, decide_dispute, decide_refund, freeze, unfreeze
+from workers.escrow.disputes.decisions import (
+    ProtectedHold,
+    decide_dispute,
+    decide_resolution,
+    freeze,
+    unfreeze,
+)
 from workers.escrow.disputes.late_refunds import RefundMustWait, lock_balances
 from workers.escrow.disputes.order_updates import cancel, deliver, repeat_schedules
 from workers.escrow.disputes.refunds import give_back_parts, request_refund
@@ -326,6 +333,7 @@ def _open_dispute(
     if isinstance(decision, Refused):
         reject(work, event, decision)
         return True
+    record_opening(work, order, working_set.holds_of(order), event, data)
     for hold in frozen:
         working_set.change(order, freeze(hold, dispute_key))
         work.emit(
@@ -371,8 +379,9 @@ def _resolve_dispute(
     if order is None:
         raise NotHeldYet(f"order {dispute.order_id} of a dispute cannot be found")
     hold_ids = store.find_disputed_holds(work.connection, dispute.dispute_key)
-    disputed = [hold for hold in holds_to_refund(work, working_set, order) if hold.hold_id in hold_ids]
-    decision = decide_refund(disputed, {SellerId(refund.seller_id): refund.amount for refund in data.refunds})
+    named = find_named_sellers(work, order, data.dispute_id)
+    asked = {SellerId(refund.seller_id): refund.amount for refund in data.refunds}
+    decision, excess = decide_resolution(holds_to_refund(work, working_set, order), hold_ids, named, asked)
     if isinstance(decision, Refused):
         _reject_resolution(work, event, decision)
         return True
@@ -380,6 +389,7 @@ def _resolve_dispute(
         give_back_parts(
             work, working_set, event, order, decision, origin="dispute", refund_id=data.dispute_id
         )
+    record_resolution(work, order, data.dispute_id, named, excess)
     store.mark_resolved(
         work.connection, dispute.dispute_key, resolution_hash=event.content_hash, now=work.now
     )

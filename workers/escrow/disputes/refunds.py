@@ -162,7 +162,9 @@ def _refund_row(
         content_hash=event.content_hash,
         state="rejected" if refused else "ready" if order and order.funded else "waiting",
         reason=decision.reason if isinstance(decision, Refused) else None,
-        amount_minor=sum(part.amount for part in asked),
+        amount_minor=sum(part.amount for part in asked)
+        if isinstance(decision, Refused)
+        else sum(part.amount_minor for part in decision.parts),
         currency=order.currency if order else None,
         end_to_end_id=None if refused else refund_attempt_id(refund_key, 0),
         requested_at=work.now,

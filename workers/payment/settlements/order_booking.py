@@ -117,7 +117,9 @@ class OrderBooking:
         ):
             if minor:
                 self.adjust(order, rises if minor > 0 else falls, cause.cause_id, abs(minor))
-        if order.is_paid and not totals.is_paid:
+        # A won dispute's reversal moves the loss to other sellers, even if a new chargeback cancels it out.
+        is_moved = totals.shares and totals.reversed_minor != order.totals.reversed_minor
+        if is_moved or (order.is_paid and not totals.is_paid):
             self._reversed.add(order.payment_id)
         self._positions.append(
             CardPosition(

@@ -49,7 +49,7 @@ class CardOrder(Struct, frozen=True, gc=False):
     taken_from_refunds_minor: int
     # The id, kind and gross amount of each line that was applied to it.
     applied: tuple[tuple[str, str, int], ...]
-    # The shares of `totals` once the assignments and withdrawals that wait for cover are booked.
+    # The shares of `totals` once the assignments, withdrawals and disputes that wait for cover are booked.
     requested_shares: tuple[Share, ...] = ()
 
     @property
@@ -98,12 +98,17 @@ def _chargeback_minor(totals: Totals, position: Position) -> int:
 def add_lines(totals: Totals, lines: Iterable[tuple[str, int]]) -> Totals:
     """Return the totals with these further lines, each given as its kind and gross amount."""
     paid_minor, deducted_minor = totals.paid_minor, totals.deducted_minor
+    reversed_minor = totals.reversed_minor
     for kind, gross_minor in lines:
         if kind in _PAYS:
             paid_minor += gross_minor
         else:
             deducted_minor -= gross_minor
-    return structs.replace(totals, paid_minor=paid_minor, deducted_minor=deducted_minor)
+            if kind == _K.CHARGEBACK_REVERSAL:
+                reversed_minor += gross_minor
+    return structs.replace(
+        totals, paid_minor=paid_minor, deducted_minor=deducted_minor, reversed_minor=reversed_minor
+    )
 
 
 class Effect(Struct, frozen=True, gc=False):

@@ -34,7 +34,7 @@ from infra.postgres.references import comparable_sql
 from infra.postgres.sweep_marks import Window
 from infra.postgres.tables import card_adjustments, card_movements, providers, settlement_lines, settlements
 from ledger.card_totals import Position, Share, Totals, decide_position
-from ledger.ids import ShopId
+from ledger.ids import SellerId, ShopId
 from ledger.states import LineState
 from schemas.provider_settled import LineKind
 from workers.payment.settlements.order_decisions import CardOrder, add_lines
@@ -479,21 +479,32 @@ _REFUNDS_OF_PAYMENT: Final = f"""
     CROSS JOIN LATERAL (SELECT * FROM refund_parts WHERE refund_key = r.refund_key {FENCE}) AS part
     WHERE p.cancelled_at IS NULL
 """
-# For each named seller: the split less refunds, and the standing and withdrawn sums, booked and requested.
+# For each named seller: the split less refunds, and their part of each loss, as booked and as requested.
 _SHARES_OF_PAYMENT: Final = f"""
     SELECT json_agg(json_build_array(h.seller_id, h.amount_minor - (
                SELECT coalesce(sum(part.amount_minor - part.cancelled_minor), 0)
                FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
                WHERE (r.shop_id, r.order_id, part.hold_id) = (p.shop_id, p.order_id, h.hold_id)
-           ), named.sums) ORDER BY h.seller_id)
+           ), named.parts) ORDER BY h.seller_id)
     FROM (
-        SELECT share.seller_id, ARRAY[
-                   sum(CASE WHEN booked_as = 'standing' THEN amount ELSE 0 END),
-                   sum(CASE WHEN booked_as = 'withdrawn' THEN amount ELSE 0 END),
-                   sum(CASE WHEN withdrawn_at IS NULL THEN amount ELSE 0 END),
-                   sum(CASE WHEN withdrawn_at IS NULL THEN 0 ELSE amount END)] AS sums
-        FROM losses AS l CROSS JOIN json_to_recordset(l.shares) AS share(seller_id text, amount bigint)
-        WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) GROUP BY share.seller_id
+        SELECT seller_id, json_agg(json_build_array(is_booked, kind, amount, until)) AS parts
+        FROM losses AS l
+        CROSS JOIN LATERAL (VALUES
+            (true, booked_as, CASE WHEN booked_as IS NOT NULL THEN shares END, booked_dispute_shares),
+            (false, CASE WHEN withdrawn_at IS NULL THEN 'standing' ELSE 'withdrawn' END, shares,
+             dispute_shares)
+        ) AS version(is_booked, state, assigned, directed)
+        CROSS JOIN LATERAL (
+            SELECT seller_id, state AS kind, amount, NULL AS until
+            FROM json_to_recordset(assigned) AS share(seller_id text, amount bigint)
+            UNION ALL
+            -- An assignment replaces the dispute with its id; once that is lost, only for the same seller.
+            SELECT seller_id, coalesce(nullif(kind, 'lost'), state, 'standing'), amount, until
+            FROM json_to_recordset(directed) AS share(seller_id text, kind text, amount bigint, until bigint)
+            WHERE assigned IS NULL OR kind = 'lost'
+              AND seller_id NOT IN (SELECT json_array_elements(assigned) ->> 'seller_id')
+        ) AS share
+        WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) GROUP BY seller_id
     ) AS named
     CROSS JOIN LATERAL (
         SELECT * FROM holds WHERE (payment_id, seller_id) = (p.payment_id, named.seller_id) {FENCE}
@@ -545,8 +556,8 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
     declared_minor = int(row.accepted or 0) - reimbursed_minor
     shares = requested = tuple[Share, ...]()
     if row.shares:
-        shares = tuple(Share(seller_id, room, *sums[:2]) for seller_id, room, sums in row.shares)
-        requested = tuple(Share(seller_id, room, *sums[2:]) for seller_id, room, sums in row.shares)
+        shares = tuple(_share(*of_seller, is_booked=True) for of_seller in row.shares)
+        requested = tuple(_share(*of_seller, is_booked=False) for of_seller in row.shares)
     totals = Totals(
         amount_minor=row.amount_minor,
         paid_minor=0,
@@ -577,6 +588,20 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
         taken_from_refunds_minor=taken_minor,
         applied=applied,
         requested_shares=requested,
+    )
+
+
+def _share(
+    seller_id: SellerId, room_minor: int, parts: Sequence[tuple[bool, str, int, int]], *, is_booked: bool
+) -> Share:
+    own = [part[1:] for part in parts if part[0] == is_booked]
+    return Share(
+        seller_id,
+        room_minor,
+        standing_minor=sum(minor for kind, minor, _ in own if kind == "standing"),
+        withdrawn_minor=sum(minor for kind, minor, _ in own if kind == "withdrawn"),
+        disputed_minor=max((minor for kind, minor, _ in own if kind == "open"), default=0),
+        won=tuple(sorted((minor, until_minor) for kind, minor, until_minor in own if kind == "won")),
     )
 
 

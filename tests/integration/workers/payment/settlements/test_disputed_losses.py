@@ -1,0 +1,282 @@
+"""
+Once the shop has said whose item a deduction is about, no other seller bears any of it.
+
+The cart has A 60.00 and B 40.00, and the commission is 10 %.
+"""
+
+import itertools
+from collections import Counter
+from typing import NamedTuple
+
+import pytest
+from msgspec import structs
+from sqlalchemy import text
+
+from accounting.audit.run import CHECKS
+from infra.postgres.deployment import require_this_code
+from tests.workflow_support.books import find_violations
+from tests.workflow_support.cards import CardShop, audit_findings, line, loss_assigned
+from tests.workflow_support.events import (
+    dispute_opened,
+    dispute_resolved,
+    fresh,
+    order_paid,
+    refund_requested,
+)
+from workers.query.card_overcharges import find_overcharges
+from workers.relay.reconciler import sweep
+
+REPLAY = "INSERT INTO replays (since, reached_at, asked_by, why) VALUES (:at, :at, 'ada', 'restore')"
+SPLITS = {"a": 6_000, "b": 4_000}
+SIGNS = {"refund": -1, "chargeback": -1, "chargeback_reversal": 1}
+
+
+class Fact(NamedTuple):
+    """An event about one seller's item. A provider's line does not tell Holdfast which."""
+
+    kind: str
+    seller: str = "a"
+    minor: int = 0
+
+
+OPEN, WON, RELEASE = Fact("open"), Fact("won"), Fact("release")
+BACK, REVERSED, LOST = (Fact(kind, "a", 6_000) for kind in ("chargeback", "chargeback_reversal", "lost"))
+REQUEST, REFUND = Fact("request", "a", 3_000), Fact("refund", "a", 3_000)
+B_BACK, B_OPEN = Fact("chargeback", "b", 4_000), Fact("open", "b")
+# Each list of a story happens in that order, and the lists interleave in every way.
+STORIES = {
+    "lost": [[OPEN, LOST], [OPEN, RELEASE], [BACK]],
+    "lost after a refund": [[REQUEST, OPEN, LOST], [OPEN, RELEASE], [REFUND, BACK]],
+    "refunded in full while open": [
+        [OPEN, Fact("request", "a", 6_000), LOST],
+        [Fact("refund", "a", 6_000), BACK],
+    ],
+    "won": [[OPEN, WON], [OPEN, RELEASE], [BACK, WON], [BACK, REVERSED]],
+    "a mere inquiry": [[OPEN, WON], [B_BACK], [Fact("assign", "b", 4_000)]],
+    "won beside an inquiry": [[OPEN, BACK, WON, B_OPEN], [WON, REVERSED]],
+    "won, and then another": [[OPEN, BACK, WON, B_OPEN], [BACK, REVERSED, B_BACK], [WON, B_BACK]],
+}
+
+
+def sequences(chains):
+    for one in itertools.permutations(sorted({*itertools.chain(*chains)})):
+        if all([fact for fact in one if fact in chain] == chain for chain in chains):
+            yield one
+
+
+def should_keep(facts):
+    """Return the price of what the buyer has kept, by seller; None while a deduction's seller is unknown."""
+    deducted, declared = Counter(), Counter()
+    for kind, seller, minor in facts:
+        deducted[seller] -= SIGNS.get(kind, 0) * minor
+        declared[seller] += minor if kind in {"request", "lost"} else 0
+    named = {fact.seller for fact in facts if fact.kind in {"open", "assign"}}
+    # Nobody can dispute more than an item's price, so any more is a refund that the shop has not sent yet.
+    if any(deducted[id_] > declared[id_] + (split if id_ in named else 0) for id_, split in SPLITS.items()):
+        return None
+    return {
+        seller: max(0, split - max(deducted[seller], declared[seller])) for seller, split in SPLITS.items()
+    }
+
+
+def kept(shop):
+    """Return what each seller has, before commission."""
+    query = """
+        SELECT seller_id, round(sum(CASE account WHEN 'held' THEN net_minor ELSE net_minor / 0.9 END))
+        FROM balance_lines WHERE shop_id = :shop AND account IN ('held', 'available', 'receivable') GROUP BY 1
+    """
+    return {seller: int(minor) for seller, minor in shop.harness.execute(query, shop=shop.id)}
+
+
+def event_of(shop, order, fact):
+    id_ = f"{order['order_id']}-{fact.seller}"
+    if fact.kind == "open":
+        return dispute_opened(shop.id, order, dispute_id=id_, seller_ids=[id_])
+    if fact.kind == "request":
+        return refund_requested(shop.id, order, {id_: fact.minor})
+    if fact.kind == "assign":
+        return loss_assigned(shop.id, order, id_, {id_: fact.minor})
+    return dispute_resolved(shop.id, id_, {id_: fact.minor} if fact.minor else {})
+
+
+@pytest.mark.timeout(600)
+def test_each_seller_has_the_right_money_after_every_step_in_every_order_of_events(harness):
+    shop, runs = CardShop(harness, currency="EUR", fee_bps=1_000), []
+    shop.deposit(10_000_000)
+    for facts in itertools.chain(*map(sequences, STORIES.values())):
+        id_ = fresh("o")
+        splits = {f"{id_}-{seller}": minor for seller, minor in SPLITS.items()}
+        runs.append((shop.order_data(order_id=id_, splits=splits), facts))
+    harness.send_orders(*(order_paid(shop.id, order) for order, _ in runs))
+    shop.settle(*(line("payment", order) for order, _ in runs))
+    for step in range(max(len(facts) for _, facts in runs)):
+        now = [(order, facts[step]) for order, facts in runs if step < len(facts)]
+        shop.settle(
+            *(line(it.kind, order, SIGNS[it.kind] * it.minor) for order, it in now if it.kind in SIGNS)
+        )
+        sent = [event_of(shop, order, it) for order, it in now if it.kind not in {*SIGNS, "release"}]
+        harness.send_buyer_requests(*sent)
+        shop.release(*(order for order, it in now if it == RELEASE))
+        found = kept(shop)
+        for order, facts in runs:
+            has = {seller: found[f"{order['order_id']}-{seller}"] for seller in SPLITS}
+            assert should_keep(facts[: step + 1]) in (has, None), facts[: step + 1]
+        assert (shop.surplus(), broken(harness)) == (0, [])
+    assert [one.data for one in harness.emitted if "rejected" in one.type] == []
+    assert (audit_findings(harness.engine), find_violations(harness.engine)) == ({}, {})
+
+
+def broken(harness, change="SELECT"):
+    """Return what the audit's check of card losses finds after a change, which is rolled back."""
+    [check] = (one for one in CHECKS if one.name == "card_losses_count_once")
+    with harness.engine.connect() as connection:
+        connection.execute(text(change))
+        return [row.example for row in connection.execute(text(check.statement)) if row.broken is not False]
+
+
+class Cart:
+    """A paid cart in a new shop without a deposit."""
+
+    def __init__(self, harness, splits=SPLITS):
+        self.harness, self.shop = harness, CardShop(harness, fee_bps=1_000)
+        self.order = self.shop.order(splits=splits)
+        self.shop.settle(line("payment", self.order))
+
+    def open(self, *seller_ids, id_="dp", is_replayed=False):
+        event = dispute_opened(self.shop.id, self.order, dispute_id=id_, seller_ids=[*seller_ids] or None)
+        self.harness.send_buyer_requests(structs.replace(event, is_replayed=is_replayed))
+
+    def resolve(self, **refunds):
+        """Return the reason if the resolution is rejected."""
+        emitted = self.harness.send_buyer_requests(dispute_resolved(self.shop.id, "dp", refunds))
+        return next((one.data["reason"] for one in emitted if one.type == "dispute.rejected"), None)
+
+    def refund(self, minor):
+        self.harness.send_buyer_requests(refund_requested(self.shop.id, self.order, {"a": minor}))
+        self.report(refund=minor)
+
+    def report(self, **lines):
+        self.shop.settle(*(line(kind, self.order, SIGNS[kind] * minor) for kind, minor in lines.items()))
+
+    def kept(self):
+        sweep(self.harness.transactions, grace_seconds=3_600, queue_depth=lambda _: 0)
+        self.harness.run()
+        assert broken(self.harness) == []
+        return tuple(minor for _, minor in sorted(kept(self.shop).items()))
+
+    def listed(self):
+        with self.harness.engine.connect() as connection:
+            return [(row["dispute"], row["twice"]) for row in find_overcharges(connection, self.shop.id)]
+
+
+@pytest.fixture
+def cart(harness):
+    return Cart(harness)
+
+
+def test_an_assignment_with_its_id_replaces_a_dispute(cart):
+    cart.open("a")
+    cart.report(chargeback=6_000)
+    assert (cart.kept(), cart.listed()) == ((0, 4_000), [])
+    cart.shop.assign(cart.order, "dp", {"a": 2_000})
+    assert cart.kept() == (2_000, 2_000)
+
+
+def test_a_lost_dispute_covers_only_its_resolution(cart):
+    cart.open("a")
+    cart.report(chargeback=2_000, refund=1_000)
+    cart.resolve(a=2_000)
+    assert cart.kept() == (3_500, 3_500)
+
+
+def test_a_won_dispute_covers_only_the_chargeback_that_awaits_reversal(cart):
+    cart.open("a")
+    cart.report(chargeback=2_000, refund=1_000)
+    cart.resolve()
+    assert cart.kept() == (3_500, 3_500)
+    cart.report(chargeback_reversal=2_000, chargeback=2_000)
+    assert cart.kept() == (4_200, 2_800)
+
+
+def test_a_won_dispute_covers_a_chargeback_that_waits_for_its_bank_entry(cart):
+    cart.open("a")
+    settlement_id = cart.shop.report(line("chargeback", cart.order, -6_000))
+    cart.resolve()
+    cart.shop.entry(-6_000, f"PAYOUT {settlement_id}")
+    assert cart.kept() == (0, 4_000)
+
+
+def test_a_closed_inquiry_keeps_nothing_of_another_disputes_chargeback(cart):
+    cart.open("a")
+    cart.open("b", id_="other")
+    cart.report(chargeback=4_000)
+    cart.resolve()
+    assert cart.kept() == (6_000, 0)
+
+
+def test_named_sellers_bear_all_that_they_have_left_before_the_shop_bears_anything(harness):
+    cart = Cart(harness, SPLITS | {"c": 5_000})
+    cart.refund(3_000)
+    cart.open("b", "a")
+    cart.report(chargeback=7_000)
+    assert cart.kept() == (0, 0, 5_000)
+
+
+@pytest.mark.parametrize(("refunded", "lost"), [(3_000, 6_000), (6_000, 3_000)])
+def test_a_resolution_beyond_the_sellers_rest_waits_for_the_shops_cover(cart, refunded, lost):
+    cart.refund(refunded)
+    cart.open()
+    cart.report(chargeback=lost)
+    assert (cart.resolve(a=6_001) is not None, cart.resolve(a=lost)) == (True, None)
+    cart.shop.deposit(2_999)
+    assert cart.kept() == (0, 1_000)
+    cart.shop.deposit(1)
+    assert (cart.kept(), "fees" in cart.shop.balances()) == ((0, 4_000), False)
+
+
+def test_a_resolution_takes_nothing_from_a_released_seller(cart):
+    cart.open("a")
+    cart.shop.release(cart.order)
+    assert (cart.resolve(b=4_000), cart.kept()) == ("unknown_seller", (6_000, 4_000))
+
+
+@pytest.mark.parametrize("is_replayed", [False, True])
+def test_a_dispute_from_before_the_upgrade_keeps_its_result_until_operators_assign_it(cart, is_replayed):
+    harness = cart.harness
+    cart.shop.deposit(10_000)
+    cart.refund(3_000)
+    harness.execute("UPDATE deployment SET oldest_code = '0115'")
+    before = harness.value("SELECT clock_timestamp()")
+    if not is_replayed:
+        cart.open("a")
+    with harness.engine.begin() as connection:
+        require_this_code(connection)
+    if is_replayed:
+        later = Cart(harness)
+        harness.execute(REPLAY, at=before)
+        cart.open("a", is_replayed=True)
+        harness.execute("UPDATE replays SET reached_at = clock_timestamp()")
+        later.open("a", is_replayed=True)
+        harness.execute("DELETE FROM replays")
+        later.report(chargeback=6_000)
+        assert later.kept() == (0, 4_000)
+    assert cart.listed() == [("dp", 0)]
+    cart.report(chargeback=6_000)
+    assert (cart.resolve(a=6_000), cart.resolve(a=3_000)) == ("not_refundable", None)
+    assert (cart.kept(), cart.listed()) == ((0, 1_000), [("dp", 3_000)])
+    cart.shop.assign(cart.order, "dp", {"a": 3_000})
+    assert (cart.kept(), cart.listed()) == ((0, 4_000), [])
+
+
+def test_the_audit_finds_shares_that_the_shop_did_not_sign(cart):
+    def finds(shares):
+        columns = f"dispute_shares = '{shares}', booked_dispute_shares = '{shares}'"
+        return broken(cart.harness, f"UPDATE losses SET {columns} WHERE shop_id = '{cart.shop.id}'")
+
+    cart.open("a")
+    assert finds("[]")
+    assert finds('[{"seller_id": "b", "kind": "open", "amount": 4000}]')
+    assert finds('[{"seller_id": "a", "kind": "open", "amount": 1}]')
+    cart.resolve(a=1_000)
+    assert finds('[{"seller_id": "a", "kind": "lost", "amount": 1}]')
+    assert not finds('[{"seller_id": "a", "kind": "lost", "amount": 0}]')

@@ -1,0 +1,98 @@
+"""
+Direct a card order's deductions to the sellers of its disputes.
+
+Each dispute has a row in `losses` under its id, so a booked loss moves, or waits for cover, as for an
+assignment. A dispute from before release 0.6 has none, and directs nothing.
+"""
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+
+from msgspec import structs
+
+from accounting.journal.unit_of_work import UnitOfWork
+from infra.messaging.ingress import InboundEvent
+from infra.postgres.deployment import Gate, find_disputes_direct_since
+from infra.rabbitmq.topology import ESCROW_RELEASE
+from ledger.card_totals import divide_awaited
+from ledger.ids import SellerId
+from schemas.disputes import DisputeOpened
+from workers.escrow.card_orders import store
+from workers.escrow.card_orders.store import DisputeShare
+from workers.escrow.disputes.decisions import ProtectedHold
+from workers.escrow.disputes.store import Order
+from workers.messages import SettleClawbacks
+from workers.ordering.replay_store import find_replay_position
+from workers.payment.settlements.store import find_orders
+
+
+def record_opening(
+    work: UnitOfWork, order: Order, holds: Sequence[ProtectedHold], event: InboundEvent, data: DisputeOpened
+) -> None:
+    """Record the sellers that an accepted dispute names. The caller has locked the order and its holds."""
+    if not order.is_card or _precedes_upgrade(work, event):
+        return
+    splits = {hold.seller_id: hold.amount_minor for hold in holds}
+    named = map(SellerId, data.seller_ids or ())
+    shares = [DisputeShare(seller_id=id_, kind="open", amount=splits[id_]) for id_ in named]
+    _write(work, order, data.dispute_id, shares)
+
+
+def _precedes_upgrade(work: UnitOfWork, event: InboundEvent) -> bool:
+    """Return whether an event is, or was before a restore, processed before the upgrade was finalized."""
+    if not Gate.RELEASE_0_6.is_open(work.connection):
+        return True
+    if not event.is_replayed or (since := find_disputes_direct_since(work.connection)) is None:
+        return False
+    if replay := find_replay_position(work.connection):
+        return replay.processing_time < since
+    signed_at_s = event.message.timestamp if event.message else None
+    return signed_at_s is not None and datetime.fromtimestamp(signed_at_s, UTC) < since
+
+
+def find_named_sellers(work: UnitOfWork, order: Order, dispute_id: str) -> list[SellerId] | None:
+    """Return the sellers, if any, that an open dispute names; None if `record_opening` left it out."""
+    if not order.is_card:
+        return None
+    loss = store.find_losses(work.connection, order.shop_id, order.order_id).get(dispute_id)
+    if loss is None or loss.dispute_shares is None:
+        return None
+    return [share["seller_id"] for share in loss.dispute_shares]
+
+
+def record_resolution(
+    work: UnitOfWork,
+    order: Order,
+    dispute_id: str,
+    named: Sequence[SellerId] | None,
+    excess_minor: Mapping[SellerId, int],
+) -> None:
+    """Record a dispute's end. `excess_minor` has each seller of the resolution, and none if it is won."""
+    if named is None:
+        return
+    shares = [DisputeShare(seller_id=id_, kind="lost", amount=minor) for id_, minor in excess_minor.items()]
+    if named and not shares:
+        card = find_orders(work.connection, [order.payment_id])[order.payment_id]
+        totals = structs.replace(card.totals, shares=card.requested_shares)
+        unexplained_minor = store.find_unexplained_chargebacks(
+            work.connection, order.payment_id, standing_minor=sum(one.standing_minor for one in totals.shares)
+        )
+        shares = [
+            DisputeShare(seller_id=id_, kind="won", amount=minor, until=until_minor)
+            for id_, (minor, until_minor) in divide_awaited(totals, named, unexplained_minor).items()
+        ]
+    _write(work, order, dispute_id, shares)
+
+
+def _write(work: UnitOfWork, order: Order, dispute_id: str, shares: Sequence[DisputeShare]) -> None:
+    """Store a dispute's shares. Unless a loss is booked that they may move, they are in force at once."""
+    key = order.shop_id, order.order_id
+    if not (shares and (order.has_card_difference or order.is_reduced_card)):
+        store.write_loss(
+            work.connection, *key, dispute_id, dispute_shares=shares, booked_dispute_shares=shares
+        )
+        return
+    store.write_loss(work.connection, *key, dispute_id, dispute_shares=shares)
+    store.mark_waiting(work.connection, *key, now=work.now)
+    # Moving it locks the platform balance before the sellers', so it needs a transaction of its own.
+    work.command(ESCROW_RELEASE, SettleClawbacks(payment_ids=(order.payment_id,)))
