@@ -9,6 +9,7 @@ from tests.workflow_support.events import an_event, fresh, refund_requested
 from workers.relay.reconciler import sweep
 
 SIGNS = {"payment": 1, "chargeback_reversal": 1, "refund_reversal": 1}
+SIGNS |= {"capture_reversal": -1, "chargeback": -1, "refund": -1}
 
 
 def read(shop, find):

@@ -16,7 +16,6 @@ from tests.workflow_support.events import an_event, fresh, order_paid, refund_re
 
 ONE, THREE = {"a": 10_000}, {"a": 5_000, "b": 3_333, "c": 1_667}
 RELEASE = ("release", None)
-SIGNS |= {"capture_reversal": -1, "chargeback": -1, "refund": -1}
 PAID = ("payment", 10_000)
 
 # Each story is a set of facts about an order of 100.00: lines by kind, and the shop's refunds by seller.
