@@ -1275,6 +1275,7 @@ CREATE TABLE public.deployment (
     production boolean,
     one_operator boolean DEFAULT false NOT NULL,
     signed_since timestamp with time zone,
+    disputes_direct_since timestamp with time zone,
     CONSTRAINT deployment_day_length_check CHECK ((protection_day_seconds > 0)),
     CONSTRAINT deployment_one_row_check CHECK ((deployment_id = 1))
 );
@@ -1676,6 +1677,8 @@ CREATE TABLE public.losses (
     booked_as text,
     waits_since timestamp with time zone,
     cover_minor bigint,
+    dispute_shares json,
+    booked_dispute_shares json,
     CONSTRAINT losses_booked_as_check CHECK ((booked_as = ANY (ARRAY['standing'::text, 'withdrawn'::text])))
 );
 
