@@ -7,12 +7,12 @@ from typing import Any, Final, NamedTuple
 
 from sqlalchemy import Connection, text
 
+from infra.postgres.deployment import Gate
+
 # Workers of earlier releases would quarantine the event, or one with a kind of line that they do not know, so
 # it waits until none can run.
-_IS_KNOWN: Final = """NOT EXISTS (
-    SELECT FROM deployment
-    WHERE coalesce(oldest_code, '') <= '0067'
-       OR oldest_code <= '0077' AND CAST(data AS text) ~ '"kind": "(capture|refund)_reversal"')"""
+_IS_KNOWN: Final = f"""{Gate.ORDER_LIFECYCLE.sql}
+    AND ({Gate.CARD_TOTALS.sql} OR CAST(data AS text) !~ '"kind": "(capture|refund)_reversal"')"""
 
 
 def find_provider_accounts(connection: Connection) -> frozenset[str]:

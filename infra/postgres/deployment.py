@@ -2,15 +2,10 @@
 
 from datetime import datetime
 from enum import Enum, unique
-from typing import Final
 
 from sqlalchemy import Connection, text
 
 from infra.postgres.revisions import head_revision
-
-# SQL: true once no worker runs an old release that handles only full chargebacks and no line kinds but
-# payments and reversals. A database without the row is new.
-HAS_ENTRY_KINDS: Final = "(NOT EXISTS (SELECT FROM deployment WHERE coalesce(oldest_code, '') < '0034'))"
 
 
 @unique
@@ -77,7 +72,8 @@ class Gate(Enum):
 
 
 def _refuses_older_sql(revision: str) -> str:
-    return f"(EXISTS (SELECT FROM deployment WHERE oldest_code >= {revision}))"
+    # A database without the row is new, so no older release uses it.
+    return f"(NOT EXISTS (SELECT FROM deployment WHERE coalesce(oldest_code, '') < {revision}))"
 
 
 def refuses_older_code(connection: Connection, revision: str) -> bool:

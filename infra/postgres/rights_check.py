@@ -2,13 +2,14 @@
 
 from sqlalchemy import Connection, text
 
+from infra.postgres.deployment import Gate
 from infra.postgres.namespace import schema_of
-from infra.postgres.roles import GRANTS, LETTERS, by_column, is_narrowed, rights_of, role_name
+from infra.postgres.roles import GRANTS, LETTERS, by_column, rights_of, role_name
 
 
 def find_missing_rights(connection: Connection) -> list[str]:
     """Return the privileges that group roles lack, as `holdfast_escrow: INSERT on holds`."""
-    narrowed = is_narrowed(connection)
+    narrowed = Gate.LEAST_RIGHTS.is_open(connection)
     wanted = [
         (role_name(process, schema_of(connection)), table, LETTERS[letter], column)
         for process in GRANTS
@@ -87,7 +88,7 @@ def find_surplus_rights(connection: Connection, process: str) -> list[str]:
     ).one()
     if superuser or owner:
         return ["it is a superuser" if superuser else "it owns the tables"]
-    own = rights_of(process, narrowed=is_narrowed(connection))
+    own = rights_of(process, narrowed=Gate.LEAST_RIGHTS.is_open(connection))
     return list(
         connection.execute(
             text("""

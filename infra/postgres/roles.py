@@ -13,7 +13,7 @@ from sqlalchemy import Connection, text
 
 from infra.postgres.connector_rights import CONNECTOR, DECIDED_ABOUT_FILES
 from infra.postgres.definers import LOOK_AT_TEMPORARY_TABLES_LAST, TAKE_FROM_EVERYBODY
-from infra.postgres.deployment import Gate
+from infra.postgres.deployment import Gate, refuses_older_code
 from infra.postgres.least_rights import NARROWED, Columns, guard_statements
 from infra.postgres.namespace import per_installation, schema_of, translate
 from infra.postgres.revisions import head_revision
@@ -552,11 +552,7 @@ def find_new_writes(connection: Connection) -> set[tuple[str, str, str]]:
     In production its workers refuse to start with a write right on a whole table that they do not know.
     They ignore rights on columns, so new ones are granted by column until `migrate --finalize`.
     """
-    may_run = connection.execute(
-        text("SELECT EXISTS (SELECT FROM deployment WHERE coalesce(oldest_code, '') < :head)"),
-        {"head": head_revision()},
-    ).scalar_one()
-    if not may_run:
+    if refuses_older_code(connection, head_revision()):
         return set()
     held = connection.execute(
         text("""
@@ -631,19 +627,6 @@ def _granted(letter: str, columns: Columns | None) -> str:
     return LETTERS[letter] + ("" if columns is None else f""" ("{'", "'.join(columns)}")""")
 
 
-def is_narrowed(connection: Connection) -> bool:
-    """Whether no release is left that needs more than `least_rights`, as in a new database."""
-    return bool(
-        connection.execute(
-            text("""
-                SELECT NOT EXISTS (
-                    SELECT FROM deployment WHERE oldest_code IS NULL OR oldest_code < :since)
-            """),
-            {"since": Gate.LEAST_RIGHTS.value},
-        ).scalar_one()
-    )
-
-
 def grant_roles(connection: Connection) -> None:
     """
     Create missing group roles and grant their privileges, in the caller's transaction.
@@ -675,6 +658,6 @@ def grant_roles(connection: Connection) -> None:
         for statement in role_statements(schema):
             connection.execute(text(statement))
     for statement in grant_statements(
-        schema, narrowed=is_narrowed(connection), new_writes=find_new_writes(connection)
+        schema, narrowed=Gate.LEAST_RIGHTS.is_open(connection), new_writes=find_new_writes(connection)
     ):
         connection.execute(text(statement))

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 import structlog
 from sqlalchemy.exc import SQLAlchemyError
 
+from infra.postgres.deployment import Gate
 from infra.postgres.polling import poll
-from infra.postgres.roles import is_narrowed
 from workers.payment import bank_events
 from workers.payment.bank_events import BANK_QUEUES
 from workers.payment.orders.handlers import receive_orders
@@ -49,7 +49,7 @@ def read_for_banks_meanwhile(process: WorkerProcess, stopping: threading.Event) 
 def _is_switched(process: WorkerProcess, stopping: threading.Event) -> bool:
     while not stopping.is_set():
         try:
-            return poll(process.engine, is_narrowed)
+            return poll(process.engine, Gate.LEAST_RIGHTS.is_open)
         except SQLAlchemyError:
             wait_for_database(process.engine, stopping)
             stopping.wait(_LOOK_SECONDS)

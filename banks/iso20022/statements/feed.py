@@ -9,14 +9,13 @@ from sqlalchemy import Connection, Engine, text
 from banks.iso20022.formats.amounts import booked_at
 from banks.publishing import BankEvent
 from banks.settlements import store as settlement_store
+from infra.postgres.deployment import Gate
 from schemas.bank_statement_closed import BankStatementClosed
 from schemas.envelope import MAX_BATCH_EVENTS
 from schemas.fields import format_rfc3339
 from schemas.provider_settled import ProviderSettled
 
 STATEMENT_CLOSED = BankStatementClosed.TYPE
-# Workers of releases older than this event would quarantine it, so publish it only once none remains.
-_IS_KNOWN = "NOT EXISTS (SELECT FROM deployment WHERE coalesce(oldest_code, '') < '0040')"
 # About a thousand lines, which a worker books in one transaction.
 _PARTS_PER_MESSAGE = 16
 
@@ -101,7 +100,7 @@ def _closed(connection: Connection) -> list[BankEvent]:
                 FROM connector.lines AS l
                 WHERE (l.account, l.statement_id) = (s.account, s.statement_id)
             ) AS told
-            WHERE {_IS_KNOWN} AND s.told_at IS NULL AND NOT s.awaits_pages
+            WHERE {Gate.STATEMENT_BALANCES.sql} AND s.told_at IS NULL AND NOT s.awaits_pages
                 AND s.opening_minor IS NOT NULL AND s.closing_minor IS NOT NULL
                 AND told.credits - told.debits = s.net_minor
             ORDER BY s.last_day, s.page, s.read_at LIMIT :limit

@@ -11,10 +11,10 @@ from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_error, print_json, print_line
 from holdfast.environment import Environment
 from holdfast.schema import check_schema_choice, grant_privileges, upgrade_database
+from infra.postgres.deployment import Gate
 from infra.postgres.roles import (
     find_new_writes,
     grant_statements,
-    is_narrowed,
     role_statements,
 )
 from infra.settings import PUBLIC_SCHEMA
@@ -106,7 +106,7 @@ def grant_database_roles(
     environment = Environment(Resource.DATABASE)
     if sql:
         with environment.reading() as connection:
-            narrowed, new_writes = is_narrowed(connection), find_new_writes(connection)
+            narrowed, new_writes = Gate.LEAST_RIGHTS.is_open(connection), find_new_writes(connection)
         schema = environment.settings.database_schema
         if schema != PUBLIC_SCHEMA:
             print_line(f'SET search_path = "{schema}";')

@@ -24,7 +24,7 @@ from accounting.reconciliation.store import lines_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import insert_rows
-from infra.postgres.deployment import HAS_ENTRY_KINDS, Gate
+from infra.postgres.deployment import Gate
 from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql, payments_by_reference_sql
 from infra.postgres.tables import bank_credits, bank_debits, bank_statements, postings
@@ -77,7 +77,7 @@ _IS_REVERSIBLE: Final = filter_sql(
 _REVERSIBLE: Final = f"""
     SELECT credit_id, bank_id, statement_line, {_ACCOUNT} AS account, {_REFERENCE} AS reference,
            amount_minor, currency, payment_id, surplus_minor, taken_minor, booked_as, part_of,
-           {HAS_ENTRY_KINDS} AS allows_partial
+           {Gate.ENTRY_KINDS.sql} AS allows_partial
     FROM bank_credits WHERE {{which}} AND {_IS_REVERSIBLE} ORDER BY credit_id FOR UPDATE
 """
 _IS_OPEN_DEBIT: Final = filter_sql(
@@ -773,7 +773,7 @@ def mark_own_transfers(
             text(f"""
                 UPDATE {table} AS line SET booked_as = 'own_transfer'
                 WHERE {_ID_OF[table]} = ANY(CAST(:ids AS uuid[])) AND {_IN_SUSPENSE[table]("line")}
-                  AND kind = 'own_transfer' AND cash_account IS NOT NULL AND {HAS_ENTRY_KINDS}
+                  AND kind = 'own_transfer' AND cash_account IS NOT NULL AND {Gate.ENTRY_KINDS.sql}
                   AND EXISTS (SELECT FROM bank_accounts AS a
                               WHERE a.account_key = {comparable_sql("line.counter_account")}
                                 AND a.bank_id || '/' || a.account_key <> line.cash_account)
@@ -795,7 +795,7 @@ def mark_for_comparison(connection: Connection, table: EntryTable, line_ids: Seq
             text(f"""
                 UPDATE {table} SET judged_at = NULL
                 WHERE {_ID_OF[table]} = ANY(CAST(:ids AS uuid[])) AND {_IN_SUSPENSE[table](table)}
-                  AND kind IN ('transfer', 'transfer_return') AND {HAS_ENTRY_KINDS}
+                  AND kind IN ('transfer', 'transfer_return') AND {Gate.ENTRY_KINDS.sql}
                 RETURNING {_ID_OF[table]}
             """),
             {"ids": list(line_ids)},

@@ -10,6 +10,7 @@ from sqlalchemy import Connection, case, func, select, text, update
 from accounting.facts import is_unsent_refund_sql, left_of_credit_sql, left_of_refund_sql
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
 from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
+from infra.postgres.deployment import Gate
 from infra.postgres.tables import bank_credits, bank_debits, holds, payments
 from ledger.ids import OrderId, SellerId, ShopId
 from schemas.bank_line import CreditKind
@@ -187,7 +188,7 @@ def find_netted(connection: Connection, payment_id: UUID, short_minor: int, *, n
                                 THEN {left_of_refund_sql("r")} ELSE 0 END), 0)
             FROM refunds AS r JOIN payments AS p ON p.payment_id = r.payment_id
             WHERE r.payment_id = :id AND r.requested_at <= coalesce(p.funded_at, :now)
-              AND NOT EXISTS (SELECT FROM deployment WHERE coalesce(oldest_code, '') <= '0058')
+              AND {Gate.NETTED_REFUNDS.sql}
         """),
         {"id": payment_id, "now": now},
     ).scalar_one()
