@@ -11,6 +11,7 @@ from sqlalchemy import Connection, Row, text
 
 from accounting.facts import left_of_hold_sql
 from accounting.journal.postings import SellerCurrency
+from infra.postgres.lookups import FENCE
 from ledger.states import ReplayState
 from workers.escrow.holds.overdue_store import RELEASABLE
 from workers.escrow.interruptions.store import due_at_sql
@@ -266,8 +267,11 @@ def find_set_aside_sellers(connection: Connection) -> dict[tuple[str, str], bool
     return {(row.shop_id, row.seller_id): bool(row.is_moving) for row in rows}
 
 
-# Inbox rows written by earlier releases have a source without the scope.
-_IS_THAT: Final = "i.source IN (g.source, split_part(g.source, '#', 1)) AND i.event_id = g.id"
+# The inbox row of an event `g`, by key: a join would scan the inbox for each chunk of the stream. Rows
+# written by earlier releases have a source without the scope.
+_INBOX_ROW: Final = f"""(
+    SELECT received_at FROM inbox
+    WHERE source IN (g.source, split_part(g.source, '#', 1)) AND event_id = g.id {FENCE})"""
 
 
 def find_not_taken_in(connection: Connection, keys: Sequence[tuple[str, str]]) -> set[tuple[str, str]]:
@@ -282,7 +286,7 @@ def find_not_taken_in(connection: Connection, keys: Sequence[tuple[str, str]]) -
         for row in connection.execute(
             text(f"""
                 SELECT * FROM unnest(CAST(:sources AS text[]), CAST(:ids AS text[])) AS g (source, id)
-                WHERE NOT EXISTS (SELECT FROM inbox AS i WHERE {_IS_THAT}) AND NOT EXISTS (
+                WHERE NOT EXISTS {_INBOX_ROW} AND NOT EXISTS (
                        SELECT FROM pending_events AS e
                        WHERE (e.source, e.event_id) = (g.source, g.id) AND {is_refund_set_aside_sql("e")})
                    OR EXISTS (
@@ -308,7 +312,7 @@ def find_taken_in(connection: Connection, keys: Sequence[tuple[str, str]]) -> se
             text(f"""
                 SELECT g.source, g.id AS event_id
                 FROM unnest(CAST(:sources AS text[]), CAST(:ids AS text[])) AS g (source, id)
-                JOIN inbox AS i ON {_IS_THAT}
+                CROSS JOIN LATERAL {_INBOX_ROW} AS i
             """),
             {"sources": [source for source, _ in keys], "ids": [id_ for _, id_ in keys]},
         )
@@ -322,7 +326,7 @@ def has_taken_in_by(connection: Connection, keys: Sequence[tuple[str, str]], mom
             text(f"""
                 SELECT EXISTS (
                     SELECT FROM unnest(CAST(:sources AS text[]), CAST(:ids AS text[])) AS g (source, id)
-                    JOIN inbox AS i ON {_IS_THAT}
+                    CROSS JOIN LATERAL {_INBOX_ROW} AS i
                     WHERE i.received_at <= :moment
                 )
             """),

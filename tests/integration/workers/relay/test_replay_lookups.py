@@ -1,0 +1,27 @@
+"""A replay finds a chunk's events in the inbox by key, however many older ones it has."""
+
+from sqlalchemy import text
+
+from infra.postgres.engine import read_now
+from workers.recovery.replay import store
+
+FILL = """
+    INSERT INTO inbox (source, event_id, type, content_hash)
+    SELECT '/shops/acme', n, 'withdrawal.requested', '' FROM generate_series(1, 20000) AS n
+"""
+ROWS_READ = """
+    SELECT pg_stat_get_xact_tuples_returned(to_regclass('inbox'))
+         + pg_stat_get_xact_tuples_returned(to_regclass('inbox_pkey'))
+"""
+
+
+def test_a_chunk_reads_only_its_own_inbox_rows(engine) -> None:
+    keys = [("/shops/acme#sellers", str(number)) for number in range(-999, 1_001)]
+    with engine.connect() as connection:
+        connection.execute(text(FILL))
+        connection.execute(text("ANALYZE inbox"))
+        before = connection.scalar(text(ROWS_READ))
+        assert store.find_not_taken_in(connection, keys) == set(keys[:1_000])
+        assert store.find_taken_in(connection, keys) == set(keys[1_000:])
+        assert store.has_taken_in_by(connection, keys, read_now(connection))
+        assert connection.scalar(text(ROWS_READ)) - before <= 3 * len(keys)
