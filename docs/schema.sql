@@ -345,6 +345,14 @@ CREATE FUNCTION public.note_audit_failures(checks text[]) RETURNS void
             ON CONFLICT DO NOTHING
         $$;
 
+CREATE FUNCTION public.note_evidence_written() RETURNS void
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    INSERT INTO sweep_marks (what, settled_until) VALUES ('evidence', clock_timestamp())
+    ON CONFLICT (what) DO UPDATE SET settled_until = excluded.settled_until
+$$;
+
 CREATE FUNCTION public.note_full_audit(messages bigint, ok boolean) RETURNS void
     LANGUAGE sql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public'

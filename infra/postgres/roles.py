@@ -190,6 +190,7 @@ _FUNCTIONS_OF_OPERATORS: Final = (
     "lower_limits",
     "lower_bound",
     "note_audit_failures",
+    "note_evidence_written",
     "note_full_audit",
     "note_proven",
     "note_progress",

@@ -1,4 +1,4 @@
-"""State of the overdue scan between rounds: how far it has read, and which queues it may not inspect."""
+"""State of periodic work between rounds, such as how far the overdue scan has read."""
 
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -76,3 +76,8 @@ def find_refused(connection: Connection, *, within_seconds: float) -> list[str]:
         {"within": within_seconds},
     )
     return [what.removeprefix(_REFUSED) for what in marks if what.startswith(_REFUSED)]
+
+
+def note_evidence_written(connection: Connection) -> None:
+    """Record that the evidence job has succeeded, for the alert on its age."""
+    connection.execute(text("SELECT note_evidence_written()"))

@@ -355,6 +355,18 @@ GAUGES = (
         """,
     ),
     Gauge(
+        "holdfast_evidence_age_seconds",
+        "Time since the evidence job last succeeded, or since a first day was recorded; 0 before that."
+        " Normal: below 6 hours.",
+        (),
+        """
+        SELECT greatest(0, extract(epoch FROM clock_timestamp() - coalesce(
+            (SELECT settled_until FROM sweep_marks WHERE what = 'evidence'),
+            (SELECT recorded_at FROM day_records WHERE kind = 'safeguarding'
+             ORDER BY subject, currency, day, number LIMIT 1))))
+        """,
+    ),
+    Gauge(
         "holdfast_seal_age_seconds",
         "Time since the rollup of postings last advanced; a long transaction stops it. Normal: below 20.",
         (),

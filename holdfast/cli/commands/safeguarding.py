@@ -18,10 +18,11 @@ from holdfast.cli.command_line import example
 from holdfast.cli.commands.chain import read_keys
 from holdfast.cli.commands.reconcile import RecordsOption, print_records
 from holdfast.cli.options import JsonOption, parse_day
-from holdfast.cli.output import print_json, print_line, print_table
+from holdfast.cli.output import print_error, print_json, print_line, print_table
 from holdfast.cli.running import submitting
 from holdfast.environment import Environment, is_set
 from infra.files import BadText
+from infra.postgres.sweep_marks import note_evidence_written
 from workers.query.day_close import check_safeguarding, describe_safeguarding_problems
 
 BusinessDayOption = Annotated[
@@ -109,6 +110,13 @@ def _write_evidence(folder: Path, day: date | None, *, as_json: bool) -> None:
         path = evidence.write(folder)
     except OSError as error:
         raise CommandFailed(str(error)) from None
+    # An operator's own copy, or one of an earlier day, must not hide that the scheduled job fails.
+    if day is None and is_set("encryption_key"):
+        try:
+            with Environment(Resource.DATABASE).changing() as connection:
+                note_evidence_written(connection)
+        except CommandFailed as error:
+            print_error(f"warning: monitoring will not see this run: {error}")
     if as_json:
         print_json({"text": str(path), "kid": evidence.kid})
     else:

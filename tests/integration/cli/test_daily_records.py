@@ -15,6 +15,7 @@ from sqlalchemy.exc import DBAPIError
 from accounting.day_close.checks import Verdict
 from accounting.day_close.store import DayRecord, Kind
 from accounting.reconciliation import store as reconciliation
+from infra.postgres.engine import read_now
 from infra.postgres.roles import role_name
 from infra.settings import PausePayoutsOn
 from tests.integration.cli.client_accounts import DAYS_LATER, a_day_passes, an_account, relay_looks
@@ -34,6 +35,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import Harness
 from workers.payment.statement_entries.store import close_statements
+from workers.query.gauges import GAUGES
 from workers.relay.days import Days, must_pause
 
 WHY = ("--why", "paid in")
@@ -222,6 +224,24 @@ def test_evidence_is_checked_with_public_keys_alone(
     refused = set_up(*check, "--json")
     assert (refused.exit_code, refused.json["ok"]) == (1, False)
     assert set_up("safeguarding", "--verify", str(keys), "--keys", str(keys)).exit_code == 2
+
+
+def test_only_written_evidence_of_the_last_day_resets_its_age(set_up, harness, tmp_path) -> None:
+    a_day_passes(harness, an_account(set_up, harness, "CZK"), yesterday(), 0, 700, currency="CZK")
+    relay_looks(harness, PausePayoutsOn.NEVER)
+    [gauge] = [one for one in GAUGES if one.name == "holdfast_evidence_age_seconds"]
+
+    def is_reset_by(*arguments: object) -> bool:
+        with harness.engine.connect() as connection:
+            began = read_now(connection)
+        set_up("safeguarding", "--evidence", *map(str, arguments))
+        with harness.engine.connect() as connection:
+            return gauge.read(connection).samples[0].value <= (read_now(connection) - began).total_seconds()
+
+    (tmp_path / "no folder").touch()
+    assert not is_reset_by(tmp_path / "no folder")
+    assert not is_reset_by(tmp_path, "--day", yesterday())
+    assert is_reset_by(tmp_path)
 
 
 def test_day_without_a_record_has_no_evidence(set_up: Holdfast, tmp_path: Path) -> None:

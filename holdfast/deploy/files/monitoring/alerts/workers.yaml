@@ -260,3 +260,12 @@ groups:
         annotations:
           summary: 'The TLS certificate of {{ $labels.server }} expires within 10 days, or has expired'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-tls-certificate-expires'
+
+      # The job runs every six hours. `for` gives it one run after an upgrade or a restore.
+      - alert: HoldfastEvidenceOld
+        expr: max(holdfast_evidence_age_seconds) > 7 * 3600
+        for: 7h
+        labels: {severity: warning}
+        annotations:
+          summary: 'No safeguarding evidence has been written for {{ $value | humanizeDuration }}'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-evidence-job-is-overdue'

@@ -822,3 +822,29 @@ tests:
       - eval_time: 20m
         alertname: HoldfastRelayLoopStalled
         exp_alerts: []
+
+  - name: HoldfastEvidenceOld fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_evidence_age_seconds{job="holdfast-exporter"}'
+        values: '0+60x900'
+    alert_rule_test:
+      - eval_time: 900m
+        alertname: HoldfastEvidenceOld
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: 'No safeguarding evidence has been written for 15h 0m 0s'
+              runbook_url: 'https://docs.example.com/runbook.html#the-evidence-job-is-overdue'
+
+  - name: HoldfastEvidenceOld stays quiet until the first run after an upgrade
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_evidence_age_seconds{job="holdfast-exporter"}'
+        values: '9000000+60x360'
+    alert_rule_test:
+      - eval_time: 360m
+        alertname: HoldfastEvidenceOld
+        exp_alerts: []
