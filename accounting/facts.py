@@ -21,6 +21,12 @@ def is_unpaid_sql(payment: str) -> str:
     return f"({is_unfunded_sql(payment)} AND {payment}.cancelled_at IS NULL)"
 
 
+def is_awaited_sql(payment: str) -> str:
+    """The accepted order is unpaid, and not by a chargeback; the predicate of `payments_awaited_idx`."""
+    ended_at = f"coalesce({payment}.funded_at, {payment}.charged_back_at, {payment}.cancelled_at)"
+    return f"({ended_at} IS NULL AND {payment}.state = 'received')"
+
+
 def lacks_money_sql(payment: str) -> str:
     """The order is unfunded, or partly charged back."""
     return f"({is_unfunded_sql(payment)} OR {payment}.missing_minor > 0)"

@@ -7,12 +7,12 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.facts import is_awaited_sql
 from accounting.reconciliation.standing_rule_store import (
     IS_RECOVERING,
     buyers_orders_sql,
     deadline_sql,
     is_buyers_credit_sql,
-    is_unpaid_transfer_sql,
     lacks_timely_credit_sql,
     named_payment_sql,
     open_minor_sql,
@@ -101,7 +101,8 @@ def _expired_sql(payments: str) -> str:
         FROM shops AS shop
         CROSS JOIN LATERAL (
             SELECT *, {deadline_sql("unpaid")} AS deadline FROM {payments} AS unpaid
-            WHERE unpaid.shop_id = shop.shop_id AND {is_unpaid_transfer_sql("unpaid")} {FENCE}
+            WHERE unpaid.shop_id = shop.shop_id AND unpaid.provider IS NULL AND {is_awaited_sql("unpaid")}
+            {FENCE}
         ) AS p
         WHERE shop.unpaid_days > 0 AND shop.state = 'active' AND NOT {IS_RECOVERING}
           AND CASE WHEN p.deadline < :now AND {_IS_COVERED} THEN

@@ -16,7 +16,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from accounting.facts import is_unfunded_sql, left_of_hold_sql
+from accounting.facts import is_awaited_sql, is_unfunded_sql, left_of_hold_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
@@ -132,8 +132,7 @@ def count_released_without_credit(connection: Connection, *, older_than_seconds:
                     -- From the orders, because a charged-back hold stays `is_unbacked` for ever.
                     SELECT FROM payments AS p
                     CROSS JOIN LATERAL (SELECT * FROM holds WHERE payment_id = p.payment_id {FENCE}) AS h
-                    WHERE coalesce(p.funded_at, p.charged_back_at, p.cancelled_at) IS NULL
-                      AND p.state = 'received' AND h.is_unbacked
+                    WHERE {is_awaited_sql("p")} AND h.is_unbacked
                       AND p.received_at < statement_timestamp() - make_interval(secs => :age)
                       AND h.released_at < statement_timestamp() - make_interval(secs => :age)
                       AND NOT EXISTS (
