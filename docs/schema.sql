@@ -3426,6 +3426,8 @@ CREATE INDEX bank_credits_booked_as_idx ON public.bank_credits USING btree (book
 
 CREATE INDEX bank_credits_comparable_idx ON public.bank_credits USING btree (translate(bank_reference, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text));
 
+CREATE INDEX bank_credits_confirming_idx ON public.bank_credits USING btree (end_to_end_id) WHERE (booked_as = ANY (ARRAY['transfer'::text, 'transfer_return'::text]));
+
 CREATE INDEX bank_credits_freed_idx ON public.bank_credits USING btree (credit_id) WHERE (freed_from <> '{}'::uuid[]);
 
 CREATE INDEX bank_credits_lying_idx ON public.bank_credits USING btree (received_at) WHERE ((payment_id IS NULL) AND (taken_back_at IS NULL) AND (booked_as IS NULL));
@@ -3450,6 +3452,8 @@ CREATE INDEX bank_debits_by_reference_idx ON public.bank_debits USING btree (tra
 
 CREATE INDEX bank_debits_comparable_idx ON public.bank_debits USING btree (translate(bank_reference, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text)) WHERE (credit_id IS NULL);
 
+CREATE INDEX bank_debits_confirming_idx ON public.bank_debits USING btree (end_to_end_id) WHERE (booked_as = ANY (ARRAY['transfer'::text, 'transfer_return'::text]));
+
 CREATE INDEX bank_debits_credit_id_idx ON public.bank_debits USING btree (credit_id) WHERE (credit_id IS NOT NULL);
 
 CREATE INDEX bank_debits_lying_idx ON public.bank_debits USING btree (received_at) WHERE ((credit_id IS NULL) AND (booked_as IS NULL));
@@ -3470,7 +3474,15 @@ CREATE INDEX bank_debits_takes_back_idx ON public.bank_debits USING btree (takes
 
 CREATE INDEX bank_debits_xact_idx ON public.bank_debits USING btree (xact);
 
+CREATE INDEX bank_statements_by_day_idx ON public.bank_statements USING btree (last_day);
+
+CREATE INDEX bank_statements_of_account_idx ON public.bank_statements USING btree (bank_id, account_key, last_day);
+
 CREATE INDEX bank_statements_open_idx ON public.bank_statements USING btree (received_at) WHERE (closed_at IS NULL);
+
+CREATE INDEX bank_statements_received_at_idx ON public.bank_statements USING btree (received_at);
+
+CREATE INDEX bank_statements_statement_id_idx ON public.bank_statements USING btree (statement_id);
 
 CREATE INDEX card_adjustments_payment_id_idx ON public.card_adjustments USING btree (payment_id);
 
@@ -3482,11 +3494,15 @@ CREATE INDEX chain_links_safeguards_idx ON public.chain_links USING btree (link_
 
 CREATE INDEX chain_links_sealed_at_link_id_idx ON public.chain_links USING btree (sealed_at, link_id);
 
+CREATE INDEX claims_made_at_idx ON public.claims USING btree (shop_id, made_at);
+
 CREATE INDEX claims_of_hold_idx ON public.claims USING btree (hold_id) WHERE (hold_id IS NOT NULL);
 
 CREATE INDEX claims_of_order_idx ON public.claims USING btree (shop_id, order_id) WHERE (order_id IS NOT NULL);
 
 CREATE INDEX claims_of_seller_idx ON public.claims USING btree (shop_id, seller_id);
+
+CREATE INDEX claims_returned_at_idx ON public.claims USING btree (shop_id, returned_at) WHERE (returned_at IS NOT NULL);
 
 CREATE UNIQUE INDEX collection_accounts_iban_key ON public.collection_accounts USING btree (account_key) WHERE is_iban;
 
@@ -3500,6 +3516,8 @@ CREATE INDEX credit_returns_refund_key_idx ON public.credit_returns USING btree 
 
 CREATE INDEX credit_returns_rule_idx ON public.credit_returns USING btree (rule_shop_id, created_at) WHERE (rule_shop_id IS NOT NULL);
 
+CREATE INDEX day_records_day_idx ON public.day_records USING btree (day);
+
 CREATE INDEX day_records_xact_idx ON public.day_records USING btree (xact);
 
 CREATE INDEX dispute_holds_hold_id_idx ON public.dispute_holds USING btree (hold_id);
@@ -3509,6 +3527,8 @@ CREATE INDEX disputes_by_state_idx ON public.disputes USING btree (shop_id, stat
 CREATE INDEX disputes_of_order_idx ON public.disputes USING btree (shop_id, order_id);
 
 CREATE INDEX disputes_open_idx ON public.disputes USING btree (opened_at) WHERE (state = 'open'::text);
+
+CREATE INDEX disputes_opened_at_idx ON public.disputes USING btree (opened_at);
 
 CREATE INDEX ended_instructions_asked_at_idx ON public.ended_instructions USING btree (asked_at);
 
@@ -3545,6 +3565,8 @@ CREATE INDEX holds_of_seller_idx ON public.holds USING btree (shop_id, seller_id
 CREATE INDEX holds_refund_period_idx ON public.holds USING btree (refund_days, day_seconds, released_at) WHERE ((refund_days IS NOT NULL) AND (released_at IS NOT NULL));
 
 CREATE INDEX holds_refunded_idx ON public.holds USING btree (shop_id) WHERE (state = 'refunded'::text);
+
+CREATE INDEX holds_released_at_idx ON public.holds USING btree (shop_id, released_at) WHERE (released_at IS NOT NULL);
 
 CREATE INDEX holds_unbacked_idx ON public.holds USING btree (shop_id, currency) WHERE is_unbacked;
 
@@ -3588,9 +3610,13 @@ CREATE INDEX password_resets_of_seller_idx ON public.password_resets USING btree
 
 CREATE INDEX payments_arrival_idx ON public.payments USING btree (received_at);
 
+CREATE INDEX payments_awaited_idx ON public.payments USING btree (shop_id, provider, received_at) WHERE ((COALESCE(funded_at, charged_back_at, cancelled_at) IS NULL) AND (state = 'received'::text));
+
 CREATE INDEX payments_cancelled_idx ON public.payments USING btree (shop_id) WHERE (cancelled_at IS NOT NULL);
 
 CREATE INDEX payments_ended_idx ON public.payments USING btree (buyer_id, COALESCE(funded_at, cancelled_at)) WHERE ((COALESCE(funded_at, cancelled_at) IS NOT NULL) AND (provider IS NULL));
+
+CREATE INDEX payments_paid_idx ON public.payments USING btree (shop_id, COALESCE(funded_at, charged_back_at)) WHERE (COALESCE(funded_at, charged_back_at) IS NOT NULL);
 
 CREATE UNIQUE INDEX payments_provider_reference_key ON public.payments USING btree (provider, provider_reference) WHERE ((state = 'received'::text) AND (provider IS NOT NULL));
 
@@ -3616,6 +3642,8 @@ CREATE INDEX pending_events_subjects_idx ON public.pending_events USING gin (sub
 
 CREATE INDEX postings_booked_at_idx ON public.postings USING brin (booked_at) WITH (autosummarize='on');
 
+CREATE INDEX postings_by_seller_idx ON public.postings USING btree (shop_id, seller_id, booked_at) WHERE (length(seller_id) > 0);
+
 CREATE INDEX postings_of_seller_idx ON public.postings USING btree (shop_id, seller_id, booked_at) WHERE ((debit = ANY (ARRAY['available'::text, 'receivable'::text])) OR (credit = ANY (ARRAY['available'::text, 'receivable'::text])));
 
 CREATE INDEX postings_rare_idx ON public.postings USING btree (kind) WHERE (kind = ANY (ARRAY['credit_came_again'::text, 'credit_sent_back'::text, 'difference_returned'::text, 'own_money_in'::text, 'own_money_out'::text, 'return_cost_borne'::text, 'shortage_borne'::text, 'shortage_returned'::text]));
@@ -3624,15 +3652,27 @@ CREATE INDEX postings_xact_idx ON public.postings USING btree (xact);
 
 CREATE INDEX proposals_open_idx ON public.proposals USING btree (proposal_id) WHERE (state = ANY (ARRAY['given'::text, 'proposed'::text, 'approved'::text]));
 
+CREATE INDEX recorded_messages_failed_idx ON public.recorded_messages USING btree (first_seen_at) WHERE (kind <> 'quarantine'::text);
+
 CREATE INDEX recorded_messages_state_reason_idx ON public.recorded_messages USING btree (state, reason);
 
 CREATE INDEX reference_prefixes_shop_id_idx ON public.reference_prefixes USING btree (shop_id);
 
+CREATE INDEX refund_parts_hold_id_idx ON public.refund_parts USING btree (hold_id);
+
+CREATE INDEX refund_parts_seller_id_idx ON public.refund_parts USING btree (seller_id);
+
 CREATE INDEX refunds_by_state_idx ON public.refunds USING btree (shop_id, state, requested_at, refund_key);
+
+CREATE INDEX refunds_failed_idx ON public.refunds USING btree (touched_at) WHERE (state = 'failed'::text);
 
 CREATE INDEX refunds_of_order_idx ON public.refunds USING btree (shop_id, order_id);
 
+CREATE INDEX refunds_of_payment_idx ON public.refunds USING btree (payment_id);
+
 CREATE INDEX refunds_open_idx ON public.refunds USING btree (touched_at) WHERE (state = ANY (ARRAY['waiting'::text, 'ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]));
+
+CREATE INDEX refunds_owing_idx ON public.refunds USING btree (shop_id) WHERE ((state <> ALL (ARRAY['settled'::text, 'rejected'::text])) AND (COALESCE(open_minor, (1)::bigint) > 0));
 
 CREATE INDEX refunds_payment_idx ON public.refunds USING btree (payment_id) WHERE (state = 'waiting'::text);
 
@@ -3668,6 +3708,8 @@ CREATE UNIQUE INDEX seller_payouts_proposed_key ON public.seller_payouts USING b
 
 CREATE INDEX sender_keys_sender_kind_sender_id_idx ON public.sender_keys USING btree (sender_kind, sender_id);
 
+CREATE INDEX settlement_lines_cancelled_at_idx ON public.settlement_lines USING btree (changed_at) WHERE cancels_out;
+
 CREATE INDEX settlement_lines_cancelled_idx ON public.settlement_lines USING btree (provider, order_reference) WHERE cancels_out;
 
 CREATE INDEX settlement_lines_open_idx ON public.settlement_lines USING btree (settlement_key) WHERE ((state <> 'applied'::text) OR is_fee_open);
@@ -3682,6 +3724,10 @@ CREATE INDEX settlements_entry_id_idx ON public.settlements USING btree (entry_i
 
 CREATE INDEX settlements_provider_settlement_id_idx ON public.settlements USING btree (provider, settlement_id);
 
+CREATE INDEX settlements_received_at_idx ON public.settlements USING btree (received_at);
+
+CREATE INDEX settlements_settlement_id_idx ON public.settlements USING btree (settlement_id);
+
 CREATE INDEX settlements_waiting_idx ON public.settlements USING btree (received_at) WHERE (counted_at IS NULL);
 
 CREATE INDEX signed_messages_unproven_idx ON public.signed_messages USING btree (proof_id) WHERE (is_sealed AND (proven_at IS NULL));
@@ -3690,9 +3736,13 @@ CREATE INDEX taken_parts_hold_id_idx ON public.taken_parts USING btree (hold_id)
 
 CREATE INDEX taken_parts_payment_id_idx ON public.taken_parts USING btree (payment_id);
 
+CREATE INDEX taken_parts_taken_at_idx ON public.taken_parts USING btree (taken_at);
+
 CREATE INDEX trace_contexts_recorded_at_idx ON public.trace_contexts USING brin (recorded_at);
 
 CREATE INDEX transfers_open_idx ON public.transfers USING btree (touched_at) WHERE (state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]));
+
+CREATE INDEX transfers_unpaid_idx ON public.transfers USING btree (state) WHERE (state = ANY (ARRAY['failed'::text, 'returned'::text]));
 
 CREATE INDEX webhook_deliveries_due_idx ON public.webhook_deliveries USING btree (shop_id, next_attempt_at) WHERE (ended_at IS NULL);
 
@@ -3709,6 +3759,8 @@ CREATE INDEX withdrawals_of_seller_idx ON public.withdrawals USING btree (shop_i
 CREATE INDEX withdrawals_of_shop_idx ON public.withdrawals USING btree (shop_id, reserved_at) WHERE (reserved_at IS NOT NULL);
 
 CREATE INDEX withdrawals_pending_idx ON public.withdrawals USING btree (pending_until) WHERE (state = 'pending'::text);
+
+CREATE INDEX withdrawals_requested_at_idx ON public.withdrawals USING btree (requested_at);
 
 CREATE INDEX withdrawals_undecided_runs_idx ON public.withdrawals USING btree (shop_id, seller_id) WHERE ((state = 'checking'::text) AND (schedule_id IS NOT NULL));
 

@@ -188,9 +188,11 @@ _BY_START: Final = (
         WHERE opened_at >= :since AND {_starts("dispute_id")} ORDER BY opened_at DESC""",
     f"""{_settlements(_START)} FROM settlements
         WHERE received_at >= :since AND {_starts("settlement_id", "provider")} ORDER BY received_at DESC""",
-    f"""{_entries(_START)} FROM bank_credits WHERE {is_unmatched_or_booked_sql("bank_credits")}
-        AND (received_at >= :since OR booked_as IS NULL)
-        AND {_starts("statement_line", "bank_id")} ORDER BY received_at DESC""",
+    *(
+        f"""{_entries(_START)} FROM bank_credits WHERE {is_unmatched_or_booked_sql("bank_credits")}
+            AND {among} AND {_starts("statement_line", "bank_id")} ORDER BY received_at DESC"""
+        for among in ("received_at >= :since", "booked_as IS NULL")
+    ),
 )
 
 

@@ -72,6 +72,8 @@ settlements = Table(
     # Those that wait for lines or for a bank entry.
     Index("settlements_waiting_idx", "received_at", postgresql_where=text("counted_at IS NULL")),
     Index(None, "entry_id"),  # the settlements of a reversed credit
+    Index("settlements_received_at_idx", "received_at"),
+    Index("settlements_settlement_id_idx", "settlement_id"),
 )
 
 settlement_lines = Table(
@@ -112,6 +114,7 @@ settlement_lines = Table(
         "settlement_key",
         postgresql_where=text("state <> 'applied' OR is_fee_open"),
     ),
+    Index("settlement_lines_cancelled_at_idx", "changed_at", postgresql_where=text("cancels_out")),
 )
 
 # The deposit that a shop lacked at the last overdue scan. It is notified when the amount rises.

@@ -74,6 +74,13 @@ postings = Table(
         postgresql_using="brin",
         postgresql_with={"autosummarize": "on"},
     ),
+    Index(
+        "postings_by_seller_idx",
+        "shop_id",
+        "seller_id",
+        "booked_at",
+        postgresql_where=text("length(seller_id) > 0"),
+    ),
 )
 
 # Sums of all postings below the rollup horizon in `seal`, by kind; a kind determines both accounts. Together
@@ -216,6 +223,7 @@ day_records = Table(
     CheckConstraint("kind IN ('reconciliation', 'safeguarding')", name="kind"),
     CheckConstraint("verdict IN ('ok', 'unexplained', 'shortfall', 'no_account')", name="verdict"),
     UniqueConstraint("kind", "subject", "currency", "day", "number"),  # finds the latest result of each
+    Index("day_records_day_idx", "day"),
 )
 
 # One file of rows that retention archived: those of the table `kind`, from `since` to before `until`.

@@ -288,6 +288,7 @@ recorded_messages = Table(
     CheckConstraint(is_one_of("state", RecordState), name="state"),
     UniqueConstraint("fingerprint"),  # the same message seen again is counted, not stored again
     Index(None, "state", "reason"),  # `holdfast quarantine list`, in bulk by reason
+    Index("recorded_messages_failed_idx", "first_seen_at", postgresql_where=text("kind <> 'quarantine'")),
 )
 
 # Messages that arrived while quarantine was full: counted, not stored. Senders are authenticated or '', so

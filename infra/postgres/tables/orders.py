@@ -120,6 +120,21 @@ payments = Table(
         *("shop_id", "received_at", "payment_id"),
         postgresql_where=text("state = 'rejected'"),
     ),
+    Index(
+        "payments_awaited_idx",
+        "shop_id",
+        "provider",
+        "received_at",
+        postgresql_where=text(
+            "coalesce(funded_at, charged_back_at, cancelled_at) IS NULL AND state = 'received'"
+        ),
+    ),
+    Index(
+        "payments_paid_idx",
+        "shop_id",
+        text("coalesce(funded_at, charged_back_at)"),
+        postgresql_where=text("coalesce(funded_at, charged_back_at) IS NOT NULL"),
+    ),
 )
 
 
@@ -220,6 +235,9 @@ holds = Table(
     # The API's lists.
     Index("holds_by_state_idx", "shop_id", "state", "held_at", "payment_id"),
     Index("holds_by_seller_idx", "shop_id", "seller_id", "held_at", "payment_id"),
+    Index(
+        "holds_released_at_idx", "shop_id", "released_at", postgresql_where=text("released_at IS NOT NULL")
+    ),
 )
 
 
@@ -247,6 +265,7 @@ disputes = Table(
     Index("disputes_open_idx", "opened_at", postgresql_where=text("state = 'open'")),
     Index("disputes_of_order_idx", "shop_id", "order_id"),  # `holdfast trace`
     Index("disputes_by_state_idx", "shop_id", "state", "opened_at", "dispute_key"),  # the API's lists
+    Index("disputes_opened_at_idx", "opened_at"),
 )
 
 # Which holds a dispute froze. A hold is frozen while any open dispute has it.

@@ -96,6 +96,7 @@ withdrawals = Table(
         "seller_id",
         postgresql_where=text("state = 'checking' AND schedule_id IS NOT NULL"),
     ),
+    Index("withdrawals_requested_at_idx", "requested_at"),
 )
 
 # Limits on withdrawals without review: for a shop as a whole, for each of its sellers, or for one seller.
@@ -257,6 +258,7 @@ transfers = Table(
         "touched_at",
         postgresql_where=text("state IN ('ready', 'sending', 'unknown', 'submitted')"),
     ),
+    Index("transfers_unpaid_idx", "state", postgresql_where=text("state IN ('failed', 'returned')")),
 )
 
 # Payouts, refunds and credit returns that were resolved under dual control because the bank reported no

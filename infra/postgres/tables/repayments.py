@@ -77,6 +77,13 @@ refunds = Table(
     Index("refunds_by_state_idx", "shop_id", "state", "requested_at", "refund_key"),  # the API's lists
     # Refunds that are still to be paid, and those that have failed.
     Index("refunds_unsettled_idx", "shop_id", postgresql_where=text("state NOT IN ('settled', 'rejected')")),
+    Index("refunds_failed_idx", "touched_at", postgresql_where=text("state = 'failed'")),
+    Index("refunds_of_payment_idx", "payment_id"),
+    Index(
+        "refunds_owing_idx",
+        "shop_id",
+        postgresql_where=text("state NOT IN ('settled', 'rejected') AND coalesce(open_minor, 1) > 0"),
+    ),
 )
 
 refund_parts = Table(
@@ -92,6 +99,8 @@ refund_parts = Table(
     Column("reimbursed_minor", BigInteger, nullable=True),
     minor_units("cancelled_minor"),
     CheckConstraint("amount_minor BETWEEN 1 AND 1000000000000000", name="amount"),
+    Index("refund_parts_hold_id_idx", "hold_id"),
+    Index("refund_parts_seller_id_idx", "seller_id"),
 )
 
 # Credits returned to their payers, from an order or from suspense; one bank instruction each.
@@ -161,6 +170,7 @@ taken_parts = Table(
     ),
     Index(None, "payment_id"),  # the parts to restore to an order
     Index(None, "hold_id"),  # the parts of a hold, which are numbered
+    Index("taken_parts_taken_at_idx", "taken_at"),
 )
 
 claims = Table(
@@ -202,6 +212,10 @@ claims = Table(
     Index("claims_of_seller_idx", "shop_id", "seller_id"),
     Index("claims_of_hold_idx", "hold_id", postgresql_where=text("hold_id IS NOT NULL")),
     Index("claims_of_order_idx", "shop_id", "order_id", postgresql_where=text("order_id IS NOT NULL")),
+    Index("claims_made_at_idx", "shop_id", "made_at"),
+    Index(
+        "claims_returned_at_idx", "shop_id", "returned_at", postgresql_where=text("returned_at IS NOT NULL")
+    ),
 )
 
 # Sellers' debts after clawbacks; later releases pay them off first, so the balance is stored and locked.

@@ -124,6 +124,11 @@ bank_credits = Table(
         "received_at",
         postgresql_where=text("payment_id IS NULL AND taken_back_at IS NULL"),
     ),
+    Index(
+        "bank_credits_confirming_idx",
+        "end_to_end_id",
+        postgresql_where=text("booked_as IN ('transfer', 'transfer_return')"),
+    ),
 )
 
 bank_debits = Table(
@@ -207,6 +212,11 @@ bank_debits = Table(
     # withdrawal waits for.
     Index("bank_debits_recent_idx", "received_at", postgresql_where=text("payment_id IS NOT NULL")),
     Index("bank_debits_payment_id_idx", "payment_id", postgresql_where=text("payment_id IS NOT NULL")),
+    Index(
+        "bank_debits_confirming_idx",
+        "end_to_end_id",
+        postgresql_where=text("booked_as IN ('transfer', 'transfer_return')"),
+    ),
 )
 
 # Statements as closed and reported by banks; `account_key` is the normalised account number.
@@ -232,4 +242,8 @@ bank_statements = Table(
     moment("closed_at", nullable=True),
     # Statements that still wait for lines.
     Index("bank_statements_open_idx", "received_at", postgresql_where=text("closed_at IS NULL")),
+    Index("bank_statements_by_day_idx", "last_day"),
+    Index("bank_statements_of_account_idx", "bank_id", "account_key", "last_day"),
+    Index("bank_statements_received_at_idx", "received_at"),
+    Index("bank_statements_statement_id_idx", "statement_id"),
 )
