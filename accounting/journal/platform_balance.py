@@ -4,13 +4,19 @@ SQL for a shop's platform balance: the payable part of its fees and recovered mo
 To pay out the balance or charge a shortage to it, lock it first and then read it.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Final
 from uuid import UUID
 
 from sqlalchemy import Connection, func, select, text
 
-from accounting.facts import is_funded_sql, is_unfunded_sql, left_of_hold_sql, left_of_refund_sql
+from accounting.facts import (
+    is_funded_sql,
+    is_unfunded_sql,
+    left_of_hold_sql,
+    left_of_refund_sql,
+    owes_money_sql,
+)
 from accounting.journal.card_refunds import reimbursed_sql
 from accounting.journal.debts import over_netted_sql
 from infra.postgres.advisory_locks import lock_names
@@ -28,6 +34,10 @@ _PLATFORM_BALANCE: Final = f"""
                coalesce(-sum(net_minor) FILTER (WHERE account = 'provider_reserve'), 0) AS reserve,
                greatest(-sum(net_minor) FILTER (WHERE account = 'clearing'), 0) AS overdrawn,
                coalesce(-sum(net_minor) FILTER (WHERE account = 'incoming'), 0) AS incoming,
+               -- The sum of `taken_parts`, once a transaction has written both.
+               coalesce(sum(net_minor) FILTER (WHERE account = 'received' AND kind IN (
+                   'held_taken_back', 'refund_taken_back', 'held_restored', 'refund_restored',
+                   'part_released', 'part_fee_taken')), 0) AS posted_off,
                -- These are rare, and finding them is costly.
                bool_or(kind = 'shortage_refunded') AS has_netted,
                bool_or(kind = 'card_refund_reimbursed') AS has_reimbursed
@@ -50,7 +60,7 @@ _PLATFORM_BALANCE: Final = f"""
         SELECT coalesce(sum({left_of_refund_sql("r")}), 0) AS minor
         FROM refunds AS r JOIN payments AS p ON p.payment_id = r.payment_id
         WHERE (r.shop_id, r.currency) = (:shop, :currency) AND r.state NOT IN ('settled', 'rejected')
-          AND {is_unfunded_sql("p")}
+          AND {owes_money_sql("r")} AND {is_unfunded_sql("p")}
     ),
     off AS (
         SELECT coalesce(sum(t.amount_minor), 0) AS minor
@@ -63,11 +73,11 @@ _PLATFORM_BALANCE: Final = f"""
           AND returned_at IS NULL
     )
     SELECT fees, recovered, owed, reserve, overdrawn,
-           incoming - protected.minor - received.minor - going_back.minor - off.minor AS lost,
-           charged_back.minor AS charged_back,
+           incoming - protected.minor - received.minor - going_back.minor - {{off}} AS lost,
+           {{charged_back}} AS charged_back,
            CASE WHEN has_netted THEN {{over_netted}} ELSE 0 END AS over_netted,
            {{unbooked}} AS unbooked, CASE WHEN has_reimbursed THEN {{reimbursed}} ELSE 0 END AS reimbursed
-    FROM balances, protected, received, going_back, off, charged_back
+    FROM balances, protected, received, going_back
 """
 _OVER_NETTED: Final = f"""(
     SELECT coalesce(sum(greatest({over_netted_sql("p")}, 0)), 0)
@@ -109,22 +119,28 @@ _REIMBURSED: Final = f"""(
     WHERE p.provider IS NOT NULL
       AND (manual.settled_at > statement_timestamp() - interval '14 days' OR lines.is_reported)
 )"""
-_OF_ALL_ORDERS: Final = _PLATFORM_BALANCE.format(
-    holds="holds",
-    payment_of_hold="JOIN payments AS p ON p.payment_id = h.payment_id",
-    payments="payments",
-    over_netted=_OVER_NETTED,
-    unbooked=_UNBOOKED,
-    reimbursed=_REIMBURSED,
-)
+_PARTS: Final = {
+    "holds": "holds",
+    "payment_of_hold": "JOIN payments AS p ON p.payment_id = h.payment_id",
+    "payments": "payments",
+    "off": "(SELECT minor FROM off)",
+    "charged_back": "(SELECT minor FROM charged_back)",
+    "over_netted": _OVER_NETTED,
+    "unbooked": "0",
+    "reimbursed": "0",
+}
 _BY_PAYMENT: Final = {"payment_id": "CAST(:payments AS uuid[])"}
-_OF_SOME_ORDERS: Final = _PLATFORM_BALANCE.format(
-    holds=f"({lookup_sql('holds', '*', _BY_PAYMENT)})",
-    payment_of_hold=f", LATERAL (SELECT * FROM payments WHERE payment_id = h.payment_id {FENCE}) AS p",
-    payments=f"({lookup_sql('payments', '*', _BY_PAYMENT)})",
-    over_netted=_OVER_NETTED,
-    unbooked="0",
-    reimbursed="0",
+_LOOKUPS: Final = {
+    "holds": f"({lookup_sql('holds', '*', _BY_PAYMENT)})",
+    "payment_of_hold": f", LATERAL (SELECT * FROM payments WHERE payment_id = h.payment_id {FENCE}) AS p",
+    "payments": f"({lookup_sql('payments', '*', _BY_PAYMENT)})",
+}
+_OF_ALL_ORDERS: Final = _PLATFORM_BALANCE.format_map(
+    _PARTS | {"unbooked": _UNBOOKED, "reimbursed": _REIMBURSED}
+)
+_OF_SOME_ORDERS: Final = _PLATFORM_BALANCE.format_map(_PARTS | _LOOKUPS)
+_OF_DEFICIT: Final = _PLATFORM_BALANCE.format_map(
+    _PARTS | {"off": "posted_off", "charged_back": "0", "over_netted": "0"}
 )
 
 
@@ -144,6 +160,15 @@ def find_platform_balance(
     """
     statement = _OF_ALL_ORDERS if among is None else _OF_SOME_ORDERS
     values = {"shop": shop_id, "currency": currency, "payments": uuid_array(among or ())}
+    return _read_balance(connection, statement, values)
+
+
+def find_deficit(connection: Connection, shop_id: ShopId, currency: str) -> int:
+    """Return a shop's `PlatformBalance.deficit_minor`, without reading past chargebacks and settlements."""
+    return _read_balance(connection, _OF_DEFICIT, {"shop": shop_id, "currency": currency}).deficit_minor
+
+
+def _read_balance(connection: Connection, statement: str, values: Mapping[str, object]) -> PlatformBalance:
     row = connection.execute(text(statement), values).one()
     return PlatformBalance(
         fees_minor=int(row.fees),

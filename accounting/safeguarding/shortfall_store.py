@@ -9,7 +9,7 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
-from accounting.journal.platform_balance import find_platform_balance
+from accounting.journal.platform_balance import find_deficit
 from accounting.reconciliation.suspense import IS_OPEN_DEBIT
 
 _BUFFERS: Final = f"""
@@ -63,7 +63,7 @@ def find_shortfalls(connection: Connection) -> dict[str, int]:
         # An exact platform balance reads the shop's open holds, which a sufficient buffer saves.
         if row.most_lacking <= row.buffer:
             continue
-        balances = (find_platform_balance(connection, shop_id, row.currency) for shop_id in row.shops or ())
-        if (minor := sum(balance.deficit_minor for balance in balances) - int(row.buffer)) > 0:
+        deficits = (find_deficit(connection, shop_id, row.currency) for shop_id in row.shops or ())
+        if (minor := sum(deficits) - int(row.buffer)) > 0:
             shortfalls[row.currency] = minor
     return shortfalls

@@ -86,3 +86,18 @@ def test_a_release_without_a_credit_is_missing_as_far_as_it_exceeds_the_opening_
     assert to_pay_in(shop) == 7_000
     harness.send_bank_events(bank_credited(credit_data(order, account="CHF")))
     assert to_pay_in(shop) == 0
+
+
+def test_a_partial_chargeback_that_came_off_a_hold_is_not_missing(harness):
+    shop = a_shop(harness, "SEK")
+    sale, held = shop.order(20_000), shop.order(10_000)
+    shop.settle(line("payment", sale), line("payment", held))
+    shop.release(sale)
+    withdraw(shop, 18_000)
+    shop.settle(line("chargeback", sale, -20_000), line("chargeback", held, -3_000))
+    assert to_pay_in(shop) == -shop.surplus() == 18_000
+    shop.settle(line("chargeback_reversal", held, 1_000))
+    assert to_pay_in(shop) == -shop.surplus() == 18_000
+    shop.release(held)
+    shop.settle(line("chargeback_reversal", held, 2_000))
+    assert to_pay_in(shop) == -shop.surplus() == 8_000
