@@ -349,8 +349,9 @@ GAUGES = (
         (),
         """
         SELECT coalesce(greatest(0, extract(epoch FROM clock_timestamp() - coalesce(
-            (SELECT max(acted_at) FROM operator_actions
-             WHERE action = 'audited_in_full' AND details -> 'ok' = 'true'),
+            (SELECT acted_at FROM operator_actions
+             WHERE action = 'audited_in_full' AND coalesce(details -> 'ok' = 'true', false)
+             ORDER BY acted_at DESC LIMIT 1),
             (SELECT created_at FROM deployment)))), 0)
         """,
     ),
