@@ -13,6 +13,7 @@ from contextlib import contextmanager
 import pika
 import structlog
 from api_lists import measure_lists
+from audit_cost import describe_audit_cost, measure_audit_cost
 from baselines import MODULES, ORM_BASELINE, running_baseline
 from comparison import compare, resolve_commit
 from console_pages import measure_pages
@@ -34,6 +35,8 @@ from infra.rabbitmq.pika_internals import server_properties
 _OF_ONE_INSTALLATION = ("idle", "latency", "withdrawals", "lifecycle", "http")
 _USUAL = (*_OF_ONE_INSTALLATION, "orm", "statement")
 _FULL = (*_USUAL, "suspense", "scaling", "frameworks", "console", "lists", "storage", "webhooks", "payday")
+# Too long even for the full run.
+_PARTS = (*_FULL, "age")
 _FEWEST_ORDERS = 1_000
 _BEGAN = time.monotonic()
 _SAVED = KEPT_LOGS / "results.md"
@@ -42,13 +45,13 @@ _SAVED = KEPT_LOGS / "results.md"
 def _parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python bench", description=__doc__)
     add = parser.add_argument
-    add("--only", nargs="+", choices=_FULL, metavar="PART", help=f"measure only these of: {', '.join(_FULL)}")
-    add("--also", nargs="+", choices=_FULL, metavar="PART", default=[], help="add parts of the full run")
-    add("--full", action="store_true", help="add every other part, with Celery and DBOS")
+    add("--only", nargs="+", choices=_PARTS, metavar="PART", help=f"only these of: {', '.join(_PARTS)}")
+    add("--also", nargs="+", choices=_PARTS, metavar="PART", default=[], help="add these parts")
+    add("--full", action="store_true", help="add every part but age, with Celery and DBOS")
     add("--against", metavar="COMMIT", help="compare with this commit; other parts run only if named")
     add("--seconds", type=float, default=30, help="length of a lifecycle measurement (%(default)s)")
     add("--entries", type=int, default=20_000, help="entries of the statement (%(default)s)")
-    add("--large", type=int, default=100_000, help="size of scaling, suspense and webhooks (%(default)s)")
+    add("--large", type=int, default=100_000, help="size of scaling, suspense, webhooks, age (%(default)s)")
     add("--orders", type=int, default=1_000_000, help="orders behind pages and lists (%(default)s)")
     add("--payouts", type=int, default=10_000, help="scheduled payouts on the payday (%(default)s)")
     add("--write-docs", action="store_true", help="write the results to docs/performance.md and README.md")
@@ -184,6 +187,18 @@ def _measure_others(options: argparse.Namespace, results: Results) -> None:
             results.listed_orders, results.lists = options.orders, measure_lists(orders=options.orders)
 
 
+def _measure_age(large: int, results: Results) -> None:
+    # It imports the simulation, which no other part needs.
+    from age import measure_ages, require_no_ageing  # noqa: PLC0415
+
+    with _part("an aged installation", results):
+        ages = measure_ages(orders=2 * large, say=_progress)
+        results.ages = [one.figures() for one in ages]
+        require_no_ageing(ages)
+    with _part(f"the audit and retention of {large // 10:,} and {large:,} orders", results):
+        results.audit_cost = describe_audit_cost(measure_audit_cost(sizes=(large // 10, large)))
+
+
 def main() -> int:
     options = _parse()
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.WARNING))
@@ -191,6 +206,8 @@ def main() -> int:
     try:
         _measure_orders(options, results)
         _measure_others(options, results)
+        if "age" in options.parts:
+            _measure_age(options.large, results)
     finally:
         print(f"\n{render(results)}")
     if options.write_docs and headline(results):

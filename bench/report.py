@@ -51,6 +51,8 @@ class Results:
     idle: Idle | None = None
     storage: Storage | None = None
     webhooks: WebhookBacklog | None = None
+    ages: list[dict[str, float]] = field(default_factory=list)
+    audit_cost: list[str] = field(default_factory=list)
     warnings: Counter[str] = field(default_factory=Counter)
     failed: list[str] = field(default_factory=list)
 
@@ -115,6 +117,8 @@ def render(results: Results) -> str:
             map(_page_row, results.lists),
         ),
         _storage_table(results.storage) if results.storage else "",
+        _age_table(*results.ages) if results.ages else "",
+        "\n".join(["### The audit and retention", "", *results.audit_cost]) if results.audit_cost else "",
     ]
     return "\n\n".join(filter(None, sections))
 
@@ -203,6 +207,14 @@ def _comparison_table(one: Comparison) -> str:
         for name, ours in one.ours.items()
     )
     return _table(f"Against commit `{one.commit}`", ("what", "then", "now", "now ÷ then"), rows)
+
+
+def _age_table(young: dict[str, float], old: dict[str, float]) -> str:
+    rows = (
+        (name, f"{young[name]:,.0f}", f"{figure:,.0f}", _ratio(figure / young[name]) if young[name] else "")
+        for name, figure in old.items()
+    )
+    return _table("An aged installation", ("what", "a tenth", "three years", "ratio"), rows)
 
 
 def _storage_table(one: Storage) -> str:

@@ -1,0 +1,1 @@
+"""Years of finished history, and what it costs; for the tests and for `bench/`."""
