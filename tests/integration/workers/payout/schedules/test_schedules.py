@@ -383,6 +383,8 @@ def test_a_replayed_request_lets_no_earlier_one_overtake_a_failed_refund(
         harness.execute("DELETE FROM pending_events WHERE has_failed")
         harness.fire_timers()
         harness.fire_timers()
+        review_undecided(harness.engine, UnreliableBank())
+        harness.fire_timers()
         assert money(harness, platform, seller) == ((0, 10_000) if run_is_first else (6_000, 4_000))
     finally:
         harness.execute("DELETE FROM pending_events")
