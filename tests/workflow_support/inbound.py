@@ -1,7 +1,5 @@
 """Consume what banks publish to Holdfast, in Holdfast's place."""
 
-import time
-from collections.abc import Callable
 from typing import Any
 
 import pika
@@ -27,10 +25,3 @@ class Inbound:
 
     def close(self) -> None:
         self.connection.close()
-
-
-def wait_for(condition: Callable[[], bool], timeout_s: float = 15.0) -> None:
-    deadline = time.monotonic() + timeout_s
-    while not condition():
-        assert time.monotonic() < deadline, "did not happen in time"
-        time.sleep(0.02)

@@ -15,7 +15,8 @@ from holdfast.sandbox.ports import choose_ports
 from infra.crypto.signatures import Scheme, VerifyingKey, parse_ed25519_public, verify
 from infra.postgres.roles import grant_roles, role_name
 from schemas.envelope import parse_message
-from tests.workflow_support.inbound import Inbound, wait_for
+from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.inbound import Inbound
 from tests.workflow_support.iso_connector import PROFILE
 from tests.workflow_support.schemas import schema_variable
 
@@ -56,9 +57,7 @@ def take(inbound: Inbound, public_key: str) -> object:
 
 
 def take_batch(inbound: Inbound, public_key: str) -> list[object]:
-    found: list[tuple[object, object, bytes]] = []
-    wait_for(lambda: bool((got := inbound.take()) and not found.append(got)), START_SECONDS)
-    [(_, properties, body)] = found
+    _, properties, body = wait_until(inbound.take, patience=START_SECONDS)
     verify(
         body=body,
         headers=properties.headers,  # type: ignore[attr-defined]  # pika's own
