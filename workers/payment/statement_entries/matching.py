@@ -7,7 +7,7 @@ from uuid import UUID
 
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from accounting.journal.unit_of_work import UnitOfWork
-from infra.rabbitmq.topology import ESCROW_RELEASE, PAYMENT_MATCH
+from infra.rabbitmq.topology import ESCROW_RELEASE, PAYMENT_INTAKE, PAYMENT_MATCH
 from ledger.accounts import HOUSE, NO_SELLER, AccountKind
 from ledger.event_ids import EventKind
 from ledger.ids import ShopId, derive_id
@@ -15,6 +15,9 @@ from ledger.postings import Posting, PostingKind
 from schemas.outgoing import OrderFunded, OrderPaymentDiffers, OrderUnfunded
 from workers.escrow.holds.resume import wake
 from workers.messages import MatchCredits, SettleClawbacks
+from workers.ordering.decisions import Prerequisite, payment_subject
+from workers.ordering.handlers import CommandDeferrer
+from workers.ordering.store import leave_out_deferred
 from workers.payment.statement_entries import overpayment_store, part_store, store
 from workers.payment.statement_entries.decisions import (
     Credited,
@@ -356,6 +359,7 @@ def accept_differences(work: UnitOfWork, credit_ids: Sequence[UUID]) -> None:
 
     Call it in a unit of work of its own, because the platform balance must be committed before it is checked.
     """
+    deferrer = CommandDeferrer(work, (), awaits=[PAYMENT_INTAKE])
     references, _ = store.find_references(work.connection, credit_ids)
     credits_ = store.lock_open_credits(work.connection, references)
     payments = store.lock_unfunded_payments(work.connection, references) if credits_ else []
@@ -373,9 +377,31 @@ def accept_differences(work: UnitOfWork, credit_ids: Sequence[UUID]) -> None:
         refunds,
     )
     matches = _drop_unacceptable_shortages(work, matches, refunds)
+    waiting = _defer_behind_orders(work, deferrer, matches, refunds)
+    matches = [match for match in matches if match.payment.reference not in waiting]
+    credits_ = [credit for credit in credits_ if credit.reference not in waiting]
     overpayment_store.mark_combined(work.connection, matches)
     accepted = confirm_matches(work, matches)
     emit_amount_mismatches(work, [c.credit_id for c in credits_ if c.credit_id not in accepted])
+
+
+def _defer_behind_orders(
+    work: UnitOfWork, deferrer: CommandDeferrer, matches: Sequence[Match], refunds: Mapping[UUID, int]
+) -> set[str]:
+    """Defer a rule while an earlier order, which a credit may pay, is still queued; return the references."""
+    by_rule = {
+        match.credit.credit_id: match
+        for match in matches
+        if not 0 < match.short_minor <= refunds.get(match.payment.payment_id, 0)
+    }
+    new = leave_out_deferred(work.connection, MatchCredits.NAME, [*by_rule])
+    prerequisites = {
+        credit_id: Prerequisite(received_at, payment_subject(payment.shop_id, payment.order_id))
+        for credit_id, received_at in overpayment_store.find_arrivals(work.connection, new).items()
+        for payment in [by_rule[credit_id].payment]
+    }
+    ready = prerequisites.keys() - deferrer.defer(prerequisites, queue=PAYMENT_MATCH, command=MatchCredits)
+    return {match.payment.reference for credit_id, match in by_rule.items() if credit_id not in ready}
 
 
 def _match_sums(

@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Collection, Sequence
+from datetime import datetime
 from typing import Final
 from uuid import UUID
 
@@ -24,7 +25,9 @@ from infra.postgres.tables import bank_credits
 from workers.payment.statement_entries.decisions import Match
 from workers.payment.statement_entries.store import unsent_refunds_sql
 
-_GIVEN: Final = lookup_sql("bank_credits", "bank_reference", {"credit_id": "CAST(:ids AS uuid[])"})
+_GIVEN: Final = lookup_sql(
+    "bank_credits", "credit_id, bank_reference, received_at", {"credit_id": "CAST(:ids AS uuid[])"}
+)
 # These are about the unpaid payment `p`.
 _CREDITS: Final = f"""
     {credits_like_sql("p")} AS c
@@ -85,6 +88,11 @@ def find_paid_in_full(connection: Connection, credit_ids: Collection[UUID]) -> d
 def find_ambiguous(connection: Connection, payment_ids: Collection[UUID]) -> set[UUID]:
     """Return those of these unfunded payments whose credits may be meant for another order."""
     return set(connection.scalars(text(_AMBIGUOUS), {"ids": uuid_array(payment_ids)}) if payment_ids else ())
+
+
+def find_arrivals(connection: Connection, credit_ids: Collection[UUID]) -> dict[UUID, datetime]:
+    rows = connection.execute(text(_GIVEN), {"ids": uuid_array(credit_ids)})
+    return {row.credit_id: row.received_at for row in rows}
 
 
 def mark_combined(connection: Connection, matches: Sequence[Match]) -> None:

@@ -13,7 +13,7 @@ from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATOR
 from banks.iso20022.formats.amounts import decimal_text
 from banks.iso20022.transport.kept_files import write_durably
 from banks.keys import make_signing_key
-from infra.rabbitmq.topology import PAYMENT_BANK
+from infra.rabbitmq.topology import PAYMENT_BANK, PAYMENT_INTAKE
 from ledger.ids import derive_id
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
 from tests.integration.banks.iso20022.connector_process import START_SECONDS, environment, take_batch
@@ -374,6 +374,20 @@ def test_a_payment_under_an_abandoned_orders_reference_is_left_to_operators(shop
     for history, orders in found.items():
         assert [*map(shop.state, orders)] == ["funded" if history[-1] == 1 else "unpaid", "unpaid"], history
     assert (shop.returned, shop.to_do) == ([], len(found))
+
+
+def test_a_rule_waits_for_the_orders_that_are_queued(shop):
+    old, overpaid = shop.order(5_000), shop.order()
+    with shop.harness.backlog(PAYMENT_INTAKE):
+        shop.credit(old, 8_000)
+        shop.credit(overpaid, 10_500)
+        shop.wait()
+        assert (
+            shop.harness.value("SELECT count(*) FROM deferred_commands WHERE command = 'match_credits'") == 2
+        )
+        shop.order(8_000, buyer_id=old["buyer_id"])
+    assert (shop.state(old), shop.state(overpaid)) == ("unpaid", "funded")
+    assert [len(shop.events("order.payment_differs", one)) for one in (old, overpaid)] == [1, 0]
 
 
 def test_an_abandoned_order_is_not_funded_when_the_real_one_ends(shop):
