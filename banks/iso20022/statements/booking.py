@@ -40,6 +40,7 @@ from banks.iso20022.statements.overlaps import Overlaps, Tally, with_nearby_days
 from banks.iso20022.statements.surveys import Survey, balance_warning, read_statements, survey
 from banks.iso20022.transport.kept_files import write_durably
 from infra.crypto.encryption import DecryptionFailed, Vault
+from infra.postgres.deployment import Gate
 from ledger.references import comparable
 
 log = structlog.get_logger(__name__)
@@ -91,7 +92,7 @@ class StatementBook:
         size = path.stat().st_size
         is_of_0_2 = self._files_of_0_2.get(file) == size
         is_of_0_3 = is_of_0_2 or self._files_of_0_3.get(file) == size
-        current = self._rules
+        current = replace(self._rules, adds_quoted=Gate.RELEASE_0_6.is_open(connection))
         if is_of_0_3 or self._files_of_0_4.get(file) == size:
             current = replace(current, references=self._exact_references)
         rules = replace(current, as_release_0_2=is_of_0_2, as_release_0_3=is_of_0_3)

@@ -88,6 +88,8 @@ class Rules:
     as_release_0_2: bool = False
     # Likewise for a file of release 0.3.1 or earlier, which neither counted entries nor searched their text.
     as_release_0_3: bool = False
+    # False while a connector of release 0.5 may run, which would take the longer text for another entry's.
+    adds_quoted: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -346,7 +348,7 @@ class _Explanation:
         reference = self.rules.references.find(source, detail)
         if detail.is_several and (detail.text or self.rules.references.is_reference(reference)):
             reference = ""
-        if entry.is_credit and not (reference or detail.is_several):
+        if self.rules.adds_quoted and entry.is_credit and not (reference or detail.is_several):
             text = self.rules.references.with_quoted(text, source, detail)
         reason = reason_code(detail.return_reason) or entry.code or entry.own_code or "debited"
         return Line(

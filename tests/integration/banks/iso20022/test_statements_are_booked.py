@@ -13,6 +13,7 @@ from banks.iso20022.payments import store
 from banks.iso20022.statements.feed import JournalFeed
 from infra.crypto.encryption import Vault
 from tests.integration.banks.iso20022.release_0_2 import FILES, NTRY_REF
+from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.iso_files import BUYERS, OURS
 from tests.workflow_support.statement_files import (
     OTHER_BUYER,
@@ -54,6 +55,15 @@ def test_a_credit_with_two_references_shows_both_and_is_booked_once(bank, text):
         bank.send(statement("0", "25", booked, id_=f"S-{len(bank.emitted())}"))
     [line] = bank.emitted()
     assert (line["bank_reference"], line["text"]) == ("", f"{text} | also quoted: {B}, {C}")
+
+
+def test_such_a_credit_keeps_its_text_while_the_upgrade_can_be_rolled_back(bank):
+    both = "".join(tag("RmtInf/Strd/CdtrRefInf/Ref", one) for one in (B, C))
+    booked = entry("25.00", tx("25.00", "two orders", more=both), more=NTRY_REF)
+    with unfinalized(bank.engine, "0115"):
+        bank.send(statement("0", "25", booked))
+    bank.send(statement("0", "25", booked, id_="again"))
+    assert [line["text"] for line in bank.emitted()] == ["two orders"]
 
 
 def test_notifications_with_one_entry_reference_are_told_apart_by_content(bank):
