@@ -1,17 +1,64 @@
-"""One marketplace on a whole installation."""
+"""One marketplace on a whole installation, and that installation with ten times the history."""
 
 import pytest
 
 from schemas.inbound import INBOUND
+from tests.ageing.reads import measure_two_ages
 from tests.marketplace.coverage import EXCLUDED_EVENTS, FIXED_ORDERS, FIXED_SEED
-from tests.marketplace.simulation import Options, describe_failures, simulate
+from tests.marketplace.simulation import Options, describe_failures, finished_run
 
-
+OPTIONS = Options(FIXED_SEED, FIXED_ORDERS)
 # A broken promise is found by waiting for it in vain, once in the trading and once in the closing.
-@pytest.mark.timeout(1200)
-def test_a_rough_marketplace_keeps_all_five_promises():
-    options = Options(FIXED_SEED, FIXED_ORDERS)
-    world = simulate(options, print)
+pytestmark = pytest.mark.timeout(1200)
+
+
+@pytest.fixture(scope="module")
+def world():
+    with finished_run(OPTIONS, print) as finished:
+        yield finished
+
+
+def test_a_rough_marketplace_keeps_all_five_promises(world):
     if world.failures:
-        pytest.fail("\n".join(describe_failures(world, options)), pytrace=False)
+        pytest.fail("\n".join(describe_failures(world, OPTIONS)), pytrace=False)
     assert world.sent == INBOUND.keys() - EXCLUDED_EVENTS.keys(), "send it in a story, or exclude it"
+
+
+@pytest.fixture(scope="module")
+def work(world):
+    assert not world.failures, "only a finished run can be aged"
+    return measure_two_ages(world.holdfast)
+
+
+def assert_grows_at_most(pairs, *, times, plus):
+    """`plus` allows for plans that differ between the sizes. The larger one has 2,500 orders."""
+    assert any(young.rows for young, _ in pairs.values())
+    above = [
+        f"{name}: {young.rows.total()}, then {old.rows.total()}: {(old.rows - young.rows).most_common(3)}"
+        for name, (young, old) in pairs.items()
+        if old.rows.total() > times * young.rows.total() + plus
+    ]
+    assert not above, "\n".join(above)
+
+
+def test_finished_history_adds_no_periodic_work(work):
+    assert_grows_at_most(work["periodic"], times=2, plus=100)
+
+
+def test_finished_history_adds_no_work_to_a_page_or_report(work):
+    # A page that finds more may read more: the first 50 of a finished state, or a seller's latest records.
+    same = {
+        name: (young, old)
+        for name, (young, old) in work["pages"].items()
+        if old.shown <= young.shown
+        and not (old.shown and "state=" in name)
+        # The payable platform balance adds up the shop's clawbacks.
+        and not name.startswith("/shop?")
+    }
+    assert {"/orders?", "/orders?state=refunding", "/withdrawals?"} <= same.keys()
+    assert_grows_at_most(same, times=2, plus=500)
+    assert_grows_at_most(work["pages"], times=12, plus=2_500)
+
+
+def test_a_full_check_is_linear(work):
+    assert_grows_at_most(work["full_checks"], times=20, plus=10_000)

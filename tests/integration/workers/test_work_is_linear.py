@@ -2,6 +2,7 @@
 The rows that PostgreSQL reads for a batch are proportional to the batch, whatever else is in the tables.
 
 The statistics are as misleading as they get: taken on small tables, with nothing in suspense.
+Finished history needs a simulated marketplace, so `tests/marketplace/test_fixed_seed.py` covers it.
 """
 
 from collections import Counter
