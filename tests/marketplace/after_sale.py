@@ -44,10 +44,12 @@ async def has_a_refund_bounce(order):
 @AFTER_SALE.add(1, method="card")
 async def has_a_card_refund_fail(order):
     item, amount = _complaint(order)
-    await take_back(order, item, amount)
+    is_declared = await take_back(order, item, amount)
     await days(order.rng.uniform(1, 3))
     order.shop.provider.report("refund_reversal", amount, order)
+    item.deducted_for_now = 0 if is_declared else -amount
     await days(order.rng.uniform(0, 2))
+    item.deducted_for_now = 0
     order.shop.provider.refund(order, amount)
 
 
@@ -75,7 +77,9 @@ async def is_refunded_in_the_dashboard(order):
     await days(order.rng.uniform(0, 2 * order.protection_days))
     item, amount = _complaint(order)
     _refund(order, item, amount)
+    item.unnamed = amount
     await days(order.rng.uniform(0, 2))
+    item.unnamed = 0
     if not await _request_refund(order, item, amount):
         await _assign_loss(order, item, amount)
 
@@ -190,8 +194,10 @@ async def charge_back(order, item, amount, *, is_upheld):
     """Play a card dispute as the cards guide says; return the ids of its dispute and its loss."""
     dispute = await open_dispute(order, item)
     order.shop.provider.charge_back(order, amount)
+    item.deducted_for_now = amount
     loss = None if dispute else await _assign_loss(order, item, amount)
     await days(order.rng.uniform(0, 4))
+    item.deducted_for_now = 0
     if is_upheld:
         item.kept -= amount
     else:
@@ -207,6 +213,7 @@ async def recall(order):
     credit, bank = order.credit, order.shop.world.bank
     bank.debit(order.buyer, credit.amount, credit.text, "recall", credit, reversal=True, return_reason="FOCR")
     order.changes += 2
+    order.is_recalled = True
     await order.shop.event("order.unfunded", order_id=order.id)
 
 

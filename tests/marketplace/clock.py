@@ -3,17 +3,22 @@
 import asyncio
 import inspect
 import time
+from weakref import WeakKeyDictionary
 
 from tests.marketplace.promises import Broken, Promise
 
 DAY_SECONDS = 3
 # Only a failing run waits this long.
 patience_seconds = 150.0
+# For the task of a buyer's story: the event that is cleared during a quiet moment.
+may_act = WeakKeyDictionary()
 
 
 async def days(count):
     """Let time pass in a story. Nothing may depend on what Holdfast has done meanwhile."""
     await asyncio.sleep(count * DAY_SECONDS)
+    if event := may_act.get(asyncio.current_task()):
+        await event.wait()
 
 
 async def until(condition, what, promise=Promise.EVERYONE):

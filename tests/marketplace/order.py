@@ -21,13 +21,20 @@ class Item:
 
     def __post_init__(self):
         self.kept = self.price
+        self.deducted_for_now = 0
+        """The chargeback of an open dispute; negative while the provider has returned an assigned refund."""
+        self.unnamed = 0
+        """What the provider has refunded before the shop has said for which item."""
 
     @property
     def due(self):
         """The price of what the buyer kept, less commission."""
+        return self.less_commission(self.kept)
+
+    def less_commission(self, amount):
         bps = self.seller.shop.terms.fee_bps
         rate = Fraction(bps, 10_000) if self.fee is None else Fraction(self.fee, self.price)
-        return self.kept * (1 - rate)
+        return amount * (1 - rate)
 
     def part(self, amount):
         return [{"seller_id": self.seller.id, "amount": amount}]
@@ -49,6 +56,7 @@ class Order(Subject):
         self.protection_days = self.rng.choice((shop.terms.protection_days,) * 4 + (3, 5))
         self.credit = None
         """The one bank entry that pays the order, if a single one does."""
+        self.is_recalled = False
         self.discount = 0
         """What the buyer gained at the shop's cost."""
         self.possible_gain = 0
@@ -101,6 +109,7 @@ class Order(Subject):
         if self.is_card:
             self.shop.provider.charge(self, self.amount)
         else:
+            self.is_recalled = False
             credit = self.credit = self.transfer(self.amount)
             self.fundings.append(lambda: credit.reported_at)
 

@@ -231,5 +231,42 @@ async def wins_a_chargeback_after_the_release(shop):
     await order.ends()
 
 
+async def _disputed_cart(shop, disputed_price, other_price):
+    """Return a card order whose first item is disputed and whose second is released, and the dispute."""
+    items = [Item(await _new_seller(shop), price) for price in (disputed_price, other_price)]
+    order = Order(shop, f"{shop.id}-o", items, is_card=True)
+    await order.report()
+    dispute = await after_sale.open_dispute(order, items[0])
+    order.pay()
+    await shop.event("hold.released", order_id=order.id)
+    return order, dispute
+
+
+@in_own_shop(deposit=100_00)
+async def loses_a_dispute_about_a_refunded_item(shop):
+    order, dispute = await _disputed_cart(shop, 60_00, 40_00)
+    item = order.items[0]
+    shop.provider.charge_back(order, 60_00)
+    item.deducted_for_now = 60_00
+    await shop.world.quiet.passed()
+    await after_sale.take_back(order, item, 30_00)
+    item.deducted_for_now, order.discount = 30_00, 30_00
+    await shop.world.quiet.passed()
+    await after_sale.resolve(order, dispute, item.part(60_00))
+    item.kept = item.deducted_for_now = 0
+    await shop.world.quiet.passed()
+    await order.ends()
+
+
+@in_own_shop(deposit=160_00)
+async def has_a_chargeback_beside_held_money(shop):
+    """The amounts are large, so that no sale that is funded during the check can hide the held one."""
+    order, dispute = await _disputed_cart(shop, 4000_00, 6000_00)
+    await after_sale.charge_back(order, order.items[1], 6000_00, is_upheld=True)
+    await shop.world.quiet.passed()
+    await after_sale.resolve(order, dispute, [])
+    await order.ends()
+
+
 # These would delay every shop, so they run after the trading, one at a time.
 DISRUPTIONS = (loses_the_dispute_queue, loses_the_database_over_a_deadline)

@@ -8,10 +8,11 @@ import httpx
 
 from tests.marketplace import alerts, closing
 from tests.marketplace.bank import Bank
-from tests.marketplace.clock import days
+from tests.marketplace.clock import days, may_act
 from tests.marketplace.operators import Operators
 from tests.marketplace.order import Item, Order
 from tests.marketplace.promises import Broken, Subject
+from tests.marketplace.quiet import QuietMoments
 from tests.marketplace.runbook import Runbook
 from tests.marketplace.seller import Seller
 from tests.marketplace.shop import Shop
@@ -37,6 +38,7 @@ class World:
         self.company = self.bank.open_account("Escrow Ltd", Subject("the client account", None, None), None)
         self.operators = Operators(self)
         self.runbook = Runbook(self)
+        self.quiet = QuietMoments(self, say)
         self._stories, self._background = set(), set()
         self._room = asyncio.Semaphore(_ORDERS_AT_ONCE)
 
@@ -97,6 +99,7 @@ class World:
         self.start(self.runbook.work())
         shops = await asyncio.gather(*map(self._open_shop, plan.shops))
         self._say(f"{len(shops)} shops are trading")
+        self.play(self.company.owner, self.quiet.work())
         await asyncio.gather(*map(self._trade, shops, plan.shops))
         self.is_trading = False
         await self._finish_stories()
@@ -151,8 +154,10 @@ class World:
         await incident.play(shop)
 
     async def _buy(self, order, plan):
+        may_act[asyncio.current_task()] = self.quiet.buyers_may_act
         await days(order.rng.uniform(0, 2))
         async with self._room:
+            await self.quiet.buyers_may_act.wait()
             order.note(f"story: {plan.method}, {plan.payment.name}, {plan.after_sale.name}")
             await plan.payment.play(order)
             await plan.after_sale.play(order)

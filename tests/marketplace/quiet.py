@@ -1,0 +1,145 @@
+"""
+Quiet moments: buyers pause, and everyone's money must come to what the facts so far give.
+
+Disputes and debts stay open meanwhile. Banks, providers and operators work on, so a wait for cover ends with
+the shop's deposit.
+"""
+
+import asyncio
+import itertools
+import time
+from collections import Counter
+from datetime import UTC, datetime
+
+from tests.marketplace.clock import DAY_SECONDS, until
+from tests.marketplace.promises import Promise, money
+
+# Whose money safeguarding counts in which components. Shops' balances would hide a gap in the total.
+_COMPONENTS = {
+    "held": ("held",),
+    "withdrawable": ("available",),
+    "buyers'": ("refundable", "suspense", "received"),
+}
+
+
+class QuietMoments:
+    def __init__(self, world, say):
+        self._world, self._say = world, say
+        self.count = 0
+        self.buyers_may_act = asyncio.Event()
+        self.buyers_may_act.set()
+        self._next = asyncio.Event()
+
+    async def passed(self):
+        """Keep a story as it is until a quiet moment has checked it."""
+        await self._next.wait()
+
+    async def work(self):
+        world = self._world
+        for gap_days in itertools.chain((5, 3, 3, 10), itertools.repeat(20)):
+            due = time.monotonic() + gap_days * DAY_SECONDS
+            await until(lambda due=due: time.monotonic() > due or not world.is_trading, "a quiet moment")
+            if not world.is_trading:
+                return
+            checked, self._next = self._next, asyncio.Event()
+            if not world.failures:
+                await self._check()
+            checked.set()
+
+    async def _check(self):
+        world, since = self._world, time.monotonic()
+        self.buyers_may_act.clear()
+        await asyncio.gather(*(world.play(shop, _check_sellers(shop)) for shop in world.shops.values()))
+        await world.play(world.company.owner, _check_safeguarding(world))
+        self.buyers_may_act.set()
+        self.count += 1
+        self._say(f"quiet moment {self.count} took {time.monotonic() - since:.0f} s")
+
+
+async def _check_sellers(shop):
+    errors = dict.fromkeys(shop.sellers.values())
+
+    async def are_right():
+        balances = {row["seller_id"]: row for row in (await shop.ask("balance.requested"))["balances"]}
+        for seller in list(errors):
+            errors[seller] = "; ".join(_errors_of(seller, balances.get(seller.id, Counter())))
+            if not errors[seller]:
+                del errors[seller]
+        return not errors
+
+    await until(are_right, lambda: f"at a quiet moment, {'; '.join(errors.values())}", Promise.SELLER)
+
+
+def _errors_of(seller, balance):
+    """Compare the events of a seller's orders, and then Holdfast's balance, with the facts."""
+    books, held, earned, roundings = seller.shop.books, 0, seller.extra, 0
+    for order, own in seller.items:
+        # The other sellers' parts show whether a deduction has been booked yet.
+        for item in order.items:
+            hold, due = {"order_id": order.id, "seller_id": item.seller.id}, _due_now(order, item)
+            for name, has, right in zip(
+                ("held", "earned"), (books.held(**hold), books.earned(**hold)), due, strict=True
+            ):
+                if abs(has - right) > order.roundings:
+                    yield f"{item.seller.id} has {money(has)} {name} of {order.id}, not {money(right)}"
+            if item is own:
+                held, earned, roundings = held + due[0], earned + due[1], roundings + order.roundings
+    withdrawn = books.balance(seller.id)
+    left = earned - withdrawn["in_payout"] - withdrawn["paid_out"]
+    for name, right in {"held": held, "available": max(0, left), "owed": max(0, -left)}.items():
+        if abs(balance[name] - right) > roundings:
+            yield f"{seller.id} has {money(balance[name])} {name}, not {money(right)}"
+
+
+def _due_now(order, item):
+    """Return what should be held of an item, and what its seller should have earned."""
+    if not order.events("order.held") or order.events("order.closed", expired=True):
+        return 0, 0
+    # All sellers share a refund until the shop names its item.
+    unnamed = sum(one.unnamed for one in order.items)
+    gross = item.kept - item.deducted_for_now + item.unnamed
+    if unnamed:
+        gross -= unnamed * gross / (sum(one.kept for one in order.items) + unnamed)
+    if not order.events("hold.released", seller_id=item.seller.id):
+        return gross, 0
+    return 0, 0 if order.is_recalled else item.less_commission(gross)
+
+
+async def _check_safeguarding(world):
+    """Releases and payouts go on, so each amount counts with its lowest value during the check."""
+    owed, gaps = _client_money(world), []
+
+    async def is_covered():
+        nonlocal owed
+        outcome = await world.holdfast.run("safeguarding", f"--day={datetime.now(UTC).date()}", login="first")
+        if not outcome.output:
+            gaps[:] = [outcome.error]
+            return False
+        owed &= _client_money(world)
+        gaps.clear()
+        for whose, names in _COMPONENTS.items():
+            counted = sum(outcome.output["by"][name] for name in names)
+            if counted < (least := sum(amount for (kind, _), amount in owed.items() if kind == whose)):
+                gaps.append(f"safeguarding counts {money(counted)} of {money(least)} {whose} money")
+        return not gaps
+
+    await until(is_covered, lambda: f"at a quiet moment, {'; '.join(gaps)}")
+
+
+def _client_money(world):
+    """Return the sellers' and buyers' money that has reached the client account, by kind and subject."""
+    owed = Counter()
+    for shop in world.shops.values():
+        for seller in shop.sellers.values():
+            owed["withdrawable", seller] = shop.books.balance(seller.id)["available"]
+        for order in shop.orders.values():
+            spent = 0
+            was_funded = order.events("order.funded") or order.events("order.held", funded=True)
+            if was_funded and not (
+                order.is_recalled or order.events("order.unfunded", reason="match_undone")
+            ):
+                owed["held", order] = sum(shop.books.held(order.id, item.seller.id) for item in order.items)
+                spent = sum(item.kept for item in order.items) - order.discount
+            if not order.is_card:
+                owed["buyers'", order] = -order.buyer.received - spent
+    return +owed
