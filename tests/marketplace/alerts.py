@@ -2,23 +2,18 @@
 
 import asyncio
 import time
-from datetime import UTC, datetime
 
 from tests.marketplace.clock import until
 
 _HEARTBEAT = "HoldfastHeartbeat"
 # The private broker serves no metrics, so the rules on RabbitMQ's own figures have nothing to read.
 _EXPECTED = {_HEARTBEAT, "HoldfastBrokerDown"}
-# A day that ended while a shop owed its deposit stays open until the next day's check.
-_AFTER_MIDNIGHT = {"HoldfastMoneyMissing", "HoldfastDayUnexplained"}
 _READ_AT = "timestamp(holdfast_snapshot_age_seconds) - holdfast_snapshot_age_seconds"
 
 
 async def expect_silence(world):
     """Gauges may take a minute to clear; rules on counters see all of the run that is in their window."""
     prometheus, ended_at, found = world.holdfast.prometheus, time.time(), {}
-    is_same_day = datetime.fromtimestamp(world.started_at, UTC).date() == datetime.now(UTC).date()
-    expected = _EXPECTED if is_same_day else _EXPECTED | _AFTER_MIDNIGHT
 
     async def is_current():
         return await asyncio.to_thread(prometheus.query, f"{_READ_AT} > {ended_at}")
@@ -26,7 +21,7 @@ async def expect_silence(world):
     async def is_silent():
         conditions = await asyncio.to_thread(prometheus.true_conditions)
         found.clear()
-        found.update({name: series for name, series in conditions.items() if name not in expected})
+        found.update({name: series for name, series in conditions.items() if name not in _EXPECTED})
         return _HEARTBEAT in conditions and not found
 
     await until(is_current, "Prometheus to have the exporter's reading of the closed books")

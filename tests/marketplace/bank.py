@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import math
 import time
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from decimal import Decimal
@@ -56,6 +57,7 @@ class Payment:
     amount: int
     account: Account
     submitted_at: float
+    """When its file was written to the bank's folder, under whatever name."""
 
 
 class Bank:
@@ -69,6 +71,9 @@ class Bank:
         self._numbers = itertools.count(1)
         self._statements = itertools.count(1)
         self._under_way = 0
+        self._outages = 0
+        self.past_day = None
+        """The day on which entries are booked, if it is not today."""
 
     def open_account(self, holder, owner, shop):
         number = f"50010517{next(self._numbers):010d}"
@@ -96,7 +101,7 @@ class Bank:
             text=[f"{text} / {entry.tag}"],
             servicer_reference=entry.tag,
             payer=account.iban,
-            day=datetime.now(UTC).date(),
+            day=self.past_day or datetime.now(UTC).date(),
             **details,
         )
         self._unreported.append((entry, written))
@@ -117,6 +122,19 @@ class Bank:
             if round_ % 5 == 0 and self._unreported:
                 self._close_statement()
             await asyncio.sleep(0.2)
+
+    @contextmanager
+    def refusing_uploads(self):
+        folder, hidden = self._folder / "out", self._folder / "out-of-service"
+        self._outages += 1
+        if self._outages == 1:
+            folder.rename(hidden)
+        try:
+            yield
+        finally:
+            self._outages -= 1
+            if not self._outages:
+                hidden.rename(folder)
 
     def deliver(self, name, content, entries=()):
         """Put a file into the connector's folder within a day, so that files overtake each other."""

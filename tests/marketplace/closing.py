@@ -169,14 +169,16 @@ def _account_file(shop, account):
 
 async def close_the_books(world):
     """Check that no work is left, that the client account is empty, and that Holdfast's own checks pass."""
+    await world.treasury.close()
     await until(lambda: world.bank.is_idle, "the bank's last statement")
     left = {}
 
     async def has_no_work():
         left.clear()
         left.update(await world.runbook.todo_list.kinds())
-        # A day that ended while a shop owed its deposit stays listed until the next day's check.
-        left.pop("/bank", None)
+        # The day that closed with a shortfall stays listed until the next real day closes.
+        if world.treasury.short_day and "difference to the bank" in left.get("/bank", ""):
+            del left["/bank"]
         return not left
 
     await until(has_no_work, lambda: f"an empty to-do list; it has {list(left.values())}")

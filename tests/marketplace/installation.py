@@ -50,20 +50,23 @@ ignore_separators = true
 [folders]
 settle_seconds = 0
 """
+# Every setting that differs from its default, with the reason.
 _SETTINGS = {
+    # The sandbox would otherwise run the simulated bank.
     "HOLDFAST_BANK": "iso20022",
+    # A day lasts seconds, and each period shrinks with it. `HOLDFAST_ENVIRONMENT=production` forbids that.
     "HOLDFAST_PROTECTION_DAY_SECONDS": DAY_SECONDS,
     "HOLDFAST_COOLING_OFF_SECONDS": 2 * DAY_SECONDS,
     "HOLDFAST_CLOSING_NOTICE_SECONDS": DAY_SECONDS,
     "HOLDFAST_DISPUTE_ALARM_SECONDS": 5 * DAY_SECONDS,
+    # Returns and standing rules must be noticed within such a day.
     "HOLDFAST_BANK_POLL_SECONDS": 1,
     "HOLDFAST_SWEEP_SECONDS": 2,
-    # It would follow a run that passes midnight while a shop owes its deposit.
-    "HOLDFAST_PAUSE_PAYOUTS_ON": "never",
     # A minute here is weeks of trading.
     "HOLDFAST_QUESTIONS_PER_MINUTE": 60_000,
     # Sellers enter thousands of passwords here.
     "HOLDFAST_ARGON2_MEMORY_KIB": 64,
+    # The logs of a failed run are searched by field.
     "HOLDFAST_LOG_FORMAT": "json",
 }
 

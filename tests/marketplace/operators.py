@@ -11,6 +11,8 @@ from tests.marketplace.clock import DAY_SECONDS, until
 from tests.marketplace.promises import Broken, Promise, Subject, money, require
 
 _WHY = "--why=simulation"
+# From the start of an upload until the bank's folder has its bytes.
+_UPLOAD_SECONDS = 0.25
 
 
 class Refused(Broken):
@@ -26,14 +28,14 @@ class Stop:
     subject: Subject
     covers: object
     since: float
-    may_be_at_bank: list = field(default_factory=list)
-    """The payments that the command named as too late to stop."""
+    caught: list = field(default_factory=list)
+    """The payments that the command claimed to have stopped; they must not have left before it either."""
     end: float = math.inf
 
     def check(self, payment):
-        is_stopped = self.covers(payment.account) and self.since < payment.submitted_at < self.end
+        since = -math.inf if payment.end_to_end_id in self.caught else self.since + _UPLOAD_SECONDS
         require(
-            not is_stopped or payment.end_to_end_id in self.may_be_at_bank,
+            not (self.covers(payment.account) and since < payment.submitted_at < self.end),
             Promise.OPERATOR,
             f"{money(payment.amount)} to {payment.account.holder} ({payment.end_to_end_id}) went to the bank"
             f" {(payment.submitted_at - self.since) / DAY_SECONDS:.2f} days after the {self.name}",
@@ -47,6 +49,8 @@ class Operators:
         self.decisions = Counter()
         self.stops = []
         self.repaid_from_suspense = set()
+        self.held_to_limit = set()
+        """The sellers whose withdrawals in review are rejected for their amount."""
         # What the shops would answer if operators asked them, by shop and dispute.
         self.abandoned_disputes = set()
         self.won_disputes = set()
@@ -101,7 +105,7 @@ class Operators:
 
     async def _stop(self, name, subject, covers, *arguments, run=None):
         output = await self.decide(subject, name, *arguments, run=run)
-        self.stops.append(Stop(name, subject, covers, time.time(), output["may_be_at_bank"]))
+        self.stops.append(Stop(name, subject, covers, time.time(), output["stopped"]))
         return self.stops[-1]
 
     @asynccontextmanager
@@ -125,7 +129,7 @@ class Operators:
 
     def pausing_payouts(self, shop):
         def covers(account):
-            # A credit in suspense belongs to no shop, so its return continues.
+            # An operator's return belongs to no shop, so it continues. That of a standing rule must wait.
             return account.shop is shop and account not in self.repaid_from_suspense
 
         commands = [("payouts", verb, f"--shop={shop.id}") for verb in ("pause", "resume")]
@@ -154,10 +158,8 @@ class Operators:
 
     def refuse(self, account, earlier=None):
         """Expect no payment to an account from now on, or from the beginning of an earlier stop."""
-        since, gone = (earlier.since, earlier.may_be_at_bank) if earlier else (time.time(), [])
-        self.stops.append(
-            Stop("refusal of the account", account.owner, lambda to: to is account, since, gone)
-        )
+        since = earlier.since if earlier else time.time()
+        self.stops.append(Stop("refusal of the account", account.owner, lambda to: to is account, since))
 
     async def remove_account(self, seller, destination):
         command = ("seller", "destination", "remove", seller.shop.id, seller.id, destination.id)

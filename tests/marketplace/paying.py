@@ -14,10 +14,7 @@ def is_confirmed(terms):
 
 def _without_rules(order, purpose):
     """Return why operators must handle a credit, or None if the shop's standing rules must."""
-    if not order.shop.terms.accept_overpayments:
-        return purpose
-    order.shop.world.operators.repaid_from_suspense.add(order.buyer)
-    return None
+    return None if order.shop.terms.accept_overpayments else purpose
 
 
 @PAYMENTS.add(800)

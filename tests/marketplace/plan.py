@@ -6,15 +6,20 @@ from dataclasses import dataclass, field, replace
 
 from tests.marketplace.after_sale import AFTER_SALE, keeps_everything
 from tests.marketplace.behaviours import Behaviour
-from tests.marketplace.paying import PAYMENTS, pays_exactly
+from tests.marketplace.paying import PAYMENTS, leaves_out_the_reference, pays_exactly
 from tests.marketplace.seller_stories import SELLER_STORIES, sells
 from tests.marketplace.shop_stories import INCIDENTS, OWN_SHOPS
 from tests.marketplace.terms import Terms, are_varied
 
-MIXES = ("rough", "ordinary")
+# The weights in which each mix differs from the stories' ordinary ones; the rough mix ignores weights.
+MIXES = {"rough": {}, "ordinary": {}, "unreferenced": {leaves_out_the_reference: 30}}
 BEHAVIOURS = (*PAYMENTS, *AFTER_SALE, *SELLER_STORIES, *INCIDENTS)
 _UNEVENTFUL = {pays_exactly, keeps_everything, sells}
 _ORDERS_PER_SHOP, _ORDERS_PER_SELLER, _FEWEST_SHOPS = 80, 8, 5
+
+
+def weight(behaviour, mix):
+    return MIXES[mix].get(behaviour.play, behaviour.ordinary)
 
 
 @dataclass(frozen=True)
@@ -50,7 +55,7 @@ class Plan:
 
     def __init__(self, seed, orders, mix="rough"):
         self._rng, self.is_rough = random.Random(f"{seed} plan"), mix == "rough"
-        self._prefixes = set()
+        self._mix, self._prefixes = mix, set()
         self.shops = self._draw_shops(max(_FEWEST_SHOPS, orders // _ORDERS_PER_SHOP))
         self._deal_terms(random.Random(f"{seed} rules"))
         self._draw_sellers(max(2 * len(self.shops), orders // _ORDERS_PER_SELLER))
@@ -102,7 +107,7 @@ class Plan:
         candidates = [one for one in behaviours if one in shop.behaviours and fits(one)]
         rough = [len(candidates) / 3 if one.play in _UNEVENTFUL else 1 for one in candidates]
         return self._rng.choices(
-            candidates, rough if self.is_rough else [one.ordinary for one in candidates]
+            candidates, rough if self.is_rough else [weight(one, self._mix) for one in candidates]
         )[0]
 
     def _draw_sellers(self, count):

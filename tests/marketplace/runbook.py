@@ -33,8 +33,9 @@ class Runbook:
         while True:
             # Neither the console nor a command works while the database is down.
             with suppress(httpx.HTTPError, Refused):
-                for kind in await self.todo_list.kinds():
+                for kind, title in (await self.todo_list.kinds()).items():
                     await self._open(kind)
+                    await self._open_own_money(kind, title)
             await asyncio.sleep(1)
 
     async def _open(self, kind):
@@ -51,6 +52,13 @@ class Runbook:
             for case in await self.todo_list.cases(kind):
                 if shop := self._world.shops.get(case.target.get("shop")):
                     self._take(self._steps[kind], tuple(case.target.values()), shop, case)
+
+    async def _open_own_money(self, kind, title):
+        if kind == "shortfall":
+            for case in await self.todo_list.cases(kind):
+                self._take(self._world.treasury.top_up, kind, case.amount)
+        elif kind == "/bank" and "difference to the bank" not in title:
+            self._take(self._world.treasury.resume_payouts, kind)
 
     def _take(self, step, key, *arguments):
         """Work on a case, unless that is under way. A refused step is repeated while it is listed."""
@@ -72,6 +80,9 @@ class Runbook:
         ]:
             seller = shop.sellers[event["seller_id"]]
             destination = seller.destinations[event.data.get("schedule_id", withdrawal)]
+            if seller in self._operators.held_to_limit:
+                await self._review(seller, "reject", withdrawal, "--amount-only")
+                return
             try:
                 await self._review(seller, "approve" if destination.is_own else "reject", withdrawal)
             except Refused as refusal:
@@ -81,8 +92,8 @@ class Runbook:
             if not destination.is_own:
                 self._operators.refuse(destination.account)
 
-    async def _review(self, seller, verb, withdrawal):
-        command = ("withdrawal", verb, seller.shop.id, withdrawal)
+    async def _review(self, seller, verb, *arguments):
+        command = ("withdrawal", verb, seller.shop.id, *arguments)
         await self._operators.decide(seller, "withdrawal in review", *command, run=self._operators.each)
 
     async def _retry_refund(self, shop, case):
@@ -160,6 +171,8 @@ def _step_for(entry):
         "closing deposit": ("shop deposit", shop),
         "repayment of a debt": ("suspense repay", shop, f"--seller={owner.id}"),
         "company's funding": ("book funding",),
+        "buffer": ("book funding",),
+        "shortfall": ("book funding",),
         "bank charge": ("book charge",),
         "payment of a cancelled order": ("suspense return",),
         "bounced return": ("suspense return",),

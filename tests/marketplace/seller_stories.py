@@ -1,5 +1,8 @@
 """What happens to sellers, while other stories' buyers go on buying from them and returning goods."""
 
+import time
+from contextlib import AsyncExitStack, nullcontext
+
 from tests.marketplace.behaviours import Behaviours
 from tests.marketplace.clock import days, until
 from tests.marketplace.operators import Refused
@@ -242,17 +245,21 @@ async def leaves_without_an_account(seller):
 
 
 async def race_the_payment_file(seller, stopping):
-    """Stop a payout that the connector already has. The file may win, so try a few times."""
+    """Stop a payout that the connector already has. Once the file has won, the bank delays the upload."""
     bank = seller.shop.world.bank
-    for _ in range(6):
-        withdrawal = await seller.sell_and_withdraw(at_most=15_00)
-        submitted = await _submitted(seller, withdrawal["withdrawal_id"])
-        async with stopping() as stop:
-            is_caught = bool(submitted - {*bank.payments, *stop.may_be_at_bank})
-            await days(2 if is_caught else 0)
-        if is_caught:
-            break
-    await seller.outcome(withdrawal)
+    for attempt in range(6):
+        async with AsyncExitStack() as stop:
+            with bank.refusing_uploads() if attempt else nullcontext():
+                withdrawal = await seller.sell_and_withdraw(at_most=15_00)
+                submitted = await _submitted(seller, withdrawal["withdrawal_id"])
+                await stop.enter_async_context(stopping())
+            await days(2)
+            lifted_at = time.time()
+        await seller.outcome(withdrawal)
+        # A payout that a debt cancelled shows nothing about the stop.
+        if any(bank.payments[id_].submitted_at > lifted_at for id_ in submitted & bank.payments.keys()):
+            return
+    require(False, Promise.OPERATOR, "none of six stops kept a payout from the bank", seller)
 
 
 async def _submitted(seller, withdrawal_id):

@@ -216,8 +216,9 @@ async def is_paid_after_an_order_has_expired(shop):
     shop.world.bank.credit(shop.account, 10_00, "Deposit", "first deposit")
     await shop.event("order.closed", order_id=order.id, expired=True)
     order.items[0].kept = 0
-    shop.world.operators.repaid_from_suspense.add(order.buyer)
-    order.transfer(order.amount)
+    async with shop.world.operators.pausing_payouts(shop):
+        order.transfer(order.amount)
+        await days(shop.terms.return_after_days + 4)
     await order.ends()
 
 
@@ -266,6 +267,17 @@ async def has_a_chargeback_beside_held_money(shop):
     await shop.world.quiet.passed()
     await after_sale.resolve(order, dispute, [])
     await order.ends()
+
+
+@in_own_shop()
+async def has_only_an_amount_rejected(shop):
+    operators, seller = shop.world.operators, await _new_seller(shop)
+    await operators.set_up("seller", "limits", shop.id, seller.id, "--per-withdrawal=50.00 EUR")
+    await seller.sell(100_00)
+    operators.held_to_limit.add(seller)
+    for amount, expected in ((90_00, "withdrawal.rejected"), (45_00, "payout.settled")):
+        outcome = await seller.outcome(await seller.withdraw(at_most=amount))
+        require(outcome == expected, Promise.SELLER, f"a withdrawal ends with {outcome}", seller)
 
 
 # These would delay every shop, so they run after the trading, one at a time.

@@ -9,13 +9,13 @@ from dataclasses import dataclass
 
 from tests.marketplace.clock import DAY_SECONDS
 from tests.marketplace.installation import RUNS, Holdfast
-from tests.marketplace.plan import BEHAVIOURS, Plan
+from tests.marketplace.plan import BEHAVIOURS, Plan, weight
 from tests.marketplace.references import RETYPED_SHARE
 from tests.marketplace.shop_stories import INCIDENTS
 from tests.marketplace.world import World
 from tests.workflow_support.memory_folders import link_into_memory
 
-_ONCE_PER_SHOP = ("first deposit", "closing deposit", "closing", "repayment of a debt")
+_ONCE_PER_SHOP = ("first deposit", "closing deposit", "closing", "repayment of a debt", "buffer")
 _INCOMING_MONEY = (
     *(
         "overpayment",
@@ -59,7 +59,7 @@ def finished_run(options, say):
         raise LookupError(f"this seed has no order, seller or shop {options.story}")
     folder = RUNS / f"run-{os.getpid()}"
     link_into_memory(folder)
-    holdfast, world = Holdfast(folder.resolve(), is_monitored=options.mix == "ordinary"), None
+    holdfast, world = Holdfast(folder.resolve(), is_monitored=not plan.is_rough), None
     try:
         holdfast.start()
         world = asyncio.run(run_world(holdfast, plan, options, say))
@@ -98,11 +98,13 @@ def describe_decisions(world, options):
     yield f"\nOperators' decisions per 1,000 orders, without opening and closing shops ({orders} orders):"
     for cause, count in (*counted, ("in all", sum(count for _, count in counted))):
         yield f"{count * 1000 / max(orders, 1):8.1f}  {cause}"
-    if options.mix == "ordinary":
+    if not world.is_rough:
         incoming = sum(world.operators.decisions[cause] for cause in _INCOMING_MONEY) * 1000 / max(orders, 1)
         yield f"{incoming:8.1f}  of these for buyers' transfers (target: at most {_MOST_FOR_INCOMING_MONEY})"
         yield f"\nEvery shop has the standing rules, and {RETYPED_SHARE:.0%} of buyers retype the reference."
         yield "\nAssumed weights, per about 1,000 orders of the payment method, sellers or shops:"
         for one in BEHAVIOURS:
             whose = "shops" if one in INCIDENTS else one.method
-            yield f"{one.ordinary:8.1f}  {one.name.replace('_', ' ')}" + (f" ({whose})" if whose else "")
+            yield f"{weight(one, options.mix):8.1f}  {one.name.replace('_', ' ')}" + (
+                f" ({whose})" if whose else ""
+            )

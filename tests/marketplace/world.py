@@ -17,6 +17,7 @@ from tests.marketplace.runbook import Runbook
 from tests.marketplace.seller import Seller
 from tests.marketplace.shop import Shop
 from tests.marketplace.shop_stories import DISRUPTIONS
+from tests.marketplace.treasury import Treasury
 from tests.workflow_support.iso_files import OURS
 
 _ORDERS_AT_ONCE = 150
@@ -37,6 +38,7 @@ class World:
         self.bank = Bank(self, holdfast.bank_folder, self.rng("bank"))
         self.company = self.bank.open_account("Escrow Ltd", Subject("the client account", None, None), None)
         self.operators = Operators(self)
+        self.treasury = Treasury(self)
         self.runbook = Runbook(self)
         self.quiet = QuietMoments(self, say)
         self._stories, self._background = set(), set()
@@ -97,6 +99,9 @@ class World:
         await self._open_the_bank_account()
         self.start(self.bank.work())
         self.start(self.runbook.work())
+        await self.play(self.company.owner, self.treasury.open())
+        if self.failures:
+            return
         shops = await asyncio.gather(*map(self._open_shop, plan.shops))
         self._say(f"{len(shops)} shops are trading")
         self.play(self.company.owner, self.quiet.work())

@@ -9,8 +9,11 @@ import typer.main
 
 from holdfast.cli.app import build_app
 from schemas.inbound import INBOUND
+from tests.marketplace.bank import Account, Payment
 from tests.marketplace.coverage import EXCLUDED_EVENTS, EXCLUDED_OPTIONS, FIXED_ORDERS, FIXED_SEED
+from tests.marketplace.operators import Stop
 from tests.marketplace.plan import BEHAVIOURS, Plan
+from tests.marketplace.promises import Broken
 from tests.marketplace.terms import Terms
 
 ROOT = Path(__file__).parents[3]
@@ -80,3 +83,18 @@ def test_a_story_alone_is_the_same_story():
     alone = Plan(FIXED_SEED, FIXED_ORDERS)
     alone.keep_only(shop.orders[-1].id)
     assert [(one.terms, one.orders) for one in alone.shops] == [(shop.terms, shop.orders[-1:])]
+
+
+@pytest.mark.parametrize(("uploaded_at", "caught"), [(11, []), (9, ["e-1"])])
+def test_a_stop_is_judged_by_the_time_of_the_upload(uploaded_at, caught):
+    stop = Stop("freeze", None, bool, since=10, caught=caught, end=20)
+    with pytest.raises(Broken):
+        stop.check(Payment("e-1", 100, Account("DE", "Ada", None, None), uploaded_at))
+
+
+def test_the_unreferenced_mix_omits_many_more_references():
+    def omitted(mix):
+        orders = [order for shop in Plan(1, 3_000, mix).shops for order in shop.orders]
+        return sum(order.payment.name == "leaves_out_the_reference" for order in orders)
+
+    assert omitted("unreferenced") > 4 * omitted("ordinary") > 0
