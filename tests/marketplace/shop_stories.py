@@ -106,8 +106,14 @@ async def trades_on_after_a_large_chargeback(shop):
     shop.provider.report("chargeback", -200_00, order)
     order.items[0].kept = 0
     await shop.event("seller.debited", order_id=order.id)
-    await asyncio.gather(*(other.new_order(50_00, is_card=True).sell() for _ in range(4)))
-    await shop.event("shop.deposit_needed", Promise.SHOP)
+    orders = [other.new_order(50_00, is_card=True) for _ in range(4)]
+    # A release pays its own fee, so a deposit is needed only until then.
+    async with shop.world.operators.pausing_releases(shop):
+        await asyncio.gather(*(one.report() for one in orders))
+        for one in orders:
+            one.pay()
+        await shop.event("shop.deposit_needed", Promise.SHOP)
+    await asyncio.gather(*(one.released() for one in orders))
     shop.pays_deposits = True
 
 
