@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import json
 import math
 import time
 from contextlib import contextmanager
@@ -58,6 +59,7 @@ class Payment:
     account: Account
     submitted_at: float
     """When its file was written to the bank's folder, under whatever name."""
+    message_id: str
 
 
 class Bank:
@@ -123,6 +125,11 @@ class Bank:
                 self._close_statement()
             await asyncio.sleep(0.2)
 
+    def uploads_under_way(self):
+        """Return their message ids. A folder shows no open connection, so this reads the archive."""
+        records = (self._folder / "kept").glob("[!.]*.upload")
+        return {path.stem for path in records if json.loads(path.read_bytes())["stage"] == "started"}
+
     @contextmanager
     def refusing_uploads(self):
         folder, hidden = self._folder / "out", self._folder / "out-of-service"
@@ -175,16 +182,16 @@ class Bank:
         submitted_at = path.stat().st_mtime
         document = etree.fromstring(path.read_bytes())
         path.unlink()
-        statuses = []
+        message_id, statuses = document.findtext(".//{*}MsgId"), []
         for element in document.iterfind(".//{*}CdtTrfTxInf"):
             payment = Payment(
                 element.findtext(".//{*}EndToEndId"),
                 int(Decimal(element.findtext(".//{*}InstdAmt")) * 100),
                 self._accounts[element.findtext("{*}CdtrAcct//{*}IBAN")],
                 submitted_at,
+                message_id,
             )
             statuses.append((payment.end_to_end_id, self._pay(payment), payment.account.is_closed))
-        message_id = document.findtext(".//{*}MsgId")
         for is_closed, reason in ((False, "MS03"), (True, "AC04")):
             if listed := [(id_, status) for id_, status, closed in statuses if closed is is_closed]:
                 report = iso_files.status_report(message_id, payments=listed, reason=reason)

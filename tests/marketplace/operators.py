@@ -11,8 +11,6 @@ from tests.marketplace.clock import DAY_SECONDS, until
 from tests.marketplace.promises import Broken, Promise, Subject, money, require
 
 _WHY = "--why=simulation"
-# From the start of an upload until the bank's folder has its bytes.
-_UPLOAD_SECONDS = 0.25
 
 
 class Refused(Broken):
@@ -28,14 +26,17 @@ class Stop:
     subject: Subject
     covers: object
     since: float
+    under_way: set
+    """The files that were being uploaded at that time."""
     caught: list = field(default_factory=list)
     """The payments that the command claimed to have stopped; they must not have left before it either."""
     end: float = math.inf
 
     def check(self, payment):
-        since = -math.inf if payment.end_to_end_id in self.caught else self.since + _UPLOAD_SECONDS
+        began_later = payment.submitted_at > self.since and payment.message_id not in self.under_way
+        must_wait = began_later or payment.end_to_end_id in self.caught
         require(
-            not (self.covers(payment.account) and since < payment.submitted_at < self.end),
+            not (self.covers(payment.account) and must_wait and payment.submitted_at < self.end),
             Promise.OPERATOR,
             f"{money(payment.amount)} to {payment.account.holder} ({payment.end_to_end_id}) went to the bank"
             f" {(payment.submitted_at - self.since) / DAY_SECONDS:.2f} days after the {self.name}",
@@ -105,7 +106,12 @@ class Operators:
 
     async def _stop(self, name, subject, covers, *arguments, run=None):
         output = await self.decide(subject, name, *arguments, run=run)
-        self.stops.append(Stop(name, subject, covers, time.time(), output["stopped"]))
+        return self.rely_on_stop(name, subject, covers, output["stopped"])
+
+    def rely_on_stop(self, name, subject, covers, caught=()):
+        # Before the time is taken, so that an upload that ends meanwhile is earlier than the stop.
+        under_way = self._world.bank.uploads_under_way()
+        self.stops.append(Stop(name, subject, covers, time.time(), under_way, list(caught)))
         return self.stops[-1]
 
     @asynccontextmanager
@@ -158,8 +164,9 @@ class Operators:
 
     def refuse(self, account, earlier=None):
         """Expect no payment to an account from now on, or from the beginning of an earlier stop."""
-        since = earlier.since if earlier else time.time()
-        self.stops.append(Stop("refusal of the account", account.owner, lambda to: to is account, since))
+        stop = self.rely_on_stop("refusal of the account", account.owner, lambda to: to is account)
+        if earlier:
+            stop.since, stop.under_way = earlier.since, earlier.under_way
 
     async def remove_account(self, seller, destination):
         command = ("seller", "destination", "remove", seller.shop.id, seller.id, destination.id)

@@ -4,7 +4,6 @@ import time
 from datetime import UTC, datetime, timedelta
 
 from tests.marketplace.clock import days, until
-from tests.marketplace.operators import Stop
 from tests.marketplace.promises import Promise, money, require
 
 _CHARGE, _MARGIN, _BUFFER = 130_00, 250_00, 100_000_00
@@ -52,10 +51,9 @@ class Treasury:
         operators = self._world.operators
         for pause in await operators.read("payouts", "status"):
             if pause["paused_by"] == "holdfast":
-                stop = Stop("pause for a shortfall", self._world.company.owner, bool, time.time())
+                stop = operators.rely_on_stop("pause for a shortfall", self._world.company.owner, bool)
                 await days(2)
                 stop.end = time.time()
-                operators.stops.append(stop)
                 await operators.set_up("payouts", "resume")
                 self._pauses.append(pause["reason"])
 

@@ -85,11 +85,18 @@ def test_a_story_alone_is_the_same_story():
     assert [(one.terms, one.orders) for one in alone.shops] == [(shop.terms, shop.orders[-1:])]
 
 
-@pytest.mark.parametrize(("uploaded_at", "caught"), [(11, []), (9, ["e-1"])])
-def test_a_stop_is_judged_by_the_time_of_the_upload(uploaded_at, caught):
-    stop = Stop("freeze", None, bool, since=10, caught=caught, end=20)
+@pytest.mark.parametrize(
+    ("uploaded_at", "file", "caught"), [(10.01, "F2", []), (9, "F0", ["e-1"]), (11, "F1", ["e-1"])]
+)
+def test_a_stop_is_judged_by_the_time_of_the_upload(uploaded_at, file, caught):
+    stop = Stop("freeze", None, bool, since=10, under_way={"F1"}, caught=caught, end=20)
     with pytest.raises(Broken):
-        stop.check(Payment("e-1", 100, Account("DE", "Ada", None, None), uploaded_at))
+        stop.check(Payment("e-1", 100, Account("DE", "Ada", None, None), uploaded_at, file))
+
+
+def test_an_upload_that_is_under_way_may_end_after_a_stop():
+    stop = Stop("freeze", None, bool, since=10, under_way={"F1"})
+    stop.check(Payment("e-1", 100, Account("DE", "Ada", None, None), 15, "F1"))
 
 
 def test_the_unreferenced_mix_omits_many_more_references():
