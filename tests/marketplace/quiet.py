@@ -7,6 +7,7 @@ the shop's deposit.
 
 import asyncio
 import itertools
+import math
 import time
 from collections import Counter
 from datetime import UTC, datetime
@@ -29,19 +30,21 @@ class QuietMoments:
         self.buyers_may_act = asyncio.Event()
         self.buyers_may_act.set()
         self._next = asyncio.Event()
+        self._due = math.inf
 
     async def passed(self):
         """Keep a story as it is until a quiet moment has checked it."""
+        self._due = min(self._due, time.monotonic() + DAY_SECONDS)
         await self._next.wait()
 
     async def work(self):
         world = self._world
         for gap_days in itertools.chain((5, 3, 3, 10), itertools.repeat(20)):
-            due = time.monotonic() + gap_days * DAY_SECONDS
-            await until(lambda due=due: time.monotonic() > due or not world.is_trading, "a quiet moment")
+            self._due = min(self._due, time.monotonic() + gap_days * DAY_SECONDS)
+            await until(lambda: time.monotonic() > self._due or not world.is_trading, "a quiet moment")
             if not world.is_trading:
                 return
-            checked, self._next = self._next, asyncio.Event()
+            checked, self._next, self._due = self._next, asyncio.Event(), math.inf
             if not world.failures:
                 await self._check()
             checked.set()
