@@ -136,6 +136,8 @@ class Reads:
     # These bounds are far above the size of a test.
     @patch("workers.relay.store.OLD_ROWS_PER_SCAN", 3)
     @patch("workers.query.orders.RECENT_ORDERS", 50)
+    # Orders within this margin count as recent, so the rows read would depend on how fast the run was.
+    @patch("workers.relay.store._COMMIT_MARGIN_SECONDS", 0)
     def measure(self, jobs, *, by_index):
         """
         Return the `Work` of each of the named functions that `jobs` yields.
