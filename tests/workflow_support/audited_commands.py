@@ -80,7 +80,9 @@ class Auditor:
                 self._after.execute(in_schema(" UNION ALL ".join(_VIOLATIONS.values())), prepare=True)
             )
             for name in {name for name, _ in found}:
-                found -= set(self._before.execute(in_schema(_VIOLATIONS[name]), prepare=True))
+                # The old rows at the present time: a command is not to blame for a deadline that passes.
+                now = _VIOLATIONS[name].replace("transaction_timestamp()", "statement_timestamp()")
+                found -= set(self._before.execute(in_schema(now), prepare=True))
         finally:
             self._before.execute("ROLLBACK")
         found |= set(self._after.execute(_WITHOUT_ACTION, [newest[1]]))
