@@ -3,6 +3,8 @@
 import sqlalchemy as sa
 from alembic import op
 
+# ruff: noqa: E501 - generated conditions are left as they are
+
 revision = "0002"
 down_revision = "0001"
 
