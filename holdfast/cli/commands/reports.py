@@ -17,7 +17,7 @@ from holdfast.cli.output import Printed
 from holdfast.environment import Environment
 from infra.documents import write_csv
 from ledger.ids import ShopId
-from workers.query import reports
+from workers.query import books, reports
 from workers.query.exports import Export, prepare_export
 from workers.shops.store import is_shop
 
@@ -45,7 +45,7 @@ def report_trial_balance(
 ) -> None:
     """Write the balance of every account of every shop, with totals for each currency."""
     with _reading(shop) as connection:
-        _write(reports.report_trial_balance(connection, shop, as_of), as_json=json)
+        _write(books.report_trial_balance(connection, shop, as_of), as_json=json)
 
 
 def _period_option(name: str, meaning: str) -> Any:  # noqa: ANN401 - typer's own type
@@ -65,7 +65,7 @@ def report_journal(
     if start is not None and end is not None and end < start:
         raise BadUsage("--to is earlier than --from")
     with _reading(shop) as connection:
-        _write(reports.report_journal(connection, shop, start, end), as_json=json)
+        _write(books.report_journal(connection, shop, start, end), as_json=json)
 
 
 @contextmanager

@@ -7,7 +7,7 @@ from starlette.responses import Response
 
 from holdfast.console.downloads import Download, Period, read_period, read_shop
 from holdfast.console.web import Visit, page
-from workers.query import reports
+from workers.query import books, reports
 from workers.shops.store import find_shop_ids
 
 _ALL: Final = "all-shops"
@@ -23,7 +23,7 @@ def download_journal(visit: Visit) -> Response:
     shop, period = read_shop(visit), read_period(visit)
     return Download(
         visit,
-        lambda connection: reports.report_journal(connection, shop, period.start, period.end),
+        lambda connection: books.report_journal(connection, shop, period.start, period.end),
         *("journal", shop or _ALL, period),
     )
 
@@ -32,7 +32,7 @@ def download_trial_balance(visit: Visit) -> Response:
     shop, period = read_shop(visit), Period(None, visit.day("to", datetime.now(UTC).date()))
     return Download(
         visit,
-        lambda connection: reports.report_trial_balance(connection, shop, period.end),
+        lambda connection: books.report_trial_balance(connection, shop, period.end),
         *("trial-balance", shop or _ALL, period.last),
     )
 

@@ -167,7 +167,7 @@ def test_an_endless_export_is_streamed_and_an_abandoned_one_frees_its_connection
     def endless(connection, *_):
         return Export(["n"], (), iter(lambda: {"n": "x" * 1_000}, None))
 
-    monkeypatch.setattr(reports.reports, "report_journal", endless)
+    monkeypatch.setattr(reports.books, "report_journal", endless)
     with ada.stream("GET", "/reports/journal.csv") as response:
         assert b"xxx" in next(response.iter_bytes(1_000_000))
     open_ = """SELECT count(*) FROM pg_locks JOIN pg_stat_activity USING (pid)
@@ -188,7 +188,7 @@ def test_an_export_that_fails_half_way_does_not_look_complete(office, monkeypatc
             received.append(part)  # noqa: PERF402 - it keeps what arrived before the error
 
     received = []
-    monkeypatch.setattr(reports.reports, "report_journal", failing)
+    monkeypatch.setattr(reports.books, "report_journal", failing)
     with (
         office.logged_in(office.ben) as ben,
         ben.stream("GET", "/reports/journal.csv") as response,
