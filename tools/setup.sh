@@ -312,7 +312,7 @@ fi
 look_for_servers() { servers=(); if [ ${#wanted[@]} -gt 0 ]; then mapfile -t servers < <(programs missing "${wanted[@]}"); fi; }
 look_for_servers
 unpack_root=$(programs unpack-root)
-wrapped=(bin/promtool bin/prometheus sbin/pgbouncer bin/curl bin/gpg-agent bin/gpg)
+wrapped=(bin/promtool bin/prometheus sbin/pgbouncer sbin/sshd bin/curl bin/gpg-agent bin/gpg)
 # A wrapper (see below) whose program was deleted must not count as there.
 for program in "${wrapped[@]}"; do
     if [ ! -x "$unpack_root/usr/$program" ]; then rm -f "$tools/${program#*/}"; fi
@@ -334,6 +334,9 @@ if [ "$purpose" = dev ] && ! has_pooler; then packages+=(pgbouncer); fi
 if [ "$purpose" = dev ] && ! command -v curl >/dev/null; then packages+=(curl); fi
 # The bank connector's PGP is tested with GnuPG on one side and OpenPGP.js, from npm, on the other.
 if [ "$purpose" = dev ] && ! has_gnupg; then packages+=(gpg gpg-agent); fi
+# Its SFTP is tested against OpenSSH's server.
+system_ssh=''
+if [ "$purpose" = dev ] && ! command -v sshd >/dev/null; then packages+=(openssh-server) system_ssh=ssh; fi
 if [[ $purpose =~ ^(dev|console)$ ]] && ! has_node; then
     if can_install; then packages+=(nodejs npm); else node_missing=1; fi
 fi
@@ -408,9 +411,11 @@ if [ ${#packages[@]} -gt 0 ]; then
     if can_install; then
         install_or_fail "${packages[@]}"
         # Debian would also start them at the next boot.
-        for one in "${cluster_packages[@]}" $system_nginx $system_alertmanager; do
+        for one in "${cluster_packages[@]}" $system_nginx $system_alertmanager $system_ssh; do
             if [ -e "/etc/init.d/${one%-server}" ]; then update-rc.d "${one%-server}" disable; fi
         done
+        # Ubuntu starts sshd from a socket instead.
+        if [ -n "$system_ssh" ]; then rm -f /etc/systemd/system/sockets.target.wants/ssh.socket; fi
     else
         unpack_or_fail "${packages[@]}"
     fi
