@@ -40,6 +40,7 @@ nav:
   - Overview: index.md
   - Get started:
       - Quick start: quick-start.md
+      - Sandbox: sandbox.md
       - Concepts: concepts.md
   - Shop developers:
       - Integrate a shop: guides/shops.md

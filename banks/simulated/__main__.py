@@ -20,6 +20,7 @@ It serves the bank interface, and these endpoints:
   POST /credits          books 1 to 10,000 {"bank_reference", "amount", "currency"}, with optional
                          entry fields and Idempotency-Key; returns statement_lines
   POST /debits           books debits; a reversal above the reference's credits needs takes_back
+  POST /settlements      publishes {"report"} as provider.settled, and books its net amount
   POST /statements       closes the statement of {"account"}, one per currency; transfers appear
                          only if posted as debits of kind transfer
   POST /statement/again  republishes all entries with the same ids

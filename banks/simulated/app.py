@@ -15,7 +15,7 @@ from starlette.routing import Route
 from banks.interface import KEY_HEADER, TransferInterface, no_such_thing, read_body, refused
 from banks.simulated.book import Book
 from banks.simulated.journal import JournalFailed
-from banks.simulated.wire import BEHAVIOUR, CREDITS, DEBITS, STATEMENT
+from banks.simulated.wire import BEHAVIOUR, CREDITS, DEBITS, SETTLEMENT, STATEMENT
 from banks.wire import RequestRefused, invalid, read_request
 
 log = structlog.get_logger(__name__)
@@ -54,6 +54,10 @@ class _Interface(TransferInterface):
         debits = read_request(DEBITS, await read_body(request))
         lines = await run_in_threadpool(self._bank.debit, debits, _key(request))
         return JSONResponse({"statement_lines": lines})
+
+    async def settle(self, request: Request) -> Response:
+        settlement = read_request(SETTLEMENT, await read_body(request))
+        return JSONResponse({"statement_lines": await run_in_threadpool(self._bank.settle, settlement)})
 
     async def close_statements(self, request: Request) -> Response:
         wanted = read_request(STATEMENT, await read_body(request))
@@ -94,6 +98,7 @@ def create_app(book: Book, *, public_key: str, on_failure: Callable[[], None]) -
             *interface.routes(),
             Route("/credits", interface.credit, methods=["POST"]),
             Route("/debits", interface.debit, methods=["POST"]),
+            Route("/settlements", interface.settle, methods=["POST"]),
             Route("/statements", interface.close_statements, methods=["POST"]),
             Route("/statement/again", interface.publish_again, methods=["POST"]),
             Route("/behaviour", interface.behave, methods=["PUT"]),

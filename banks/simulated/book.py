@@ -23,7 +23,14 @@ from banks.simulated.buyers_account import BuyersAccount, LineKind
 from banks.simulated.journal import Entry, Journal
 from banks.simulated.statements import event_of
 from banks.simulated.transfers import Transfer, TransferState
-from banks.simulated.wire import Behaviour, BehaviourRequest, CreditRequest, DebitRequest, StatementRequest
+from banks.simulated.wire import (
+    Behaviour,
+    BehaviourRequest,
+    CreditRequest,
+    DebitRequest,
+    SettlementRequest,
+    StatementRequest,
+)
 from banks.wire import TransferRequest, conflicting_duplicate, never_seen
 
 _LONGEST_SLEEP_SECONDS = 60.0
@@ -213,6 +220,14 @@ class Book:
                 self._account.refuse_overdraft(requests)
             return self._book_lines(LineKind.DEBITED, requests, key)
 
+    def settle(self, request: SettlementRequest) -> list[str]:
+        """Publish a provider's report and book its net amount, both or neither; return the statement line."""
+        with self._changed:
+            statement_lines, entries = self._account.draft_settlement(self._journal_id, request)
+            self._write(entries)
+            self._changed.notify_all()
+            return statement_lines
+
     def wait(self, stopping: threading.Event, limit: int, timeout_s: float) -> list[BankEvent]:
         """Return the oldest unpublished lines as events of one type; empty after `timeout_s` without any."""
         with self._changed:
@@ -303,6 +318,7 @@ class Book:
                 | "statement_published"
                 | "statement_repeated"
                 | statements.CLOSED
+                | statements.REPORTED
                 | "request_booked"
             ):
                 self._account.apply(entry)

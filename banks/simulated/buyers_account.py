@@ -12,7 +12,7 @@ from banks.publishing import BankEvent
 from banks.simulated import statements
 from banks.simulated.journal import Entry
 from banks.simulated.statements import Statements, event_of, name_of
-from banks.simulated.wire import CreditRequest, DebitRequest, StatementRequest
+from banks.simulated.wire import CreditRequest, DebitRequest, SettlementRequest, StatementRequest
 from banks.wire import RequestRefused, invalid
 from schemas.bank_line import DebitKind
 
@@ -113,6 +113,31 @@ class BuyersAccount:
             )
         return statement_lines, entries
 
+    def draft_settlement(self, journal_id: str, request: SettlementRequest) -> tuple[list[str], list[Entry]]:
+        """Return the statement line that pays a settlement, if it needs one, and the journal entries."""
+        report = request.report
+        reported: Entry = {
+            "kind": statements.REPORTED,
+            "event_id": f"settled-{report.content_hash().hex()[:32]}",
+            "report": report.model_dump(mode="json", exclude_none=True),
+        }
+        if not report.net:
+            return [], [reported]
+        fields = {
+            "bank_reference": "",
+            "text": f"PAYOUT {report.settlement_id}",
+            "amount": abs(report.net),
+            "currency": report.currency,
+            "account": request.account,
+        }
+        line: CreditRequest | DebitRequest
+        if report.net > 0:
+            kind, line = LineKind.CREDITED, CreditRequest.model_validate(fields)
+        else:
+            kind, line = LineKind.DEBITED, DebitRequest.model_validate(fields | {"kind": DebitKind.OTHER})
+        statement_lines, entries = self.draft(journal_id, kind, [line], reported["event_id"])
+        return statement_lines, [reported, *entries]
+
     def draft_closing(self, journal_id: str, request: StatementRequest) -> list[Entry]:
         """Return the entries that close an account's open statements, one per currency."""
         today = datetime.now(UTC).date()
@@ -142,6 +167,8 @@ class BuyersAccount:
                 self.unpublished = dict(self._statement)
             case statements.CLOSED:
                 self._apply_closing(entry)
+            case statements.REPORTED:
+                self._statement[name_of(entry)] = self.unpublished[name_of(entry)] = entry
             case "request_booked":
                 self._repeatable[entry["key"]] = _Repeatable(
                     entry["content_hash"], tuple(entry["statement_lines"])

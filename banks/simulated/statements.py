@@ -11,13 +11,16 @@ from ledger.references import comparable
 BANK_ID = "sim"
 SOURCE = f"/banks/{BANK_ID}"
 CLOSED = "statement_closed"
+REPORTED = "settlement_reported"
 
 # Fields that are published only if the request supplied them; `kind` is journalled as `line_kind`.
 _OPTIONAL = ("account", "text", "end_to_end_id", "collection_account", "counter_account", "takes_back")
 
 
 def event_of(entry: Entry) -> BankEvent:
-    """Return the event for a line or a closed statement."""
+    """Return the event for a line, a closed statement or a provider's report."""
+    if entry["kind"] == REPORTED:
+        return BankEvent(name_of(entry), "provider.settled", entry["at"], entry["report"])
     if entry["kind"] == CLOSED:
         return BankEvent(name_of(entry), f"bank.{CLOSED}", entry["at"], entry["statement"])
     data = {
@@ -36,7 +39,9 @@ def event_of(entry: Entry) -> BankEvent:
 
 
 def name_of(entry: Entry) -> str:
-    """Return the key under which a line or closed statement is tracked until the broker confirms it."""
+    """Return the key under which an entry is tracked until the broker confirms it."""
+    if entry["kind"] == REPORTED:
+        return str(entry["event_id"])
     if entry["kind"] != CLOSED:
         return str(entry["statement_line"])
     statement = entry["statement"]

@@ -9,6 +9,7 @@ from pydantic import Field, TypeAdapter
 from schemas.bank_line import CreditKind, DebitKind
 from schemas.event_data import Strict
 from schemas.fields import AmountMinor, CurrencyCode, ExternalId, OneLine, QuotedReference, QuotedText
+from schemas.provider_settled import ProviderSettled
 
 MAX_LINES = 10_000
 _MAX_DELAY_SECONDS = 30 * 86_400
@@ -79,6 +80,13 @@ class DebitRequest(Strict):
         return self.kind in {None, DebitKind.REVERSAL}
 
 
+class SettlementRequest(Strict):
+    """A card provider's whole report, and the account that its net amount is booked on."""
+
+    report: ProviderSettled
+    account: ExternalId | None = None
+
+
 class StatementRequest(Strict):
     """A request to close an account's statements; `currency` applies if the account has no lines yet."""
 
@@ -89,4 +97,5 @@ class StatementRequest(Strict):
 CREDITS: TypeAdapter[list[CreditRequest]] = TypeAdapter(Annotated[list[CreditRequest], Len(1, MAX_LINES)])
 DEBITS: TypeAdapter[list[DebitRequest]] = TypeAdapter(Annotated[list[DebitRequest], Len(1, MAX_LINES)])
 BEHAVIOUR: TypeAdapter[BehaviourRequest] = TypeAdapter(BehaviourRequest)
+SETTLEMENT: TypeAdapter[SettlementRequest] = TypeAdapter(SettlementRequest)
 STATEMENT: TypeAdapter[StatementRequest] = TypeAdapter(StatementRequest)

@@ -35,6 +35,7 @@ _SECTIONS: Final = {
         "up": ("sandbox", "up"),
         "down": ("sandbox", "down"),
         "status": ("sandbox", "status"),
+        "sandbox": ("buyer", "app"),
     },
     "Get started": {
         "init": ("deploy", "init"),

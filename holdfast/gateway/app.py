@@ -1,6 +1,6 @@
 """The API's routes, and what every request goes through: the proxy check, error responses and metrics."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from http import HTTPStatus
 from typing import Final
@@ -25,7 +25,7 @@ from holdfast.gateway.routes import (
     POSTED,
     QUERIED,
 )
-from holdfast.gateway.routing import RouteFactory
+from holdfast.gateway.routing import Endpoint, RouteFactory
 from holdfast.web_server import Network, is_proxy
 from infra.observability.metrics import API_REQUEST_SECONDS, API_REQUESTS, begin_at_zero
 
@@ -40,7 +40,7 @@ _route: Final = RouteFactory(
 ).route
 
 
-def create_app(gateway: Gateway, proxies: Sequence[Network]) -> ASGIApp:
+def create_app(gateway: Gateway, proxies: Sequence[Network], sandbox: Mapping[str, Endpoint]) -> ASGIApp:
     document = encode(openapi_document())
 
     async def get_document(_request: Request) -> Response:
@@ -53,6 +53,7 @@ def create_app(gateway: Gateway, proxies: Sequence[Network]) -> ASGIApp:
         *(_route(path, partial(gateway.post_event, model), "POST") for path, model in POSTED.items()),
         *(_route(path, partial(gateway.get_answer, model), "GET") for path, model in QUERIED.items()),
         *(_route(path, partial(gateway.get_resource, route), "GET") for path, route in READS.items()),
+        *(_route(path, endpoint, "POST") for path, endpoint in sandbox.items()),
         _route(EVENTS_PATH, events, "GET", "POST"),
         _route(LINKS_PATH, gateway.post_link, "POST"),
         _route(KEYS_PATH, gateway.get_keys, "GET"),

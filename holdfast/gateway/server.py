@@ -9,6 +9,7 @@ from starlette.types import ASGIApp
 from holdfast.gateway.app import create_app
 from holdfast.gateway.endpoints import Gateway
 from holdfast.gateway.process import Resources, Service, open_engine, run
+from holdfast.gateway.sandbox import sandbox_endpoints
 from holdfast.web_server import Listener, read_proxies
 from infra.settings import Settings
 from workers.query.snapshots import Snapshots
@@ -35,6 +36,7 @@ def _configure(settings: Settings) -> Service:
             reading = open_engine(given.running, of_replica, _NAME)
         snapshots = Snapshots(given.engine, reading, max_age_seconds=settings.query_max_age_seconds)
         threading.Thread(target=snapshots.watch, args=(given.stopping,), name="primary", daemon=True).start()
-        return create_app(Gateway(settings, given.engine, given.lookups, given.publisher, snapshots), proxies)
+        gateway = Gateway(settings, given.engine, given.lookups, given.publisher, snapshots)
+        return create_app(gateway, proxies, sandbox_endpoints(settings, given.engine))
 
     return Service(listener, create, lambda url: log.info("api_listening", url=url))

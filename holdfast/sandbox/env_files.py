@@ -5,7 +5,7 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from holdfast.sandbox.variables import SHOPS_API_VARIABLE, SHOPS_VARIABLE
+from holdfast.sandbox.variables import SHOPS_API_VARIABLE, SHOPS_VARIABLE, SIMULATED_BANK_VARIABLE
 from infra.files import write_whole
 
 
@@ -14,7 +14,8 @@ def write_env_file(path: Path, environment: Mapping[str, str]) -> None:
     variables = {
         name: value
         for name, value in environment.items()
-        if name.startswith("HOLDFAST_") or name in {SHOPS_VARIABLE, SHOPS_API_VARIABLE}
+        if name.startswith("HOLDFAST_")
+        or name in {SHOPS_VARIABLE, SHOPS_API_VARIABLE, SIMULATED_BANK_VARIABLE}
     }
     lines = [f"export {name}={shlex.quote(value)}" for name, value in sorted(variables.items())]
     lines.append(f'export PATH={shlex.quote(str(programs()))}:"$PATH"')

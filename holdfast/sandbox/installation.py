@@ -62,6 +62,7 @@ from holdfast.sandbox.variables import (
     SELLERS_URL_VARIABLE,
     SHOPS_API_VARIABLE,
     SHOPS_VARIABLE,
+    SIMULATED_BANK_VARIABLE,
 )
 from infra.crypto.page_keys import public_page_key
 from infra.database_hosts import conninfo_of
@@ -251,6 +252,7 @@ class Installation:
 
     def environment(self) -> dict[str, str]:
         """Return the whole environment that the operator's commands run in."""
+        is_simulated = self._given(BANK_VARIABLE) is None and not self._bank.is_connector
         variables = {
             ENCRYPTION_KEY_VARIABLE: secret(self._secrets / "encryption.key", random_key),
             PEPPERS_VARIABLE: "1:" + secret(self._secrets / "pepper.key", random_key),
@@ -265,6 +267,7 @@ class Installation:
             MANAGEMENT_VARIABLE: self.broker_management_url or "",
             DATABASE_VARIABLE: self.database_url,
             BANK_VARIABLE: self.bank_url,
+            SIMULATED_BANK_VARIABLE: self.bank_url if is_simulated else "",
             SHOPS_VARIABLE: self.shops_broker_url,
             SHOPS_API_VARIABLE: f"http://{LOOPBACK}:{self._api_port}",
             SELLERS_URL_VARIABLE: f"http://{LOOPBACK}:{self._sellers_port}",

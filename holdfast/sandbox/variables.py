@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from holdfast.sandbox.process_states import ACCOUNTS_PROCESS, BANK_PROCESS, CONSOLE_PROCESS
+from holdfast.sandbox.process_states import ACCOUNTS_PROCESS, API_PROCESS, BANK_PROCESS, CONSOLE_PROCESS
 
 BROKER_VARIABLE = "HOLDFAST_BROKER_URL"
 MANAGEMENT_VARIABLE = "HOLDFAST_BROKER_MANAGEMENT_URL"
@@ -24,6 +24,8 @@ SHOPS_API_VARIABLE = "SHOP_API_URL"
 # Needed only by the simulated bank.
 JOURNAL_VARIABLE = "SIMULATED_BANK_JOURNAL"
 BANK_KEY_VARIABLE = "SIMULATED_BANK_KEY_FILE"
+# Set only beside the simulated bank; enables the simulated buyer.
+SIMULATED_BANK_VARIABLE = "SIMULATED_BANK_URL"
 # Which bank runs, `iso20022` for the connector to real banks, and the connector's profile.
 CONNECTOR_VARIABLE = "HOLDFAST_BANK"
 BANK_PROFILE_VARIABLE = "HOLDFAST_BANK_PROFILE"
@@ -37,6 +39,7 @@ CONFINED: Mapping[str, frozenset[str]] = {
     SHOPS_API_VARIABLE: frozenset(),
     PEPPERS_VARIABLE: frozenset({"payout"}),
     BANK_VARIABLE: frozenset({"payout", "approvals", BANK_PROCESS}),
+    SIMULATED_BANK_VARIABLE: frozenset({API_PROCESS}),
     JOURNAL_VARIABLE: frozenset({BANK_PROCESS}),
     BANK_KEY_VARIABLE: frozenset({BANK_PROCESS}),
     BANK_PROFILE_VARIABLE: frozenset({BANK_PROCESS, ACCOUNTS_PROCESS}),

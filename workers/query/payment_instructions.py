@@ -41,35 +41,42 @@ _ACCOUNT: Final = f"""
       AND NOT EXISTS (SELECT FROM bank_accounts WHERE receives_currency = 'EUR') AND {_NEEDS_NO_OWN_ACCOUNT}
     ORDER BY rank LIMIT 1
 """
-_CREDITED: Final = f"""(
-    SELECT sum({left_of_credit_sql("c")}) FROM bank_credits AS c
-    CROSS JOIN LATERAL (SELECT * FROM credit_owners WHERE credit_id = c.credit_id LIMIT 1) AS owner
-    WHERE {comparable_sql("c.bank_reference")} = {_REFERENCE} AND c.currency = p.currency
-      AND {is_unmatched_credit_sql("c")} AND coalesce(c.kind, 'payment') = 'payment'
-      AND p.payment_id <> ALL(c.freed_from) AND c.part_of IS NULL AND NOT owner.at_wrong_bank
-      AND coalesce(owner.shop_id = p.shop_id, terms.accepts_unassigned))"""
+
+
+def _accepts_unassigned_sql(p: str) -> str:
+    return f"""(
+        SELECT identified_since IS NULL OR {p}.received_at < greatest(identified_since, grace_until)
+        FROM shops WHERE shop_id = {p}.shop_id)"""
+
+
+def due_sql(p: str) -> str:
+    """
+    What the buyer of the unpaid transfer order `p` has yet to pay.
+
+    Of 100.00, with 20.00 refunded before payment and a credit of 50.00 in suspense, 30.00 are still due.
+    """
+    credited = f"""(
+        SELECT sum({left_of_credit_sql("c")}) FROM bank_credits AS c
+        CROSS JOIN LATERAL (SELECT * FROM credit_owners WHERE credit_id = c.credit_id LIMIT 1) AS owner
+        WHERE {comparable_sql("c.bank_reference")} = {comparable_sql(f"{p}.bank_reference")}
+          AND c.currency = {p}.currency
+          AND {is_unmatched_credit_sql("c")} AND coalesce(c.kind, 'payment') = 'payment'
+          AND {p}.payment_id <> ALL(c.freed_from) AND c.part_of IS NULL AND NOT owner.at_wrong_bank
+          AND coalesce(owner.shop_id = {p}.shop_id, {_accepts_unassigned_sql(p)}))"""
+    unsent = unsent_refunds_sql(p)
+    return f"CAST({p}.amount_minor - coalesce({unsent}, 0) - coalesce({credited}, 0) AS bigint)"
 
 
 def find_payment_instructions(
     connection: Connection, orders: Collection[tuple[str, str]]
 ) -> dict[tuple[str, str], PaymentInstructions]:
-    """
-    Return instructions by (shop, order), for the orders that await a transfer to a known account.
-
-    Of 100.00, with 20.00 refunded before payment and a credit of 50.00 in suspense, 30.00 are still due.
-    """
+    """Return instructions by (shop, order), for the orders that await a transfer to a known account."""
     rows = connection.execute(
         text(f"""
-            SELECT p.shop_id, p.order_id, p.currency, p.bank_reference, account.*,
-                   CAST(p.amount_minor - coalesce({unsent_refunds_sql("p")}, 0) - coalesce({_CREDITED}, 0)
-                        AS bigint) AS due_minor
+            SELECT p.shop_id, p.order_id, p.currency, p.bank_reference, account.*, {due_sql("p")} AS due_minor
             FROM unnest(CAST(:shops AS text[]), CAST(:orders AS text[])) AS given(shop_id, order_id)
             JOIN payments AS p ON (p.shop_id, p.order_id) = (given.shop_id, given.order_id)
-            CROSS JOIN LATERAL (
-                SELECT identified_since IS NULL OR p.received_at < greatest(identified_since, grace_until)
-                    AS accepts_unassigned
-                FROM shops WHERE shop_id = p.shop_id
-            ) AS terms
+            CROSS JOIN LATERAL (SELECT {_accepts_unassigned_sql("p")} AS accepts_unassigned) AS terms
             CROSS JOIN LATERAL ({_ACCOUNT}) AS account
             WHERE p.state = 'received' AND {is_unpaid_sql("p")}
               AND p.provider IS NULL

@@ -22,7 +22,8 @@ from infra.crypto.page_keys import public_page_key
 from infra.database_hosts import conninfo_of
 from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
 from infra.rabbitmq.topology import PAYMENT_INTAKE
-from tests.workflow_support.http_api import HttpShop
+from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.http_api import HttpShop, problem
 
 WORKERS = ("payment", "bank-events", "escrow", "payout", "relay", "query")
 _PATIENCE_SECONDS = 90.0
@@ -119,6 +120,57 @@ def test_the_api_takes_an_order_with_its_own_logins_and_without_the_encryption_k
     assert installation.environment()["SHOP_API_URL"] == installation.api_url
     shop = HttpShop(installation.api_url, key, prefix="HTTP")
     assert shop.ask("order.paid", shop.order()).json()["type"] == "order.held"
+
+
+@pytest.fixture(scope="module")
+def market(installation):
+    terms = ("--reference-prefix", "MKT", "--period-starts", "funding", "--accept-overpayments")
+    installation.run_command("shop", "add", "market", *terms)
+    installation.run_command("provider", "add", "market-cards", "--shop", "market", "--format", "stripe")
+    key = installation.run_command("shop", "api-key", "add", "market", "--scope", "orders").strip()
+    return HttpShop(installation.api_url, key, prefix="MKT")
+
+
+@pytest.mark.parametrize("method", ["transfer", "card"])
+def test_the_simulated_buyer_pays_in_parts_and_charges_back(installation, market, method):
+    order = market.order(splits={"s-1": 10_000})
+    if method == "card":
+        order |= {"provider": "market-cards", "provider_reference": "pi_1"}
+    named = {"order_id": order["order_id"]}
+
+    def post(action, **fields):
+        return market.http.post(f"/v1/sandbox/{action}", json=named | fields)
+
+    def run(action, *options):
+        return installation.run_command("sandbox", action, "market", order["order_id"], *options)
+
+    def is_funded():
+        return market.get("order", **named).json()["data"]["funded"]
+
+    assert "no accepted order" in problem(post("pay"), 422)["detail"]
+    market.ask("order.paid", order).raise_for_status()
+    assert "pay it first" in problem(post("chargeback"), 422)["detail"]
+    receipt = named | {"currency": "CNY", "method": method, "booked": True}
+    assert post("pay", amount=3_000).json() == receipt | {"amount": 3_000}
+    assert not is_funded()
+    assert run("pay") == f"paid 70.00 CNY for order {order['order_id']} by {method}\n"
+    wait_until(is_funded, "the parts are combined", poll_seconds=0.5)
+    assert "nothing is due" in problem(post("pay"), 422)["detail"]
+
+    assert run("chargeback", "--amount", "20.00 CNY").startswith("charged back 20.00 CNY")
+    assert "only 80.00 CNY" in problem(post("chargeback", amount=8_001), 422)["detail"]
+    assert post("chargeback").json() == receipt | {"amount": 8_000}
+    assert not is_funded()
+    totals = httpx.get(f"{installation.bank_url}/journal/counts", trust_env=False).json()["totals"]
+    assert totals["credited"] == totals["debited"]
+    assert json.loads(installation.run_command("suspense", "list", "--json")) == []
+
+
+def test_the_simulated_buyer_needs_a_key_and_a_valid_body(market):
+    post = market.http.post
+    problem(post("/v1/sandbox/pay", json={"order_id": "o-1"}, headers={"Authorization": ""}), 401)
+    for body in (b"", b"[]", b'{"order_id": "o-1", "amount": 0}', b'{"order_id": "\xff"}'):
+        problem(post("/v1/sandbox/pay", content=body, headers={"Content-Type": "application/json"}), 400)
 
 
 def test_only_the_seller_page_has_its_key_and_a_link_leads_to_it(installation):

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.gateway.sandbox import sandbox_endpoints
 from holdfast.launcher.process_records import (
     find_running,
     is_alive,
@@ -28,6 +29,7 @@ from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
 from holdfast.sandbox.services import is_private_url
 from holdfast.sandbox.variables import DAY_VARIABLE
 from infra.files import read_json_object, secret, write_whole
+from infra.settings import Environment, Settings
 
 
 def test_secret_is_made_once_and_only_its_owner_may_read_it(tmp_path: Path) -> None:
@@ -178,3 +180,18 @@ def test_callers_variables_win_and_empty_ones_do_not(tmp_path: Path) -> None:
 def test_installation_keeps_its_secrets(tmp_path: Path) -> None:
     first = Installation(tmp_path, caller={}).environment()
     assert Installation(tmp_path, caller={}).environment() == first
+
+
+@pytest.mark.parametrize(
+    "bank", [{"HOLDFAST_BANK": "iso20022"}, {"HOLDFAST_BANK_URL": "https://bank.invalid"}]
+)
+def test_another_bank_has_no_simulated_buyer(tmp_path, monkeypatch, bank):
+    def paths(variables, environment=Environment.DEVELOPMENT):
+        monkeypatch.setenv("SIMULATED_BANK_URL", variables["SIMULATED_BANK_URL"])
+        return list(sandbox_endpoints(Settings.model_construct(environment=environment), None))
+
+    choose_ports(tmp_path / "bank" / "ports.json", ["bank"])
+    sourced = Installation(tmp_path, caller={}).environment()
+    assert paths(sourced) == ["/v1/sandbox/pay", "/v1/sandbox/chargeback"]
+    assert paths(sourced, Environment.PRODUCTION) == []
+    assert paths(Installation(tmp_path, caller=sourced | bank).environment()) == []
