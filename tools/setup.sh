@@ -312,7 +312,7 @@ fi
 look_for_servers() { servers=(); if [ ${#wanted[@]} -gt 0 ]; then mapfile -t servers < <(programs missing "${wanted[@]}"); fi; }
 look_for_servers
 unpack_root=$(programs unpack-root)
-wrapped=(bin/promtool bin/prometheus sbin/pgbouncer sbin/sshd bin/curl bin/gpg-agent bin/gpg)
+wrapped=(bin/promtool bin/prometheus sbin/pgbouncer sbin/sshd bin/curl bin/gpg-agent bin/gpg bin/hledger)
 # A wrapper (see below) whose program was deleted must not count as there.
 for program in "${wrapped[@]}"; do
     if [ ! -x "$unpack_root/usr/$program" ]; then rm -f "$tools/${program#*/}"; fi
@@ -332,6 +332,8 @@ if [[ $purpose =~ ^(dev|checks|console)$ ]] && ! has_alert_tests; then packages+
 if [ "$purpose" = dev ] && ! has_pooler; then packages+=(pgbouncer); fi
 # The HTTP API is tested with curl.
 if [ "$purpose" = dev ] && ! command -v curl >/dev/null; then packages+=(curl); fi
+# hledger imports the journal.
+if [ "$purpose" = dev ] && ! command -v hledger >/dev/null; then packages+=(hledger); fi
 # The bank connector's PGP is tested with GnuPG on one side and OpenPGP.js, from npm, on the other.
 if [ "$purpose" = dev ] && ! has_gnupg; then packages+=(gpg gpg-agent); fi
 # Its SFTP is tested against OpenSSH's server.
