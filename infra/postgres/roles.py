@@ -373,6 +373,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "day_records": "ri",
         "archives": "r",
         "credit_owners": "r",
+        "reference_prefixes": "r",
         "holds": "ru",
         "disputes": "r",
         "refunds": "ru",
