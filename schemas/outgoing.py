@@ -159,7 +159,7 @@ class SellerDebited(OutgoingData):
     """Money was clawed back from a seller, after a chargeback, by operators or for a refund (`cause`).
 
     `taken` is the part of `amount` deducted from the withdrawable balance; `owed` is the seller's total debt
-    afterwards.
+    afterwards. The shop gave back `fee_returned` of its commission in addition; `amount` can then be 0.
     """
 
     TYPE: ClassVar[str] = "seller.debited"
@@ -170,10 +170,14 @@ class SellerDebited(OutgoingData):
     currency: str
     cause: Literal["chargeback", "claim", "refund"]
     order_id: str | None = None
+    fee_returned: int | None = None
 
 
 class SellerDebitReversed(OutgoingData):
-    """A debit was reversed. `debt_paid` (if any) reduced the seller's debt; the rest became withdrawable."""
+    """A debit was reversed. `debt_paid` (if any) reduced the seller's debt; the rest became withdrawable.
+
+    The shop got `fee_restored` as commission in addition; `amount` can then be 0.
+    """
 
     TYPE: ClassVar[str] = "seller.debit_reversed"
     seller_id: str
@@ -182,6 +186,7 @@ class SellerDebitReversed(OutgoingData):
     currency: str
     order_id: str | None = None
     debt_paid: int | None = None
+    fee_restored: int | None = None
 
 
 class SellerDebtPaid(OutgoingData):

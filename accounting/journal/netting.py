@@ -47,7 +47,7 @@ def pay_debts(work: UnitOfWork, coming: Sequence[tuple[SellerCurrency, int]]) ->
     for key, amount_minor in coming:
         part = min(amount_minor, debts.get(key, 0))
         if not part:
-            paid.append(_NOTHING_PAID)
+            paid.append(DebtPaid(0, debts.get(key, 0)))
             continue
         debts[key] -= part
         reduced[key] = debts[key]

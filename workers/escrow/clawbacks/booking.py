@@ -54,8 +54,7 @@ def make_clawbacks(work: UnitOfWork, clawbacks: Sequence[Clawback]) -> int:
         debts[clawback.key] += clawback.amount_minor - taken
         rows.append(clawback_row(work, clawback, taken=taken, owed=debts[clawback.key]))
         _post_clawback(work, clawback, taken=taken)
-        if clawback.amount_minor:
-            _emit_debited(work, clawback, taken=taken, owed=debts[clawback.key])
+        _emit_debited(work, clawback, taken=taken, owed=debts[clawback.key])
     if rows:
         insert_rows(work.connection, claims, rows)
         write_debts(work.connection, debts)
@@ -67,13 +66,11 @@ def return_clawbacks(work: UnitOfWork, clawbacks: Sequence[ActiveClawback]) -> N
     if not clawbacks:
         return
     waived = pay_debts(work, [(clawback.key, clawback.amount_minor) for clawback in clawbacks])
-    owed: dict[UUID, int | None] = {}
+    owed: dict[UUID, int] = {}
     for clawback, paid in zip(clawbacks, waived, strict=True):
         _post_return(work, clawback, waived=paid.amount_minor)
-        # A fee-only clawback produces no event for the seller.
-        owed[clawback.claim_id] = paid.owed_minor if clawback.amount_minor else None
-        if clawback.amount_minor:
-            _emit_reversed(work, clawback, paid)
+        owed[clawback.claim_id] = paid.owed_minor
+        _emit_reversed(work, clawback, paid)
     mark_returned(work.connection, owed, now=work.now)
 
 
@@ -115,6 +112,7 @@ def _emit_debited(work: UnitOfWork, clawback: Clawback, *, taken: int, owed: int
             currency=clawback.currency,
             cause=_REPORTED_CAUSES[clawback.cause],
             order_id=clawback.order_id,
+            fee_returned=clawback.fee_minor or None,
         ),
     )
 
@@ -130,5 +128,6 @@ def _emit_reversed(work: UnitOfWork, clawback: ActiveClawback, paid: DebtPaid) -
             currency=clawback.key.currency,
             order_id=clawback.order_id,
             debt_paid=paid.amount_minor or None,
+            fee_restored=clawback.fee_minor or None,
         ),
     )

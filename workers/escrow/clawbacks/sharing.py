@@ -293,19 +293,19 @@ def _release_late(allocation: Allocation, parts: Sequence[TakenPart]) -> dict[UU
         _post(allocation, part, PostingKind.PART_FEE_TAKEN, part.amount_minor - minor)
         _post(allocation, part, PostingKind.CLAIM_PAID, debt.amount_minor)
         returned[part.part_id] = (minor, debt.owed_minor)
-        if minor:
-            allocation.work.emit(
-                derive_id(EventKind.SELLER_DEBIT_REVERSED, part.part_id),
-                key.shop_id,
-                SellerDebitReversed(
-                    seller_id=key.seller_id,
-                    amount=minor,
-                    owed=debt.owed_minor,
-                    currency=key.currency,
-                    order_id=allocation.holds[part.hold_id].order_id,
-                    debt_paid=debt.amount_minor or None,
-                ),
-            )
+        allocation.work.emit(
+            derive_id(EventKind.SELLER_DEBIT_REVERSED, part.part_id),
+            key.shop_id,
+            SellerDebitReversed(
+                seller_id=key.seller_id,
+                amount=minor,
+                owed=debt.owed_minor,
+                currency=key.currency,
+                order_id=allocation.holds[part.hold_id].order_id,
+                debt_paid=debt.amount_minor or None,
+                fee_restored=part.amount_minor - minor or None,
+            ),
+        )
     return returned
 
 

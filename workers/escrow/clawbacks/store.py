@@ -173,7 +173,7 @@ def without_known(connection: Connection, clawbacks: Sequence[Clawback]) -> list
     return [clawback for clawback in clawbacks if clawback.claim_id not in known]
 
 
-def mark_returned(connection: Connection, owed: Mapping[UUID, int | None], *, now: datetime) -> None:
+def mark_returned(connection: Connection, owed: Mapping[UUID, int], *, now: datetime) -> None:
     """Close reversed clawbacks. `owed` maps each to the remaining debt reported for its seller."""
     connection.execute(
         text("""

@@ -302,6 +302,7 @@ def test_a_late_refund_takes_the_sellers_part_and_the_fee_once(harness, clock):
         "owed": 0,
         "currency": "CNY",
         "cause": "refund",
+        "fee_returned": 100,
         "order_id": order["order_id"],
     }
     assert types(harness.send_buyer_requests(event)) == ["refund.accepted"]

@@ -62,8 +62,9 @@ def test_a_fee_that_took_all_debits_nobody(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=10_000)
     order = held_order(harness, shop)
     released_now(harness, shop, order)
-    assert types(charged_back(harness, order)) == ["order.unfunded"]
-    assert types(credited_again(harness, order)) == ["order.funded"]
+    assert said(charged_back(harness, order), "seller.debited", "amount", "fee_returned") == (0, 10_000)
+    emitted = credited_again(harness, order)
+    assert said(emitted, "seller.debit_reversed", "amount", "fee_restored") == (0, 10_000)
 
 
 def test_debt_events_are_emitted_on_creation_and_repayment(harness: Harness) -> None:
