@@ -58,6 +58,7 @@ nav:
       - Web console: console.md
       - Stop payouts: stopping-payouts.md
       - Ledger and reconciliation: ledger.md
+      - Close a month: close-a-month.md
       - Reference:
           - Security and approvals: security.md
           - Personal data: personal-data.md

@@ -9,44 +9,24 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Final, NamedTuple
+from typing import Final
 from uuid import UUID
 
 from sqlalchemy import Connection, text
 
 from accounting.audit.invariants.check import has_prefix, prefix_of
 from accounting.journal.balances import IS_SELLERS_POSTING, lines_at_sql
+from accounting.journal.bank_entries import find_bank_entries
+from accounting.journal.postings import POSTING_COLUMNS, BookedPosting
 from infra.postgres.lookups import FENCE
 from ledger.accounts import ASSET_KINDS, HOUSE, NO_SELLER, SELLER_KINDS, AccountKind
-from ledger.ids import OrderId, SellerId, ShopId, refund_attempt_id, refund_part_id
+from ledger.ids import OrderId, SellerId, ShopId, refund_part_id
 
 # SQL statements time out after half a minute each, and a commit may wait for a standby.
 _LONGEST_TRANSACTION: Final = timedelta(minutes=5)
 
-# The bank's confirmation may arrive before or after its statement line.
-_CONFIRMATION_SKEW: Final = timedelta(days=31)
-
 # Seller, account, currency, and the operating account if cash is broken down by account.
 AccountKey = tuple[SellerId, str, str, str]
-
-
-class BookedPosting(NamedTuple):
-    """A stored posting. `account` is the bank account of a cash posting."""
-
-    booked_at: datetime
-    posting_id: UUID
-    kind: str
-    cause_id: UUID
-    shop_id: ShopId
-    seller_id: SellerId
-    debit: str
-    credit: str
-    amount_minor: int
-    currency: str
-    account: str | None
-
-
-POSTING_COLUMNS: Final = ", ".join(BookedPosting._fields)
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,8 +84,8 @@ def read_statement(
         {"shop": shop_id, "seller": seller_id, "start": start, "end": end},
     )
     rows = [BookedPosting(*row) for row in found]
-    causes, instructions = _find_causes(connection, shop_id, {row.cause_id for row in rows})
-    lines = _find_lines(connection, rows, instructions, start)
+    causes = _find_causes(connection, shop_id, {row.cause_id for row in rows})
+    lines = {id_: one.name for id_, one in find_bank_entries(connection, rows, before=end).items() if one}
     for row in rows:
         for account, sign in ((row.debit, -1), (row.credit, 1)):
             key = _key(shop_id, row.seller_id, account, row.currency, row.account or "")
@@ -199,8 +179,8 @@ def _direction(account: str) -> int:
 
 def _find_causes(
     connection: Connection, shop_id: ShopId, cause_ids: set[UUID]
-) -> tuple[Mapping[UUID, tuple[OrderId | None, str | None]], Mapping[UUID, str]]:
-    """Look up the order or withdrawal behind each posting's cause, and the bank's id for the instruction."""
+) -> Mapping[UUID, tuple[OrderId | None, str | None]]:
+    """Look up the order or withdrawal behind each posting's cause."""
     ids = list(cause_ids)
     causes: dict[UUID, tuple[OrderId | None, str | None]] = {}
     for statement in _CAUSES:
@@ -210,41 +190,13 @@ def _find_causes(
             text(by_key), {"shop": shop_id, "ids": ids}
         ):
             causes[id_] = (order_id, withdrawal_id)
-    instructions = {
-        row.payout_id: row.end_to_end_id for row in connection.execute(text(_TRANSFERS), {"ids": ids})
-    }
     for row in connection.execute(
         text(_REFUND_PARTS), {"shop": shop_id, "ids": [*cause_ids - causes.keys()]}
     ):
         cause_id = refund_part_id(row.refund_key, row.hold_id, row.attempt)
         if cause_id in cause_ids:
             causes[cause_id] = (row.order_id, None)
-            instructions[cause_id] = refund_attempt_id(row.refund_key, row.attempt)
-    return causes, instructions
-
-
-def _find_lines(
-    connection: Connection, rows: Sequence[BookedPosting], instructions: Mapping[UUID, str], start: datetime
-) -> dict[UUID, str]:
-    """Look up the statement line that caused or confirms each cash posting."""
-    told = connection.execute(
-        text(_LINES),
-        {
-            "ids": list({row.cause_id for row in rows}),
-            "instructions": list(instructions.values()),
-            "since": start - _CONFIRMATION_SKEW,
-        },
-    ).all()
-    own = {row.line_id: row.line for row in told}
-    proofs = {(row.end_to_end_id, row.came): row.line for row in told if row.proves}
-    lines = {}
-    for row in rows:
-        came = row.debit == AccountKind.BANK_CASH
-        if came or row.credit == AccountKind.BANK_CASH:
-            line = own.get(row.cause_id) or proofs.get((instructions.get(row.cause_id), came))
-            if line is not None:
-                lines[row.posting_id] = line
-    return lines
+    return causes
 
 
 _ORDER: Final = "SELECT shop_id, order_id, NULL FROM payments WHERE payment_id"
@@ -263,21 +215,6 @@ _CAUSES: Final = (
        WHERE claim_id = id""",
 )
 
-_TRANSFERS = "SELECT payout_id, end_to_end_id FROM transfers WHERE payout_id = ANY(CAST(:ids AS uuid[]))"
-_LINES = """
-    SELECT * FROM (
-        SELECT credit_id AS line_id, bank_id || '/' || statement_line AS line, true AS came, end_to_end_id,
-               booked_as IN ('transfer', 'transfer_return') AS proves, booked_as, booked_at
-        FROM bank_credits
-        UNION ALL
-        SELECT debit_id, bank_id || '/' || statement_line, false, end_to_end_id,
-               booked_as IN ('transfer', 'transfer_return'), booked_as, booked_at
-        FROM bank_debits
-    ) AS told
-    WHERE line_id = ANY(CAST(:ids AS uuid[]))
-       OR (booked_as IN ('transfer', 'transfer_return') AND booked_at >= :since
-           AND end_to_end_id = ANY(CAST(:instructions AS text[])))
-"""
 # A refund part's cause id is derived, and shares only its prefix with the refund's key.
 _REFUND_PARTS = f"""
     SELECT r.refund_key, hold_id, r.order_id, tried.attempt

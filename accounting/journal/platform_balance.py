@@ -26,6 +26,10 @@ from infra.postgres.tables import receivables, shop_cost_limits
 from ledger.ids import ShopId
 from ledger.platform_balance import CostLimits, PlatformBalance
 
+# The rows of `balance_lines` that add up to the chargebacks deducted from holds and refunds.
+IS_DEDUCTED_CHARGEBACK: Final = """account = 'received' AND kind IN (
+    'held_taken_back', 'refund_taken_back', 'held_restored', 'refund_restored',
+    'part_released', 'part_fee_taken')"""
 _PLATFORM_BALANCE: Final = f"""
     WITH balances AS (
         SELECT coalesce(sum(net_minor) FILTER (WHERE account = 'fees'), 0) AS fees,
@@ -35,9 +39,7 @@ _PLATFORM_BALANCE: Final = f"""
                greatest(-sum(net_minor) FILTER (WHERE account = 'clearing'), 0) AS overdrawn,
                coalesce(-sum(net_minor) FILTER (WHERE account = 'incoming'), 0) AS incoming,
                -- The sum of `taken_parts`, once a transaction has written both.
-               coalesce(sum(net_minor) FILTER (WHERE account = 'received' AND kind IN (
-                   'held_taken_back', 'refund_taken_back', 'held_restored', 'refund_restored',
-                   'part_released', 'part_fee_taken')), 0) AS posted_off,
+               coalesce(sum(net_minor) FILTER (WHERE {IS_DEDUCTED_CHARGEBACK}), 0) AS posted_off,
                -- These are rare, and finding them is costly.
                bool_or(kind = 'shortage_refunded') AS has_netted,
                bool_or(kind = 'card_refund_reimbursed') AS has_reimbursed

@@ -243,6 +243,10 @@ _SUFFIX: Final = attempt_suffix("tried")
 REFUND_PART: Final = derived_id(f"'refund_part:' || part.hold_id || {_SUFFIX}", "part.refund_key")
 RETURN_PART: Final = derived_id("'refund_part:' || part.hold_id", "r.return_id")
 _REFUND_ATTEMPT: Final = derived_id(f"'refund_attempt' || {_SUFFIX}", "part.refund_key")
+REFUND_END_TO_END_ID: Final = f"""CASE tried.attempt
+    WHEN r.attempt THEN r.end_to_end_id
+    WHEN 0 THEN replace(CAST(part.refund_key AS text), '-', '')
+    ELSE replace(CAST({_REFUND_ATTEMPT} AS text), '-', '') END"""
 # Posting causes other than lines: later information about a line, and our own instructions. Both are
 # computed, and only if there are postings that could have them.
 CASH_CAUSES: Final = f"""
@@ -255,11 +259,7 @@ CASH_CAUSES: Final = f"""
         SELECT payout_id AS cause_id, end_to_end_id FROM transfers
         WHERE payout_id IN (SELECT cause_id FROM posted)
         UNION ALL
-        SELECT {REFUND_PART},
-               CASE tried.attempt
-                   WHEN r.attempt THEN r.end_to_end_id
-                   WHEN 0 THEN replace(CAST(part.refund_key AS text), '-', '')
-                   ELSE replace(CAST({_REFUND_ATTEMPT} AS text), '-', '') END
+        SELECT {REFUND_PART}, {REFUND_END_TO_END_ID}
         FROM refund_parts AS part JOIN refunds AS r ON r.refund_key = part.refund_key
         CROSS JOIN generate_series(0, r.attempt) AS tried(attempt)
         WHERE (SELECT EXISTS (SELECT FROM posted WHERE kind IN ('refund_settled', 'refund_returned')))

@@ -117,7 +117,7 @@ ToOption = Annotated[
     datetime,
     typer.Option(
         "--to",
-        help="End of the period, exclusive (RFC 3339 or a date).",
+        help="End of the period, exclusive (RFC 3339, or the first day left out).",
         parser=parse_instant,
         metavar="TIME",
     ),
@@ -126,7 +126,7 @@ AsOfOption = Annotated[
     datetime | None,
     typer.Option(
         "--as-of",
-        help="Count only postings booked before this time (RFC 3339 or a date).",
+        help="Count only postings booked before this time (RFC 3339, or the first day left out).",
         parser=parse_instant,
         metavar="TIME",
     ),

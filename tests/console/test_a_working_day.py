@@ -190,7 +190,7 @@ def export_journal(tab):
     tab.get_by_role("link", name="Reports").click()
     journal = tab.get_by_role("region", name="Journal")
     journal.get_by_label("From").fill(str(today - timedelta(days=30)))
-    journal.get_by_label("To", exact=True).fill(str(today))
+    journal.get_by_label("To (inclusive)").fill(str(today))
     with tab.expect_download() as download:
         journal.get_by_role("button", name="Download journal").click()
     with download.value.path().open(encoding="utf-8-sig", newline="") as file:

@@ -1,12 +1,13 @@
-"""Names the order or withdrawal behind postings, whose `cause_id` means nothing to an accountant."""
+"""Names the order, withdrawal or credit behind postings, whose `cause_id` means nothing to an accountant."""
 
 from collections.abc import Collection, Iterator, Sequence
+from datetime import datetime
 from typing import Any, Final, NamedTuple
 from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
-from accounting.journal.account_statements import BookedPosting
+from accounting.journal.postings import BookedPosting
 from infra.postgres.lookups import FENCE
 from ledger.ids import derive_id, difference_id, match_undone_id, refund_part_id
 from ledger.postings import PostingKind
@@ -20,11 +21,15 @@ _HASH_BITS: Final = 80
 
 
 class Cause(NamedTuple):
-    """An order, or a withdrawal or shop payout."""
+    """An order, a withdrawal or shop payout, or a shop's credit to a seller."""
 
     shop_id: str | None = None
     order_id: str | None = None
     withdrawal_id: str | None = None
+    # The seller of a clawback or a restored chargeback, whose fee postings name none.
+    seller_id: str | None = None
+    credit_id: str | None = None
+    credit_reason: str | None = None
 
 
 _NONE: Final = Cause()
@@ -43,12 +48,20 @@ _BY_KEY: Final = f"""
         UNION ALL {_ORDER} WHERE payment_id = (
             SELECT payment_id FROM card_adjustments WHERE adjustment_id = id)
         UNION ALL {_ORDER} WHERE payment_id = (SELECT payment_id FROM bank_debits WHERE debit_id = id)
-        UNION ALL {_ORDER} WHERE payment_id = (SELECT payment_id FROM taken_parts WHERE part_id = id)
-        UNION ALL SELECT c.shop_id, coalesce(c.order_id, h.order_id), NULL
-                  FROM claims AS c LEFT JOIN holds AS h USING (hold_id) WHERE claim_id = id
         UNION ALL SELECT shop_id, NULL, reference FROM payouts WHERE payout_id = (
             SELECT payout_id FROM bank_credits JOIN transfers USING (end_to_end_id)
             WHERE credit_id = id AND booked_as = 'transfer_return')
+        LIMIT 1
+    ) AS found
+"""
+_OF_SELLER: Final = """
+    SELECT id, found.* FROM unnest(CAST(:ids AS uuid[])) AS id CROSS JOIN LATERAL (
+        SELECT c.shop_id, coalesce(c.order_id, h.order_id), NULL, c.seller_id, NULL, NULL
+        FROM claims AS c LEFT JOIN holds AS h USING (hold_id) WHERE claim_id = id
+        UNION ALL SELECT shop_id, order_id, NULL, seller_id, NULL, NULL FROM holds
+                  WHERE hold_id = (SELECT hold_id FROM taken_parts WHERE part_id = id)
+        UNION ALL SELECT shop_id, NULL, NULL, NULL, credit_id, reason FROM seller_credits
+                  WHERE credit_key = id
         LIMIT 1
     ) AS found
 """
@@ -75,7 +88,8 @@ _RETURNED_PARTS: Final = _in_ranges(
 _LINES: Final = _in_ranges(
     "l.line_key",
     """SELECT l.line_key, l.bookings, p.shop_id, p.order_id FROM settlement_lines AS l, payments AS p
-       WHERE (p.provider, p.provider_reference) = (l.provider, l.order_reference) AND p.state = 'received'""",
+       WHERE (p.provider, p.provider_reference) = (l.provider, l.order_reference) AND p.state = 'received'
+         AND p.received_at < :before""",
 )
 _PAYOUTS: Final = _in_ranges("payout_id", "SELECT payout_id, shop_id, reference FROM payouts WHERE true")
 # Credits that operators have unmatched, with every order that they have funded, in turn.
@@ -92,19 +106,21 @@ _REMATCHED: Final = _in_ranges(
 
 
 class CauseReader:
-    """Names the causes of successive batches of postings, in one snapshot."""
+    """Names the causes of successive batches of postings, in one snapshot, as known `before` a time."""
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: Connection, *, before: datetime) -> None:
         self._connection = connection
+        self._before = before
         # By id prefix, for the last batch: all lines of a settlement share one, and may span many batches.
         self._derived: dict[int, dict[UUID, Cause]] = {}
 
     def name(self, postings: Sequence[BookedPosting]) -> list[Cause]:
-        """Return each posting's cause; an empty one if it concerns no order or withdrawal of its shop."""
+        """Return each posting's cause; an empty one if it has none in its own shop."""
         ids = {one.cause_id for one in postings}
-        found = {
-            id_: Cause(*names) for id_, *names in self._connection.execute(text(_BY_KEY), {"ids": [*ids]})
-        }
+        found: dict[UUID, Cause] = {}
+        for statement in (_BY_KEY, _OF_SELLER):
+            rows = self._connection.execute(text(statement), {"ids": [*ids - found.keys()]})
+            found |= {id_: Cause(*names) for id_, *names in rows}
         prefixes = {_prefix(id_) for id_ in ids - found.keys()}
         unread = prefixes - self._derived.keys()
         self._derived = {prefix: self._derived.get(prefix, {}) for prefix in prefixes}
@@ -124,6 +140,7 @@ class CauseReader:
         ranges = {
             "lows": [UUID(int=one << _HASH_BITS) for one in prefixes],
             "highs": [UUID(int=(one + 1 << _HASH_BITS) - 1) for one in prefixes],
+            "before": self._before,
         }
 
         def read(statement: str) -> Sequence[Row[Any]]:

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any, Final
 
@@ -15,6 +15,10 @@ from schemas.fields import format_rfc3339
 
 _ROWS_PER_FETCH: Final = 2000
 
+# The limits of a period that is open at that end.
+EARLIEST: Final = datetime.min.replace(tzinfo=UTC)
+LATEST: Final = datetime.max.replace(tzinfo=UTC)
+
 Record = dict[str, Any]
 
 
@@ -25,6 +29,7 @@ class Export:
     columns: Sequence[str]
     amounts: Collection[str]
     records: Iterable[Record]
+    warnings: Sequence[str] = ()
 
     def in_major_units(self) -> Iterator[list[object]]:
         """Yield rows for CSV. Amounts stay numbers, because text that begins with a minus sign is escaped."""

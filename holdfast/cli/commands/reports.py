@@ -3,7 +3,7 @@
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime
 from typing import Annotated, Any
 
 import typer
@@ -12,8 +12,15 @@ from sqlalchemy import Connection
 from accounting.actions.errors import BadUsage, unknown
 from accounting.actions.policy import Resource
 from holdfast.cli.command_line import example
-from holdfast.cli.options import AsOfOption, JsonOption, OptionalShopOption, ShopOption, parse_instant
-from holdfast.cli.output import Printed
+from holdfast.cli.options import (
+    AsOfOption,
+    JsonOption,
+    OptionalShopOption,
+    ShopOption,
+    parse_day,
+    parse_instant,
+)
+from holdfast.cli.output import Printed, print_error
 from holdfast.environment import Environment
 from infra.documents import write_csv
 from ledger.ids import ShopId
@@ -39,13 +46,36 @@ def report_sellers(
 
 
 @app.command("trial-balance")
-@example("--shop acme --as-of 2026-12-01T00:00:00Z")
+@example("--bank-day 2026-11-30 --net-chargebacks")
 def report_trial_balance(
-    as_of: AsOfOption = None, shop: OptionalShopOption = None, *, json: JsonOption = False
+    as_of: AsOfOption = None,
+    bank_day: Annotated[
+        date | None,
+        typer.Option(
+            "--bank-day",
+            help="The last day, inclusive. Cash counts on the day of its bank entry.",
+            parser=parse_day,
+            metavar="DATE",
+        ),
+    ] = None,
+    shop: OptionalShopOption = None,
+    *,
+    net: Annotated[
+        bool, typer.Option("--net-chargebacks", help="Offset chargebacks against what sellers have borne.")
+    ] = False,
+    json: JsonOption = False,
 ) -> None:
     """Write the balance of every account of every shop, with totals for each currency."""
+    if as_of and bank_day:
+        raise BadUsage("give either --as-of or --bank-day")
+    if bank_day == date.max:
+        raise BadUsage(f"--bank-day must be before {date.max}")
     with _reading(shop) as connection:
-        _write(books.report_trial_balance(connection, shop, as_of), as_json=json)
+        if bank_day:
+            export = books.report_bank_day(connection, shop, bank_day, net_chargebacks=net)
+        else:
+            export = books.report_trial_balance(connection, shop, as_of, net_chargebacks=net)
+        _write(export, as_json=json)
 
 
 def _period_option(name: str, meaning: str) -> Any:  # noqa: ANN401 - typer's own type
@@ -56,7 +86,9 @@ def _period_option(name: str, meaning: str) -> Any:  # noqa: ANN401 - typer's ow
 @example("--shop acme --from 2026-11-01T00:00:00Z --to 2026-12-01T00:00:00Z")
 def report_journal(
     start: Annotated[datetime | None, _period_option("--from", "Start of the period, inclusive")] = None,
-    end: Annotated[datetime | None, _period_option("--to", "End of the period, exclusive")] = None,
+    end: Annotated[
+        datetime | None, _period_option("--to", "End, exclusive: the first time or day left out")
+    ] = None,
     shop: OptionalShopOption = None,
     *,
     json: JsonOption = False,
@@ -79,6 +111,8 @@ def _reading(shop: ShopId | None) -> Iterator[Connection]:
 
 
 def _write(export: Export, *, as_json: bool) -> None:
+    for warning in export.warnings:
+        print_error(warning)
     output = Printed()
     if not as_json:
         write_csv(output, export.columns, export.in_major_units())

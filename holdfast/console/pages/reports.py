@@ -3,11 +3,14 @@
 from datetime import UTC, datetime
 from typing import Final
 
+from sqlalchemy import Connection
 from starlette.responses import Response
 
-from holdfast.console.downloads import Download, Period, read_period, read_shop
+from holdfast.console.downloads import Download, read_period, read_shop
 from holdfast.console.web import Visit, page
 from workers.query import books, reports
+from workers.query.bank_day import end_of
+from workers.query.exports import Export
 from workers.shops.store import find_shop_ids
 
 _ALL: Final = "all-shops"
@@ -29,12 +32,15 @@ def download_journal(visit: Visit) -> Response:
 
 
 def download_trial_balance(visit: Visit) -> Response:
-    shop, period = read_shop(visit), Period(None, visit.day("to", datetime.now(UTC).date()))
-    return Download(
-        visit,
-        lambda connection: books.report_trial_balance(connection, shop, period.end),
-        *("trial-balance", shop or _ALL, period.last),
-    )
+    shop, day = read_shop(visit), visit.day("to", datetime.now(UTC).date())
+    by_bank, net = visit.query.get("cash") == "bank-day", visit.query.get("chargebacks") == "net"
+
+    def read(connection: Connection) -> Export:
+        if by_bank:
+            return books.report_bank_day(connection, shop, day, net_chargebacks=net)
+        return books.report_trial_balance(connection, shop, end_of(day), net_chargebacks=net)
+
+    return Download(visit, read, "trial-balance", shop or _ALL, net and "net", by_bank and "bank-day", day)
 
 
 def download_sellers(visit: Visit) -> Response:

@@ -1,5 +1,6 @@
 """The safeguarding requirement equals the cash held, after every kind of movement."""
 
+from collections import Counter
 from datetime import UTC, datetime
 
 import pytest
@@ -10,6 +11,7 @@ from accounting.journal.postings import roll_up_postings
 from accounting.safeguarding.store import read_requirement
 from tests.integration.cli.requirement_in_full import assert_equal_on_each_day
 from tests.integration.cli.rich_history import history
+from workers.query.books import report_journal
 
 __all__ = ["history"]
 
@@ -70,3 +72,17 @@ def test_a_changed_rollup_does_not_change_the_requirement(history: Engine) -> No
         assert connection.execute(text("DELETE FROM subtotals")).rowcount
         connection.execute(text("DELETE FROM cash_subtotals"))
         assert read_requirement(connection, "CNY", today) == before
+
+
+def test_the_journals_cash_adds_up_to_each_bank_entry(history: Engine) -> None:
+    entries = """
+        SELECT bank_id || '/' || statement_line, amount_minor FROM bank_credits WHERE part_of IS NULL
+        UNION ALL
+        SELECT bank_id || '/' || statement_line, -amount_minor FROM bank_debits WHERE part_of IS NULL
+    """
+    cash = Counter()
+    with history.connect() as connection:
+        for row in report_journal(connection, None, None, None).records:
+            if row["account"] == "bank_cash" and row["bank_entry"]:
+                cash[row["bank_entry"].partition("~")[0]] += row["debit"] - row["credit"]
+        assert dict(cash) == dict(connection.execute(text(entries)).all())
