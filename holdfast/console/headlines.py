@@ -9,8 +9,7 @@ from ledger.postings import PostingKind
 from ledger.states import HoldState, RefundState
 from ledger.waiting import OrderState, Why
 from workers.query.reasons import explain
-from workers.query.shown_states import ShownOrder
-from workers.query.status import OrderStatus, WithdrawalStatus
+from workers.query.status import OrderStatus, ShownOrder, WithdrawalStatus
 from workers.query.timeline import WAITS, History, explain_delay
 
 # Where a withdrawal's money is, by its state.

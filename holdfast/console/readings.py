@@ -40,7 +40,7 @@ class Reading:
 
     at: datetime
     flows: Flows
-    due: Daily
+    due: dict[bool, Daily]
     delays: Delays
     awaited_elsewhere: dict[str, int]
     queues: dict[str, int]

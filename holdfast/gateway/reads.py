@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Final
 
-from holdfast.gateway import instructions, list_store, profile_store, resources
+from holdfast.gateway import instructions, lists, profile_store, resources
 from holdfast.gateway.resources import ListQuery, Resource
 from ledger.ids import SellerId, ShopId
 from schemas.event_data import SHOP_SCOPES
@@ -18,7 +18,7 @@ class ReadRoute:
     scopes: tuple[str, ...]
     query: type[Resource]
     response: type[Resource]
-    listing: list_store.Listing | None = None
+    listing: lists.ShopList | None = None
 
     def read(self, snapshot: Snapshot, shop_id: ShopId, query: Resource, cooling_off: timedelta) -> Resource:
         """Answer valid parameters; raises `Problem` for a wrong cursor or an unknown subject."""
@@ -33,7 +33,7 @@ class ReadRoute:
         return profile_store.read_shop(snapshot, shop_id)
 
 
-def _list(scope: str, query: type[ListQuery], listing: list_store.Listing) -> ReadRoute:
+def _list(scope: str, query: type[ListQuery], listing: lists.ShopList) -> ReadRoute:
     return ReadRoute((scope,), query, listing.page, listing)
 
 
@@ -41,8 +41,8 @@ READS: Final[Mapping[str, ReadRoute]] = {
     "/v1/shop": ReadRoute(SHOP_SCOPES, resources.ShopQuery, resources.ShopProfile),
     "/v1/seller": ReadRoute(("sellers",), resources.SellerQuery, resources.SellerProfile),
     "/v1/payment-instructions": ReadRoute(("orders",), resources.OrderQuery, resources.TransferInstructions),
-    "/v1/orders": _list("orders", resources.OrdersQuery, list_store.ORDERS),
-    "/v1/refunds": _list("orders", resources.RefundsQuery, list_store.REFUNDS),
-    "/v1/disputes": _list("orders", resources.DisputesQuery, list_store.DISPUTES),
-    "/v1/withdrawals": _list("sellers", resources.WithdrawalsQuery, list_store.WITHDRAWALS),
+    "/v1/orders": _list("orders", resources.OrdersQuery, lists.ORDERS),
+    "/v1/refunds": _list("orders", resources.RefundsQuery, lists.REFUNDS),
+    "/v1/disputes": _list("orders", resources.DisputesQuery, lists.DISPUTES),
+    "/v1/withdrawals": _list("sellers", resources.WithdrawalsQuery, lists.WITHDRAWALS),
 }

@@ -16,6 +16,7 @@ from schemas.questions import Cursor
 MAX_ITEMS: Final = 200
 
 OrderState = Literal["held", "partly_released", "released", "refunded", "cancelled", "rejected"]
+ShareState = Literal["held", "frozen", "released", "refunded", "cancelled"]
 WithdrawalState = Literal[
     "checking", "pending", "rejected", "accepted", "submitted", "unknown", "settled", "failed", "returned"
 ]
@@ -85,6 +86,10 @@ class ListQuery(Resource):
 
 class OrdersQuery(ListQuery):
     state: OrderState | None = None
+    share_state: Annotated[
+        ShareState | None,
+        Field(description="The state of the share of `seller_id`, or of any. `held` includes `frozen`."),
+    ] = None
 
 
 class WithdrawalsQuery(ListQuery):
@@ -109,6 +114,7 @@ class OrderShare(Resource):
     amount: int
     refunded: int
     release_at: Moment
+    state: ShareState
 
 
 class ListedOrder(Listed):
@@ -204,10 +210,25 @@ class DisputePage(ListPage):
 
 
 class Commission(Resource):
-    """Until the release, it is the commission on what is still held."""
+    """
+    In `fees`, the commission at the release, or until then on what is still held.
+
+    In `net_fees`, the commission charged so far, less what refunds and chargebacks returned.
+    """
 
     seller_id: str
     amount: int
+
+
+class UnappliedPayment(Resource):
+    """A buyer's transfer of `amount`, such as a duplicate, and where its part is that funds no order."""
+
+    booked_at: Moment
+    amount: int
+    currency: str
+    in_suspense: int
+    returning: int
+    returned: int
 
 
 class OrderDetails(Resource):
@@ -217,19 +238,26 @@ class OrderDetails(Resource):
     bank_reference: str
     paid_at: Moment
     fees: tuple[Commission, ...]
+    net_fees: tuple[Commission, ...]
     disputes: tuple[ListedDispute, ...]
     provider: str | None = None
     provider_reference: str | None = None
     provider_fee: int | None = None
+    unapplied_payments: tuple[UnappliedPayment, ...]
 
 
 class SellerAccount(Resource):
-    """`is_closed` means that the bank has reported it closed. Withdrawals wait until `cooling_off_until`."""
+    """
+    `is_closed` means that the bank has reported it closed. Withdrawals wait until `cooling_off_until`.
+
+    The seller cannot withdraw to an account that `is_by_operators`.
+    """
 
     destination_id: str
     masked: str
     added_at: Moment
     is_closed: bool
+    is_by_operators: bool
     cooling_off_until: Moment | None = None
 
 
@@ -271,6 +299,8 @@ class SellerProfile(Resource):
 
 
 class ShopTerms(Resource):
+    """An unpaid transfer order expires after `unpaid_days`. That and `return_after_days` are 0 if off."""
+
     protection_days: int
     period_starts: str
     delivery_days: int
@@ -279,6 +309,9 @@ class ShopTerms(Resource):
     fee_bps: int
     requires_verification: bool
     scheduled_payouts: bool
+    accept_overpayments: bool
+    return_after_days: int
+    unpaid_days: int
 
 
 class ShopFunds(Resource):

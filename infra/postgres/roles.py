@@ -455,10 +455,12 @@ _PUBLIC_HALVES: Final = {
 }
 # Enough to see whether a repeated enrolment or password change had the first one's content.
 _REPEATS: Final = {"password_attempts": ("attempt_id", "state", "sealed_id")}
+# Enough to find the postings of a refund that went back in several transfers.
+_REFUND_RETURNS: Final = {"credit_returns": ("return_id", "refund_key")}
 # Readable columns of otherwise closed tables: enough to count waiting messages, without their content.
 COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "escrow": {"sellers": ("shop_id", "seller_id", "erased_at")},
-    "query": {"sellers": ("shop_id", "seller_id")},
+    "query": {"sellers": ("shop_id", "seller_id"), **_REFUND_RETURNS},
     "api": {
         "sellers": (
             *("shop_id", "seller_id", "enrolled_at", "password_changed_at", "password_reset_until"),
@@ -466,7 +468,9 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         ),
         "destinations": (
             *("shop_id", "seller_id", "destination_id", "masked", "added_at", "removed_at", "closed_at"),
+            "is_by_operators",
         ),
+        "credit_returns": ("return_id", "credit_id", "refund_key", "amount_minor", "state"),
         **_REPEATS,
         **_PUBLIC_HALVES,
     },
@@ -481,6 +485,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         ),
         **_REPEATS,
         **_PUBLIC_HALVES,
+        **_REFUND_RETURNS,
     },
     "bank": {"providers": ("payer_account",)},
     "webhooks": {"holdfast_keys": ("kid", "not_after"), "signing_keys": ("kid", "encrypted_under")},

@@ -26,6 +26,14 @@ def test_an_order_is_found_and_says_where_its_money_is(ada):
     expect(ada.get_by_text("is held for s-2 and waits because a dispute is open.")).to_be_visible()
 
 
+def test_orders_are_filtered_by_a_sellers_share(ada):
+    ada.goto("/orders?seller=s-2")
+    ada.get_by_label("Their share").select_option(label="Disputed")
+    ada.get_by_role("button", name="Filter").click()
+    expect(ada.get_by_role("link", name="o-")).to_have_text(["o-1001"])
+    inspect(ada, "orders-by-share")
+
+
 def test_a_clawback_is_proposed_refused_to_its_proposer_and_approved_by_another(ada, open_tab, office):
     search(ada, "s-3")
     ada.get_by_role("link", name="Claw back").click()

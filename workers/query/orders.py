@@ -1,26 +1,27 @@
-"""Orders, as operators list and search them."""
+"""The list of orders."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict
 from datetime import UTC, datetime
 from typing import Final
 
-from sqlalchemy import Connection, and_, literal_column, or_, select, text
+from sqlalchemy import Connection, select, text
 
-from accounting.facts import is_unfunded_sql
+from accounting.facts import is_open_hold_sql, is_unfunded_sql
+from accounting.reconciliation.open_transfers import is_open_refund_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from accounting.reconciliation.settlement_store import awaits_cover_sql, has_line_in_review_sql
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables import payments
-from ledger.ids import OrderId, SellerId, ShopId
 from ledger.references import comparable
-from ledger.states import HoldState, PaymentState
+from ledger.states import HoldState
 from ledger.waiting import OrderState, Why
 from workers.escrow.holds.release_conditions_store import funding_sql, is_backed_sql
 from workers.escrow.interruptions.store import due_at_sql
-from workers.query.filters import equal_to
-from workers.query.status import find_order_statuses
+from workers.query.filters import in_any_shop_sql
+from workers.query.lists import Filter, Index, Listing, Selection
+from workers.query.status import OrderStatus, ShownOrder, load_orders
 
 # The batch size for filters that may discard most rows.
 _BATCH: Final = 500
@@ -65,7 +66,7 @@ _IS_ANNOUNCED: Final = f"{funding_sql('h', 's')} = 'announced'"
 _UNFUNDED: Final = f"CASE WHEN {_IS_ANNOUNCED} THEN false ELSE {_has_payment(is_unfunded_sql('p'))} END"
 _IS_NOT_DUE: Final = f"{due_at_sql('h')} > statement_timestamp()"
 # Candidate orders per filter, found by indexes that exclude the shop's history. Narrowest first.
-_AMONG: Final[Mapping[OrderState | Why, str]] = {
+_AMONG: Final[Mapping[str | None, str]] = {
     Why.DISPUTED: _of_shop("holds", "state = 'frozen'"),
     Why.EXPOSURE: _of_shop("holds", "awaits_room AND state = 'held'"),
     OrderState.RECEIVED: _UNHELD,
@@ -89,7 +90,7 @@ _CREDIT_UNMATCHED: Final = f"""({has_line_in_review_sql("p")} OR EXISTS (
     SELECT FROM bank_credits AS c WHERE c.payment_id IS NULL
         AND {comparable_sql("c.bank_reference")} = {comparable_sql("p.bank_reference")}))"""
 # Further necessary conditions per state or wait reason; `ledger.waiting` makes the final decision.
-_NEEDS: Final[Mapping[OrderState | Why, str]] = {
+_NEEDS: Final[Mapping[str | None, str]] = {
     OrderState.PARTLY_RELEASED: _IS_RELEASED,
     OrderState.RELEASED: _IS_RELEASED,
     Why.NO_CREDIT: _LACKS_CREDIT,
@@ -108,7 +109,7 @@ _NEEDS: Final[Mapping[OrderState | Why, str]] = {
 }
 
 
-def candidates_sql(wanted: OrderState | Why) -> str:
+def _candidates(wanted: OrderState | Why) -> str:
     """SQL for a necessary condition of a state or wait reason, on a payment `p` of any shop."""
     conditions = [_NEEDS.get(wanted, "true")]
     if wanted in _AMONG:
@@ -121,158 +122,121 @@ def candidates_sql(wanted: OrderState | Why) -> str:
     return " AND ".join(conditions)
 
 
-def read_swept(connection: Connection) -> datetime:
-    """Return the value of `:swept`: the overdue scan found all earlier payments held."""
-    query = "SELECT coalesce(max(settled_until), 'epoch') FROM sweep_marks WHERE what = 'payments'"
-    swept: datetime = connection.execute(text(query)).scalar_one()
-    return swept
+def _has_share(condition: str, fence: str = "") -> str:
+    return f"EXISTS (SELECT FROM holds AS h WHERE h.payment_id = p.payment_id AND {condition} {fence})"
 
 
-def find_order_ids(
-    connection: Connection,
-    shop_id: ShopId,
-    *,
-    seller_id: SellerId | None,
-    state: OrderState | None,
-    why: Why | None,
-    after: str,
-    limit: int,
-) -> list[str]:
-    """Return a page of a shop's order ids that are candidates for `state` and `why`; the caller verifies."""
-    conditions = ["p.shop_id = :shop", *(_NEEDS[wanted] for wanted in _NEEDS if wanted in {state, why})]
-    if seller_id is not None:
-        conditions.append(_has_hold("h.shop_id = :shop AND h.seller_id = :seller"))
-    fits = " AND ".join(conditions)
-    among = next((orders for wanted, orders in _AMONG.items() if wanted in {state, why}), None)
-    if among is None:
-        found = f"SELECT order_id FROM payments AS p WHERE order_id > :after AND {fits}"
-    else:
+def _has_refund(condition: str) -> str:
+    return f"p.payment_id IN (SELECT unnest(ARRAY(SELECT payment_id FROM refunds AS r WHERE {condition})))"
+
+
+_RETURNED: Final = _has_share("h.state = 'refunded'")
+# A necessary condition of each shown state, on a payment `p`; the record decides.
+ORDER_STATES: Final[Mapping[str, str]] = {
+    ShownOrder.UNPAID: _candidates(Why.NO_CREDIT),
+    ShownOrder.RECEIVED: _candidates(OrderState.RECEIVED),
+    ShownOrder.HELD: _has_share(is_open_hold_sql("h")),
+    ShownOrder.DISPUTED: _candidates(Why.DISPUTED),
+    ShownOrder.PARTLY_RELEASED: _candidates(OrderState.PARTLY_RELEASED),
+    ShownOrder.RELEASED: _candidates(OrderState.RELEASED),
+    ShownOrder.REFUNDING: _has_refund(is_open_refund_sql("r")),
+    ShownOrder.REFUND_FAILED: _has_refund("r.state = 'failed'"),
+    ShownOrder.REFUNDED: _RETURNED,
+    ShownOrder.CHARGED_BACK: f"(p.charged_back_at IS NOT NULL OR {_RETURNED})",
+    ShownOrder.CANCELLED: "p.cancelled_at IS NOT NULL",
+    ShownOrder.REJECTED: "p.state = 'rejected'",
+}
+# An order in this state, or with this `share_state`, has a hold in one of these. A disputed share is held.
+_HOLD_STATES: Final[Mapping[str | None, Sequence[HoldState]]] = {
+    None: tuple(HoldState),
+    **{state: (state,) for state in HoldState},
+    **dict.fromkeys([OrderState.HELD, OrderState.PARTLY_RELEASED], (HoldState.HELD, HoldState.FROZEN)),
+    **dict.fromkeys([OrderState.RECEIVED, OrderState.REJECTED], ()),
+}
+_PAYMENTS: Final = Index("payments", "received_at", "payment_id")
+_HOLDS: Final = Index("holds", "held_at", "payment_id")
+# One branch for each partial index. Orders of release 0.1.0 have no stored key.
+_HAS_REFERENCE: Final = f"""(
+    p.state = 'received' AND p.reference_key = :reference
+    OR p.state = 'received' AND p.reference_key IS NULL AND {comparable_sql("p.bank_reference")} = :reference
+    OR p.state = 'rejected' AND {comparable_sql("p.bank_reference")} = :reference)"""
+# The overdue scan found all earlier payments held.
+_SWEPT: Final = text("SELECT coalesce(max(settled_until), 'epoch') FROM sweep_marks WHERE what = 'payments'")
+
+
+def _is_in(state: str | None) -> str:
+    return f"h.state = ANY('{{{','.join(_HOLD_STATES[state])}}}')"
+
+
+def _filter(connection: Connection, only: Selection, fence: str) -> Filter[OrderStatus]:
+    """Of a search's filters, only the reference and the time are indexed."""
+    conditions = only.given(
+        shown=ORDER_STATES[only.shown] if only.shown else "",
+        why=_NEEDS.get(only.why, "true"),
+        buyer="p.buyer_id = :buyer",
+        reference=_HAS_REFERENCE,
+        amount="p.amount_minor = :amount",
+        currency="p.currency = :currency",
+    )
+    if share := only.given(seller="h.seller_id = :seller", share_state=_is_in(only.share_state)):
+        by_index = [] if fence else only.given(shop="h.shop_id = :shop") or [in_any_shop_sql("h")]
+        conditions.append(_has_share(" AND ".join(by_index + share), fence))
+    if only.state == OrderState.PARTLY_RELEASED:
+        conditions.append(_has_share(_is_in(HoldState.RELEASED), fence))
+    if only.state and _HOLD_STATES[only.state]:
+        conditions.append(_has_share(_is_in(only.state), fence))
+    values = {
+        "reference": only.reference and comparable(only.reference),
+        # Passed as a value so the planner sees how few payments remain. A shop's page does not need it.
+        "swept": None if fence else connection.scalar(_SWEPT),
+    }
+
+    def keep(one: OrderStatus) -> bool:
+        return (
+            only.state in {None, one.state}
+            and only.shown in {None, one.shown}
+            and only.why in {None, one.why}
+        )
+
+    return Filter(conditions, _ranges(only), keep if only.state or only.shown or only.why else None, values)
+
+
+def _ranges(only: Selection) -> list[Index]:
+    # A rejected order has no holds, and so no shares.
+    rejected = [] if only.seller or only.share_state else _PAYMENTS.by_state([OrderState.REJECTED])
+    if only.state == OrderState.REJECTED:
+        return rejected
+    held = [_HOLDS] if only.seller else _HOLDS.by_state(_HOLD_STATES[only.share_state or only.state])
+    return held if only.state else held + rejected
+
+
+ORDERS: Final = Listing(_PAYMENTS, "p", _filter, load_orders)
+
+
+def read_orders_by_id(connection: Connection, only: Selection) -> Iterator[OrderStatus]:
+    """Yield one shop's orders by id, from the first after the id `only.after`."""
+    wanted = _filter(connection, only, "")
+    fits = " AND ".join(["p.shop_id = :shop", *wanted.conditions])
+    share = Why.DISPUTED if only.share_state == HoldState.FROZEN else only.share_state
+    found = f"SELECT payment_id FROM payments AS p WHERE order_id > :after AND {fits}"
+    if among := next((sql for one, sql in _AMONG.items() if one in {only.state, only.why, share}), None):
         # By key and in order, so that it stops at the limit and no plan walks all of the shop's orders.
         found = f"""
-            SELECT order_id
+            SELECT payment_id
             FROM (SELECT DISTINCT order_id FROM ({among} {FENCE}) AS every WHERE order_id > :after
                   ORDER BY order_id) AS among
             CROSS JOIN LATERAL (
-                SELECT FROM payments AS p WHERE p.order_id = among.order_id AND {fits} LIMIT 1
+                SELECT payment_id FROM payments AS p WHERE p.order_id = among.order_id AND {fits} LIMIT 1
             ) AS fitting
         """
-    # Passed as a value so the planner sees how few payments remain.
-    swept = read_swept(connection)
-    values = {"shop": shop_id, "after": after, "limit": limit, "seller": seller_id, "swept": swept}
-    return list(connection.scalars(text(f"{found} ORDER BY order_id LIMIT :limit"), values))
-
-
-@dataclass(frozen=True, slots=True)
-class ListedOrder:
-    """An order's status; `next_release` is its earliest due time, ignoring other release conditions."""
-
-    order: str
-    state: OrderState
-    waits_for: Why | None
-    funded: bool
-    amount: int
-    currency: str
-    next_release: datetime | None
-
-
-def list_orders(
-    connection: Connection,
-    shop_id: ShopId,
-    *,
-    seller_id: SellerId | None,
-    state: OrderState | None,
-    why: Why | None,
-    after: str,
-    limit: int,
-) -> list[ListedOrder]:
-    """Return a shop's orders after the id `after` that are in `state` and wait for `why`, by id."""
-    found: list[ListedOrder] = []
-    while len(found) < limit:
-        ids = find_order_ids(
-            connection, shop_id, seller_id=seller_id, state=state, why=why, after=after, limit=_BATCH
-        )
-        statuses = find_order_statuses(connection, [(shop_id, order_id) for order_id in ids])
-        for order_id in ids:
-            one = statuses[shop_id, order_id]
-            if state in {None, one.state} and why in {None, one.why}:
-                due = min((h.release_at for h in one.holds if h.state is HoldState.HELD), default=None)
-                found.append(
-                    ListedOrder(
-                        order_id, one.state, one.why, one.is_funded, one.amount_minor, one.currency, due
-                    )
-                )
-        if len(ids) < _BATCH:
-            break
-        after = ids[-1]
-    return found[:limit]
-
-
-@dataclass(frozen=True, slots=True)
-class OrderSearch:
-    """Search criteria for orders. `reference` is compared ignoring case and spaces."""
-
-    shop_id: ShopId | None = None
-    buyer_id: str | None = None
-    reference: str | None = None
-    amount_minor: int | None = None
-    currency: str | None = None
-    since: datetime | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class FoundOrder:
-    """An order and its status; `amount` is in minor units."""
-
-    shop: ShopId
-    order: OrderId
-    buyer: str
-    reference: str
-    amount: int
-    currency: str
-    received_at: datetime
-    state: OrderState
-    waits_for: Why | None
-
-
-def find_orders(connection: Connection, search: OrderSearch, *, limit: int, offset: int) -> list[FoundOrder]:
-    """Return the orders that match, the latest first. Only the reference and the time are indexed."""
-    p = payments.c
-    query = (
-        select(
-            p.shop_id.label("shop"),
-            p.order_id.label("order"),
-            p.buyer_id.label("buyer"),
-            p.bank_reference.label("reference"),
-            p.amount_minor.label("amount"),
-            *(p.currency, p.received_at),
-        )
-        .where(*equal_to((p.shop_id, search.shop_id), (p.buyer_id, search.buyer_id)))
-        .where(*equal_to((p.amount_minor, search.amount_minor), (p.currency, search.currency)))
-        .order_by(p.received_at.desc(), p.payment_id)
-        .limit(limit)
-        .offset(offset)
-    )
-    if search.since is not None:
-        query = query.where(p.received_at >= search.since)
-    if search.reference is not None:
-        key = comparable(search.reference)
-        is_received = p.state == PaymentState.RECEIVED.value
-        computed_key_matches = literal_column(comparable_sql("payments.bank_reference")) == key
-        # One branch for each partial index. Orders of release 0.1.0 have no stored key.
-        query = query.where(
-            or_(
-                and_(is_received, p.reference_key == key),
-                and_(is_received, p.reference_key.is_(None), computed_key_matches),
-                and_(p.state == PaymentState.REJECTED.value, computed_key_matches),
-            )
-        )
-    rows = connection.execute(query).mappings().all()
-    statuses = find_order_statuses(connection, [(row["shop"], row["order"]) for row in rows])
-    return [
-        FoundOrder(**row, state=status.state, waits_for=status.why)
-        for row in rows
-        for status in (statuses[row["shop"], row["order"]],)
-    ]
+    query = text(f"{found} ORDER BY order_id LIMIT {_BATCH}")
+    values = {**asdict(only), **wanted.values, "after": only.after or ""}
+    while True:
+        orders = ORDERS.find(connection, connection.scalars(query, values).all(), only)
+        yield from filter(wanted.keep, orders)
+        if len(orders) < _BATCH:
+            return
+        values["after"] = orders[-1].order_id
 
 
 def recent_since(connection: Connection) -> datetime:

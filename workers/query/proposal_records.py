@@ -31,8 +31,8 @@ from workers.payout.sellers.freeze_store import find_freeze
 from workers.payout.sellers.store import list_destinations
 from workers.payout.withdrawals.facts import read_seller_facts, utc
 from workers.query.settlements import find_open_lines, find_settlements
+from workers.query.shop_list import find_shops
 from workers.query.shops import find_open_disputes, read_shop_balances
-from workers.shops.store import find_shops
 
 # The most items of one list that are shown; the rest are counted.
 _SHOWN: Final = 20
@@ -387,11 +387,11 @@ def _shops(about: _Proposal) -> Iterator[Record]:
     if not about.command.startswith("shop ") or about.command.startswith("shop payout "):
         return
     connection, shop = about.connection, about.shop
-    for one in (one for one in find_shops(connection) if one["shop"] == shop):
+    for one in find_shops(connection, shop):
         facts: list[tuple[str, object]] = [
-            ("State", one["state"]),
-            ("Registered", one["created_at"]),
-            ("Prefixes", ", ".join(one["reference_prefixes"])),
+            ("State", one.state),
+            ("Registered", one.created_at),
+            ("Prefixes", ", ".join(one.reference_prefixes)),
         ]
         if about.command == "shop destination add":
             facts += [

@@ -1,5 +1,5 @@
 """
-The status of orders and withdrawals, and why they wait; `ledger.waiting` interprets the facts.
+The records of orders and withdrawals, and why they wait; `ledger.waiting` interprets the facts.
 
 Serves both operators and platforms. Read-only and lock-free, with a few queries for any number of items.
 """
@@ -7,19 +7,22 @@ Serves both operators and platforms. Read-only and lock-free, with a few queries
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from enum import StrEnum
 from typing import Any, Final
 from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
+from accounting.actions.store import is_agreed_sql
 from accounting.facts import is_funded_sql, is_open_hold_sql, is_unfunded_sql, owes_money_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from accounting.reconciliation.settlement_store import awaits_cover_sql, has_line_in_review_sql
 from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
+from infra.postgres.arrays import text_array, uuid_array
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
-from ledger.ids import SellerId
-from ledger.states import OPEN_STATES, HoldState, TransferState, WithdrawalState
+from ledger.ids import OrderId, SellerId, ShopId
+from ledger.states import OPEN_STATES, HoldState, RefundState, TransferState, WithdrawalState
 from ledger.waiting import (
     Backing,
     HoldFacts,
@@ -36,10 +39,12 @@ from ledger.waiting import (
 from workers.escrow.holds.release_conditions_store import is_backed_sql
 from workers.escrow.interruptions.decisions import Cause
 from workers.escrow.interruptions.store import cause_sql, due_at_sql
-from workers.payout.gate.decisions import GateReason, GateVerdict, Stage
-from workers.payout.gate.store import find_verdicts
+from workers.payout.gate.decisions import GateReason, Stage
+from workers.payout.gate.store import AWAITS_REVIEW, gate_sql
 from workers.payout.sellers.freeze_store import awaits_unfreezing_sql
 from workers.payout.withdrawals.store import reported_reason_sql
+from workers.query.filters import by_ids_sql, by_names_sql
+from workers.query.lists import Selection
 from workers.query.settlements import find_waiting_for_deductions
 
 # By then the overdue scan has retried several times, so anything still stuck needs an operator.
@@ -47,6 +52,37 @@ _OVERDUE_SECONDS: Final = 900
 # Matching is retried one second after a credit arrives.
 _UNMATCHED_SECONDS: Final = 60
 _HAS_OTHER_PAYMENT: Final = has_line_in_review_sql("p", "l.kind = 'payment'")
+
+
+class ShownOrder(StrEnum):
+    """An order's state for operators. To a shop it is `refunded` even if the bank then rejects the refund."""
+
+    UNPAID = "unpaid"
+    RECEIVED = "received"  # about to be held
+    HELD = "held"
+    DISPUTED = "disputed"
+    PARTLY_RELEASED = "partly_released"
+    RELEASED = "released"
+    REFUNDING = "refunding"
+    REFUND_FAILED = "refund_failed"
+    REFUNDED = "refunded"
+    CHARGED_BACK = "charged_back"
+    CANCELLED = "cancelled"
+    REJECTED = "rejected"
+
+
+class ShownWithdrawal(StrEnum):
+    CHECKING = "checking"
+    IN_REVIEW = "in_review"
+    COOLING_OFF = "cooling_off"
+    SELLER_FROZEN = "seller_frozen"
+    ACCEPTED = "accepted"
+    UNKNOWN = "unknown"
+    SUBMITTED = "submitted"
+    SETTLED = "settled"
+    REJECTED = "rejected"
+    FAILED = "failed"
+    RETURNED = "returned"
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,8 +109,16 @@ class HoldStatus:
 
 @dataclass(frozen=True, slots=True)
 class OrderStatus:
-    """An order's current status; minor units."""
+    """An order as it is now; minor units. `reason` says why it was rejected."""
 
+    payment_id: UUID
+    shop_id: ShopId
+    order_id: OrderId
+    buyer_id: str
+    bank_reference: str
+    received_at: datetime
+    funded_at: datetime | None
+    reason: str | None
     state: OrderState
     is_funded: bool
     amount_minor: int
@@ -83,6 +127,37 @@ class OrderStatus:
     why: Why | None
     # It is funded, or its shop's terms need no bank credit.
     is_backed: bool
+    # The bank reversed all of its payment.
+    is_charged_back: bool
+    refund_states: Sequence[str]
+
+    @property
+    def shown(self) -> ShownOrder:
+        if self.state in {OrderState.REJECTED, OrderState.CANCELLED}:
+            return ShownOrder(self.state)
+        is_returned = self.state is OrderState.REFUNDED
+        is_open = self.state in {OrderState.RECEIVED, OrderState.HELD}
+        ended = {RefundState.SETTLED, RefundState.REJECTED, RefundState.CANCELLED}
+        ranked = {
+            ShownOrder.CHARGED_BACK: self.is_charged_back,
+            ShownOrder.REFUND_FAILED: RefundState.FAILED in self.refund_states,
+            ShownOrder.DISPUTED: any(hold.state is HoldState.FROZEN for hold in self.holds),
+            ShownOrder.REFUNDING: is_returned and not ended.issuperset(self.refund_states),
+            ShownOrder.REFUNDED: is_returned and RefundState.SETTLED in self.refund_states,
+            ShownOrder.UNPAID: is_open and not self.is_funded and not self.is_backed,
+        }
+        # Holds that end without a settled refund were emptied by chargebacks.
+        plain = ShownOrder.CHARGED_BACK if is_returned else ShownOrder(self.state)
+        return next((state for state, applies in ranked.items() if applies), plain)
+
+    @property
+    def seller_ids(self) -> list[SellerId]:
+        return [hold.seller_id for hold in self.holds]
+
+    @property
+    def next_release(self) -> datetime | None:
+        """The earliest due time, whatever else a release waits for."""
+        return min((hold.release_at for hold in self.holds if hold.state is HoldState.HELD), default=None)
 
     @property
     def is_payable(self) -> bool:
@@ -98,15 +173,44 @@ class OrderStatus:
 
 @dataclass(frozen=True, slots=True)
 class WithdrawalStatus:
-    """A withdrawal's current status; minor units. `until` is set if it proceeds automatically."""
+    """A withdrawal as it is now; minor units. `until` is set if it proceeds automatically."""
 
-    state: str
+    payout_id: UUID
+    shop_id: ShopId
+    withdrawal_id: str
     seller_id: SellerId
     amount_minor: int
     currency: str
+    destination_id: str
+    schedule_id: str | None
+    requested_at: datetime
+    reserved_at: datetime | None
+    end_to_end_id: str | None
+    settled_at: datetime | None
+    state: str
     why: str | None
     until: datetime | None
+    # Why it was rejected or has failed.
+    reason: str | None
     bank_reason: str | None
+
+    # The rest is read only for operators.
+    shown: ShownWithdrawal | None = None
+    destination: str | None = None  # masked
+    pending_reason: str | None = None
+    over_limit: str | None = None
+    # The account is not in the seller's verified name.
+    name_mismatch: bool = False
+    awaits_unfreezing: bool = False
+    # The verdict of a review that awaits its second operator.
+    proposed: str | None = None
+    proposed_by: str | None = None
+    proposed_why: str | None = None
+
+
+def _names(keys: Iterable[tuple[str, str]]) -> dict[str, object]:
+    unique = sorted(set(keys))
+    return {"shops": [shop for shop, _ in unique], "names": [name for _, name in unique]}
 
 
 def find_order_statuses(
@@ -117,10 +221,25 @@ def find_order_statuses(
 
     Only operators see a silent freeze.
     """
-    keys = sorted(set(orders))
+    rows = by_names_sql("payments", "p", "order_id")
+    found = _read_orders(connection, rows, _names(orders), for_operators=for_operators)
+    return {(one.shop_id, one.order_id): one for one in found}
+
+
+def load_orders(connection: Connection, ids: Sequence[UUID], only: Selection) -> list[OrderStatus]:
+    rows = by_ids_sql("payments", "p", "payment_id")
+    return _read_orders(connection, rows, {"ids": uuid_array(ids)}, for_operators=only.for_operators)
+
+
+def _read_orders(
+    connection: Connection, rows: str, values: Mapping[str, object], *, for_operators: bool
+) -> list[OrderStatus]:
     payments = connection.execute(
         text(f"""
-            SELECT p.payment_id, p.shop_id, p.order_id, p.amount_minor, p.currency,
+            SELECT p.payment_id, p.shop_id, p.order_id, p.amount_minor, p.currency, p.buyer_id,
+                   p.bank_reference, p.received_at, p.funded_at, p.reason,
+                   ARRAY(SELECT state FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id))
+                       AS refund_states,
                    p.state = 'rejected' AS is_rejected, {is_funded_sql("p")} AS is_funded,
                    p.charged_back_at IS NOT NULL AS is_charged_back,
                    {is_backed_sql("h", "p", "s")} AS is_backed,
@@ -128,8 +247,7 @@ def find_order_statuses(
                    coalesce(lying.has_other_amount, {_HAS_OTHER_PAYMENT}) AS has_other_amount,
                    coalesce(lying.has_unmatched, {has_line_in_review_sql("p")}) AS has_unmatched,
                    p.received_at < clock_timestamp() - make_interval(secs => :overdue) AS is_overdue
-            FROM unnest(CAST(:shops AS text[]), CAST(:orders AS text[])) AS given(shop_id, order_id)
-            JOIN payments AS p ON (p.shop_id, p.order_id) = (given.shop_id, given.order_id)
+            FROM {rows}
             JOIN shops AS s ON s.shop_id = p.shop_id
             -- All holds of an order have the same terms.
             LEFT JOIN LATERAL (SELECT funding FROM holds WHERE payment_id = p.payment_id LIMIT 1) AS h ON true
@@ -146,23 +264,16 @@ def find_order_statuses(
                   AND coalesce(owner.shop_id, p.shop_id) = p.shop_id
             ) AS lying ON {is_unfunded_sql("p")} AND p.state = 'received' AND p.provider IS NULL
         """),
-        {
-            "shops": [shop for shop, _ in keys],
-            "orders": [order for _, order in keys],
-            "overdue": _OVERDUE_SECONDS,
-            "unmatched": _UNMATCHED_SECONDS,
-        },
+        {**values, "overdue": _OVERDUE_SECONDS, "unmatched": _UNMATCHED_SECONDS},
     ).all()
     holds = _find_holds(connection, [row.payment_id for row in payments], for_operators=for_operators)
     deducted = find_waiting_for_deductions(
         connection, [row.payment_id for row in payments if row.awaits_cover]
     )
-    return {
-        (row.shop_id, row.order_id): _order_status(
-            row, holds.get(row.payment_id, ()), is_cover_for_deduction=row.payment_id in deducted
-        )
+    return [
+        _order_status(row, holds.get(row.payment_id, ()), is_cover_for_deduction=row.payment_id in deducted)
         for row in payments
-    }
+    ]
 
 
 def _find_holds(
@@ -249,10 +360,8 @@ def _order_status(
     whys = [hold.why for hold in holds]
     if state is OrderState.RECEIVED:
         whys = [why_unbacked(backing), Why.PEOPLE if payment.is_overdue else None]
-    return OrderStatus(
-        *(state, payment.is_funded, payment.amount_minor, payment.currency, holds, first_of(whys)),
-        is_backed=payment.is_backed,
-    )
+    stored = {name: value for name, value in payment._asdict().items() if name in OrderStatus.__slots__}
+    return OrderStatus(**stored, state=state, holds=holds, why=first_of(whys))
 
 
 def _delay(hold: Row[Any]) -> Delay | None:
@@ -263,6 +372,37 @@ def _delay(hold: Row[Any]) -> Delay | None:
     return Delay(hold.delayed_by, hold.delayed_until) if is_certain else None
 
 
+_WITHDRAWAL: Final = """
+    w.payout_id, w.shop_id, w.withdrawal_id, w.seller_id, w.amount_minor, w.currency, w.destination_id,
+    w.schedule_id, w.requested_at, w.reserved_at, t.end_to_end_id, t.settled_at, w.state, t.state AS transfer,
+    coalesce(w.reason, t.reason) AS reason, t.reason AS bank_reason,
+    CASE WHEN w.state = 'pending' AND w.pending_reason = 'cooling_off' THEN w.pending_until END AS until
+"""
+_FOR_SHOPS: Final = f"CASE WHEN w.state <> 'pending' THEN w.reason ELSE {reported_reason_sql('w')} END AS why"
+_FOR_OPERATORS: Final = f"""
+    CASE WHEN w.state <> 'pending' THEN w.reason
+         WHEN {awaits_unfreezing_sql("w")} THEN 'under_review'
+         WHEN w.pending_reason = 'over_limit' AND w.mismatched_verdict IS NOT NULL THEN 'name_mismatch'
+         WHEN w.pending_reason = 'over_limit' AND w.over_limit = 'account_refused' THEN w.over_limit
+         ELSE w.pending_reason END AS why,
+    (SELECT masked FROM destinations
+     WHERE (shop_id, seller_id, destination_id) = (w.shop_id, w.seller_id, w.destination_id)) AS destination,
+    CASE WHEN w.state = 'pending' THEN w.pending_reason END AS pending_reason, w.over_limit,
+    w.mismatched_verdict IS NOT NULL AS name_mismatch, {awaits_unfreezing_sql("w")} AS awaits_unfreezing, r.*
+"""
+_REVIEW: Final = f"""LEFT JOIN LATERAL (
+    SELECT verdict AS proposed, proposed_by, proposed_why FROM withdrawal_reviews
+    WHERE payout_id = w.payout_id AND decided_at IS NULL
+      AND {is_agreed_sql("'withdrawal ' || verdict", shop="w.shop_id", withdrawal="w.withdrawal_id")} {FENCE}
+) AS r ON true"""
+# The subquery hides the array's length, so that PostgreSQL keeps the plan.
+_STOPS: Final = text(f"""
+    SELECT g.end_to_end_id, g.reason, g.stage, {AWAITS_REVIEW} AS awaits_review
+    FROM unnest((SELECT CAST(:ids AS text[]))) AS given(end_to_end_id)
+    CROSS JOIN LATERAL {gate_sql("given")} AS g WHERE g.verdict = 'wait'
+""")
+
+
 def find_withdrawal_statuses(
     connection: Connection, withdrawals: Iterable[tuple[str, str]], *, for_operators: bool = False
 ) -> dict[tuple[str, str], WithdrawalStatus]:
@@ -271,53 +411,53 @@ def find_withdrawal_statuses(
 
     Only operators see a silent freeze, and the review of an accepted withdrawal.
     """
-    keys = sorted(set(withdrawals))
-    found: dict[tuple[str, str], WithdrawalStatus] = {}
-    rows = connection.execute(
-        text(f"""
-            SELECT w.shop_id, w.withdrawal_id, w.seller_id, w.amount_minor, w.currency, w.state,
-                   CASE WHEN :for_operators AND {awaits_unfreezing_sql("w")} THEN 'under_review'
-                        WHEN w.state <> 'pending' THEN w.reason
-                        WHEN :for_operators AND w.pending_reason = 'over_limit'
-                             AND w.mismatched_verdict IS NOT NULL THEN 'name_mismatch'
-                        WHEN :for_operators AND w.pending_reason = 'over_limit'
-                             AND w.over_limit = 'account_refused' THEN w.over_limit
-                        WHEN :for_operators THEN w.pending_reason
-                        ELSE {reported_reason_sql("w")} END AS reason,
-                   CASE WHEN w.state = 'pending' AND w.pending_reason = 'cooling_off' THEN w.pending_until
-                   END AS until,
-                   t.state AS transfer, t.reason AS bank_reason, t.end_to_end_id
-            FROM unnest(CAST(:shops AS text[]), CAST(:ids AS text[])) AS given(shop_id, withdrawal_id)
-            JOIN withdrawals AS w ON (w.shop_id, w.withdrawal_id) = (given.shop_id, given.withdrawal_id)
-            LEFT JOIN transfers AS t ON t.payout_id = w.payout_id
-        """),
-        {
-            "shops": [shop for shop, _ in keys],
-            "ids": [id_ for _, id_ in keys],
-            "for_operators": for_operators,
-        },
-    ).all()
+    rows = by_names_sql("withdrawals", "w", "withdrawal_id")
+    found = _read_withdrawals(connection, rows, _names(withdrawals), for_operators=for_operators)
+    return {(one.shop_id, one.withdrawal_id): one for one in found}
+
+
+def load_withdrawals(connection: Connection, ids: Sequence[UUID], only: Selection) -> list[WithdrawalStatus]:
+    rows = by_ids_sql("withdrawals", "w", "payout_id")
+    return _read_withdrawals(connection, rows, {"ids": uuid_array(ids)}, for_operators=only.for_operators)
+
+
+def _read_withdrawals(
+    connection: Connection, rows: str, values: Mapping[str, object], *, for_operators: bool
+) -> list[WithdrawalStatus]:
+    query = f"""
+        SELECT {_WITHDRAWAL}, {_FOR_OPERATORS if for_operators else _FOR_SHOPS}
+        FROM {rows} LEFT JOIN transfers AS t ON t.payout_id = w.payout_id {_REVIEW if for_operators else ""}
+    """
+    found = connection.execute(text(query), values).all()
     # A separate query, because the gate is costly to plan and most withdrawals have ended.
-    gate = find_verdicts(connection, [row.end_to_end_id for row in rows if row.transfer in OPEN_STATES])
-    for row in rows:
-        answer = gate[row.end_to_end_id]
-        is_unsent = row.transfer == TransferState.READY or answer.stage in {Stage.CONNECTOR, Stage.FILE}
-        stop = answer.reason if is_unsent and answer.verdict is GateVerdict.WAIT else None
-        facts = WithdrawalFacts(
-            WithdrawalState(row.state),
-            row.reason,
-            row.transfer and TransferState(row.transfer),
-            is_stopped=stop not in {None, GateReason.NAME_CHECK},
-            is_unverified=stop is GateReason.NOT_VERIFIED,
-            is_in_review=for_operators and stop is GateReason.UNDER_REVIEW,
-        )
-        found[row.shop_id, row.withdrawal_id] = WithdrawalStatus(
-            judge_withdrawal(facts),
-            row.seller_id,
-            row.amount_minor,
-            row.currency,
-            why_withdrawal_waits(facts),
-            row.until,
-            row.bank_reason,
-        )
-    return found
+    ids = [row.end_to_end_id for row in found if row.transfer in OPEN_STATES]
+    stops = connection.execute(_STOPS, {"ids": text_array(ids)}).all() if ids else ()
+    gate = {stop.end_to_end_id: stop for stop in stops}
+    return [
+        _withdrawal_status(row, gate.get(row.end_to_end_id), for_operators=for_operators) for row in found
+    ]
+
+
+def _withdrawal_status(row: Row[Any], gate: Row[Any] | None, *, for_operators: bool) -> WithdrawalStatus:
+    is_ready = row.transfer == TransferState.READY
+    stop = gate.reason if gate and (is_ready or gate.stage in {Stage.CONNECTOR, Stage.FILE}) else None
+    facts = WithdrawalFacts(
+        WithdrawalState(row.state),
+        row.why,
+        row.transfer and TransferState(row.transfer),
+        is_stopped=stop not in {None, GateReason.NAME_CHECK},
+        is_unverified=stop == GateReason.NOT_VERIFIED,
+        is_in_review=for_operators and stop == GateReason.UNDER_REVIEW,
+    )
+    state = judge_withdrawal(facts)
+    fields = row._asdict() | {"state": state, "why": why_withdrawal_waits(facts)}
+    del fields["transfer"]
+    if for_operators:
+        ranked = {
+            ShownWithdrawal.UNKNOWN: state == TransferState.UNKNOWN,
+            ShownWithdrawal.SELLER_FROZEN: row.awaits_unfreezing or stop == GateReason.FROZEN,
+            ShownWithdrawal.COOLING_OFF: row.pending_reason == "cooling_off",
+            ShownWithdrawal.IN_REVIEW: state == WithdrawalState.PENDING or (gate and gate.awaits_review),
+        }
+        fields["shown"] = ShownWithdrawal(next((one for one, applies in ranked.items() if applies), state))
+    return WithdrawalStatus(**fields)

@@ -1,108 +1,50 @@
-"""Withdrawals, as operators list them."""
+"""The list of withdrawals."""
 
-from dataclasses import dataclass
-from datetime import datetime
+from collections.abc import Mapping
 from typing import Final
 
-from sqlalchemy import Connection, and_, case, func, literal_column, or_, select, text
+from sqlalchemy import Connection
 
-from accounting.actions.store import is_agreed_sql
-from infra.postgres.tables import destinations, transfers, withdrawal_reviews, withdrawals
-from ledger.ids import SellerId, ShopId
-from ledger.states import TransferState, WithdrawalState
-from workers.payout.sellers.freeze_store import awaits_unfreezing_sql
-from workers.query.filters import equal_to
+from ledger.states import WithdrawalState
+from workers.payout.gate.store import AWAITS_REVIEW
+from workers.query.filters import in_any_shop_sql
+from workers.query.lists import Filter, Index, Listing, Selection
+from workers.query.status import ShownWithdrawal, WithdrawalStatus, load_withdrawals
 
-# Transfer states in which a withdrawal still counts as accepted, as in `ledger.waiting.judge_withdrawal`.
-_NOT_AT_THE_BANK: Final = (TransferState.READY.value, TransferState.SENDING.value)
-
-
-@dataclass(frozen=True, slots=True)
-class ListedWithdrawal:
-    """A withdrawal with its masked destination; `amount` is in minor units."""
-
-    shop: ShopId
-    withdrawal: str
-    seller: SellerId
-    amount: int
-    currency: str
-    destination_id: str
-    destination: str | None
-    state: str
-    # Why it is pending, was rejected or has failed.
-    reason: str | None
-    over_limit: str | None
-    # The account is not in the seller's verified name.
-    name_mismatch: bool
-    # It waits only for the seller's freeze to end.
-    frozen: bool
-    # The end of its cooling-off period.
-    until: datetime | None
-    requested_at: datetime
-    # When its money was reserved.
-    since: datetime | None
-    # The verdict of a review that awaits its second operator.
-    proposed: str | None
-    proposed_by: str | None
-    proposed_why: str | None
+_INDEX: Final = Index("withdrawals", "requested_at", "payout_id")
+_IS_UNSENT: Final = "t.state IN ('ready', 'sending')"
 
 
-def find_withdrawals(
-    connection: Connection,
-    *,
-    shop_id: ShopId | None,
-    seller_id: SellerId | None,
-    state: str | None,
-    limit: int | None,
-    offset: int = 0,
-    after: str | None = None,
-) -> list[ListedWithdrawal]:
-    """
-    Return withdrawals with masked destinations: pending ones oldest first, others latest first.
+def _pending_or(at_the_gate: str) -> str:
+    return f"""w.payout_id IN (SELECT unnest(ARRAY(
+        SELECT payout_id FROM withdrawals WHERE state = 'pending'
+        UNION ALL SELECT key FROM transfer_gate WHERE kind = 'withdrawal' AND {at_the_gate})))"""
 
-    `state` is the one that `trace` shows: the withdrawal's own until the bank has it, then its transfer's.
-    `after` is the id of one of the shop's withdrawals, to continue a list that has the latest first.
-    """
-    table = withdrawals.alias("w")
-    w, t, r, d = table.c, transfers.c, withdrawal_reviews.c, destinations.c
-    is_pending = w.state == WithdrawalState.PENDING.value
-    agreed = is_agreed_sql(
-        "'withdrawal ' || withdrawal_reviews.verdict", shop="w.shop_id", withdrawal="w.withdrawal_id"
-    )
-    shown_state = case((t.state.not_in(_NOT_AT_THE_BANK), t.state), else_=w.state)
-    query = (
-        select(
-            w.shop_id.label("shop"),
-            w.withdrawal_id.label("withdrawal"),
-            w.seller_id.label("seller"),
-            w.amount_minor.label("amount"),
-            *(w.currency, w.destination_id, d.masked.label("destination"), shown_state.label("state")),
-            case((is_pending, w.pending_reason), else_=func.coalesce(w.reason, t.reason)).label("reason"),
-            w.over_limit,
-            w.mismatched_verdict.is_not(None).label("name_mismatch"),
-            literal_column(awaits_unfreezing_sql("w")).label("frozen"),
-            case((and_(is_pending, w.pending_reason == "cooling_off"), w.pending_until)).label("until"),
-            *(w.requested_at, w.reserved_at.label("since")),
-            *(r.verdict.label("proposed"), r.proposed_by, r.proposed_why),
-        )
-        .select_from(table)
-        .outerjoin(transfers, t.payout_id == w.payout_id)
-        .outerjoin(withdrawal_reviews, and_(r.payout_id == w.payout_id, r.decided_at.is_(None), text(agreed)))
-        .outerjoin(
-            destinations,
-            and_(d.shop_id == w.shop_id, d.seller_id == w.seller_id, d.destination_id == w.destination_id),
-        )
-        .where(*equal_to((w.shop_id, shop_id), (w.seller_id, seller_id), (shown_state, state)))
-        .order_by(w.reserved_at if state == WithdrawalState.PENDING else w.requested_at.desc(), w.payout_id)
-        .limit(limit)
-        .offset(offset)
-    )
-    if after is not None:
-        last = withdrawals.c
-        is_same_time = and_(w.requested_at == last.requested_at, w.payout_id > last.payout_id)
-        query = query.join(withdrawals, and_(last.shop_id == shop_id, last.withdrawal_id == after))
-        query = query.where(or_(w.requested_at < last.requested_at, is_same_time))
-    if state is not None:
-        # Implied by the filter above, but this form can use the partial indexes.
-        query = query.where((w.state if state in set(WithdrawalState) else t.state) == state)
-    return [ListedWithdrawal(**row) for row in connection.execute(query).mappings()]
+
+# Necessary conditions of the shown states that differ from the shop's; the record decides.
+_CANDIDATES: Final[Mapping[str | None, str]] = {
+    ShownWithdrawal.IN_REVIEW: _pending_or(AWAITS_REVIEW),
+    ShownWithdrawal.SELLER_FROZEN: _pending_or("is_open AND reason = 'frozen'"),
+    ShownWithdrawal.COOLING_OFF: "w.state = 'pending'",
+    ShownWithdrawal.ACCEPTED: _IS_UNSENT,
+    ShownWithdrawal.SUBMITTED: "t.state = 'submitted'",
+}
+
+
+def _filter(_connection: Connection, only: Selection, _fence: str) -> Filter[WithdrawalStatus]:
+    state = only.state or only.shown
+    own = [one for one in WithdrawalState if one == state]
+    ranges = [_INDEX] if only.seller else _INDEX.by_state(own or WithdrawalState)
+    conditions = only.given(seller=f"{in_any_shop_sql('w')} AND w.seller_id = :seller")
+    if only.shown in _CANDIDATES:
+        return Filter([*conditions, _CANDIDATES[only.shown]], ranges, lambda one: one.shown == only.shown)
+    if own:
+        conditions.append(f"{in_any_shop_sql('w')} AND w.state = :state AND ({_IS_UNSENT}) IS NOT FALSE")
+    elif state:
+        conditions.append("t.state = :state")
+    return Filter(conditions, ranges, values={"state": state})
+
+
+WITHDRAWALS: Final = Listing(
+    _INDEX, "w", _filter, load_withdrawals, "LEFT JOIN transfers AS t ON t.payout_id = w.payout_id"
+)

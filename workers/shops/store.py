@@ -4,7 +4,7 @@ SQL for the registry of senders: which shops and banks exist, and a shop's state
 Nearly every command imports this module, so it avoids `infra.postgres.tables`, which is slow to import.
 """
 
-from typing import Any, Final, Literal
+from typing import Final, Literal
 
 from sqlalchemy import Connection, text
 
@@ -54,36 +54,6 @@ def find_shop_ids(connection: Connection) -> list[ShopId]:
 
 def find_bank_ids(connection: Connection) -> list[str]:
     return list(connection.scalars(text("SELECT bank_id FROM banks ORDER BY bank_id")))
-
-
-def find_shops(connection: Connection) -> list[dict[str, Any]]:
-    """Return all shops with their terms, by id."""
-    found = [
-        dict(row)
-        for row in connection.execute(
-            text(f"""
-                SELECT shop_id AS shop, {SHOP_STATE} AS state, protection_days, funding, fee_bps, created_at,
-                       CASE WHEN (period_starts, delivery_days, refund_days) <> ('payment', 30, 0)
-                            THEN json_build_object('period_starts', period_starts, 'delivery_days',
-                                                   delivery_days, 'refund_days', refund_days) END AS optional,
-                       scheduled_payouts, accept_overpayments, return_after_days, unpaid_days,
-                       (SELECT coalesce(array_agg(prefix ORDER BY prefix), '{{}}') FROM reference_prefixes AS
-                       own
-                        WHERE own.shop_id = shops.shop_id AND ended_at IS NULL) AS reference_prefixes,
-                       (SELECT count(*) FROM collection_accounts AS own
-                        WHERE own.shop_id = shops.shop_id AND ended_at IS NULL) AS collection_accounts,
-                       verification_since IS NOT NULL AS requires_verification
-                FROM shops ORDER BY shop_id
-            """)
-        ).mappings()
-    ]
-    for shop in found:
-        shop.update(shop.pop("optional") or {})
-        shop.update({"verification": "required"} if shop.pop("requires_verification") else {})
-        for term in ("scheduled_payouts", "accept_overpayments", "return_after_days", "unpaid_days"):
-            if not shop[term]:
-                del shop[term]
-    return found
 
 
 def is_shop(connection: Connection, shop_id: ShopId) -> bool:

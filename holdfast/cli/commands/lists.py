@@ -32,10 +32,20 @@ from infra.postgres.engine import lift_time_outs
 from ledger.ids import ShopId
 from schemas.reasons import Reason
 from workers.payout.withdrawals.decisions import NAME_MISMATCH
-from workers.query.disputes import find_disputes
+from workers.query.disputes import DISPUTES
+from workers.query.lists import Selection, choose
+from workers.query.shop_list import find_shops
+from workers.query.status import WithdrawalStatus
 from workers.query.suspense import SuspenseEntry, SuspenseFilter, find_suspense, sum_suspense
-from workers.query.withdrawals import ListedWithdrawal, find_withdrawals
-from workers.shops.store import find_shops, is_shop
+from workers.query.withdrawals import WITHDRAWALS
+from workers.shops.store import is_shop
+
+_SHOP = "shop=shop_id state protection_days funding fee_bps created_at reference_prefixes collection_accounts"
+_DISPUTE = """shop=shop_id dispute=dispute_id order=order_id state reason complaint opened_at resolved_at
+    overdue=is_overdue frozen currency"""
+_WITHDRAWAL = """shop=shop_id withdrawal=withdrawal_id seller=seller_id amount=amount_minor currency
+    destination_id destination state reason over_limit name_mismatch frozen=awaits_unfreezing until
+    requested_at since=reserved_at proposed proposed_by proposed_why"""
 
 OffsetOption = Annotated[int, typer.Option("--offset", min=0, max=10**9, help="Number of rows to skip.")]
 
@@ -45,24 +55,12 @@ def list_shops(*, json: JsonOption = False) -> None:
     with Environment(Resource.DATABASE).reading() as connection:
         shops = find_shops(connection)
     if json:
-        print_json(shops)
-    else:
-        print_table(
-            ("shop", "state", "days#", "funding", "fee bps#", "registered", "prefixes", "accounts#"),
-            [
-                (
-                    row["shop"],
-                    row["state"],
-                    row["protection_days"],
-                    row["funding"],
-                    row["fee_bps"],
-                    row["created_at"],
-                    ", ".join(row["reference_prefixes"]),
-                    row["collection_accounts"],
-                )
-                for row in shops
-            ],
-        )
+        verification = {True: {"verification": "required"}, False: {}}
+        print_json([choose(s, _SHOP) | s.reported() | verification[s.requires_verification] for s in shops])
+        return
+    rows = [choose(one, _SHOP) | {"reference_prefixes": ", ".join(one.reference_prefixes)} for one in shops]
+    columns = ("shop", "state", "days#", "funding", "fee bps#", "registered", "prefixes", "accounts#")
+    print_table(columns, [[*row.values()] for row in rows])
 
 
 class DisputeChoice(StrEnum):
@@ -93,25 +91,25 @@ def list_disputes(
     environment = Environment(Resource.DATABASE)
     with environment.reading() as connection:
         require_shop(connection, shop)
-        rows = find_disputes(
-            connection,
-            shop_id=shop,
-            order_id=order,
+        only = Selection(
+            shop,
+            order=order,
             state=None if state is DisputeChoice.ALL else state.value,
-            overdue_only=overdue,
+            shown="overdue" if overdue else None,
             overdue_seconds=environment.settings.dispute_alarm_seconds,
             limit=limit,
             offset=offset,
         )
+        rows = [*DISPUTES.read(connection, only, oldest="opened_at" if state is DisputeChoice.OPEN else "")]
     if json:
-        print_json([asdict(row) for row in rows])
+        print_json([choose(row, _DISPUTE) for row in rows])
         return
     print_table(
         ("opened (UTC)", "shop", "dispute", "order", "state", "frozen", "complaint"),
         [
             (
-                *(row.opened_at, row.shop, row.dispute, row.order),
-                _with_reason(row.state, "overdue" if row.overdue else row.reason),
+                *(row.opened_at, row.shop_id, row.dispute_id, row.order_id),
+                _with_reason(row.state, "overdue" if row.is_overdue else row.reason),
                 ", ".join(f"{one}: {money(minor, row.currency or '')}" for one, minor in row.frozen.items()),
                 row.complaint,
             )
@@ -157,11 +155,10 @@ def list_withdrawals(
         # Final states have no index.
         lift_time_outs(connection)
         wanted = None if state is WithdrawalChoice.ALL else state.value
-        rows = find_withdrawals(
-            connection, shop_id=shop, seller_id=seller, state=wanted, limit=limit, offset=offset
-        )
+        only = Selection(shop, seller, wanted, limit=limit, offset=offset, for_operators=True)
+        rows = [*WITHDRAWALS.read(connection, only, oldest="reserved_at" if pending else "")]
     if json:
-        print_json([asdict(row) for row in rows])
+        print_json([choose(row, _WITHDRAWAL) | {"reason": row.pending_reason or row.reason} for row in rows])
     elif not rows:
         print_line(
             "no withdrawal is pending; --state all shows the others" if pending else "no withdrawal matches"
@@ -171,11 +168,11 @@ def list_withdrawals(
         print_paging_hint(len(rows), limit=limit, offset=offset)
 
 
-def _print_withdrawals(rows: list[ListedWithdrawal], *, pending: bool) -> None:
-    def status(row: ListedWithdrawal) -> tuple[str, ...]:
+def _print_withdrawals(rows: list[WithdrawalStatus], *, pending: bool) -> None:
+    def status(row: WithdrawalStatus) -> tuple[str, ...]:
         if pending:
             return _waits_for(row), f"{row.proposed_by}: {row.proposed}" if row.proposed else ""
-        return (_with_reason(row.state, row.reason),)
+        return (_with_reason(row.state, row.pending_reason or row.reason),)
 
     print_table(
         (
@@ -185,9 +182,9 @@ def _print_withdrawals(rows: list[ListedWithdrawal], *, pending: bool) -> None:
         ),
         [
             (
-                row.since if pending else row.requested_at,
-                *(row.shop, row.withdrawal, row.seller),
-                money(row.amount, row.currency),
+                row.reserved_at if pending else row.requested_at,
+                *(row.shop_id, row.withdrawal_id, row.seller_id),
+                money(row.amount_minor, row.currency),
                 row.destination,
                 *status(row),
             )
@@ -212,10 +209,10 @@ def print_paging_hint(shown: int, *, limit: int | None, offset: int) -> None:
         print_line(f"there may be more: --offset {offset + shown}")
 
 
-def _waits_for(row: ListedWithdrawal) -> str:
-    if row.frozen:
+def _waits_for(row: WithdrawalStatus) -> str:
+    if row.awaits_unfreezing:
         return "the end of the seller's freeze"
-    if row.reason == Reason.OVER_LIMIT:
+    if row.pending_reason == Reason.OVER_LIMIT:
         causes = dict.fromkeys([row.over_limit, *([NAME_MISMATCH] if row.name_mismatch else [])])
         return f"review ({', '.join(map(str, causes))})"
     return f"{row.until:%Y-%m-%d %H:%M:%S} UTC"

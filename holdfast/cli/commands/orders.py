@@ -1,7 +1,7 @@
 """`holdfast order`: list and find orders."""
 
-from dataclasses import asdict
 from datetime import datetime
+from itertools import islice
 from typing import Annotated
 
 import typer
@@ -25,8 +25,14 @@ from holdfast.cli.options import (
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.environment import Environment
 from infra.postgres.engine import lift_time_outs
+from ledger.states import HoldState
 from ledger.waiting import OrderState, Why
-from workers.query import orders
+from workers.query.lists import Selection, choose
+from workers.query.orders import ORDERS, read_orders_by_id
+
+_FOUND = """shop=shop_id order=order_id buyer=buyer_id reference=bank_reference amount=amount_minor currency
+    received_at state waits_for=why"""
+_LISTED = "order=order_id state waits_for=why funded=is_funded amount=amount_minor currency next_release"
 
 app = typer.Typer(help="List and find orders, with their state and what they wait for.", no_args_is_help=True)
 
@@ -63,27 +69,29 @@ def find(
     """
     if buyer is None and reference is None and amount is None:
         raise BadUsage("give at least one of --buyer, --reference and --amount")
-    search = orders.OrderSearch(
-        shop_id=shop,
-        buyer_id=buyer,
+    search = Selection(
+        shop,
+        buyer=buyer,
         reference=reference,
-        amount_minor=None if amount is None else amount.minor,
+        amount=None if amount is None else amount.minor,
         currency=common_currency(currency, amount),
-        since=since,
+        start=since,
+        limit=limit,
+        offset=offset,
     )
     with Environment(Resource.DATABASE).reading() as connection:
         require_shop(connection, shop)
         lift_time_outs(connection)
-        rows = orders.find_orders(connection, search, limit=limit, offset=offset)
+        rows = [*ORDERS.read(connection, search)]
     if json:
-        print_json([asdict(row) for row in rows])
+        print_json([choose(row, _FOUND) for row in rows])
         return
     print_table(
         ("received (UTC)", "shop", "order", "buyer", "reference", "state", "waits for", "amount#"),
         [
             (
-                *(row.received_at, row.shop, row.order, row.buyer, row.reference),
-                *(row.state, row.waits_for, money(row.amount, row.currency)),
+                *(row.received_at, row.shop_id, row.order_id, row.buyer_id, row.bank_reference),
+                *(row.state, row.why, money(row.amount_minor, row.currency)),
             )
             for row in rows
         ],
@@ -98,6 +106,10 @@ def list_orders(
     *,
     seller: SellerOption = None,
     state: Annotated[OrderState | None, typer.Option("--state", help="Only orders in this state.")] = None,
+    share_state: Annotated[
+        HoldState | None,
+        typer.Option(help="Only if the share of --seller, or any, is in this state; held includes frozen."),
+    ] = None,
     why: Annotated[
         Why | None, typer.Option("--waits-for", help="Only orders whose money is waiting for this reason.")
     ] = None,
@@ -115,16 +127,15 @@ def list_orders(
         require_shop(connection, shop)
         # If no index serves the filter, one statement may read all of the shop's orders.
         lift_time_outs(connection)
-        found = orders.list_orders(
-            connection, shop, seller_id=seller, state=state, why=why, after=after or "", limit=limit + 1
-        )
+        only = Selection(shop, seller, state, share_state=share_state, why=why, after=after)
+        found = [*islice(read_orders_by_id(connection, only), limit + 1)]
     page = found[:limit]
     if json:
-        print_json([asdict(one) for one in page])
+        print_json([choose(one, _LISTED) for one in page])
         return
     print_table(
         ("order", "state", "waits for", "amount#", "next release (UTC)"),
-        [(o.order, o.state, o.waits_for, money(o.amount, o.currency), o.next_release) for o in page],
+        [(o.order_id, o.state, o.why, money(o.amount_minor, o.currency), o.next_release) for o in page],
     )
     if len(found) > limit:
-        print_line(f"there are more: --after {page[-1].order}")
+        print_line(f"there are more: --after {page[-1].order_id}")

@@ -20,7 +20,11 @@ from ledger.states import RefundState
 from workers.escrow.card_orders.commands import CancelRefund
 from workers.escrow.disputes.commands import RequestRefund
 from workers.payout.refunds.commands import ResolveRefund, RetryRefund, SettleRefund
-from workers.payout.refunds.store import find_refunds
+from workers.query.lists import Selection, choose
+from workers.query.refunds import REFUNDS
+
+_FIELDS = """shop_id origin refund_id order_id state=stored_state reason amount_minor currency
+    open_minor=outstanding_minor end_to_end_id attempt requested_at ended_at"""
 
 app = typer.Typer(help="List and request refunds, and resolve failed ones.", no_args_is_help=True)
 add_command(app, "retry", RetryRefund)
@@ -43,9 +47,9 @@ def list_refunds(
 ) -> None:
     """List refunds with their bank status, newest first."""
     with Environment(Resource.DATABASE).reading() as connection:
-        rows = find_refunds(connection, shop_id=shop, state=state and state.value, limit=limit)
+        rows = [*REFUNDS.read(connection, Selection(shop, stored_state=state, limit=limit))]
     if json:
-        print_json(rows)
+        print_json([choose(row, _FIELDS) for row in rows])
         return
     print_table(
         (
@@ -54,17 +58,10 @@ def list_refunds(
         ),
         [
             (
-                row["shop_id"],
-                row["origin"],
-                row["refund_id"],
-                row["order_id"],
-                row["state"],
-                row["reason"] or "",
-                "" if row["currency"] is None else money(row["amount_minor"], row["currency"]),
-                "" if row["currency"] is None else money(row["open_minor"], row["currency"]),
-                row["attempt"] + 1,
-                row["requested_at"],
-                row["end_to_end_id"] or "",
+                *(row.shop_id, row.origin, row.refund_id, row.order_id, row.stored_state, row.reason or ""),
+                "" if row.currency is None else money(row.amount_minor, row.currency),
+                "" if row.currency is None else money(row.outstanding_minor, row.currency),
+                *(row.attempt + 1, row.requested_at, row.end_to_end_id or ""),
             )
             for row in rows
         ],

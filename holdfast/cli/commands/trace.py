@@ -16,6 +16,8 @@ from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.environment import Environment
 from ledger.waiting import Why
 from workers.query.bank_trail import BankTrail, trace_entry, trace_transfer
+from workers.query.lists import choose
+from workers.query.order_details import OrderDetails, read_order_details
 from workers.query.order_history import trace_order
 from workers.query.status import Delay, OrderStatus
 from workers.query.timeline import WAITS, History, explain_delay
@@ -94,12 +96,14 @@ def trace(
                 what, history = "payout", trace_shop_payout(connection, shop, id_, outbox=outbox or json)
             case _:
                 raise BadUsage("give exactly one of --order, --withdrawal and --payout")
+        details = read_order_details(connection, shop, id_) if order and history.status else None
     if history.is_empty:
         raise CommandFailed(f"shop {shop} has no {what} {id_}")
     if json:
-        print_json({"shop": shop, what: id_, **_as_json(history)})
+        more = choose(details, "net_fees unapplied_payments") if details else {}
+        print_json({"shop": shop, what: id_, **_as_json(history), **more})
         return
-    _print_text(f"{what} {id_} of shop {shop}", history)
+    _print_text(f"{what} {id_} of shop {shop}", history, details)
     _print_status(f"{what} {id_}", history)
 
 
@@ -135,7 +139,7 @@ def _as_json(history: History) -> dict[str, Any]:
     }
 
 
-def _print_text(title: str, history: History) -> None:
+def _print_text(title: str, history: History, details: OrderDetails | None) -> None:
     print_table(
         ("at (UTC)", "what", "detail"),
         [(happening.at, happening.what, happening.detail) for happening in history.timeline()],
@@ -156,6 +160,10 @@ def _print_text(title: str, history: History) -> None:
         ],
         title="ledger entries",
     )
+    for hold in history.states.get("holds", ()):
+        if details and hold["fee_minor"]:
+            fee = money(details.net_fees[hold["seller_id"]], hold["currency"])
+            print_line(f"net commission from seller {hold['seller_id']}: {fee}")
     if history.archived_before is not None:
         print_line(f"some messages before {moment(history.archived_before)} UTC may be in archive files only")
     for row in history.states.get("debts", ()):

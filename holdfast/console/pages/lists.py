@@ -1,21 +1,26 @@
 """The console's lists of orders, sellers, withdrawals, refunds and disputes, each also as CSV."""
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import islice
-from typing import Final
+from typing import Any, Final
 
 from sqlalchemy import Connection
 from starlette.responses import Response
 
 from holdfast.console.downloads import Download, read_period, read_shop
 from holdfast.console.web import PageError, Visit, page
-from ledger.ids import SellerId
-from workers.query import lists
+from ledger.states import HoldState
+from workers.query.disputes import DISPUTE_STATES, DISPUTES
 from workers.query.exports import Export, Record
+from workers.query.lists import Selection, choose
+from workers.query.orders import ORDER_STATES, ORDERS
 from workers.query.paging import PAGE_SIZE, page_of
-from workers.query.shown_states import REFUND_STATES
+from workers.query.refunds import REFUND_STATES, REFUNDS
+from workers.query.seller_list import SELLER_STATES, ListedSeller, read_sellers
+from workers.query.status import ShownWithdrawal
+from workers.query.withdrawals import WITHDRAWALS
 from workers.shops.store import find_shop_ids
 
 
@@ -26,87 +31,86 @@ class _List:
     what: str
     dated: str
     states: Collection[str]
-    read: Callable[..., Iterator[Record]]
+    read: Callable[[Connection, Selection], Iterator[Any]]
+    key: Callable[[Any], Iterable[object]]
     columns: str
+
+    def row(self, record: object) -> Record:
+        row = choose(record, self.columns.replace("#", ""))
+        return row | {"currency": row["currency"] or None}
 
 
 LISTS: Final = (
     _List(
-        "order",
-        "Received",
-        lists.ORDER_STATES,
-        lists.read_orders,
-        "received_at shop order_id sellers buyer reference state waits_for reason funded_at amount# currency",
+        *("order", "Received", ORDER_STATES, ORDERS.read, ORDERS.key),
+        """received_at shop=shop_id order_id sellers=seller_ids buyer=buyer_id reference=bank_reference
+        state=shown waits_for=why reason funded_at amount#=amount_minor currency""",
     ),
     _List(
-        "seller",
-        "Enrolled",
-        lists.SELLER_STATES,
-        lists.read_sellers,
-        "shop seller state enrolled_at currency held# available# in_payout# paid_out# owed#",
+        *("seller", "Enrolled", SELLER_STATES, read_sellers, ListedSeller.key),
+        """shop=shop_id seller=seller_id state=shown enrolled_at currency held# available# in_payout#
+        paid_out# owed#""",
     ),
     _List(
-        "withdrawal",
-        "Requested",
-        lists.WITHDRAWAL_STATES,
-        lists.read_withdrawals,
-        "requested_at shop withdrawal_id seller destination state reason end_to_end_id settled_at amount#"
-        " currency",
+        *("withdrawal", "Requested", tuple(ShownWithdrawal), WITHDRAWALS.read, WITHDRAWALS.key),
+        """requested_at shop=shop_id withdrawal_id seller=seller_id destination state=shown reason
+        end_to_end_id settled_at amount#=amount_minor currency""",
     ),
     _List(
-        "refund",
-        "Requested",
-        REFUND_STATES,
-        lists.read_refunds,
-        "requested_at shop refund_id origin order_id sellers state reason end_to_end_id ended_at amount#"
-        " outstanding# currency",
+        *("refund", "Requested", REFUND_STATES, REFUNDS.read, REFUNDS.key),
+        """requested_at shop=shop_id refund_id origin order_id sellers=seller_ids state reason end_to_end_id
+        ended_at amount#=amount_minor outstanding#=outstanding_minor currency""",
     ),
     _List(
-        "dispute",
-        "Opened",
-        lists.DISPUTE_STATES,
-        lists.read_disputes,
-        "opened_at shop dispute_id order_id sellers state reason complaint resolved_at frozen# currency",
+        *("dispute", "Opened", DISPUTE_STATES, DISPUTES.read, DISPUTES.key),
+        """opened_at shop=shop_id dispute_id order_id sellers=seller_ids state=shown reason complaint
+        resolved_at frozen#=frozen_minor currency""",
     ),
 )
 
 
-def _select(listed: _List, visit: Visit) -> lists.Selection:
-    state, period = visit.query.get("state") or None, read_period(visit)
-    if state is not None and state not in listed.states:
-        raise PageError(f"A {listed.what} has no such state. Use one of: {', '.join(listed.states)}.")
-    seller = SellerId(visit.query.get("seller", "").strip())
-    return lists.Selection(read_shop(visit), seller or None, state, period.start, period.end)
+def _read_state(visit: Visit, name: str, what: str, states: Collection[str]) -> str | None:
+    state = visit.query.get(name) or None
+    if state is not None and state not in states:
+        raise PageError(f"A {what} has no such state. Use one of: {', '.join(states)}.")
+    return state
 
 
-def _read(listed: _List, visit: Visit, connection: Connection, only: lists.Selection) -> Iterator[Record]:
-    if listed.read is lists.read_disputes:
-        return listed.read(connection, only, overdue_seconds=visit.console.settings.dispute_alarm_seconds)
-    return listed.read(connection, only)
+def _select(listed: _List, visit: Visit) -> Selection:
+    period = read_period(visit)
+    return Selection(
+        read_shop(visit),
+        visit.query.get("seller", "").strip() or None,
+        shown=_read_state(visit, "state", listed.what, listed.states),
+        share_state=_read_state(visit, "share_state", "share", tuple(HoldState)),
+        start=period.start,
+        end=period.end,
+        for_operators=True,
+        overdue_seconds=visit.console.settings.dispute_alarm_seconds,
+    )
 
 
 def _show(listed: _List, visit: Visit) -> Response:
     only = replace(_select(listed, visit), after=visit.query.get("after") or None, limit=PAGE_SIZE + 1)
     with visit.reading() as connection:
-        records = [*islice(_read(listed, visit, connection, only), only.limit)]
+        found = page_of([*islice(listed.read(connection, only), only.limit)], listed.key, PAGE_SIZE)
         shops = find_shop_ids(connection)
-    found = page_of(records, lambda record: record["key"], PAGE_SIZE)
-    return visit.render("list", listed=listed, records=found, shops=shops)
+    rows = replace(found, items=[*map(listed.row, found.items)])
+    return visit.render("list", listed=listed, records=rows, shops=shops, share_states=HoldState)
 
 
 def _download(listed: _List, visit: Visit) -> Response:
-    only, columns = _select(listed, visit), listed.columns.replace("#", "").split()
-    amounts = {name.rstrip("#") for name in listed.columns.split() if name.endswith("#")}
+    only, names = _select(listed, visit), [name.partition("=")[0] for name in listed.columns.split()]
+    amounts = {name.rstrip("#") for name in names if name.endswith("#")}
 
     def read(connection: Connection) -> Export:
-        records = _read(listed, visit, connection, only)
+        rows = map(listed.row, listed.read(connection, only))
         # Ids contain no spaces.
-        return Export(
-            columns, amounts, (one | {"sellers": " ".join(one.get("sellers", ()))} for one in records)
-        )
+        records = (one | {"sellers": " ".join(one.get("sellers", ()))} for one in rows)
+        return Export([name.rstrip("#") for name in names], amounts, records)
 
-    name = (f"{listed.what}s", only.shop or "all-shops", only.seller, only.state, read_period(visit))
-    return Download(visit, read, *name, has_prose=True)
+    filters = (only.shop or "all-shops", only.seller, only.share_state, only.shown, read_period(visit))
+    return Download(visit, read, f"{listed.what}s", *filters, has_prose=True)
 
 
 ROUTES: Final = tuple(

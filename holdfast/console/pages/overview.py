@@ -190,14 +190,17 @@ def _charts(reading: Reading, currency: str) -> tuple[Chart, Chart]:
     past = [flows.today - timedelta(days=n) for n in reversed(range(PAST_DAYS))]
     coming = [flows.today + timedelta(days=n) for n in range(COMING_DAYS + 1)]
     series = {"Orders received": flows.received, "Paid out": flows.paid_out}
-    due = [reading.due[currency][day] for day in (date.min, *coming)]
+    due = {
+        name: [reading.due[is_funded][currency][day] for day in (date.min, *coming)]
+        for name, is_funded in (("Due, funded", True), ("Due, unpaid", False))
+    }
     return (
         bar_chart(
             [f"{day.day} {day:%b}" for day in past],
             {name: [daily[currency][day] for day in past] for name, daily in series.items()},
             currency,
         ),
-        bar_chart(["Past", "Today", *(f"{day:%a}" for day in coming[1:])], {"Held": due}, currency),
+        bar_chart(["Past", "Today", *(f"{day:%a}" for day in coming[1:])], due, currency),
     )
 
 

@@ -10,10 +10,10 @@ from holdfast.console.headlines import headline, payout_state
 from holdfast.console.web import PageError, Visit, page
 from ledger.ids import OrderId, ShopId
 from workers.query.bank_trail import trace_entry, trace_transfer
-from workers.query.lists import find_refund_states, find_withdrawal_states
+from workers.query.lists import Selection
+from workers.query.order_details import read_order_details
 from workers.query.order_history import trace_order
-from workers.query.shown_states import show_traced_order
-from workers.query.status import OrderStatus
+from workers.query.refunds import REFUNDS
 from workers.query.suspense import SuspenseFilter, sum_suspense
 from workers.query.timeline import History, TimelineEntry
 from workers.query.withdrawal_history import trace_shop_payout, trace_withdrawal
@@ -23,18 +23,17 @@ def show_order(visit: Visit) -> Response:
     shop, order = ShopId(visit.need("shop")), OrderId(visit.need("id"))
     with visit.reading() as connection:
         history = trace_order(connection, shop, order, outbox=False)
-        refunds = find_refund_states(connection, shop, order)
-    status = history.status
-    state = show_traced_order(status, history.states) if isinstance(status, OrderStatus) else None
-    return _show_history(visit, "order", history, state, refund_states=refunds)
+        details = history.status and read_order_details(connection, shop, order)
+        keys = [one["refund_key"] for one in history.states["refunds"]]
+        refunds = REFUNDS.find(connection, keys, Selection())
+    return _show_history(visit, "order", history, details=details, refunds=refunds)
 
 
 def show_withdrawal(visit: Visit) -> Response:
     shop, id_ = ShopId(visit.need("shop")), visit.need("id")
     with visit.reading() as connection:
         history = trace_withdrawal(connection, shop, id_, outbox=False)
-        state = find_withdrawal_states(connection, shop, [id_]).get(id_)
-    return _show_history(visit, "withdrawal", history, state)
+    return _show_history(visit, "withdrawal", history)
 
 
 def show_shop_payout(visit: Visit) -> Response:
@@ -43,7 +42,10 @@ def show_shop_payout(visit: Visit) -> Response:
     return _show_history(visit, "payout", history, payout_state(history))
 
 
-def _show_history(visit: Visit, what: str, history: History, state: str | None, **more: object) -> Response:
+def _show_history(
+    visit: Visit, what: str, history: History, state: str | None = None, **more: object
+) -> Response:
+    state = history.status.shown if history.status else state
     shop, id_ = visit.need("shop"), visit.need("id")
     if history.is_empty:
         raise PageError.not_found(f"{what} {id_} in shop {shop}")

@@ -1,9 +1,8 @@
 """The console's seller pages: balances, holds, the statement, and why money has not been paid out."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from datetime import UTC, date, datetime, time, timedelta
-from functools import partial
 from typing import Any, Final
 
 from sqlalchemy import Connection
@@ -15,19 +14,17 @@ from holdfast.console.downloads import Download
 from holdfast.console.web import PageError, Visit, page
 from infra.postgres.engine import read_now
 from ledger.ids import SellerId, ShopId
-from ledger.states import ShopState
 from schemas.currencies import CURRENCY_DIGITS
 from workers.escrow.clawbacks.store import find_clawbacks
-from workers.payout.pauses.store import find_pauses
 from workers.payout.schedules.store import list_schedules
 from workers.payout.sellers.freeze_store import find_frozen_sellers
 from workers.payout.sellers.store import find_seller
-from workers.payout.verification.store import find_verdict, find_verification
+from workers.payout.verification.store import find_verdict
 from workers.payout.withdrawals.terms_store import find_conditions
 from workers.query.activity import find_actions
 from workers.query.exports import Export
-from workers.query.lists import find_withdrawal_states
-from workers.query.paging import PAGE_SIZE, Page
+from workers.query.lists import Selection
+from workers.query.paging import PAGE_SIZE, Page, page_of
 from workers.query.seller_profile import (
     Span,
     StatementPage,
@@ -35,10 +32,10 @@ from workers.query.seller_profile import (
     find_open_holds,
     read_statement_page,
 )
+from workers.query.seller_status import read_seller_status
 from workers.query.status import find_withdrawal_statuses
 from workers.query.timeline import WAITS
-from workers.query.withdrawals import find_withdrawals
-from workers.shops.store import find_state
+from workers.query.withdrawals import WITHDRAWALS
 
 _SHOWN: Final = 10
 
@@ -48,17 +45,16 @@ def show_seller(visit: Visit) -> Response:
     with visit.reading() as connection:
         profile = _require_seller(connection, shop, seller)
         balances = read_seller_balances(connection, shop, {seller})
-        listed = partial(find_withdrawals, connection, shop_id=shop, seller_id=seller, state=None)
-        withdrawals = listed(limit=_SHOWN + 1, after=visit.query.get("withdrawals"))
-        latest = listed(limit=_SHOWN) if visit.query.get("withdrawals") else withdrawals
-        statuses = find_withdrawal_statuses(
-            connection, [(shop, one.withdrawal) for one in latest], for_operators=True
-        )
-        waiting = [(one.withdrawal, statuses[shop, one.withdrawal]) for one in latest]
+        only = Selection(shop, seller, limit=_SHOWN + 1, for_operators=True)
+        withdrawals = latest = [*WITHDRAWALS.read(connection, only)]
+        if after := visit.query.get("withdrawals"):
+            withdrawals = [*WITHDRAWALS.read(connection, replace(only, after=after))]
         freeze = next(iter(find_frozen_sellers(connection, shop, seller)), None)
-        is_paused = any(pause["shop"] in {None, shop} for pause in find_pauses(connection))
+        now = read_now(connection)
+        # A cooling-off is shown with the withdrawal that it delays.
+        status = read_seller_status(connection, shop, seller, now=now, cooling_off=timedelta(0))
         keys = [SellerCurrency(shop, seller, one.currency) for one in balances]
-        conditions = find_conditions(connection, keys, now=read_now(connection))
+        conditions = find_conditions(connection, keys, now=now)
         has_holds = any(one.held for one in balances)
         return visit.render(
             "seller",
@@ -68,20 +64,16 @@ def show_seller(visit: Visit) -> Response:
             balances=balances,
             conditions={key.currency: one for key, one in conditions.items()},
             freeze=freeze,
-            verification=find_verification(connection, shop, seller),
+            verification=status.verification,
             verdict=find_verdict(connection, shop, seller),
             schedules=list_schedules(connection, shop, seller)[:_SHOWN],
-            is_paused=is_paused,
-            is_suspended=find_state(connection, shop) == ShopState.SUSPENDED,
-            states=find_withdrawal_states(connection, shop, [one.withdrawal for one in withdrawals]),
-            waiting=waiting,
+            blocked_by=status.blocked_by,
+            latest=latest,
             waits=WAITS,
             holds=find_open_holds(connection, shop, seller, visit.query.get("holds"))
             if has_holds
             else Page([]),
-            withdrawals=Page(
-                withdrawals[:_SHOWN], withdrawals[_SHOWN - 1].withdrawal if withdrawals[_SHOWN:] else None
-            ),
+            withdrawals=page_of(withdrawals, WITHDRAWALS.key, _SHOWN),
             clawbacks=find_clawbacks(connection, shop, seller, standing_only=True, limit=_SHOWN),
             actions=find_actions(connection, subject=f"{shop}/{seller}", after=None).items[:_SHOWN],
         )
@@ -137,8 +129,9 @@ def show_statement(visit: Visit) -> Response:
     chosen = _select_statement(visit)
     with visit.reading() as connection:
         statement = chosen.read(connection, after=visit.query.get("after"), size=PAGE_SIZE)
-        withdrawals = {one.withdrawal_id for one, _ in statement.lines if one.withdrawal_id}
-        states = find_withdrawal_states(connection, chosen.shop, withdrawals)
+        withdrawals = {(chosen.shop, one.withdrawal_id) for one, _ in statement.lines if one.withdrawal_id}
+        found = find_withdrawal_statuses(connection, withdrawals, for_operators=True)
+    states = {one.withdrawal_id: one.shown for one in found.values()}
     return visit.render("statement", statement=statement, states=states, **asdict(chosen))
 
 

@@ -11,13 +11,13 @@ from infra.postgres.engine import read_now
 from ledger.accounts import NO_SELLER
 from ledger.ids import ShopId
 from workers.escrow.interruptions.store import find_interruptions
-from workers.payout.pauses.store import find_pauses
 from workers.payout.sellers.store import list_destinations
 from workers.payout.withdrawals.limit_store import LimitKey, find_limits
 from workers.payout.withdrawals.terms_commands import label_terms
 from workers.payout.withdrawals.terms_store import find_terms as find_withdrawal_terms
 from workers.query.activity import find_actions
 from workers.query.settlements import find_providers
+from workers.query.shop_list import find_shops
 from workers.query.shops import (
     find_exposure,
     find_latest_payouts,
@@ -27,7 +27,6 @@ from workers.query.shops import (
 )
 from workers.query.webhooks import find_webhook
 from workers.shops.collection.store import find_ownership
-from workers.shops.store import find_shops
 
 _SHOWN: Final = 10
 
@@ -42,7 +41,7 @@ def show_shops(visit: Visit) -> Response:
 def show_shop(visit: Visit) -> Response:
     shop = ShopId(visit.need("id"))
     with visit.reading() as connection:
-        terms = next((one for one in find_shops(connection) if one["shop"] == shop), None)
+        terms = next(iter(find_shops(connection, shop)), None)
         if terms is None:
             raise PageError.not_found(f"shop {shop}")
         balances = read_shop_balances(connection, shop)
@@ -53,7 +52,6 @@ def show_shop(visit: Visit) -> Response:
             now=read_now(connection),
             balances=balances,
             platform={currency: find_platform_balance(connection, shop, currency) for currency in balances},
-            is_paused=any(pause["shop"] in {None, shop} for pause in find_pauses(connection)),
             exposure=find_exposure(connection, shop),
             tolerances=find_tolerances(connection, shop),
             cost_limits=find_shop_cost_limits(connection, shop),

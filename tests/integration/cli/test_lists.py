@@ -14,7 +14,8 @@ from ledger.waiting import OrderState, Why
 from tests.integration.cli.rich_history import history
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
 from tests.workflow_support.harness import ENCRYPTION_KEY, Harness, database_engine
-from workers.query.orders import find_order_ids
+from workers.query.lists import Selection
+from workers.query.orders import read_orders_by_id
 from workers.query.status import find_order_statuses
 from workers.shops.remaining_store import find_remaining
 
@@ -45,6 +46,10 @@ def long_past(databases: Any, migrated_template: str) -> Iterator[Engine]:
     databases.drop(name)
 
 
+def listed_ids(connection, only):
+    return [one.order_id for one in read_orders_by_id(connection, only)]
+
+
 def test_no_filter_loses_an_order_that_fits_it(history: Engine) -> None:
     with history.connect() as connection:
         orders = [
@@ -55,8 +60,10 @@ def test_no_filter_loses_an_order_that_fits_it(history: Engine) -> None:
         assert len({(one.state, one.why) for one in statuses.values()}) >= 5
         for (shop, order), one in statuses.items():
             for state, why in ((one.state, one.why), (one.state, None), (None, one.why)):
-                assert order in find_order_ids(
-                    connection, shop, seller_id=None, state=state, why=why, after="", limit=len(orders)
+                assert order in listed_ids(connection, Selection(shop, state=state, why=why))
+            for hold in one.holds:
+                assert order in listed_ids(
+                    connection, Selection(shop, hold.seller_id, share_state=hold.state)
                 )
 
 
@@ -68,7 +75,7 @@ def test_a_filter_reads_none_of_the_orders_that_are_over(long_past: Engine, want
     with long_past.connect() as connection:
         shop = connection.scalar(text("SELECT shop_id FROM shops"))
         before = connection.scalar(_READ)
-        find_order_ids(connection, shop, seller_id=None, state=state, why=why, after="", limit=10)
+        listed_ids(connection, Selection(shop, state=state, why=why))
         assert connection.scalar(_READ) - before < _PAST_ORDERS / 10
 
 
@@ -93,6 +100,7 @@ def test_orders_and_sellers_are_listed_by_what_is_asked_and_page_by_page(
 ) -> None:
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", database_url)
     monkeypatch.setenv("HOLDFAST_ENCRYPTION_KEY", ENCRYPTION_KEY)
+    monkeypatch.setattr("workers.query.orders._BATCH", 2)
     shop = harness.a_shop()
     orders = [order_data(order_id=f"o-{number}", splits={f"s-{number}": 100}) for number in range(5)]
     harness.send_orders(*[order_paid(shop, order) for order in orders])
@@ -107,6 +115,8 @@ def test_orders_and_sellers_are_listed_by_what_is_asked_and_page_by_page(
     assert listed("order", "list", shop, "--waits-for", "period") == ["o-3"]
     assert listed("order", "list", shop, "--state", "released") == []
     assert listed("order", "list", shop, "--seller", "s-2") == ["o-2"]
+    assert listed("order", "list", shop, "--seller", "s-2", "--share-state", "held") == ["o-2"]
+    assert listed("order", "list", shop, "--share-state", "released") == []
     assert listed("order", "list", shop, "--limit", "2", "--after", "o-1") == ["o-2", "o-3"]
     assert listed("seller", "list", shop, "--limit", "2", "--after", "s-1") == ["s-2", "s-3"]
     assert listed("seller", "list", shop, "--owing") == []

@@ -179,6 +179,7 @@ def test_a_reviewer_compares_names_from_the_confirmation(office, ada, sam):
     review = ada.submit(f"/actions/approve-withdrawal?shop={platform.shop}&withdrawal=w", why="checked")
     assert "Stranger" not in review.text
     button = html.unescape(re.search(r'action="(/names[^"]*)"', review.text)[1])
+    assert html.escape(button) in ada.get(f"/withdrawal?shop={platform.shop}&id=w").text
     assert "Verified name Eve <b>Stranger Holder of" in text_of(ada.submit(button))
     assert "needs the role finance" in text_of(sam.submit(button))
     proposal = ada.submit("/confirm", token=value_of(review, "token"), password=office.ada.password)

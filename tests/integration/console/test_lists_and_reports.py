@@ -17,7 +17,8 @@ from tests.integration.console.office import download, text_of
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.events import dispute_opened, order_paid
 from workers.query.exports import Export
-from workers.query.lists import ORDER_STATES, WITHDRAWAL_STATES
+from workers.query.orders import ORDER_STATES
+from workers.query.status import ShownWithdrawal
 
 FORMULA = "=1+1"
 COMPLAINT = "-壊れて\u3000います، نمی\u200cخواهم"  # noqa: RUF001 - Japanese and Persian
@@ -57,7 +58,7 @@ def paged(browser, path, what):
     return found
 
 
-@pytest.mark.parametrize(("what", "states"), [("orders", ORDER_STATES), ("withdrawals", WITHDRAWAL_STATES)])
+@pytest.mark.parametrize(("what", "states"), [("orders", ORDER_STATES), ("withdrawals", ShownWithdrawal)])
 def test_the_state_filters_divide_the_whole_list(ada, what, states):
     everything = download(ada, f"/{what}.csv")
     for state in states:

@@ -73,8 +73,12 @@ def test_the_overview_says_what_is_owed_whether_it_is_at_the_bank_and_what_to_do
     assert "In payout 1,500.00" in text
     assert f"EUR: yes. Up to {office.books.day} the statements matched the ledger" in text
     assert f"Orders received {euros(office, 'SELECT sum(amount_minor) FROM payments')}" in text
-    due = "SELECT sum(amount_minor - refunded_minor) FROM holds WHERE state = 'held'"
-    assert f"Held {euros(office, due)}" in text
+    assert re.findall(r"Held\D{,9} ([\d,.]+)", text) == [euros(office, f"{held} NOT NULL").split()[0]]
+    due = held.replace(", 'frozen'", "")
+    assert f"Due, funded {euros(office, f'{due} NOT NULL')}" in text
+    assert f"Due, unpaid {euros(office, f'{due} NULL')}" in text
+    unpaid = ada.read(re.search(r'href="([^"]*)">unpaid orders', ada.get("/").text)[1])
+    assert sorted(re.findall(r"\bo-\d+", unpaid)) == ["o-2000", "o-2001"]
     for task in ("1 Review withdrawals", "3 Match bank entries", "1 Check bank files", "1 Replay or discard"):
         assert task in text
     assert "Withdrawal w-90 seller s-1: limit per withdrawal 1,500.00 EUR" in ada.read("/todo?kind=reviews")

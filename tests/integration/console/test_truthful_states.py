@@ -1,9 +1,11 @@
 """An order's or withdrawal's badge, headline and timeline agree with where its money is."""
 
+import json
 import re
 
 import pytest
 
+from holdfast.cli.app import main
 from tests.integration.console.office import download, text_of
 from tests.workflow_support.banks import REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.cards import CardShop, line
@@ -21,6 +23,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.schedules import a_run, allow_schedules
+from tests.workflow_support.shops import HandlerShop
 from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
 
 # Stored names, and ids that only Holdfast reads.
@@ -178,6 +181,51 @@ def test_a_withdrawal_in_review_is_not_withdrawn(ada):
     statement = ada.read("/seller/statement?shop=lantern&id=s-1&from=2020-01-01")
     assert "Withdrawal In review w-90" in statement
     assert "Withdrawal Paid w-5" in statement
+
+
+def test_an_accepted_payout_is_listed_under_what_holds_it(ada, paying):
+    platform = paying.platform(shop := paying.a_shop())
+    seller = paying.a_seller(platform, available=5_000)
+    paying.execute("INSERT INTO payout_pauses VALUES (:shop, now(), 'relay', 'checks')", shop=shop)
+    paying.seller_withdraws(platform.withdraws(seller, 5_000, withdrawal_id="w-1"))
+    assert len(download(ada, f"/withdrawals.csv?shop={shop}&state=accepted")) == 1
+    ada.run(f"/actions/freeze?shop={shop}&seller={seller}", why="Checks", reason="review")
+    assert read(ada, "withdrawal", shop, "w-1")[0] == "Seller frozen"
+    refuse = "UPDATE destinations SET refused_payout_id = payout_id FROM withdrawals AS w WHERE"
+    paying.execute(f"{refuse} w.shop_id = :shop AND destinations.shop_id = :shop", shop=shop)
+    assert "Withdrawal w-1" in ada.read("/todo?kind=reviews")
+    assert read(ada, "withdrawal", shop, "w-1")[0] == "In review"
+    assert "In review Approve Reject" in ada.read(f"/withdrawal?shop={shop}&id=w-1")
+    assert download(ada, f"/withdrawals.csv?shop={shop}&state=accepted") == []
+
+
+def test_a_cart_shows_each_share_its_net_commission_and_a_duplicate(
+    ada, paying, database_url, monkeypatch, capsys
+):
+    shop = HandlerShop(paying, fee_bps=1_000)
+    paying.execute("UPDATE shops SET refund_days = 14 WHERE shop_id = :shop", shop=shop.id)
+    order = shop.order(splits={"a": 6_000, "b": 4_000})
+    for _ in range(2):
+        paying.send_bank_events(bank_credited(credit_data(order)))
+    paying.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1", seller_ids=["b"]))
+    paying.pass_protection(shop.id, order["order_id"])
+    paying.fire_timers()
+    paying.send_buyer_requests(refund_requested(shop.id, order, {"a": 3_000}))
+    held = f"/orders.csv?shop={shop.id}&share_state=held&seller="
+    assert [len(download(ada, held + seller)) for seller in "ab"] == [0, 1]
+    page = ada.read(f"/order?shop={shop.id}&id={order['order_id']}")
+    assert "Seller a Released 60.00 CNY Net commission 3.00 CNY Seller b" in page
+    assert "Unapplied payment, in suspense 100.00 CNY" in page
+    monkeypatch.setenv("HOLDFAST_DATABASE_URL", database_url)
+    trace = ["trace", "--shop", shop.id, "--order", order["order_id"]]
+    assert main(trace) == 0
+    assert "net commission from seller a: 3.00 CNY" in capsys.readouterr().out
+    assert main([*trace, "--json"]) == 0
+    traced = json.loads(capsys.readouterr().out)
+    assert (traced["net_fees"], traced["unapplied_payments"][0]["in_suspense"]) == (
+        {"a": 300, "b": 0},
+        10_000,
+    )
 
 
 def test_money_that_is_held_back_or_below_the_minimum_is_not_called_withdrawable(ada, paying):

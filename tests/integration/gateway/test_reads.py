@@ -8,11 +8,11 @@ from typing import get_args
 import pytest
 from sqlalchemy import event, text
 
-from holdfast.gateway import list_store, profile_store, resources
+from holdfast.gateway import profile_store, resources
 from holdfast.gateway.problems import Problem
 from holdfast.gateway.reads import READS
 from infra.postgres.roles import role_name
-from ledger.states import DisputeState
+from ledger.states import DisputeState, HoldState
 from ledger.waiting import OrderState
 from tests.workflow_support import events
 from tests.workflow_support.banks import REJECTED, ScriptedBank
@@ -20,8 +20,10 @@ from tests.workflow_support.commands import execute
 from tests.workflow_support.shops import HandlerShop
 from workers.payout.refunds.commands import RetryRefund
 from workers.payout.sellers.commands import FreezeSeller
-from workers.query.shown_states import REFUND_STATES
+from workers.query.refunds import REFUND_STATES
 from workers.query.snapshots import Snapshots
+from workers.shops.terms.commands import AddShop
+from workers.shops.terms.store import Terms
 
 
 class Shop(HandlerShop):
@@ -43,6 +45,10 @@ class Shop(HandlerShop):
         found = [one[f"{name[:-1]}_id"] for one in page["items"]]
         return found + (self.ids(name, **query | {"cursor": page["next"]}) if "next" in page else [])
 
+    def details(self, order):
+        with self.snapshot() as snapshot:
+            return profile_store.read_order_details(snapshot.connection, self.id, order["order_id"])
+
     def disputes(self, order, dispute_id, **more):
         self.harness.send_buyer_requests(events.dispute_opened(self.id, order, dispute_id=dispute_id, **more))
 
@@ -59,11 +65,12 @@ def test_the_responses_know_every_state():
     assert set(get_args(resources.OrderState)) == set(OrderState) - {OrderState.RECEIVED}
     assert set(get_args(resources.RefundState)) == set(REFUND_STATES)
     assert set(get_args(resources.DisputeState)) == set(DisputeState)
+    assert set(get_args(resources.ShareState)) == set(HoldState)
 
 
 @pytest.mark.parametrize("scanned", [2, 5_000])
 def test_pages_have_each_order_of_the_shop_once_latest_first(harness, shop, monkeypatch, scanned):
-    monkeypatch.setattr(list_store, "MAX_SCANNED", scanned)
+    monkeypatch.setattr("workers.query.lists.MAX_SCANNED", scanned)
     Shop(harness).order()
     released = harness.released_order(shop.id)["order_id"]
     # One batch, so that they have the same time.
@@ -102,11 +109,44 @@ def test_each_order_is_listed_under_the_state_that_it_has(harness, shop):
         assert shop.ids("orders", state=state) == [orders[state]["order_id"]], state
         of_seller = [] if state == "rejected" else [orders[state]["order_id"]]
         assert shop.ids("orders", state=state, seller_id="s-1") == of_seller, state
-    with shop.snapshot() as snapshot:
-        details = profile_store.read_order_details(snapshot.connection, shop.id, partly["order_id"])
+    for seller, share_state, expected in (
+        ("s-2", "held", ["partly_released"]),
+        ("s-2", "released", []),
+        ("s-1", "held", ["held"]),
+        ("s-1", "released", ["partly_released", "released"]),
+        (None, "held", ["partly_released", "held"]),
+        (None, "frozen", ["partly_released"]),
+    ):
+        found = shop.ids("orders", seller_id=seller, share_state=share_state, limit=1)
+        assert sorted(found) == sorted(orders[state]["order_id"] for state in expected), (seller, share_state)
+    [cart] = shop.get("orders", state="partly_released", share_state="released")["items"]
+    assert [share["state"] for share in cart["shares"]] == ["released", "frozen"]
+    details = shop.details(partly)
     assert (details.buyer_id, details.bank_reference) == ("b-1", partly["bank_reference"])
     assert [(fee.seller_id, fee.amount) for fee in details.fees] == [("s-1", 1), ("s-2", 2)]
     assert [(one.dispute_id, one.state, one.frozen) for one in details.disputes] == [("d-1", "open", 200)]
+
+
+def test_the_net_commission_is_what_the_shop_has_kept(harness, shop):
+    execute(harness, AddShop(shop=shop.id, fee_bps=1_000, refund_days=14))
+    held, sold = shop.order(6_000), shop.sell(a=6_000)
+
+    def fees(order):
+        details = shop.details(order)
+        return details.fees[0].amount, details.net_fees[0].amount, shop.get("shop")["balances"][0]["fees"]
+
+    assert (fees(held), fees(sold)) == ((600, 0, 600), (600, 600, 600))
+    shop.refunds(sold, {"a": 3_000}, "r-1")
+    assert fees(sold) == (600, 300, 300)
+
+
+def test_a_shop_cannot_read_suspense_by_guessing_a_reference(harness, shop):
+    shop.entry(12_345, reference := events.fresh("REF"))
+    order = shop.order(bank_reference=reference)
+    shop.entry(50, reference)
+    assert [one.in_suspense for one in shop.details(order).unapplied_payments] == [50]
+    other = Shop(harness)
+    assert other.details(other.order(50, bank_reference=reference)).unapplied_payments == ()
 
 
 def test_withdrawals_refunds_and_disputes_are_listed_by_state_and_seller(harness, shop):
@@ -169,6 +209,16 @@ def test_a_seller_profile_says_why_they_cannot_withdraw(harness, shop):
     assert "locked_until" in profile
 
 
+def test_an_account_that_operators_registered_lets_nobody_withdraw(harness, shop):
+    seller = harness.a_seller(shop.platform, available=10_000)
+    harness.execute("UPDATE destinations SET is_by_operators = true WHERE shop_id = :shop", shop=shop.id)
+    harness.seller_withdraws(shop.platform.withdraws(seller, 900))
+    assert harness.emitted[-1].data["reason"] == "unknown_destination"
+    profile = shop.get("seller", seller_id=seller)
+    assert (profile["can_withdraw"], profile["blocked_by"]) == (False, ["no_account"])
+    assert profile["accounts"][0]["is_by_operators"]
+
+
 def test_no_read_shows_a_silent_freeze(harness, shop):
     seller = harness.a_seller(shop.platform, available=10_000)
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
@@ -200,6 +250,14 @@ def test_the_shop_reads_its_terms_and_what_it_can_be_paid(harness, shop):
     harness.execute("DELETE FROM needed_deposits WHERE shop_id = :shop", shop=shop.id)
 
 
+def test_the_shop_reads_every_term_that_operators_can_set(harness, shop):
+    rules = {"accept_overpayments": True, "return_after_days": 3, "unpaid_days": 14}
+    execute(harness, AddShop(shop=shop.id, return_limit="200.00 EUR", **rules))
+    terms = shop.get("shop")["terms"]
+    assert terms.items() >= rules.items()
+    assert terms.keys() >= set(Terms.__slots__)
+
+
 def nodes_of(plan):
     yield plan
     for child in plan.get("Plans", ()):
@@ -225,6 +283,8 @@ def test_a_page_is_read_from_indexes_in_their_order(harness, shop, name):
         ):
             for seller in (None, "s-1"):
                 shop.get(name, state=state, seller_id=seller, to="2100-01-01T00:00:00Z")
+                if name == "orders":
+                    shop.get(name, state=state, seller_id=seller, share_state="held")
     finally:
         event.remove(harness.engine, "before_cursor_execute", explain)
     assert plans

@@ -9,10 +9,10 @@ from abc import ABC
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, fields, replace
 from datetime import datetime
-from typing import Any, Final
+from typing import Final
 from uuid import UUID
 
-from sqlalchemy import Connection, case, func, literal_column, select, text, update
+from sqlalchemy import Connection, func, select, text, update
 
 from accounting.facts import (
     is_funded_sql,
@@ -769,26 +769,6 @@ def find_refund(
     query = select(refunds.c.refund_key, refunds.c.by_credits)
     row = connection.execute(query.filter_by(shop_id=shop_id, origin=origin, refund_id=refund_id)).first()
     return None if row is None else (row.refund_key, row.by_credits)
-
-
-def find_refunds(
-    connection: Connection, *, shop_id: ShopId | None, state: str | None, limit: int
-) -> list[dict[str, Any]]:
-    """Return refunds, the latest first; None leaves a filter out."""
-    r = refunds.c
-    open_minor = case(
-        (r.state.in_(("settled", "rejected")), 0), else_=literal_column(left_of_refund_sql("refunds"))
-    )
-    query = select(
-        *r["shop_id", "origin", "refund_id", "order_id", "state", "reason", "amount_minor", "currency"],
-        open_minor.label("open_minor"),
-        *r["end_to_end_id", "attempt", "requested_at", "ended_at"],
-    )
-    if shop_id is not None:
-        query = query.where(r.shop_id == shop_id)
-    if state is not None:
-        query = query.where(r.state == state)
-    return [row._asdict() for row in connection.execute(query.order_by(r.requested_at.desc()).limit(limit))]
 
 
 def find_refund_sellers(connection: Connection, refund_key: UUID) -> dict[SellerId, int]:

@@ -61,7 +61,8 @@ from workers.escrow.disputes.commands import LostRefund, adopt_refund
 from workers.escrow.disputes.handlers import receive_recourse
 from workers.payment.statement_entries.commands import AssignCredit
 from workers.payment.statement_entries.overdue_store import find_matchable_credits
-from workers.query.orders import list_orders
+from workers.query.lists import Selection
+from workers.query.orders import read_orders_by_id
 from workers.query.status import find_order_statuses
 from workers.shops.terms.commands import AddShop
 
@@ -510,10 +511,8 @@ def test_a_cancellation_ends_holds_refunds_and_disputes(harness, clock):
     assert {"order cancelled", "order.cancelled arrived", f"refund {refund_id} cancelled"} <= set(lines)
     assert f"due for {SELLER}" not in lines
     with harness.engine.connect() as connection:
-        listed = list_orders(
-            connection, shop, seller_id=None, state=OrderState.CANCELLED, why=None, after="", limit=9
-        )
-    assert [one.order for one in listed] == [order["order_id"]]
+        listed = [*read_orders_by_id(connection, Selection(shop, state=OrderState.CANCELLED))]
+    assert [one.order_id for one in listed] == [order["order_id"]]
     assert refusal(refund(harness, shop, order, 1)) == ("refund.rejected", "not_refundable")
     assert refusal(harness.send_buyer_requests(order_delivered(shop, order)))[1] == "already_resolved"
     change = "UPDATE payments SET cancelled_at = NULL WHERE shop_id = :shop"

@@ -15,7 +15,8 @@ from workers.escrow.holds.exposure_store import find_fitting_again
 from workers.escrow.interruptions.commands import PauseReleases, ResumeReleases
 from workers.escrow.interruptions.store import find_in_force, record_outage, restore_lost
 from workers.query.gauges import read_gauges
-from workers.query.orders import list_orders
+from workers.query.lists import Selection
+from workers.query.orders import read_orders_by_id
 from workers.query.status import Delay, find_order_statuses
 from workers.relay.store import find_overdue_holds
 
@@ -136,10 +137,8 @@ def test_the_wait_is_reported_as_part_of_the_period_and_is_no_lag(day, harness):
     day.go_to(13)
     assert day.status(order) == (Why.PERIOD, Delay("outage", day.at(14)))
     with harness.engine.connect() as connection:
-        [listed] = list_orders(
-            connection, day.shop, seller_id=None, state=None, why=Why.PERIOD, after="", limit=9
-        )
-    assert listed.order == order["order_id"]
+        [listed] = read_orders_by_id(connection, Selection(day.shop, why=Why.PERIOD))
+    assert listed.order_id == order["order_id"]
     assert day.gauge("holdfast_oldest_due_hold_seconds") == 0
     day.go_to(14.1)
     assert (day.status(order), day.gauge("holdfast_oldest_due_hold_seconds")) == ((None, None), 360)

@@ -12,7 +12,8 @@ from tests.integration.workers.query.query_support import query_tools, send_quer
 from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.events import an_event, register_signers
 from workers.payment.settlements.commands import BookDeposit, MatchSettlement, ResolveLine
-from workers.query.orders import find_order_ids
+from workers.query.lists import Selection
+from workers.query.orders import read_orders_by_id
 from workers.query.settlements import find_open_lines
 
 
@@ -94,7 +95,7 @@ def test_the_shop_and_operators_are_told_why_a_card_order_waits(shop, payment, o
     )
     assert (answer.data["why"], answer.data["holds"][0]["why"]) == (why, why)
     with harness.engine.connect() as connection:
-        listed = find_order_ids(connection, shop.id, seller_id=None, state=None, why=why, after="", limit=9)
+        listed = [one.order_id for one in read_orders_by_id(connection, Selection(shop.id, why=why))]
     assert listed == [order["order_id"]]
     [own] = [one for one in open_lines(shop) if one["reference"] == order["provider_reference"]]
     assert own["why"] == (why if why.startswith("provider") else "suspense")

@@ -18,7 +18,7 @@ from ledger.ids import derive_id
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
 from tests.integration.banks.iso20022.connector_process import START_SECONDS, environment, take_batch
 from tests.workflow_support import iso_files as iso
-from tests.workflow_support.banks import REJECTED, ScriptedBank
+from tests.workflow_support.banks import PENDING, REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.cards import audit_findings
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.commands import execute
@@ -44,6 +44,7 @@ from workers.messages import ExpireOrders, ReturnDueCredits
 from workers.payment.statement_entries.commands import SplitCredit
 from workers.payout.pauses.commands import PausePayouts, ResumePayouts
 from workers.payout.refunds.return_rule import return_due_credits
+from workers.query.order_details import read_order_details
 from workers.query.payment_instructions import find_payment_instructions
 from workers.relay.reconciler import sweep
 from workers.shops.store import ensure_bank
@@ -166,6 +167,26 @@ def test_the_buyer_pays_exactly_the_price_in_any_order_of_events(shop, amounts):
     assert shop.returned == []
     shop.wait(1)
     assert sum(shop.returned) == len(histories) * (sum(amounts) - 10_000)
+
+
+@pytest.mark.parametrize(("amounts", "extra"), [((10_000, 10_000), 10_000), ((10_500,), 500)])
+@pytest.mark.parametrize("outcome", [SETTLED, REJECTED])
+def test_an_order_shows_a_duplicate_or_surplus_and_its_return(make_harness, clock, amounts, extra, outcome):
+    shop = Shop(make_harness(ScriptedBank(submit=[PENDING], find=[outcome])), clock, **ALL_RULES)
+    order = shop.order()
+
+    def unapplied():
+        with shop.harness.engine.connect() as connection:
+            [one] = read_order_details(connection, shop.id, order["order_id"]).unapplied_payments
+        return one.in_suspense, one.returning, one.returned
+
+    for amount in amounts:
+        shop.credit(order, amount)
+    assert unapplied() == (extra, 0, 0)
+    shop.wait(2)
+    assert unapplied() == (0, extra, 0)
+    shop.harness.fire_timers("check_credit_return")
+    assert unapplied() == ((0, 0, extra) if outcome is SETTLED else (extra, 0, 0))
 
 
 def test_parts_fund_an_order_together_with_its_refund(shop):

@@ -1,0 +1,38 @@
+"""The record of a shop, with its terms, and the list of shops."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, fields
+from datetime import datetime
+from typing import Final
+
+from sqlalchemy import Connection, text
+
+from ledger.ids import ShopId
+from workers.shops.store import SHOP_STATE
+from workers.shops.terms.store import Terms
+
+_IN_USE: Final = "shop_id = shops.shop_id AND ended_at IS NULL"
+_SHOPS: Final = text(f"""
+    SELECT shop_id, {SHOP_STATE} AS state, created_at, {", ".join(term.name for term in fields(Terms))},
+           verification_since IS NOT NULL AS requires_verification,
+           EXISTS (SELECT FROM stopped_payouts WHERE shop_id IN ('*', shops.shop_id)) AS payouts_paused,
+           ARRAY(SELECT prefix FROM reference_prefixes WHERE {_IN_USE} ORDER BY 1) AS reference_prefixes,
+           (SELECT count(*) FROM collection_accounts WHERE {_IN_USE}) AS collection_accounts
+    FROM shops WHERE shop_id = coalesce(:shop, shop_id) ORDER BY shop_id
+""")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Shop(Terms):
+    shop_id: ShopId
+    state: str
+    created_at: datetime
+    requires_verification: bool
+    payouts_paused: bool
+    reference_prefixes: Sequence[str]
+    collection_accounts: int
+
+
+def find_shops(connection: Connection, shop_id: ShopId | None = None) -> list[Shop]:
+    """Return all shops by id, or only this one."""
+    return [Shop(**row) for row in connection.execute(_SHOPS, {"shop": shop_id}).mappings()]
