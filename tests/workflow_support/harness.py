@@ -43,7 +43,7 @@ from tests.workflow_support.events import (
     order_data,
 )
 from tests.workflow_support.events import order_paid as order_paid_event
-from tests.workflow_support.worker_roles import begin_as_worker
+from tests.workflow_support.worker_roles import begin_as_worker, prepare_as_worker
 from workers.escrow.clawbacks import handlers as clawback_handlers
 from workers.escrow.disputes import handlers as dispute_handlers
 from workers.escrow.disputes.expiry import expire_orders
@@ -465,6 +465,7 @@ def database_engine(database_url: str, **more: object) -> Iterator[Engine]:
         }
     )
     engine = create_database_engine(settings, application_name="tests")
+    prepare_as_worker(engine)
     try:
         yield engine
     finally:
