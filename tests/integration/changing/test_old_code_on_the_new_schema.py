@@ -29,9 +29,27 @@ _BY_THE_CLOCK = re.compile(
 )
 
 
+@pytest.fixture(scope="module")
+def templates(databases: Any) -> Iterator[dict[str, str]]:
+    """The name of a database for each released revision."""
+    revisions = {messages_of(release)["revision"] for release in RELEASES}
+    names = {revision: databases.create() for revision in revisions}
+    for revision, name in names.items():
+        migrate(databases.url(name), to=revision)
+    yield names
+    for name in names.values():
+        databases.drop(name)
+
+
 @pytest.fixture
-def url(databases: Any) -> Iterator[str]:
-    name = databases.create()
+def release() -> Path:
+    return RELEASES[0]
+
+
+@pytest.fixture
+def url(databases: Any, templates: dict[str, str], release: Path) -> Iterator[str]:
+    """An empty database with the release's schema."""
+    name = databases.create(templates[messages_of(release)["revision"]])
     yield databases.url(name)
     databases.drop(name)
 
@@ -90,14 +108,12 @@ def test_a_releases_statements_do_on_the_new_schema_what_they_did_on_its_own(
     release: Path, url: str, engine: Engine
 ) -> None:
     """Until `migrate --contract`, that is; a new database would get the contractions, too."""
-    migrate(url, to=messages_of(release)["revision"])
     migrate(url)
     assert replay_transcript(load(release / "transcript.jsonl"), engine) == []
     nothing_is_wrong(engine)
 
 
 def test_the_last_release_works_while_its_own_contraction_is_deferred(url: str, engine: Engine) -> None:
-    migrate(url, to=messages_of(RELEASES[0])["revision"])
     migrate(url)
     assert replay_transcript(load(RELEASES[-1] / "transcript.jsonl"), engine) == []
     nothing_is_wrong(engine)
@@ -107,7 +123,6 @@ def test_the_last_release_works_while_its_own_contraction_is_deferred(url: str, 
 def test_new_code_goes_on_with_rows_and_commands_that_a_release_left(
     release: Path, url: str, engine: Engine
 ) -> None:
-    migrate(url, to=messages_of(release)["revision"])
     assert replay_transcript(load(release / "transcript.jsonl"), engine) == []
     migrate(url)
     nothing_is_wrong(engine)
