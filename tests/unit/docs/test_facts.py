@@ -9,6 +9,8 @@ from typing import Any
 from accounting.audit import verification
 from accounting.audit.invariants.check import Check
 from accounting.audit.run import CHECKS
+from holdfast.deploy.processes import JOBS
+from holdfast.deploy.secret_plan import login_name
 from infra.postgres.session import OLDEST_VERSION
 from infra.rabbitmq.topology import OLDEST_RABBITMQ
 
@@ -25,6 +27,12 @@ def supported() -> dict[str, str]:
     """What README says that Holdfast runs on."""
     rows = re.findall(r"^\| (\w+) \| ([\d.]+) or newer\b", text_of("README.md"), flags=re.MULTILINE)
     return dict(rows)
+
+
+def test_the_pg_hba_example_admits_the_jobs_before_it_restricts_their_role() -> None:
+    users = re.findall(r"^hostssl +all +(\S+)", text_of("docs/console.md"), flags=re.MULTILINE)
+    jobs = {login_name("holdfast", "public", job.login) for job in JOBS if job.login.role == "operator"}
+    assert set(users[: users.index("+holdfast_operator")]) == jobs
 
 
 def test_every_page_that_counts_the_invariants_counts_those_of_the_audit() -> None:
