@@ -9,7 +9,7 @@ from accounting.facts import is_unpaid_sql, left_of_credit_sql
 from accounting.reconciliation.standing_rule_store import deadline_sql, lacks_timely_credit_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql
 from banks.iso20022.formats.amounts import decimal_text
-from banks.iso20022.formats.ibans import is_iban
+from banks.iso20022.formats.ibans import EEA, SEPA_AREA, is_iban
 from banks.iso20022.formats.typed_references import is_creditor_reference
 from infra.postgres.references import comparable_sql, prefixes_sql
 from ledger.references import comparable
@@ -105,7 +105,10 @@ def _instructions(row: Row[Any]) -> PaymentInstructions:
 
 
 def _qr_text(row: Row[Any], iban: str) -> str | None:
-    """Return the content of an EPC QR code, version 2 in UTF-8; None if the payment exceeds its limits."""
+    """Return the content of an EPC QR code, version 2 in UTF-8; None if the guideline allows none."""
+    # It starts a SEPA transfer, and may omit the BIC only within the EEA.
+    if iban[:2] not in (SEPA_AREA if row.bic else EEA):
+        return None
     compact = comparable(row.bank_reference)
     remittance = [compact] if is_creditor_reference(compact) else ["", row.bank_reference]
     amount = f"EUR{decimal_text(row.due_minor, 'EUR')}"

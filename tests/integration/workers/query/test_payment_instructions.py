@@ -98,6 +98,22 @@ def scan(svg):
     return code.bytes.decode()
 
 
+@pytest.mark.parametrize(
+    ("iban", "bic", "has_code"),
+    [
+        ("NO9386011117947", None, True),
+        ("CH9300762011623852957", None, False),
+        ("GB29NWBK60161331926819", "NWBKGB2L", True),
+        ("TR330006100519786457841326", "TGBATRIS", False),
+    ],
+)
+def test_a_qr_code_needs_a_sepa_account_and_outside_the_eea_a_bic(harness, iban, bic, has_code):
+    choose(harness, register(harness, iban), bic=bic)
+    shop = harness.a_shop()
+    shown = instructions(harness, shop, place(harness, shop))
+    assert (shown["iban"], "qr_text" in shown) == (iban, has_code)
+
+
 @pytest.mark.parametrize(("prefix", "reference"), [("QR", creditor_reference("QR", 7)), ("TXT", "txt o-7")])
 def test_a_credit_built_from_the_scanned_code_funds_the_order(harness, tmp_path, prefix, reference):
     choose(harness)
