@@ -24,7 +24,14 @@ from holdfast.launcher.process_records import (
     start_background,
     stop_recorded,
 )
-from holdfast.launcher.supervisor import READY_FILE_VARIABLE, STOP_MARGIN_SECONDS, Folders, Plan, stop_seconds
+from holdfast.launcher.supervisor import (
+    READY_FILE_VARIABLE,
+    STOP_MARGIN_SECONDS,
+    Folders,
+    Plan,
+    ProcessState,
+    stop_seconds,
+)
 from holdfast.sandbox.command_runner import CommandRunner
 from holdfast.sandbox.day_length import remembered_day_length, settle_day_length
 from holdfast.sandbox.env_files import programs, write_env_file
@@ -432,7 +439,9 @@ class Installation:
             self._register_bank()
 
     def _choose_ports(self) -> None:
-        if self._supervisor() is None:
+        state, crashes = process_states(self.folders).get(f"{BANK_PROCESS}.1", (None, 0))
+        # A bank that cannot restart may have lost its port.
+        if self._supervisor() is None or (crashes and state is not ProcessState.READY):
             choose_ports(self.bank_folder / "ports.json", ["bank"])
         for ports in (self._api_ports, self._sellers_ports):
             if self._supervisor() is None or not remembered_ports(ports):

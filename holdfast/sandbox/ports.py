@@ -16,6 +16,7 @@ LOOPBACK = "127.0.0.1"
 _FIRST_PORT = 20_000
 _LAST_PORT = 32_000
 _TRIES = 500
+_FORMER = "former"
 
 
 def is_free(port: int) -> bool:
@@ -63,6 +64,12 @@ def remembered_ports(path: Path) -> dict[str, int]:
     return {name: port for name, port in read_json_object(path).items() if isinstance(port, int)}
 
 
+def ports_ever_chosen(path: Path) -> set[int]:
+    """Return a service's ports, and those that it gave up because another program had taken them."""
+    former = read_json_object(path).get(_FORMER)
+    return {*remembered_ports(path).values(), *(former if isinstance(former, list) else ())}
+
+
 def choose_ports(path: Path, names: Iterable[str]) -> dict[str, int]:
     """Return a free port for each name: the remembered one, or another if that is taken.
 
@@ -75,5 +82,6 @@ def choose_ports(path: Path, names: Iterable[str]) -> dict[str, int]:
         if port is None or port in chosen.values() or not is_free(port):
             port = _free_port({*chosen.values(), *remembered.values()})
         chosen[name] = port
-    write_whole(path, json.dumps(chosen, indent=1) + "\n")
+    former = sorted(ports_ever_chosen(path) - {*chosen.values()})
+    write_whole(path, json.dumps(chosen | ({_FORMER: former} if former else {}), indent=1) + "\n")
     return chosen

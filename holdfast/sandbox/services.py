@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from holdfast.sandbox.ports import LOOPBACK, remembered_ports
+from holdfast.sandbox.ports import LOOPBACK, ports_ever_chosen
 from holdfast.sandbox.postgres import PrivatePostgres
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ, RabbitMQCluster
 
@@ -83,7 +83,8 @@ def is_private_url(url: str, local_folder: Path) -> bool:
     """Return whether a URL points to one of the private servers under a `.local` folder.
 
     A shell that has sourced `.local/env` passes such URLs to the next `make`. They are not the caller's
-    choice: the sandbox starts these servers itself, and tests must not run against them.
+    choice: the sandbox starts these servers itself, and tests must not run against them. That includes
+    a port that a server has left, since whatever listens there now is another program.
     """
     try:
         parts = urlsplit(url)
@@ -94,7 +95,7 @@ def is_private_url(url: str, local_folder: Path) -> bool:
         return False
     # One service, a demo's or a test run's service: at most three folders down.
     kept = (path for depth in ("*", "*/*", "*/*/*") for path in local_folder.glob(f"{depth}/ports.json"))
-    return any(port in remembered_ports(path).values() for path in kept)
+    return any(port in ports_ever_chosen(path) for path in kept)
 
 
 def stop_abandoned_runs(local: Path) -> None:

@@ -1,5 +1,6 @@
 """What `make up` remembers: ports, secrets, processes."""
 
+import json
 import os
 import signal
 import socket
@@ -92,6 +93,24 @@ def test_port_that_somebody_took_is_replaced(tmp_path: Path) -> None:
         second = choose_ports(path, ["amqp", "names"])
     assert second["amqp"] != first["amqp"]
     assert second["names"] == first["names"]
+
+
+@pytest.mark.parametrize("is_supervised", [False, True])
+def test_payouts_never_go_to_a_program_that_took_the_banks_port(tmp_path, is_supervised):
+    taken = choose_ports(tmp_path / "bank" / "ports.json", ["bank"])["bank"]
+    first = Installation(tmp_path, caller={})
+    sourced = first.environment()
+    if is_supervised:
+        save_record(first.folders.record, record_of(os.getpid()))
+        crashed = {"bank.1": {"state": "pausing", "crashes_in_a_row": 2}}
+        write_whole(first.folders.state, json.dumps({"supervisor": os.getpid(), "processes": crashed}))
+    with socket.create_server((LOOPBACK, taken)):
+        # The shell keeps the old address, also for a later `up`.
+        for _ in range(2):
+            installation = Installation(tmp_path, caller=sourced)
+            installation._choose_ports()
+            _, own = installation._process_environments(["payout"])
+            assert own["payout"]["HOLDFAST_BANK_URL"] != sourced["HOLDFAST_BANK_URL"]
 
 
 def test_a_chosen_port_is_given_to_no_other_service_before_its_own_listens(tmp_path, monkeypatch):
