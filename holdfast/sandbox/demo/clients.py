@@ -1,6 +1,6 @@
 """A shop and its sellers as an ordinary AMQP client: pika, an HMAC or Ed25519 key, and a JWE.
 
-This module relies only on the message contract, not on Holdfast's code.
+Apart from reading the broker's URL, it relies only on the message contract, not on Holdfast's code.
 """
 
 import base64
@@ -26,6 +26,7 @@ from pika.exceptions import AMQPError
 
 from holdfast.sandbox.demo.errors import DemoFailed
 from holdfast.sandbox.demo.scenario import BankBehaviour, Order, Seller, Withdrawal
+from infra.rabbitmq.amqp import parse_broker_url
 
 INBOUND = "holdfast.inbound"
 SINGLE = "application/cloudevents+json"
@@ -153,7 +154,7 @@ class Publisher:
         self._sign = sign
 
     def __enter__(self) -> Self:
-        self._connection = pika.BlockingConnection(pika.URLParameters(self._broker_url))
+        self._connection = pika.BlockingConnection(parse_broker_url(self._broker_url))
         self._channel = self._connection.channel()
         self._channel.confirm_delivery()
         return self
@@ -282,7 +283,7 @@ class EventReader(threading.Thread):
         self.join(timeout=5)
 
     def _read(self) -> None:
-        connection = pika.BlockingConnection(pika.URLParameters(self._broker_url))
+        connection = pika.BlockingConnection(parse_broker_url(self._broker_url))
         channel = connection.channel()
         channel.basic_qos(prefetch_count=200)
         for method, properties, body in channel.consume(self._queue, inactivity_timeout=_READ_SECONDS):

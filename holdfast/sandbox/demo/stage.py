@@ -39,6 +39,7 @@ from holdfast.sandbox.variables import BANK_KEY_VARIABLE, CONNECTOR_VARIABLE
 from infra.database_hosts import check_database_url, conninfo_of
 from infra.files import read_json_object, write_whole
 from infra.postgres.session import connection_arguments, prepare_sessions
+from infra.rabbitmq.amqp import BadBrokerUrl, parse_broker_url
 from infra.rabbitmq.queue_depth import Missing, NotAllowed, Seen, look_at_queues
 from infra.rabbitmq.topology import PAYMENT_INTAKE
 from infra.settings import PUBLIC_SCHEMA, PausePayoutsOn, read_schema
@@ -401,7 +402,7 @@ class Stage:
         shops.
         """
         if _BROKER_VARIABLE in self.given and _DATABASE_VARIABLE not in self.given and self._registered:
-            connection = pika.BlockingConnection(pika.URLParameters(self.given[_BROKER_VARIABLE]))
+            connection = pika.BlockingConnection(parse_broker_url(self.given[_BROKER_VARIABLE]))
             for shop_id in self._registered:
                 connection.channel().queue_delete(f"events.{shop_id}")
             connection.close()
@@ -439,9 +440,10 @@ def _day_of(database_url: str, schema: str) -> int | None:
 
 def _has_workers(broker_url: str) -> bool:
     try:
-        connection = pika.BlockingConnection(pika.URLParameters(broker_url))
-    # pika reads a URL without a path as one too short.
-    except (AMQPError, OSError, ValueError, IndexError) as error:
+        connection = pika.BlockingConnection(parse_broker_url(broker_url))
+    except BadBrokerUrl as error:
+        raise DemoFailed(str(error)) from None
+    except (AMQPError, OSError) as error:
         raise DemoFailed(f"{_BROKER_VARIABLE}: can't connect ({type(error).__name__})") from error
     try:
         [look] = look_at_queues(connection, [PAYMENT_INTAKE])

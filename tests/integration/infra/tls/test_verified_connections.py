@@ -15,6 +15,9 @@ import pytest
 from sqlalchemy import text
 from sqlalchemy.exc import OperationalError
 
+from holdfast.sandbox.demo import clients
+from holdfast.sandbox.demo.errors import DemoFailed
+from holdfast.sandbox.demo.stage import Stage
 from holdfast.sandbox.ports import choose_ports
 from holdfast.sandbox.postgres import PrivatePostgres
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
@@ -149,6 +152,15 @@ def test_the_python_client_trusts_only_the_authority_in_its_url(broker, ca, anot
         connect(f"{broker}?cacertfile=/nowhere.pem")
     with pytest.raises(ValueError, match="only with amqps://"):
         connect(f"{broker.replace('amqps', 'amqp', 1)}?cacertfile={ca.file}")
+
+
+def test_the_demo_trusts_the_authority_in_the_brokers_url(broker, ca, another_ca):
+    url = f"{broker}?cacertfile={ca.file}"
+    with clients.Publisher(url, None):
+        assert Stage({"HOLDFAST_BROKER_URL": url}).given == {"HOLDFAST_BROKER_URL": url}
+    for file, cause in ((another_ca.file, "can't connect"), ("/nowhere.pem", "cannot load cacertfile")):
+        with pytest.raises(DemoFailed, match=cause):
+            Stage({"HOLDFAST_BROKER_URL": f"{broker}?cacertfile={file}"})
 
 
 def test_a_missing_authority_file_is_named(broker: str) -> None:
