@@ -2,9 +2,13 @@ import gc
 import os
 import sys
 
-from infra.stop_signals import exit_if_stopped
+from holdfast.package_names import exit_if_hidden
+
+exit_if_hidden()
 
 if sys.argv[1:2] == ["worker"] and sys.argv[0].rpartition("/")[2] in {"holdfast", "-m"}:
+    from infra.stop_signals import exit_if_stopped
+
     exit_if_stopped()
 
 # Imported modules live until the command ends, and garbage collection would take a sixth of its start-up

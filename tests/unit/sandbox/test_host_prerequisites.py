@@ -3,6 +3,7 @@
 import errno
 import os
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -145,6 +146,16 @@ def test_a_server_that_was_unpacked_is_started_with_the_libraries_that_came_with
     environment = unpacked.environment()
     assert environment["PATH"].startswith(f"{tmp_path}/usr/bin:")
     assert f"{tmp_path}/usr/lib" in environment["LD_LIBRARY_PATH"].split(":")
+
+
+@pytest.mark.parametrize("file", ["schemas/__init__.py", "workers.py", "infra/__init__.py"])
+def test_a_users_package_that_hides_ours_is_named_in_one_line(tmp_path, file):
+    (tmp_path / file).parent.mkdir(exist_ok=True)
+    (tmp_path / file).touch()
+    command, environment = [sys.executable, "-m", "holdfast", "status"], {"PYTHONPATH": str(tmp_path)}
+    ran = subprocess.run(command, env=environment, check=False, capture_output=True, text=True)
+    assert (ran.returncode, ran.stderr.count("\n")) == (2, 1)
+    assert f"{tmp_path / file} hides Holdfast's package" in ran.stderr
 
 
 def test_a_full_disk_is_named_with_how_much_is_needed(tmp_path: Path) -> None:
