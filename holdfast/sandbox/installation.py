@@ -48,7 +48,7 @@ from holdfast.sandbox.process_states import (
     SELLERS_PROCESS,
     process_states,
 )
-from holdfast.sandbox.programs import unpack_missing
+from holdfast.sandbox.programs import fetch_missing
 from holdfast.sandbox.readiness import wait_until_ready
 from holdfast.sandbox.services import is_private_url, services_in, start_services
 from holdfast.sandbox.variables import (
@@ -398,7 +398,7 @@ class Installation:
             commands |= self._bank.commands()
         counts = read_scale(self._caller.get(SCALE_VARIABLE, ""), commands)
         settle_day_length(self._services.postgres, self._caller.get(DAY_VARIABLE))
-        unpack_missing(
+        fetch_missing(
             announce, broker=self._services.rabbitmq is not None, database=self._services.postgres is not None
         )
         private = [

@@ -1,11 +1,11 @@
-"""Selects the RabbitMQ and PostgreSQL programs to use: installed ones, or unpacked packages.
+"""Selects the RabbitMQ and PostgreSQL programs to use: installed ones, or packages that it downloads.
 
 Both `setup.sh` and the private servers rely on this module. It uses only the standard library, because it
 runs before any package is installed:
 
     python -m holdfast.sandbox.programs missing [broker] [database]      lists missing servers, one per line
     python -m holdfast.sandbox.programs unpack-root                      the folder of the unpacked packages
-    python -m holdfast.sandbox.programs wheel-folder                     the folder of PostgreSQL without apt
+    python -m holdfast.sandbox.programs conda [broker] [database]        gets missing servers from conda-forge
     python -m holdfast.sandbox.programs versions                         versions of Python and the servers
     python -m holdfast.sandbox.programs forget                           deletes the unpacked packages
 """
@@ -20,7 +20,7 @@ import subprocess
 import sys
 import sysconfig
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -32,13 +32,18 @@ OLDEST_RABBITMQ: Final = (3, 10)
 CACHE_VARIABLE: Final = "HOLDFAST_CACHE_FOLDER"
 # Names the folder of another RabbitMQ's start scripts, whose Erlang must be first on the PATH.
 BROKER_VARIABLE: Final = "HOLDFAST_RABBITMQ_FOLDER"
-_SHARED_FOLDER = Path("/var/tmp")  # noqa: S108 - see `_own_folder`
+_SHARED_FOLDER = Path("/var/tmp")  # noqa: S108 - see `_shared_cache`
 
-_DEBIAN_PACKAGES: Final = {"broker": "rabbitmq-server", "database": "postgresql"}
+# Debian and conda-forge use the same names.
+_PACKAGES: Final = {"broker": "rabbitmq-server", "database": "postgresql"}
+# Marks a finished conda environment, which cannot be built under another name and moved.
+_COMPLETE: Final = "holdfast-complete"
 
 # RabbitMQ's start scripts do not quote their path.
 _PLAIN_PATH = re.compile(r"[A-Za-z0-9/._-]+")
 _VERSION = re.compile(r"(\d+)(?:\.(\d+))?(?:\.(\d+))?")
+
+Announce = Callable[[str], object]
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,17 +53,21 @@ class Programs:
 
     Attributes:
         folder: the folder of its start scripts or programs.
-        version: as far as the path tells it; empty where it does not.
+        version: empty if it is unknown.
         root: the folder that stands for `/` where the packages were unpacked without root; else None.
+        prefix: the conda environment that Holdfast made for it, if any.
     """
 
     folder: Path
     version: tuple[int, ...]
     root: Path | None = None
+    prefix: Path | None = None
 
     def environment(self) -> dict[str, str]:
         """Return the PATH and library variables that a server needs; nothing else is passed to it."""
         path = os.environ.get("PATH", os.defpath)
+        if self.prefix is not None:
+            path = f"{self.prefix / 'bin'}{os.pathsep}{path}"
         if self.root is None:
             return {"PATH": path}
         libraries = [
@@ -90,11 +99,12 @@ def cache_folder() -> Path:
     usual = Path(home) / "holdfast"
     if _PLAIN_PATH.fullmatch(str(usual)) and _can_be_made(usual):
         return usual
-    return _own_folder(_SHARED_FOLDER / f"holdfast-{os.getuid()}")
+    return _shared_cache()
 
 
-def _own_folder(folder: Path) -> Path:
-    """Create the folder, or exit if another user could have put programs in it."""
+def _shared_cache() -> Path:
+    """Create the user's folder below /var/tmp, or exit if another user could have put programs in it."""
+    folder = _SHARED_FOLDER / f"holdfast-{os.getuid()}"
     folder.mkdir(mode=0o755, exist_ok=True)
     found = folder.lstat()
     if found.st_uid != os.getuid() or found.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
@@ -107,8 +117,19 @@ def unpack_root() -> Path:
     return cache_folder() / "debian"
 
 
+def _conda_folder() -> Path:
+    # Root runs PostgreSQL as another user, who cannot enter root's home.
+    is_shared = os.getuid() == 0 and not os.environ.get(CACHE_VARIABLE)
+    return (_shared_cache() if is_shared else cache_folder()) / "conda"
+
+
+def _conda_prefix(kind: str) -> Path | None:
+    prefix = _conda_folder() / _PACKAGES[kind]
+    return prefix if (prefix / _COMPLETE).is_file() else None
+
+
 def wheel_folder() -> Path:
-    """Return the folder for a PostgreSQL installed from a Python wheel, on machines without apt."""
+    """Return the folder of the PostgreSQL that releases before 0.7 took from PyPI; old data needs it."""
     return cache_folder() / "wheel"
 
 
@@ -120,6 +141,10 @@ def forget() -> None:
     cache = cache_folder()
     for name in (unpack_root().name, f"{unpack_root().name}.new", wheel_folder().name, "apt"):
         shutil.rmtree(cache / name, ignore_errors=True)
+    for package in _PACKAGES.values():
+        shutil.rmtree(_conda_folder() / package, ignore_errors=True)
+    with suppress(OSError):
+        _conda_folder().rmdir()
     (cache / "unpacked-packages").unlink(missing_ok=True)
     with suppress(OSError):
         cache.rmdir()
@@ -133,13 +158,9 @@ def find_broker() -> Programs | None:
 def find_database(major: str | None = None) -> Programs | None:
     """Return the PostgreSQL to start: the newest, or a given major version.
 
-    Returns None if there is none that is recent enough. One whose path shows no version matches any.
+    Returns None if there is none that is recent enough.
     """
-    fitting = (
-        found
-        for found in _databases()
-        if major is None or not found.version or found.version == _numbers(major)
-    )
+    fitting = (found for found in _databases() if major is None or found.version == _numbers(major))
     return _first_usable(fitting, OLDEST_POSTGRES)
 
 
@@ -161,36 +182,93 @@ def missing(wanted: Sequence[str]) -> Iterator[str]:
             yield f"{kind}{there}"
 
 
-def unpack_missing(announce: Callable[[str], None], *, broker: bool, database: bool) -> None:
+def fetch_missing(announce: Announce, *, broker: bool, database: bool) -> None:
     """
-    Download Debian's packages of the wanted servers that are missing, and unpack them into the cache.
+    Download the wanted servers that are missing into the cache: Debian's packages, or else conda-forge's.
 
     Raises:
         LocalServiceError: a server is still missing.
     """
     wanted = [kind for kind, is_wanted in (("broker", broker), ("database", database)) if is_wanted]
-    packages = [_DEBIAN_PACKAGES[line.split()[0]] for line in missing(wanted)]
-    if not packages:
+    _fetch(wanted, [_unpack_from_apt, _install_from_conda], announce)
+
+
+def _fetch(
+    wanted: Sequence[str], sources: Sequence[Callable[[Sequence[str], Announce], str]], announce: Announce
+) -> None:
+    """Try each source for the missing packages; it returns the cause to report if one is still missing."""
+    if not any(missing(wanted)):
         return
-    cause = "there is no apt to download packages with"
-    if shutil.which("apt-get") and shutil.which("dpkg"):
-        announce(f"unpacking Debian's {' and '.join(packages)} into {unpack_root()}")
-        cache_folder().mkdir(parents=True, exist_ok=True)
-        # One at a time; setup.sh takes the same lock.
-        lock = os.open(cache_folder(), os.O_RDONLY)
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX)
-            script = ["bash", str(Path(__file__).with_name("unpack.sh")), str(unpack_root()), *packages]
-            done = subprocess.run(script, check=False, capture_output=True, text=True)  # noqa: S603 - our own
-        finally:
-            os.close(lock)
-        failure = " ".join(done.stderr.splitlines()[-2:])
-        cause = failure if done.returncode else "this system's packages are too old"
+    causes = []
+    with _locked_cache():
+        for source in sources:
+            if not (packages := [_PACKAGES[line.split()[0]] for line in missing(wanted)]):
+                break
+            causes.append(source(packages, announce))
     if still := list(missing(wanted)):
         raise LocalServiceError(
-            f"no usable {' and '.join(still)}: {cause}. Install RabbitMQ and PostgreSQL, or set"
+            f"no usable {' and '.join(still)}: {'; '.join(causes)}. {_advice()}, or set"
             " HOLDFAST_BROKER_URL and HOLDFAST_DATABASE_URL to your servers"
         )
+
+
+@contextmanager
+def _locked_cache() -> Iterator[None]:
+    """Download one at a time; setup.sh takes the same lock."""
+    cache_folder().mkdir(parents=True, exist_ok=True)
+    lock = os.open(cache_folder(), os.O_RDONLY)
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(lock)
+
+
+def _unpack_from_apt(packages: Sequence[str], announce: Announce) -> str:
+    if not (shutil.which("apt-get") and shutil.which("dpkg")):
+        return "there is no apt"
+    announce(f"unpacking Debian's {' and '.join(packages)} into {unpack_root()}")
+    failure = _run("bash", Path(__file__).with_name("unpack.sh"), unpack_root(), *packages)
+    return failure or "this system's packages are too old"
+
+
+def _install_from_conda(packages: Sequence[str], announce: Announce) -> str:
+    conda = _find_conda()
+    if conda is None:
+        return "there is no conda or micromamba"
+    for package in packages:
+        prefix = _conda_folder() / package
+        announce(f"installing conda-forge's {package} into {prefix}")
+        shutil.rmtree(prefix, ignore_errors=True)
+        channel = ("--override-channels", "--channel", "conda-forge")
+        if failure := _run(conda, "create", "--yes", "--quiet", "--prefix", prefix, *channel, package):
+            return failure
+        (prefix / _COMPLETE).touch()
+    return "conda-forge's packages do not work here"
+
+
+def _find_conda() -> str | None:
+    # Where these are shell functions, the variables name their programs.
+    names = ("micromamba", "mamba", os.environ.get("MAMBA_EXE"), "conda", os.environ.get("CONDA_EXE"))
+    return next((found for name in names if name and (found := shutil.which(name))), None)
+
+
+def _run(*command: str | Path) -> str | None:
+    """Run an installer; return the end of its output if it fails."""
+    done = subprocess.run(command, check=False, capture_output=True, text=True, umask=0o022)  # noqa: S603 - no shell
+    if done.returncode == 0:
+        return None
+    return " ".join((done.stderr or done.stdout).strip().splitlines()[-2:]) or f"{command[0]} failed"
+
+
+def _advice() -> str:
+    if shutil.which("brew"):
+        return "Run `brew install rabbitmq postgresql@17 && brew link --force postgresql@17`"
+    if _find_conda() is None:
+        return (
+            "Install micromamba with `bash <(curl -L https://micro.mamba.pm/install.sh)` and open a new shell"
+        )
+    return "Put `rabbitmq-server` and `initdb` on the PATH"
 
 
 def versions() -> Iterator[tuple[str, str]]:
@@ -216,27 +294,22 @@ def _brokers() -> Iterator[Programs]:
         folder = base / "usr/lib/rabbitmq/bin"
         if (folder / "rabbitmq-server").is_file():
             yield Programs(folder, _rabbitmq_version(folder), root)
-        if root is None:
-            # The system's `rabbitmq-server` on PATH is a wrapper that changes to the user rabbitmq.
-            on_path = shutil.which("rabbitmq-server")
-            beside = Path(on_path).resolve().parent if on_path else None
-            if (
-                beside is not None
-                and beside.parent.name != "rabbitmq"
-                and not (folder / "rabbitmq-server").is_file()
-            ):
-                yield Programs(beside, _rabbitmq_version(beside))
+    if prefix := _conda_prefix("broker"):
+        folder = (prefix / "bin/rabbitmq-server").resolve().parent
+        yield Programs(folder, _rabbitmq_version(folder), prefix=prefix)
+    if on_path := shutil.which("rabbitmq-server"):
+        folder = Path(on_path).resolve().parent
+        # A system package puts a wrapper on the PATH, which changes to the user rabbitmq.
+        if (folder / "rabbitmq-env").is_file() or not Path("/usr/lib/rabbitmq/bin").is_dir():
+            yield Programs(folder, _rabbitmq_version(folder))
 
 
 def _rabbitmq_version(scripts: Path) -> tuple[int, ...]:
-    """Read RabbitMQ's version from the name of its `rabbitmq_server-*` folder; empty if there is none."""
-    named = [*scripts.parent.glob("lib/rabbitmq_server-*"), scripts.parent]
-    versions = [
-        _numbers(path.name.removeprefix("rabbitmq_server-"))
-        for path in named
-        if "rabbitmq_server-" in path.name
-    ]
-    return max(versions, default=())
+    """Read RabbitMQ's version from the names of its folders; empty if none has it."""
+    home = scripts.parent
+    named = [*home.glob("lib/rabbitmq_server-*"), *home.glob("plugins/rabbit-*"), home]
+    versioned = (path.name for path in named if path.name.startswith(("rabbitmq_server-", "rabbit-")))
+    return max((_numbers(name.partition("-")[2]) for name in versioned), default=())
 
 
 def _databases() -> Iterator[Programs]:
@@ -247,13 +320,19 @@ def _databases() -> Iterator[Programs]:
         )
         for initdb in versions:
             yield Programs(initdb.parent, _by_version(initdb), root)
-        if root is None and not versions and (on_path := shutil.which("initdb")):
-            yield Programs(Path(on_path).resolve().parent, ())
-    # It locates its own libraries. Its version is in the metadata that pip installs next to it.
-    for initdb in wheel_folder().glob("*/pginstall/bin/initdb"):
-        package = initdb.parents[2]
-        told = [path.name.removeprefix(f"{package.name}-") for path in package.parent.glob("*.dist-info")]
-        yield Programs(initdb.parent, max(map(_numbers, told), default=())[:1])
+    prefix, on_path = _conda_prefix("database"), shutil.which("initdb")
+    for found in (prefix and prefix / "bin/initdb", on_path, *wheel_folder().glob("*/pginstall/bin/initdb")):
+        if found and (version := _postgres_version(folder := Path(found).resolve().parent)):
+            yield Programs(folder, version)
+
+
+def _postgres_version(folder: Path) -> tuple[int, ...]:
+    """Ask the server for its major version; empty if it does not run, as in a package of client programs."""
+    try:
+        printed = subprocess.check_output([folder / "postgres", "--version"], text=True)  # noqa: S603 - no shell
+    except (OSError, subprocess.CalledProcessError):
+        return ()
+    return _numbers(printed.partition(") ")[2])[:1]
 
 
 def _by_version(initdb: Path) -> tuple[int, ...]:
@@ -287,8 +366,11 @@ def main(arguments: Sequence[str]) -> int:
             sys.stdout.write(f"{unpack_root()}\n")
         case ["versions"]:
             sys.stdout.writelines(f"{name} {version}\n" for name, version in versions())
-        case ["wheel-folder"]:
-            sys.stdout.write(f"{wheel_folder()}\n")
+        case ["conda", *wanted]:
+            try:
+                _fetch(wanted, [_install_from_conda], lambda line: sys.stderr.write(f"  {line}\n"))
+            except LocalServiceError as error:
+                sys.exit(f"setup: {error}")
         case ["forget"]:
             forget()
         case _:
