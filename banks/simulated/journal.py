@@ -78,7 +78,7 @@ class Journal:
             written = os.write(self._file, line)
             if written != len(line):
                 raise OSError(f"{written} of {len(line)} bytes written")  # noqa: TRY301 - one way to fail
-            os.fdatasync(self._file)
+            getattr(os, "fdatasync", os.fsync)(self._file)  # macOS has no fdatasync
         except OSError as error:
             # After a failed fsync the disk's content is unknown; a retry would only hide that.
             self._failed = True

@@ -3,7 +3,7 @@ Start several processes from one that has imported their code, so that they shar
 
 The server gets no settings and opens no connection or thread. Each child reads its own environment only after
 the fork, and becomes a direct child of the process that asked for it, so it outlives the server. A module
-must therefore not read a setting or draw a secret while it is imported.
+must therefore not read a setting or draw a secret while it is imported. This needs Linux.
 """
 
 import ctypes
@@ -24,6 +24,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from holdfast.launcher.catalogue import python_command
+from holdfast.launcher.process_records import IS_LINUX
 from infra.failpoints import CRASH_AT_VARIABLE
 from infra.stop_signals import exit_if_stopped
 
@@ -42,7 +43,7 @@ _IMPORTED_LATE: Final = ("sqlalchemy.dialects.postgresql.psycopg",)
 _ADDRESS_FIELDS: Final = slice(45, 49)
 _PR_SET_PDEATHSIG: Final = 1
 _PR_SET_CHILD_SUBREAPER: Final = 36
-_prctl: Final = ctypes.CDLL(None, use_errno=True).prctl
+_libc: Final = ctypes.CDLL(None, use_errno=True)
 
 
 @dataclass(slots=True)
@@ -72,12 +73,13 @@ class ForkedProcess:
 def can_fork(command: Sequence[str], environment: Mapping[str, str]) -> bool:
     """Whether a fork behaves like this command started anew."""
     is_module = tuple(command) == python_command(command[-1])
-    return is_module and _start_up_variables(environment) == _start_up_variables(os.environ)
+    return IS_LINUX and is_module and _start_up_variables(environment) == _start_up_variables(os.environ)
 
 
 def end_with_parent() -> None:
-    """Make the kernel send this process SIGTERM when its parent dies."""
-    _prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGTERM))
+    """Make the kernel send this process SIGTERM when its parent dies; only Linux can."""
+    if IS_LINUX:
+        _libc.prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGTERM))
 
 
 def _start_up_variables(environment: Mapping[str, str]) -> dict[str, str]:
@@ -141,7 +143,7 @@ class ForkServer:
         """Have the server fork twice; the kernel gives the orphaned grandchild to the nearest subreaper."""
         # The server sends one byte whenever it is ready for a request.
         self._control.recv(1, socket.MSG_PEEK)
-        if _prctl(_PR_SET_CHILD_SUBREAPER, ctypes.c_ulong(1)):
+        if _libc.prctl(_PR_SET_CHILD_SUBREAPER, ctypes.c_ulong(1)):
             raise OSError(ctypes.get_errno(), "cannot become a subreaper")
         try:
             self._control.recv(1)
@@ -150,7 +152,7 @@ class ForkServer:
                 raise ConnectionError("the fork server has ended")
         finally:
             # Otherwise this process would have to reap every orphan of its children.
-            _prctl(_PR_SET_CHILD_SUBREAPER, ctypes.c_ulong(0))
+            _libc.prctl(_PR_SET_CHILD_SUBREAPER, ctypes.c_ulong(0))
 
     def close(self) -> None:
         self._control.close()

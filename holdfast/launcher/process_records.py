@@ -1,6 +1,7 @@
 """Background processes that outlive the command that started them.
 
-Process ids are reused, so a record also stores the process's start time and the boot id.
+Process ids are reused, so a record also stores the process's start time and the boot id. Linux gives
+both exactly. Other systems use psutil, whose start times would move with the clock on Linux.
 """
 
 import contextlib
@@ -15,6 +16,7 @@ from pathlib import Path
 
 from infra.files import read_json_object, write_whole
 
+IS_LINUX = os.uname().sysname == "Linux"
 _POLL_SECONDS = 0.02
 _STATE_FIELD = 0
 _PARENT_FIELD = 1
@@ -46,6 +48,14 @@ def _stat_fields(pid: int) -> list[str] | None:
 
 def record_of(pid: int) -> ProcessRecord | None:
     """Return the record of a process that exists and has not ended."""
+    if not IS_LINUX:
+        import psutil  # noqa: PLC0415 - Linux does without it
+
+        with contextlib.suppress(psutil.Error):
+            process = psutil.Process(pid)
+            if process.status() != psutil.STATUS_ZOMBIE:
+                return ProcessRecord(pid, round(process.create_time() * 100), "")
+        return None
     fields = _stat_fields(pid)
     if fields is None or fields[_STATE_FIELD] in "ZX":
         return None
@@ -130,6 +140,11 @@ def kill_group(record: ProcessRecord) -> None:
 
 def children_of(parent: ProcessRecord) -> list[ProcessRecord]:
     """Return the running direct children of a process."""
+    if not IS_LINUX:
+        import psutil  # noqa: PLC0415 - as above
+
+        pids = (one.pid for one in psutil.process_iter(["ppid"]) if one.info["ppid"] == parent.pid)
+        return [record for pid in pids if (record := record_of(pid))]
     found = []
     for entry in Path("/proc").iterdir():
         fields = _stat_fields(int(entry.name)) if entry.name.isdecimal() else None

@@ -1,14 +1,16 @@
-"""Runs `holdfast` commands in processes of their own, without importing the code for each."""
+"""Runs `holdfast` commands in processes of their own; on Linux, without importing the code for each."""
 
 import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from pkgutil import iter_modules
-from subprocess import CompletedProcess
+from subprocess import DEVNULL, CompletedProcess, run
 from tempfile import TemporaryFile
 from typing import Final
 
+from holdfast.launcher.catalogue import python_command
 from holdfast.launcher.fork_server import ForkServer
+from holdfast.launcher.process_records import IS_LINUX
 from holdfast.sandbox.errors import LocalServiceError
 
 _COMMANDS: Final = "holdfast.cli.commands"
@@ -28,6 +30,9 @@ class CommandRunner:
         Raises:
             LocalServiceError: it could not be started.
         """
+        if not IS_LINUX:
+            command = [*python_command("holdfast"), *arguments]
+            return run(command, env=environment, stdin=DEVNULL, capture_output=True, text=True, check=False)  # noqa: S603 - our own
         with self._starting:
             server = self._server = self._server or ForkServer(_modules(), environment)
         with TemporaryFile("w+") as printed, TemporaryFile("w+") as errors:
