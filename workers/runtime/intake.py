@@ -160,15 +160,15 @@ def describe_conflict(field: str | None) -> str:
 
 def _name_field(work: UnitOfWork, event: InboundEvent, seen: Seen, find_known: FindKnown) -> str:
     """Name the field in which an event differs from the original with its id; the inbox has only a hash."""
-    type_ = event.envelope.type
-    if seen.type != type_:
+    if seen.type != event.envelope.type:
         return "type"
     if isinstance(event.data, InvalidData):
         return "data"
     known = find_known(work.connection, event)
     if known is not None and known.event_id == event.envelope.id and known.field is not None:
         return known.field
-    return INBOUND[type_].SUBJECT
+    # The original had another business key, or left no record to compare with: it was rejected, or a repeat.
+    return "content; send a new or corrected request under a new id"
 
 
 def conflict_id(event: InboundEvent) -> UUID:

@@ -108,6 +108,15 @@ def test_other_content_under_a_known_event_id_is_refused_and_changes_nothing(har
     assert balance(harness.engine, shop) == before
 
 
+def test_a_corrected_order_under_a_used_event_id_is_asked_for_a_new_id(harness: Harness) -> None:
+    shop, order = harness.a_shop(prefix="FIXED"), order_data(bank_reference="FIXED1")
+    [rejected] = harness.send_orders(order_paid(shop, order | {"bank_reference": "WRONG1"}, event_id="e-1"))
+    assert refusal(rejected) == ("invalid_data", "e-1")
+    [conflict] = harness.send_orders(order_paid(shop, order, event_id="e-1"))
+    assert conflict.data["detail"].endswith("content; send a new or corrected request under a new id")
+    assert harness.send_orders(order_paid(shop, order))[0].type == "order.held"
+
+
 def test_other_content_under_a_known_order_id_is_refused_and_changes_nothing(harness: Harness) -> None:
     shop = harness.a_shop()
     first = order_data()
