@@ -73,7 +73,7 @@ def asyncapi_document(*, version: str, inbound_exchange: str, events_exchange: s
             "events": {
                 "address": "events.{shop_id}",
                 "title": "A shop's queue",
-                "description": f"Bound to {events_exchange} by {{shop_id}}.#. Made by `holdfast shop add`.",
+                "description": f"Bound to {events_exchange} by {{shop_id}}.#. See `holdfast shop create`.",
                 "parameters": {"shop_id": {"description": f"The shop's id, {OWNER_ID_PATTERN}"}},
                 "messages": {type_: {"$ref": f"#/components/messages/{type_}"} for type_ in OUTGOING},
                 "bindings": {

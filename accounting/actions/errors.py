@@ -34,7 +34,7 @@ class ApprovalRequired(BadUsage):
 
 def unknown(kind: str, sender_id: str) -> CommandFailed:
     """Build the refusal for a sender that is not registered."""
-    remedy = "holdfast shop add" if kind == "shop" else "holdfast bank key add"
+    remedy = "holdfast shop create" if kind == "shop" else "holdfast bank key add"
     return CommandFailed(f"{kind} {sender_id} is not registered; register it with `{remedy}`")
 
 

@@ -2,7 +2,7 @@
 
 import inspect
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from enum import Enum
 from types import NoneType, UnionType
@@ -49,12 +49,20 @@ OperatorOption = Annotated[
 
 
 def add_command(
-    app: typer.Typer, word: str, kind: type[BaseCommand], *, runner: Callable[..., int] | None = None
+    app: typer.Typer,
+    word: str,
+    kind: type[BaseCommand],
+    *,
+    runner: Callable[..., int] | None = None,
+    groups: Mapping[str, Collection[str]] | None = None,
+    show_defaults: bool = True,
+    hidden: bool = False,
 ) -> None:
     """
     Register an operator command as CLI subcommand `word`, with an option or argument for each field.
 
-    `runner` is called instead of `run`, with the same arguments.
+    `runner` is called instead of `run`, with the same arguments. `groups` lists the fields under each heading
+    of the help.
     """
 
     @example(kind.example)
@@ -67,14 +75,20 @@ def add_command(
         return (runner or run)(command, operator=operator, second_operator=second_operator, json=json)
 
     fields = sorted(kind.model_fields.items(), key=lambda item: item[0] == "why")
-    parameters = [_parameter(name, field) for name, field in fields]
+    headings = {name: heading for heading, names in (groups or {}).items() for name in names}
+    parameters = [
+        _parameter(name, field, heading=headings.get(name), show_default=show_defaults)
+        for name, field in fields
+        # A field without any declaration is the runner's to fill in.
+        if field.metadata or runner is None
+    ]
     parameters.append(_keyword("operator", OperatorOption, None))
     if kind.policy.what:
         parameters.append(_keyword("second_operator", SecondOperatorOption, None))
     parameters.append(_keyword("json", JsonOption, False))
     invoke.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
     invoke.__annotations__ = {one.name: one.annotation for one in parameters}
-    app.command(word, help=inspect.cleandoc(kind.__doc__ or ""))(invoke)
+    app.command(word, help=inspect.cleandoc(kind.__doc__ or ""), hidden=hidden)(invoke)
 
 
 def run(
@@ -173,7 +187,7 @@ def _keyword(name: str, annotation: object, default: object) -> inspect.Paramete
     return inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=annotation)
 
 
-def _parameter(name: str, field: FieldInfo) -> inspect.Parameter:
+def _parameter(name: str, field: FieldInfo, *, heading: str | None, show_default: bool) -> inspect.Parameter:
     """Describe a field to typer, which splits the command line; the field's type validates each value."""
     spelling = next(one for one in reversed(field.metadata) if isinstance(one, Option | Argument))
     plain, metadata = _unwrap(field.rebuild_annotation())
@@ -188,7 +202,9 @@ def _parameter(name: str, field: FieldInfo) -> inspect.Parameter:
         declared = typer.Argument(**shared)
     else:
         names = spelling.names or [f"--{name.replace('_', '-')}"]
-        declared = typer.Option(*names, show_default=spelling.show_default, **shared)
+        declared = typer.Option(
+            *names, show_default=show_default and spelling.show_default, rich_help_panel=heading, **shared
+        )
     if get_origin(plain) in {list, tuple, Mapping}:
         item = str if get_origin(plain) is Mapping else _typer_type(*_unwrap(get_args(plain)[0]))
         seen_as, default = list[item], None  # type: ignore[valid-type]

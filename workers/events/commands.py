@@ -92,7 +92,7 @@ def _why_not(outcome: PublishOutcome, shop: ShopId) -> str:
         case PublishOutcome.REFUSED:
             return f"events.{shop} is full: wait until the shop has consumed it"
         case PublishOutcome.UNROUTABLE:
-            return f"events.{shop} is missing: `holdfast shop add {shop}` declares it"
+            return f"events.{shop} is missing: `holdfast shop update {shop}` declares it"
         case PublishOutcome.MISSING:
             return f"the exchange {EVENTS_EXCHANGE} is missing: run `holdfast topology apply`"
         case PublishOutcome.FORBIDDEN:

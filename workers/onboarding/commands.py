@@ -1,9 +1,11 @@
-"""The operator command that registers a new shop with its key and its way of receiving events."""
+"""The operator commands that register a new shop with its key and its way of receiving events."""
 
-from typing import Annotated, cast
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Annotated, Final, cast
 from urllib.parse import urlsplit
 
-from pydantic import AfterValidator
+from pydantic import AfterValidator, Field
 
 from accounting.actions import fields
 from accounting.actions.command import Command
@@ -12,11 +14,18 @@ from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
+from infra.settings import Environment
 from ledger.ids import ShopId
+from ledger.protection_period import PeriodStart
+from schemas.provider_settled import ReportFormat
+from workers.payment.settlements.commands import AddProvider
+from workers.shops.collection.commands import PrefixOption
 from workers.shops.collection.store import lock_ownership
 from workers.shops.keys.commands import AddShopApiKey, AddShopKey, Scope
+from workers.shops.pages.commands import EnablePage
 from workers.shops.store import is_shop
-from workers.shops.terms.commands import AddShop
+from workers.shops.terms.commands import MAX_RULE_DAYS, AddShop
+from workers.shops.terms.store import Terms, lock_terms
 from workers.webhooks.commands import SetWebhook, read_secret
 from workers.webhooks.decisions import check_url
 
@@ -35,12 +44,31 @@ def _check_broker_url(url: str) -> str:
 def already_registered(shop: ShopId) -> CommandFailed:
     """Refuse an existing shop: a mistyped id would give its orders and events to somebody else."""
     return CommandFailed(
-        f"shop {shop} is already registered: choose another id, or change this shop with `shop add`,"
+        f"shop {shop} is already registered: choose another id, or change this shop with `shop update`,"
         " `shop key add`, `shop api-key add` and `shop webhook set`"
     )
 
 
+def own_key_required(shop: ShopId) -> BadUsage:
+    return BadUsage(
+        "in production no operator may hold a shop's key: have the shop run `python -m holdfast_client keygen"
+        f" --bearer {shop}` (for AMQP, `keygen {shop}.key`), and give its public half with --ed25519"
+    )
+
+
 _HttpUrl = Annotated[str, AfterValidator(check_url)]
+_PUBLIC_KEY: Final = Option(
+    metavar="BASE64",
+    help="The public half of the shop's API key or, for AMQP, of its signing key; - for stdin.",
+    reads_stdin=True,
+)
+_PERIOD_STARTS: Final = {
+    PeriodStart.PAYMENT: "the order is reported, even if its transfer comes later",
+    PeriodStart.FUNDING: "the buyer's transfer arrives, or after a card payment",
+    PeriodStart.DELIVERY: "delivery",
+}
+# So much of a shop's id fits into the names of its provider and its page.
+_MAX_NAME_LENGTH: Final = 58
 
 
 class OnboardShop(AddShop):
@@ -61,14 +89,7 @@ class OnboardShop(AddShop):
     example = "acme --reference-prefix ACME --ed25519 6kpsY+KcUgq+9VB7Ey7F+ZVHdq6+vnuSQh7qaRRG0iw="
     button = "register the shop and its key"
 
-    ed25519: Annotated[
-        str,
-        Option(
-            metavar="BASE64",
-            help="The public half of the shop's API key or, for AMQP, of its signing key; - for stdin.",
-            reads_stdin=True,
-        ),
-    ]
+    ed25519: Annotated[str, _PUBLIC_KEY]
     scope: Annotated[
         tuple[Scope, ...],
         Option(help="What the key may send; repeatable.", show_default="orders and sellers"),
@@ -100,12 +121,16 @@ class OnboardShop(AddShop):
     def scopes(self) -> tuple[Scope, ...]:
         return tuple(sorted(set(self.scope))) or (Scope.ORDERS, Scope.SELLERS)
 
+    @property
+    def uses_amqp(self) -> bool:
+        return self.broker_url is not None
+
     def _key(self) -> Command:
         kind = AddShopApiKey if self.broker_url is None else AddShopKey
         return kind(shop=self.shop, scope=self.scopes, ed25519=self.ed25519)
 
     def _delivery(self) -> list[Command]:
-        if self.broker_url is not None:
+        if self.uses_amqp:
             return []
         if self.webhook_url is None:
             # Nobody else would empty the queue of a shop that only polls.
@@ -156,5 +181,103 @@ class OnboardShop(AddShop):
                 "webhook": delivery[0].data if delivery else None,
             },
             [str(result.text) for result in results],
-            warning="; ".join(result.warning for result in results if result.warning) or None,
+            # The webhook's warning is about existing clients, and a new shop has none.
+            warning=terms.warning,
         )
+
+
+class CreateShop(OnboardShop):
+    """
+    Register a shop (a marketplace) with the recommended terms, and write the file that its client needs.
+
+    On a local installation it needs no option: it makes the shop's keys, enables its seller page, and adds
+    the card provider SHOP-cards. In production the shop makes its own key, and you give the public half with
+    --ed25519. That shop uses HTTP, or AMQP if you give --broker-url.
+    """
+
+    policy = replace(OnboardShop.policy, name="shop create")
+    example = "acme"
+
+    prefix: Annotated[
+        PrefixOption,
+        Option(
+            "--reference-prefix",
+            metavar="P",
+            help="The prefix of the shop's payment references.",
+            show_default="from the shop's id",
+        ),
+    ] = None
+    period_starts: Annotated[
+        PeriodStart, Option(help="When the protection period starts; `payment` is the order's report.")
+    ] = PeriodStart.FUNDING
+    accept_overpayments: Annotated[
+        bool,
+        Option(
+            "--accept-overpayments/--no-accept-overpayments",
+            help="Let a larger transfer, or several that add up, fund their order.",
+            show_default="yes",
+        ),
+    ] = True
+    unpaid_days: Annotated[
+        int,
+        Field(ge=0, le=MAX_RULE_DAYS),
+        Option(help="Days after which an unpaid transfer order is cancelled; 0 is never."),
+    ] = 14
+    ed25519: Annotated[str | None, _PUBLIC_KEY] = None  # type: ignore[assignment]
+    http: Annotated[bool, Option(help="Use only HTTP, and keep the shop's event queue empty.")] = False
+    generated_key: str | None = None
+    """No option: the public half of the signing key that the CLI made. `ed25519` is then the API key's."""
+
+    @property
+    def uses_amqp(self) -> bool:
+        return super().uses_amqp or not (self.generated_key is None or self.http or self.webhook_url)
+
+    def check(self) -> None:
+        super().check()
+        if self.http and self.broker_url is not None:
+            raise BadUsage("a shop uses either AMQP or HTTP: give --broker-url or --http")
+
+    def _key(self) -> Command:
+        if self.ed25519 is not None and self.generated_key is None:
+            return super()._key()
+        return AddShopApiKey(shop=self.shop, scope=self.scopes, ed25519=self.ed25519)
+
+    def _local_parts(self, context: Context) -> list[Command]:
+        if self.generated_key is None:
+            return []
+        if context.settings.environment is Environment.PRODUCTION or context.is_production:
+            raise own_key_required(self.shop)
+        name = self.shop[:_MAX_NAME_LENGTH]
+        parts: list[Command] = [
+            AddShopKey(shop=self.shop, scope=self.scopes, ed25519=self.generated_key),
+            AddProvider(name=f"{name}-cards", shop=self.shop, format=ReportFormat.GENERIC),
+        ]
+        if context.settings.sellers_public_key is not None:
+            parts.append(EnablePage(shop=self.shop, name=name))
+        return parts
+
+    def _will_have_page(self, context: Context) -> bool:
+        return any(isinstance(part, EnablePage) for part in self._local_parts(context))
+
+    def execute(self, context: Context) -> Result:
+        result = super().execute(context)
+        local = [str(part.execute(context).text) for part in self._local_parts(context)]
+        registered, *others = cast("list[str]", result.text)
+        terms = cast("Terms", lock_terms(context.connection, self.shop))
+        return replace(
+            result, text=[registered, *(f"  {line}" for line in self._explain(terms)), *others, *local]
+        )
+
+    def _explain(self, terms: Terms) -> Iterator[str]:
+        start = _PERIOD_STARTS[self.period_starts]
+        yield f"Money is held for {terms.protection_days} days after {start}."
+        yield f"The shop's commission is {terms.fee_bps / 100:g}%."
+        if self.prefix is not None:
+            yield f"Payment references have the prefix {self.prefix}."
+        if terms.accept_overpayments:
+            yield "A larger transfer, or several that add up, fund their order."
+        if terms.unpaid_days:
+            yield f"An order that no transfer has paid after {terms.unpaid_days} days is cancelled."
+        if not terms.return_after_days:
+            yield "Operators must return each surplus, until you set a return limit:"
+            yield f"`holdfast shop update {self.shop} --return-after-days 3 --return-limit '200.00 EUR'`"

@@ -178,12 +178,19 @@ class SetWebhook(Command):
             context.record("shop_webhook_set", self.shop, details)
         wanted = ", ".join(after.types) or "all events"
         wanted += ", except those that are reply_only," if after.facts_only else ""
+        warning = f"{discarded} undelivered events are no longer sent" if discarded else None
+        if before is None:
+            # Such a client is no consumer, so `prepare` cannot see it.
+            warning = (
+                "a client that polls the shop's queue, as the Python client does, gets no more answers or"
+                f" events; `holdfast shop webhook remove {self.shop}` undoes this"
+            )
         return Result(
             {"shop": self.shop, **_reported(after)},
             f"shop {self.shop} gets {wanted} at {after.url}"
             if after.url
             else f"the queue of shop {self.shop} is kept empty; its events stay in the feed",
-            warning=f"{discarded} undelivered events are no longer sent" if discarded else None,
+            warning=warning,
         )
 
     def _choose_endpoint(self, context: Context, before: Endpoint | None) -> Endpoint:

@@ -94,8 +94,10 @@ CONDITIONAL: Final = {
     "refund settle": "refund_settled_by_hand",
     "seller limits": "withdrawal_limits_changed",
     "shop add": "shop_added",
+    "shop create": "shop_added",
     "shop limits": "withdrawal_limits_changed",
     "shop onboard": "shop_added",
+    "shop update": "shop_terms_changed",
     "suspense assign": "credit_assigned",
 }
 # These always need an approver, whatever the rest of their command does.

@@ -33,7 +33,7 @@ from infra.rabbitmq.access import shop_user, user_definitions
 from infra.settings import read_schema
 from ledger.ids import ShopId
 from workers.escrow.holds.exposure_store import ShopCurrency, find_exposed
-from workers.onboarding.commands import OnboardShop
+from workers.onboarding.commands import CreateShop, OnboardShop
 from workers.payment.settlements.commands import BookDeposit
 from workers.payout.withdrawals.limit_commands import ChangeShopLimits
 from workers.query.shops import find_exposure, find_open_disputes, find_proposed_payouts, find_unbacked_holds
@@ -43,7 +43,22 @@ from workers.shops.keys.commands import AddShopKey, ExpireShopKey, RevokeShopKey
 from workers.shops.pages.commands import DisablePage, EnablePage
 from workers.shops.remaining_store import find_remaining, find_shop_debts
 from workers.shops.store import is_shop
-from workers.shops.terms.commands import AddShop
+from workers.shops.terms.commands import AddShop, UpdateShop
+
+_OPTION_GROUPS = {
+    "Protection period": ("protection_days", "period_starts", "delivery_days", "funding", "exposure"),
+    "Commission, refunds and sellers": (
+        *("fee_bps", "refund_days", "refund_advance", "credit_limit", "verification", "scheduled_payouts"),
+    ),
+    "Incoming transfers": (
+        *("prefix", "account", "bank", "grace_days", "tolerance", "accept_overpayments"),
+        *("return_after_days", "return_limit", "unpaid_days"),
+    ),
+    "Connection": (
+        *("ed25519", "scope", "http", "api_url", "webhook_url", "facts_only", "webhook_secret_file"),
+        *("broker_url", "out"),
+    ),
+}
 
 app = typer.Typer(help="Manage shops: terms, keys, limits, payouts and closure.", no_args_is_help=True)
 key_app = typer.Typer(help="A shop's signing keys.", no_args_is_help=True)
@@ -59,8 +74,10 @@ app.add_typer(payout_app, name="payout")
 app.add_typer(collection_app, name="collection")
 app.add_typer(webhook_app, name="webhook")
 app.add_typer(page_app, name="page")
-add_command(app, "onboard", OnboardShop, runner=onboard)
-add_command(app, "add", AddShop)
+add_command(app, "create", CreateShop, runner=onboard, groups=_OPTION_GROUPS)
+add_command(app, "update", UpdateShop, groups=_OPTION_GROUPS, show_defaults=False)
+add_command(app, "onboard", OnboardShop, runner=onboard, groups=_OPTION_GROUPS, hidden=True)
+add_command(app, "add", AddShop, groups=_OPTION_GROUPS, hidden=True)
 app.command("list")(list_shops)
 add_command(app, "suspend", SuspendShop)
 add_command(app, "resume", ResumeShop)
@@ -169,7 +186,7 @@ def show_exposure(shop: ShopArgument, *, limit: LimitOption = 100, json: JsonOpt
     """
     Show how much was released to a shop's sellers before the bank confirmed the buyers' payments.
 
-    Also shows the limit on that amount (`shop add --exposure`), and the releases that wait because of it.
+    Also shows the limit on that amount (`shop update --exposure`), and the releases that wait because of it.
     """
     with _reading(shop) as connection:
         exposed = find_exposed(connection, [shop])

@@ -54,14 +54,17 @@ def _await_result(me: Operator, outcome: Result | int, *, as_json: bool) -> Resu
     if isinstance(outcome, Result):
         return outcome
     found = me.wait(outcome)
+    warning = (found.complained or "").removeprefix("warning: ")
     if found.state == ProposalState.PROPOSED:
         lines = list(describe_pending(me.preview(found.proposal_id).proposal))
         summary = {"proposal": found.proposal_id, "state": found.state, "expires_at": found.expires_at}
-        return Result({**summary, "message": "\n".join(lines)}, lines)
+        return Result({**summary, "message": "\n".join(lines)}, lines, warning=warning)
     if found.exit_code or found.printed is None:
         problem = found.complained or f"proposal {found.proposal_id} is {found.state}"
         raise CommandFailed(problem, exit_code=found.exit_code or 1)
-    return Result(json_text.loads(found.printed) if as_json else {}, found.printed.splitlines())
+    return Result(
+        json_text.loads(found.printed) if as_json else {}, found.printed.splitlines(), warning=warning
+    )
 
 
 def _set(command: SetWebhook, *, operator: str | None, second_operator: str | None, json: bool) -> int:

@@ -500,7 +500,13 @@ def a_shops_key(world):
     return world.shop, "--scope", "orders", "--ed25519", a_public_key()
 
 
-@case("shop onboard")
+@case("shop update")
+def new_terms(world):
+    assert world.staff.run(world.staff.ada, "topology", "apply").exit_code == 0
+    return world.shop, "--fee-bps", "123"
+
+
+@case("shop create", "shop onboard")
 def a_new_shop_with_a_key(world):
     assert world.staff.run(world.staff.ada, "topology", "apply").exit_code == 0
     out = world.staff.folder / f"{world.shop}.json"

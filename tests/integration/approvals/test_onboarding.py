@@ -16,6 +16,7 @@ from tests.integration.approvals.cases import a_code
 from tests.integration.cli.command_runs import a_public_key
 from tests.workflow_support.events import fresh
 from tests.workflow_support.harness import ENCRYPTION_KEY
+from workers.onboarding.commands import CreateShop
 from workers.webhooks.store import find_secrets
 
 WEBHOOK = ("--webhook-url", "https://shop.invalid/webhooks")
@@ -200,3 +201,19 @@ def test_a_proposal_under_an_expired_key_is_refused_and_can_be_replaced(staff, s
     again = shop.propose(*WEBHOOK, "--out", "again.json", "--webhook-secret-file", "secret")
     assert "run the command again" in shop.approve(stale).err
     assert shop.approve(again).exit_code == 0
+
+
+def test_production_takes_no_keys_that_an_operator_generated(staff, shop, monkeypatch):
+    ran = staff.run(staff.ada, "shop", "create", shop.id, "--http")
+    assert (ran.exit_code, "no operator may hold" in ran.err, shop.file.exists()) == (2, True, False)
+    monkeypatch.setenv("HOLDFAST_DATABASE_URL", staff.ada.url)
+    local = CreateShop(shop=shop.id, prefix=shop.prefix, ed25519=a_public_key(), generated_key=a_public_key())
+    with connected() as me:
+        assert "no operator may hold" in me.wait(me.submit(local)).complained
+    assert shop.rows("shops") == []
+
+
+def test_a_first_webhook_warns_of_a_polling_client(staff, shop):
+    assert shop.approve(shop.propose("--broker-url", "amqps://unused.invalid/holdfast")).exit_code == 0
+    ran = staff.run(staff.ada, "shop", "webhook", "set", shop.id, "--url", "https://shop.invalid/")
+    assert ran.err.startswith("holdfast: warning: a client that polls"), ran.err

@@ -227,7 +227,7 @@ def test_second_operator_option_warns_and_approves_nothing(house: House, harness
 
 
 def test_a_name_is_whose_login_it_is(house: House) -> None:
-    add = ("shop", "add", "acme", "--reference-prefix", "ACME")
+    add = ("shop", "add", "acme", "--reference-prefix", "ACME", "--period-starts", "payment")
     assert house.ada(*add, "--operator", "ben").exit_code == 2
     added = house.ada(*add, "--operator", "ADA")
     assert (added.exit_code, added.err) == (0, "")

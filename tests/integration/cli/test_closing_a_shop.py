@@ -102,7 +102,7 @@ def test_production_limits_releases_on_announced_funding(
     add = ("shop", "add", "on-its-word", "--funding", "announced", "--reference-prefix", "WORD")
     assert "--exposure" in set_up(*add).err
     assert set_up(*add, "--exposure", "1000").exit_code == 2, "of which currency?"
-    ran = set_up(*add, "--exposure", "1000", "--currency", "CNY")
+    ran = set_up(*add, "--exposure", "1000", "--currency", "CNY", "--period-starts", "payment")
     assert (ran.exit_code, ran.err) == (0, "")
     shown = set_up("shop", "exposure", "on-its-word", "--json").json
     assert shown["exposure"] == [{"currency": "CNY", "bound": 1000, "exposed": 0, "waiting": 0}]

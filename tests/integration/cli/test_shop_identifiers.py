@@ -53,7 +53,7 @@ def test_outside_production_a_second_shop_with_neither_gets_a_warning(
 ) -> None:
     harness.a_shop()
     second = fresh("second")
-    added = ready("shop", "add", second, "--json")
+    added = ready("shop", "add", second, "--period-starts", "payment", "--json")
     assert (added.exit_code, added.json["shop"]) == (0, second)
     assert added.err.startswith("holdfast: warning: ")
     assert second in {shop["shop"] for shop in ready("shop", "list", "--json").json}

@@ -9,11 +9,11 @@ from tools.commands_page import commands
 
 AMOUNT_OPTIONS = [
     ("clawback add", "--amount"),
-    ("shop add", "--tolerance"),
-    ("shop add", "--exposure"),
-    ("shop add", "--refund-advance"),
-    ("shop add", "--return-limit"),
-    ("shop add", "--credit-limit"),
+    ("shop update", "--tolerance"),
+    ("shop update", "--exposure"),
+    ("shop update", "--refund-advance"),
+    ("shop update", "--return-limit"),
+    ("shop update", "--credit-limit"),
     ("seller credit", "--amount"),
     ("shop payout propose", "--amount"),
     ("shop limits", "--per-withdrawal"),

@@ -15,6 +15,7 @@ _WITHOUT_A_FORM = {
     *("recover adopt payout", "recover adopt refund"),
     *("seller payout approve", "seller payout propose", "shop payout approve"),
     *("shop collection add", "shop collection end", "shop destination add", "shop onboard"),
+    *("shop create", "shop update"),  # the forms of `shop add` serve for these
 }
 
 

@@ -26,7 +26,10 @@ TELLS_ONLY = {
 
 
 COMMANDS = dict(commands())
-BY_CURRENT_NAME = {current_name(name): policy for name, policy in all_policies().items()}
+HIDDEN = {"shop add", "shop onboard"}
+BY_CURRENT_NAME = {
+    current_name(name): policy for name, policy in all_policies().items() if name not in HIDDEN
+}
 
 
 def _options(command: Any) -> set[str]:

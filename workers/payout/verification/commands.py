@@ -39,7 +39,7 @@ class _RecordVerdict(Command):
             f"seller {self.seller} of {self.shop} {what}",
             warning=None
             if is_required
-            else f"payouts ignore this until `holdfast shop add {self.shop} --verification required`",
+            else f"payouts ignore this until `holdfast shop update {self.shop} --verification required`",
         )
 
 

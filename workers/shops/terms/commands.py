@@ -1,5 +1,6 @@
-"""The operator command that registers a shop and sets its terms, exposure limits and tolerances."""
+"""The operator commands that register a shop and set its terms, exposure limits and tolerances."""
 
+from dataclasses import replace
 from typing import Annotated, ClassVar, Final
 
 from pydantic import Field
@@ -7,7 +8,7 @@ from pydantic import Field
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context, Session
-from accounting.actions.errors import BadUsage, CommandFailed
+from accounting.actions.errors import BadUsage, CommandFailed, unknown
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
@@ -33,16 +34,17 @@ from workers.shops.collection.commands import (
     refuse_second_with_neither,
 )
 from workers.shops.collection.store import lock_ownership
+from workers.shops.store import is_shop
 from workers.shops.terms import store
 from workers.shops.terms.store import Terms
 from workers.shops.terms.verification import Requirement, set_requirement
 
-# The safest terms: the longest protection period, a bank credit before any release, no fee.
+# The defaults of `shop add`, which must not change; `shop create` overrides some.
 _DEFAULT_TERMS: Final = Terms(MAX_PROTECTION_DAYS, Funding.CONFIRMED.value, 0)
 _MAX_FEE_BPS: Final = 10_000
 _MAX_DELIVERY_DAYS: Final = 90
 _MAX_REFUND_DAYS: Final = 3_650
-_MAX_RULE_DAYS: Final = 90
+MAX_RULE_DAYS: Final = 90
 # Any one operator may give these options, if they lower the limits.
 _LOWERING_OPTIONS: Final = frozenset(
     {
@@ -81,8 +83,8 @@ class AddShop(Command):
     button = "set the shop's terms"
     form = Form(
         "Add a shop",
-        "Empty fields get the safest terms. Holdfast tells shops' incoming transfers apart by their reference"
-        " prefix or collection account.",
+        "Start the period at funding or delivery, so that a late transfer is protected too. Holdfast tells"
+        " shops' incoming transfers apart by their reference prefix or collection account.",
         labels={"prefix": "Reference prefix", "account": "Collection account"},
         omit=("grace_days",),
     )
@@ -184,7 +186,7 @@ class AddShop(Command):
     ] = None
     return_after_days: Annotated[
         int | None,
-        Field(ge=0, le=_MAX_RULE_DAYS),
+        Field(ge=0, le=MAX_RULE_DAYS),
         Option(
             help="Days after which a surplus, a duplicate or a transfer for a cancelled order goes back to"
             " its payer; 0 is never.",
@@ -197,7 +199,7 @@ class AddShop(Command):
     ] = None
     unpaid_days: Annotated[
         int | None,
-        Field(ge=0, le=_MAX_RULE_DAYS),
+        Field(ge=0, le=MAX_RULE_DAYS),
         Option(help="Days after which an unpaid transfer order is cancelled; 0 is never.", show_default="0"),
     ] = None
 
@@ -279,18 +281,21 @@ class AddShop(Command):
             self._write_tolerance(context, self.tolerance.minor)
         self._write_cost_limits(context)
         self._write_return_limit(context)
-        warning = None
+        warnings: list[str | None] = []
         if (collection := self._collection()) is not None:
             collection.register(context, is_new_shop=before is None)
         elif before is None:
-            warning = self._check_unidentified(context)
+            warnings.append(self._check_unidentified(context))
         verification, as_text = (
             set_requirement(context, self.shop, self.verification) if self.verification else ({}, "")
         )
-        if self.scheduled_payouts and not find_shops_with_page(context.connection, [self.shop]):
+        if self.scheduled_payouts and not self._will_have_page(context):
             enable = f"holdfast shop page enable {self.shop} --name NAME"
-            no_key = f"schedules are rejected until `{enable}` registers the key that signs their runs"
-            warning = no_key if warning is None else f"{warning}; {no_key}"
+            warnings.append(
+                f"schedules are rejected until `{enable}` registers the key that signs their runs"
+            )
+        if before is None and self.period_starts is None:
+            warnings.append(_warn_of_early_period(self.shop, terms))
         changed = len(context.session.actions) > recorded
         what = "is registered" if before is None else "has new terms" if changed else "is unchanged"
         described = _describe(terms)
@@ -300,8 +305,11 @@ class AddShop(Command):
         return Result(
             {"shop": self.shop, **terms.reported(), **verification, "queue": queue},
             f"shop {self.shop} {what}: {', '.join(described)}; its events are in {queue}",
-            warning=warning,
+            warning="; ".join(filter(None, warnings)) or None,
         )
+
+    def _will_have_page(self, context: Context) -> bool:
+        return bool(find_shops_with_page(context.connection, [self.shop]))
 
     def _write_terms(self, context: Context, before: Terms | None) -> Terms:
         """Store the current or default terms, overridden by the given options, and return them."""
@@ -413,6 +421,39 @@ class AddShop(Command):
                 f" suspense; see `holdfast shop collection add {self.shop}`"
             )
         return None
+
+
+class UpdateShop(AddShop):
+    """
+    Change a shop's terms.
+
+    Only the given options change, and money already in escrow keeps its terms. A prefix or collection account
+    is added to those that the shop has.
+    """
+
+    policy = replace(AddShop.policy, name="shop update")
+    example = "acme --protection-days 5 --fee-bps 250"
+    button = "change the shop's terms"
+
+    def prepare(self, session: Session) -> None:
+        # A mistyped id must not get a queue.
+        with session.engine.connect() as connection:
+            if not is_shop(connection, self.shop):
+                raise unknown("shop", self.shop)
+        super().prepare(session)
+
+    def execute(self, context: Context) -> Result:
+        context.require_shop(self.shop)
+        return super().execute(context)
+
+
+def _warn_of_early_period(shop: str, terms: Terms) -> str:
+    start = f"`holdfast shop update {shop} --period-starts funding`"
+    return (
+        "the protection period starts when an order is reported, so a buyer whose transfer is late gets no"
+        f" time to object. To start it when the money arrives, run {start}"
+        + (" with --funding confirmed" if terms.funding == Funding.ANNOUNCED else "")
+    )
 
 
 def _describe(terms: Terms) -> list[str]:

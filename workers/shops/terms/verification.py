@@ -1,4 +1,4 @@
-"""The part of `holdfast shop add` that requires a shop's sellers to be verified, or stops doing so."""
+"""The part of `holdfast shop update` that requires a shop's sellers to be verified, or stops doing so."""
 
 from enum import StrEnum
 
