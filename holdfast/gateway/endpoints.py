@@ -23,6 +23,7 @@ from holdfast.gateway.limits import InProgress, RateLimit, SignedBodies
 from holdfast.gateway.messages import Submission
 from holdfast.gateway.problems import invalid, unauthorized, unavailable
 from holdfast.gateway.reads import ReadRoute
+from holdfast.gateway.references import References
 from holdfast.gateway.resources import Resource
 from holdfast.gateway.responses import cloud_event, json_response, rejection, respond
 from holdfast.gateway.routes import IDEMPOTENCY_HEADER, JSON_TYPE, POSTED
@@ -47,6 +48,7 @@ from schemas.envelope import (
     TIMESTAMP_HEADER,
 )
 from schemas.event_data import SHOP_SCOPES, EventData
+from schemas.order_paid import OrderPaid
 from schemas.questions import Question
 from schemas.reasons import Reason
 from schemas.seller_link_requested import SellerLinkRequested
@@ -75,6 +77,7 @@ class Gateway:
         self._cooling_off = timedelta(seconds=settings.cooling_off)
         self._access = Access(engine, settings)
         self._sender = Sender(settings, lookups, publisher, _SCOPES)
+        self._references = References(lookups)
         self._request_rate = RateLimit(settings.api_requests_per_minute, "requests")
         self._query_rate = RateLimit(settings.questions_per_minute, "queries")
         self._in_progress = InProgress()
@@ -93,10 +96,13 @@ class Gateway:
             messages.read_media_type(request, JSON_TYPE)
             event_id = messages.read_event_id(request)
             data = await messages.read_body(request, MAX_EVENT_BYTES)
-            # The key may have been revoked while a slow client sent the body.
             async with asyncio.timeout(DATABASE_SECONDS):
+                derived = await self._references.choose(bearer.shop_id, data) if model is OrderPaid else None
+                # The key may have been revoked while a slow client sent the body.
                 now = await self._access.admit_bearer(bearer, scopes)
-            return await self._sender.submit(messages.sign_event(bearer, model.TYPE, event_id, data, now))
+            return await self._sender.submit(
+                messages.sign_event(bearer, model.TYPE, event_id, data, now, reference=derived)
+            )
 
         self._request_rate.count(bearer.shop_id)
         with self._in_progress.one(bearer.shop_id):

@@ -24,6 +24,7 @@ from infra.crypto.signatures import sign_v1a
 from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
 from infra.rabbitmq.messages import Outgoing
+from ledger.references import MAX_DERIVING_PREFIX_LENGTH
 from schemas.envelope import (
     BATCH_CONTENT_TYPE,
     SINGLE_CONTENT_TYPE,
@@ -35,12 +36,17 @@ from schemas.envelope import (
 )
 from schemas.fields import EXTERNAL_ID_PATTERN, unanchored
 from schemas.inbound import INBOUND, InvalidData, describe_invalid, list_invalid, validate_data
+from schemas.order_paid import OrderPaid
 from schemas.reasons import QuarantineReason
 
 _EVENT_ID: Final = re.compile(unanchored(EXTERNAL_ID_PATTERN))
 _IDEMPOTENCY_KEY: Final = re.compile(unanchored(IDEMPOTENCY_KEY_PATTERN))
 _TOO_LARGE: Final = frozenset(
     {QuarantineReason.BODY_TOO_LARGE, QuarantineReason.EVENT_TOO_LARGE, QuarantineReason.BATCH_TOO_LARGE}
+)
+_NO_PREFIX: Final = (
+    "; bank_reference is optional only for a shop with a reference prefix of at most"
+    f" {MAX_DERIVING_PREFIX_LENGTH} letters and digits"
 )
 
 
@@ -107,8 +113,14 @@ async def read_body(request: Request, max_bytes: int, count: Callable[[int], Non
     return bytes(body)
 
 
-def sign_event(bearer: BearerKey, type_: str, event_id: str, data: bytes, now: datetime) -> Submission:
-    """Wrap `data` in an envelope, and sign it with the shop's key; raises `Problem` if it is invalid."""
+def sign_event(
+    bearer: BearerKey, type_: str, event_id: str, data: bytes, now: datetime, *, reference: str | None = None
+) -> Submission:
+    """
+    Wrap `data` in an envelope, and sign it with the shop's key; raises `Problem` if it is invalid.
+
+    `reference` is the `bank_reference` for an order that has none.
+    """
     try:
         # Exactly one JSON value, so that the body cannot add attributes to the envelope.
         raw = decode(data.removeprefix(codecs.BOM_UTF8), type=Raw)
@@ -125,17 +137,19 @@ def sign_event(bearer: BearerKey, type_: str, event_id: str, data: bytes, now: d
         # The subclasses of `dict` mark data that is ambiguous or too large.
         if type(envelopes[0].data) is not dict:
             raise
-        body = encode_event(replace(event, data=_rewrite(type_, envelopes[0].data)))
+        given = envelopes[0].data | ({} if reference is None else {"bank_reference": reference})
+        body = encode_event(replace(event, data=_rewrite(type_, given)))
         events = validate_events(read_envelopes(body, SINGLE_CONTENT_TYPE), SINGLE_CONTENT_TYPE)
     headers = sign_v1a(bearer.private, event_id, int(now.timestamp()), body)
     return Submission(Outgoing(INBOUND_EXCHANGE, type_, body, SINGLE_CONTENT_TYPE, headers=headers), events)
 
 
-def _rewrite(type_: str, data: object) -> Raw:
+def _rewrite(type_: str, data: dict[str, object]) -> Raw:
     """Return invalid `data` in the contract's spelling; raises `Problem` for what is invalid even so."""
     normalized = normalize(INBOUND[type_], data)
     if isinstance(validated := validate_data(type_, normalized), InvalidData):
-        raise invalid(validated.detail, validated.fields) from None
+        lacks_reference = type_ == OrderPaid.TYPE and data.get("bank_reference") is None
+        raise invalid(validated.detail + (_NO_PREFIX if lacks_reference else ""), validated.fields) from None
     return Raw(encode(normalized))
 
 

@@ -44,6 +44,7 @@ from schemas.json_schemas import (
     schema_of,
     sealed_schema,
 )
+from schemas.order_paid import OrderPaid
 from schemas.order_updates import OrderDelivered
 from schemas.outgoing import OUTGOING
 from schemas.reasons import Reason
@@ -364,6 +365,7 @@ def _event_schemas() -> dict[str, JsonSchema]:
         sealed = sealed_schema(type_, refer_to=_SCHEMAS)
         schemas |= {**sealed.get("$defs", {}), f"{_name(type_)}Sealed": _embeddable(sealed)}
     _require_sealed(schemas)
+    _make_reference_optional(schemas)
     order = schemas[f"{_name(OrderStatusReported.TYPE)}Event"]
     test = {"type": {"const": TEST_EVENT}, "data": _ref("WebhookTest")}
     return schemas | {
@@ -385,6 +387,13 @@ def _require_sealed(schemas: dict[str, JsonSchema]) -> None:
         _object({"status": {"const": "verified"}, "sealed": _TEXT}),
         _object({"status": {"type": "string", "enum": others}}),
     ]
+
+
+def _make_reference_optional(schemas: dict[str, JsonSchema]) -> None:
+    """The API derives a missing reference, except in an event that the shop has signed itself."""
+    name = _name(OrderPaid.TYPE)
+    schemas[name]["required"].remove("bank_reference")
+    schemas[f"{name}Event"]["properties"]["data"] |= {"required": ["bank_reference"]}
 
 
 def _read_schemas() -> dict[str, JsonSchema]:

@@ -1,7 +1,7 @@
-"""The API's SQL: shops' public keys, and the feed. It only reads."""
+"""The API's SQL: shops' public keys and references, and the feed. It only reads."""
 
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
@@ -46,6 +46,26 @@ def find_shop_keys(
             key = VerifyingKey(str(row.key_id), Scheme.ED25519, frozenset(row.scopes), bytes(row.public_key))
             keys[row.sender_id].append(ShopKey(key, row.is_bearer, row.not_after))
     return rows[0].now.astimezone(UTC), keys
+
+
+def find_reference_sources(
+    connection: Connection, orders: Sequence[tuple[ShopId, str]]
+) -> list[tuple[str | None, list[str]]]:
+    """Return each order's reference if the order is known, and its shop's current prefixes, oldest first."""
+    rows = connection.execute(
+        text("""
+            SELECT (SELECT bank_reference FROM payments AS p
+                    WHERE p.shop_id = asked.shop_id AND p.order_id = asked.order_id) AS known,
+                   ARRAY(SELECT prefix FROM reference_prefixes AS r
+                         WHERE r.shop_id = asked.shop_id AND ended_at IS NULL
+                         ORDER BY since, prefix) AS prefixes
+            FROM unnest(CAST(:shops AS text[]), CAST(:orders AS text[]))
+                WITH ORDINALITY AS asked(shop_id, order_id, place)
+            ORDER BY place
+        """),
+        {"shops": [shop for shop, _ in orders], "orders": [order for _, order in orders]},
+    )
+    return [(row.known, row.prefixes) for row in rows]
 
 
 @dataclass(frozen=True, slots=True)

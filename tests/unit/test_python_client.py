@@ -50,6 +50,7 @@ def test_bad_key_file_is_named(option, content, options, tmp_path):
         ({"reason": "x" * 65_536}, None, "the limit is 65536"),
         ({"paid_at": datetime(2026, 1, 1)}, None, "time zone"),  # noqa: DTZ001
         ({"amount": Decimal("12.50")}, None, "minor units"),
+        ({"order_id": "o-1"}, None, "bank_reference is required"),
         ({}, "x" * 65, "event_id"),
     ],
 )
@@ -59,6 +60,21 @@ def test_bad_event_is_refused_before_it_is_published(data, event_id, message, op
         pytest.raises((ValueError, TypeError), match=message),
     ):
         client.publish("order.paid", data, event_id=event_id)
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        (b"\xff", "not a shop's file"),
+        (b"[]", "not a shop's file"),
+        (b'{"shop": "acme"}', "HTTP API"),
+        (b'{"shop": "acme", "broker_url": "amqp://unused.invalid"}', r"keygen .*acme\.key"),
+    ],
+)
+def test_unusable_shop_file_is_explained(content, message, tmp_path):
+    (tmp_path / "shop.json").write_bytes(content)
+    with pytest.raises(BadKey, match=message):
+        Client.from_file(tmp_path / "shop.json")
 
 
 def test_only_direct_answers_are_linked_to_a_request():

@@ -15,7 +15,7 @@ class Shop:
 
     def __init__(self, system, folder, leaving):
         self.id, self.folder, self._system, self._leaving = (
-            f"py{secrets.token_hex(4)}",
+            f"py{secrets.token_hex(3)}",
             folder,
             system,
             leaving,

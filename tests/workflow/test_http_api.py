@@ -18,6 +18,7 @@ from holdfast.gateway.process import _allow_open_files
 from holdfast.gateway.reads import READS
 from holdfast.gateway.routes import POSTED, QUERIED
 from holdfast.sandbox.ports import choose_ports
+from holdfast_client.references import derive_reference
 from infra.messaging.signed_messages import unpack
 from schemas.examples import EXAMPLES
 from tests.integration.console.certificates import a_certificate
@@ -105,6 +106,30 @@ def test_a_rejected_credit_is_accepted_under_a_new_idempotency_key(system, api):
     system.holdfast_json("shop", "add", signer.id, "--credit-limit", *amount)
     assert problem(shop.ask("credit.requested", credit, key), 422)["reason"] == "over_limit"
     assert answer(shop.ask("credit.requested", credit), "credit.accepted")["amount"] == 5
+
+
+def test_an_order_keeps_its_derived_reference_after_a_change_of_prefix(system, api):
+    shop, signer = an_http_shop(system, api)
+
+    def send(order_id, key=None):
+        return shop.ask("order.paid", order | {"order_id": order_id}, key)
+
+    def reference_of(order_id, key=None):
+        answer(send(order_id, key), "order.held")
+        return shop.get("order", order_id=order_id).json()["data"]["bank_reference"]
+
+    order = shop.order(bank_reference=None)
+    assert "at most 8 letters and digits" in problem(send(1), 400)["detail"]
+    for prefix in ("OLD", "NEW"):
+        system.holdfast("shop", "update", signer.id, "--reference-prefix", prefix)
+    first = reference_of(1, "e-1")
+    assert first == derive_reference("OLD", signer.id, "1")
+    system.holdfast("shop", "collection", "end", signer.id, "--reference-prefix", "OLD")
+    del order["bank_reference"]
+    assert reference_of("1", "e-1") == reference_of("1") == first
+    assert reference_of("2") == derive_reference("NEW", signer.id, "2")
+    for invalid in ("\0", None, ["1"]):
+        assert [one["field"] for one in problem(send(invalid), 400)["errors"]] == ["order_id"]
 
 
 def test_an_order_is_answered_with_the_event_that_the_queue_and_the_feed_have(shop, signer):

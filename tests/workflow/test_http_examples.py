@@ -1,4 +1,4 @@
-"""The examples that need only HTTP: the TypeScript shop, and the quick start's way to seal for curl."""
+"""The examples that need only HTTP: the TypeScript shop, and the way to seal for curl."""
 
 import json
 import os

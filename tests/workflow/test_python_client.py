@@ -52,10 +52,13 @@ def cable(system):
 
 def run_program(system, shop, program):
     """Run a program that is written for the shop `acme`, and return its output."""
+    given = {"shop": shop.id, "reference_prefix": shop.id, "broker_url": system.broker_url}
+    given |= json.loads(shop.holdfast_keys.read_text())
+    (shop.folder / f"{shop.id}.holdfast.json").write_text(json.dumps(given))
     ran = subprocess.run(
         [sys.executable, "-c", re.sub("acme|ACME", shop.id, program)],
         cwd=shop.folder,
-        env={"SHOP_BROKER_URL": system.broker_url},
+        env={},
         capture_output=True,
         text=True,
         check=False,
@@ -252,12 +255,26 @@ def test_python_in_the_page_on_scheduled_payouts_runs(system, shop):
     assert run_program(system, shop, python_blocks(README)[0] + example).split()[-1] == "seller.accepted"
 
 
-def test_python_in_the_shops_guide_runs(system, shop):
-    blocks = python_blocks(CHECKOUT / "docs" / "guides" / "shops.md")
-    assert len(blocks[0].splitlines()) < 10
-    assert blocks[0] in README.read_text()
-    printed = run_program(system, shop, "".join(blocks))
-    assert {"order.held", "seller.accepted"} <= {line.split()[0] for line in printed.splitlines()}
+def test_ordinary_spellings_are_normalized_before_sealing_and_hashing(shop):
+    client, order = shop.client(), shop.order(1001)
+    held = client.request("order.paid", order | {"currency": "eur", "provider": None}, event_id="e-1")
+    assert client.request("order.paid", order | {"order_id": "1001"}, event_id="e-1") == held
+    hidden = {"password": "correct horse", "destination": ACCOUNT}
+    enrolled = client.request("seller.enrolled", {"seller_id": 7, "destination_id": 1}, secrets=hidden)
+    assert enrolled.data["seller_id"] == "7"
+
+
+def test_after_a_change_of_prefix_a_repeat_keeps_its_reference_and_a_rejected_order_does_not(system, shop):
+    prefix = f"N{shop.id[1:]}"
+    old, new = shop.client(reference_prefix=shop.id), shop.client(reference_prefix=prefix)
+    first, second = (shop.order(name) | {"bank_reference": None} for name in ("o-1", "o-2"))
+    held = old.request("order.paid", first, event_id="e-1")
+    system.holdfast("shop", "update", shop.id, "--reference-prefix", prefix)
+    system.holdfast("shop", "collection", "end", shop.id, "--reference-prefix", shop.id)
+    assert new.request("order.paid", first, event_id="e-1") == held
+    with pytest.raises(Rejected, match="lacks the shop's prefix"):
+        old.request("order.paid", second)
+    assert new.request("order.paid", second).type == "order.held"
 
 
 def test_a_seller_link_opens_the_page_and_its_token_is_stored_nowhere(system, shop):

@@ -10,6 +10,7 @@ import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
+from pathlib import Path
 from secrets import token_urlsafe
 from typing import Self
 
@@ -19,7 +20,9 @@ from pika.adapters.blocking_connection import BlockingChannel
 from holdfast_client.broker import Broker
 from holdfast_client.errors import BadSignature, NoAnswer, Rejected, Unavailable
 from holdfast_client.events import Event, SellerLink
-from holdfast_client.keys import HoldfastKeys, SigningKey, StrPath
+from holdfast_client.keys import HoldfastKeys, SigningKey, StrPath, read_shop_file
+from holdfast_client.lenient import normalize
+from holdfast_client.references import derive_reference
 from holdfast_client.store import EventStore, SqliteStore
 
 _EXCHANGE = "holdfast.inbound"
@@ -50,6 +53,7 @@ class Client:
         holdfast_keys: StrPath,
         store: EventStore | StrPath,
         timeout_seconds: float = 30,
+        reference_prefix: str = "",
     ) -> None:
         """
         Read the keys and open the store; the broker is connected on first use.
@@ -62,6 +66,7 @@ class Client:
             holdfast_keys: the file from `holdfast keys public --json`; it may be replaced while running.
             store: where received events are kept; a path names a SQLite file.
             timeout_seconds: how long to keep trying to publish, and to wait for an answer.
+            reference_prefix: the shop's prefix, for orders without a `bank_reference`.
 
         Raises:
             BadKey: a key file is missing or malformed.
@@ -70,6 +75,8 @@ class Client:
         if not _SHOP_ID.fullmatch(shop):
             raise ValueError("shop must have 1 to 64 characters from a-z, 0-9 and -")
         self._shop = shop
+        self._reference_prefix = reference_prefix
+        self._page_url: str | None = None
         self._broker = Broker(broker_url, timeout_seconds=timeout_seconds)
         self._key = key if isinstance(key, SigningKey) else SigningKey.from_file(key)
         self._holdfast_keys_file = holdfast_keys
@@ -81,6 +88,41 @@ class Client:
         self._store = store
         # The ids that this client last published with other content than they first had.
         self._reused_ids: set[str] = set()
+
+    @classmethod
+    def from_file(
+        cls,
+        path: StrPath,
+        *,
+        key: SigningKey | StrPath | None = None,
+        store: EventStore | StrPath | None = None,
+        timeout_seconds: float = 30,
+    ) -> Self:
+        """
+        Return the client for the file that `holdfast shop create` writes; raises as the constructor does.
+
+        Args:
+            path: the shop's file, such as `acme.holdfast.json`.
+            key: by default the file's own key or, as in production, `SHOP.key` in the file's folder.
+            store: by default `SHOP.sqlite3` in the file's folder.
+            timeout_seconds: how long to keep trying to publish, and to wait for an answer.
+        """
+        file = Path(path).absolute()
+        given = read_shop_file(file)
+        shop = given["shop"]
+        if key is None:
+            key = SigningKey(given["signing_key"]) if "signing_key" in given else file.parent / f"{shop}.key"
+        client = cls(
+            given["broker_url"],
+            shop=shop,
+            key=key,
+            holdfast_keys=file,
+            store=file.parent / f"{shop}.sqlite3" if store is None else store,
+            timeout_seconds=timeout_seconds,
+            reference_prefix=given.get("reference_prefix", ""),
+        )
+        client._page_url = given.get("page_url")
+        return client
 
     def __enter__(self) -> Self:
         return self
@@ -108,7 +150,7 @@ class Client:
         return self.wait(self.publish(type_, data, secrets=secrets, event_id=event_id))
 
     def create_seller_link(
-        self, seller_id: str, *, page_url: str, return_url: str, locale: str | None = None
+        self, seller_id: str, *, page_url: str | None = None, return_url: str, locale: str | None = None
     ) -> SellerLink:
         """
         Return a link that opens the seller page for one seller, for 30 minutes; raises as `request` does.
@@ -117,10 +159,12 @@ class Client:
 
         Args:
             seller_id: the seller, whom your own login has authenticated.
-            page_url: the page's address, such as `https://payouts.example.com`.
+            page_url: the page's address, such as `https://payouts.example.com`; by default the shop's file's.
             return_url: where the page sends the seller back to.
             locale: the seller's language, such as `de`; by default English.
         """
+        if (page_url := page_url or self._page_url) is None:
+            raise ValueError("page_url is required, unless the shop's file has it")
         token = token_urlsafe(32)
         link_id = hashlib.sha256(token.encode()).hexdigest()
         data = {"link_id": link_id, "seller_id": seller_id, "return_url": return_url}
@@ -141,12 +185,13 @@ class Client:
 
         Args:
             type_: an inbound event type, such as `order.paid`.
-            data: its fields; times may be `datetime` objects with a time zone.
+            data: its fields; times may be `datetime` objects with a time zone, and ids integers.
             secrets: the fields to seal, such as `password` and `destination`.
             event_id: by default a new one; give an earlier id only to repeat that event.
 
         Raises:
-            ValueError: the event is too large, has a malformed id, or has a secret in `data`.
+            ValueError: the event is too large, has a malformed id or a secret in `data`, or lacks a
+                `bank_reference` that cannot be derived.
             Refused: the broker does not let this user publish it.
             Unavailable: there was no confirmation in time.
         """
@@ -157,6 +202,9 @@ class Client:
             self._store.unlink_answers(event_id)
         else:
             raise ValueError("event_id must have 1 to 64 printable ASCII characters")
+        data = normalize(data)
+        if type_ == "order.paid" and "order_id" in data and "bank_reference" not in data:
+            data["bank_reference"] = self._reference(str(data["order_id"]))
         body = self._encode(event_id, type_, data, secrets)
         properties = pika.BasicProperties(
             content_type="application/cloudevents+json",
@@ -234,6 +282,17 @@ class Client:
         if event_id in self._reused_ids:
             return [one for one in answers if one.data.get("reason") == "conflicting_duplicate"]
         return answers
+
+    def _reference(self, order_id: str) -> str:
+        reference = derive_reference(self._reference_prefix, self._shop, order_id)
+        if (keep_reference := getattr(self._store, "keep_reference", None)) is not None:
+            reference = keep_reference(order_id, reference)
+        if reference is None:
+            raise ValueError(
+                "bank_reference is required, unless the client has a reference_prefix of at most 8 letters"
+                " and digits"
+            )
+        return reference
 
     def _deadline(self) -> float:
         return time.monotonic() + self._timeout_seconds

@@ -34,8 +34,11 @@ class NoAnswer(HoldfastError):
 
     def __init__(self, event_id: str, seconds: float) -> None:
         super().__init__(
-            f"no answer to event {event_id} within {seconds:g} s: wait again, or ask an operator to run"
-            " `holdfast quarantine list` and `holdfast doctor`"
+            f"no answer to event {event_id} within {seconds:g} s. Wait again, or find the cause:\n"
+            "- an unregistered key or a malformed id: `holdfast quarantine list` shows the event\n"
+            "- a webhook or --discard takes the shop's events: see `holdfast shop webhook show SHOP`\n"
+            "- a worker is stopped or behind: see `holdfast doctor`\n"
+            "- otherwise, a client with another store has received the answer"
         )
         self.event_id = event_id
 

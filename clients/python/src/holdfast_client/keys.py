@@ -142,6 +142,20 @@ class HoldfastKeys:
         return jwe.encrypt_compact(header, plaintext, self._sealing, algorithms=["ECDH-ES", "A256GCM"])
 
 
+def read_shop_file(path: StrPath) -> dict[str, str]:
+    """Return the text fields of the file that `holdfast shop create` writes for an AMQP shop."""
+    advice = "`holdfast shop create` writes it"
+    try:
+        fields = {name: one for name, one in json.loads(_read(path, advice)).items() if isinstance(one, str)}
+    except (ValueError, AttributeError):
+        fields = {}
+    if "shop" not in fields:
+        raise BadKey(f"{path} is not a shop's file: {advice}")
+    if "broker_url" not in fields:
+        raise BadKey(f"{path} has no broker_url: this shop was set up for the HTTP API, so use that")
+    return fields
+
+
 def _read(path: StrPath, advice: str) -> bytes:
     try:
         return Path(path).read_bytes()

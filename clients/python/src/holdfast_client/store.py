@@ -29,6 +29,7 @@ _SCHEMA = """
         digest TEXT NOT NULL,
         PRIMARY KEY (id, type)
     );
+    CREATE TABLE IF NOT EXISTS order_references (order_id TEXT PRIMARY KEY, reference TEXT NOT NULL);
 """
 # Threads take turns, and a fork waits for its turn: SQLite tracks file locks in memory, so a child that was
 # forked during a transaction would find the file locked forever.
@@ -45,7 +46,8 @@ class EventStore(Protocol):
 
     All clients of a shop must share one store, because any of them may receive another's answer. A store may
     also have `add_request`, as `SqliteStore` does. Without it, an id that is reused with other content may
-    get the earlier content's answer, if that had not been received yet.
+    get the earlier content's answer, if that had not been received yet. Likewise `keep_reference`: without
+    it, an order that is repeated after a change of prefix is rejected as a `conflicting_duplicate`.
 
     The store is called from every thread and forked process that uses its client.
     """
@@ -83,6 +85,11 @@ class SqliteStore:
                 " ON CONFLICT (id) DO UPDATE SET answer_to = excluded.answer_to",
                 [(event.id, event.answer_to, json.dumps(event.envelope)) for event in events],
             )
+            # Such an order was not booked, and its next attempt needs the current prefix.
+            database.executemany(
+                "DELETE FROM order_references WHERE order_id = ?",
+                [(event.data.get("order_id"),) for event in events if _rejects_reference(event)],
+            )
 
     def answers(self, event_id: str) -> Sequence[Event]:
         return self._select("answer_to = ? ORDER BY position", event_id)
@@ -97,6 +104,16 @@ class SqliteStore:
             database.execute("INSERT OR IGNORE INTO requests VALUES (?, ?, ?)", [event_id, type_, digest])
             query = "SELECT digest FROM requests WHERE id = ? AND type = ?"
             return str(database.execute(query, [event_id, type_]).fetchone()[0])
+
+    def keep_reference(self, order_id: str, reference: str | None) -> str | None:
+        """Record an order's derived reference unless it has one; return the recorded one, if any."""
+        with self._transaction() as database:
+            if reference is not None:
+                database.execute(
+                    "INSERT OR IGNORE INTO order_references VALUES (?, ?)", [order_id, reference]
+                )
+            rows = database.execute("SELECT reference FROM order_references WHERE order_id = ?", [order_id])
+            return next((str(kept) for (kept,) in rows.fetchall()), None)
 
     def next_unhandled(self) -> Event | None:
         return next(iter(self._select("NOT handled ORDER BY position LIMIT 1")), None)
@@ -124,3 +141,7 @@ class SqliteStore:
         with self._transaction() as database:
             rows = database.execute(f"SELECT envelope FROM events WHERE {condition}", values).fetchall()
         return [Event(json.loads(envelope)) for (envelope,) in rows]
+
+
+def _rejects_reference(event: Event) -> bool:
+    return event.type == "order.rejected" and event.data.get("detail", "").startswith("bank_reference:")

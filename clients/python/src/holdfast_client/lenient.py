@@ -1,0 +1,33 @@
+"""Rewrites ordinary spellings into the contract's, as the HTTP API does. Amounts are never converted."""
+
+import re
+from collections.abc import Mapping
+
+_ID_FIELD = re.compile(r".*_ids?|reference|provider_reference")
+_TIME_FIELD = re.compile(r".*_at|valid_until|as_of|from|to|since|until")
+_OFFSET_WITHOUT_COLON = re.compile(r"([+-][0-9]{2})([0-9]{2})\Z")
+_BREAKS = re.compile("[\t\n\r\x85\u2028\u2029]+")
+
+
+def normalize(data: Mapping[str, object]) -> dict[str, object]:
+    """Return a copy of an event's fields; what is not understood is left for Holdfast to reject."""
+    return {name: _normalize(str(name), value) for name, value in data.items() if value is not None}
+
+
+def _normalize(name: str, value: object) -> object:
+    if isinstance(value, Mapping):
+        return normalize(value)
+    if isinstance(value, list | tuple):
+        return [_normalize(name, item) for item in value]
+    # A boolean is an `int` too, but no id.
+    if type(value) is int and _ID_FIELD.fullmatch(name):
+        return str(value)
+    return _normalize_text(name, value) if isinstance(value, str) else value
+
+
+def _normalize_text(name: str, text: str) -> str:
+    if _TIME_FIELD.fullmatch(name):
+        return _OFFSET_WITHOUT_COLON.sub(r"\1:\2", text)
+    if name == "currency" and text.isascii():
+        return text.upper()
+    return _BREAKS.sub(" ", text) if name == "reason" else text
