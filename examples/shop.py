@@ -5,7 +5,7 @@ What the messages mean is in docs/contract.md. After `make up`:
 
     . .local/env
     holdfast keys public --json > holdfast-keys.json
-    holdfast shop add acme --period-starts funding --reference-prefix ACME
+    holdfast shop create acme
     holdfast shop key add acme --scope orders --scope sellers \
         --ed25519 "$(python examples/shop.py keygen acme.key)"
     python examples/shop.py pay acme o-1

@@ -3,12 +3,9 @@ Run common shop scenarios in the sandbox and print the resulting events.
 
 `make up` is the sandbox: a whole Holdfast with a simulated bank, on this machine. Short days save waiting:
 
-    HOLDFAST_PROTECTION_DAY_SECONDS=2 make up
+    HOLDFAST_PROTECTION_DAY_SECONDS=3 make up
     . .local/env
-    holdfast keys public --json > holdfast-keys.json
-    holdfast shop add acme --protection-days 3 --reference-prefix ACME
-    holdfast shop key add acme --scope orders --scope sellers \
-        --ed25519 "$(python examples/shop.py keygen acme.key)"
+    holdfast shop create acme --protection-days 3
     python examples/situations.py acme                # all of them, or name some: `acme paid refund`
 
 Nobody else may read the shop's queue meanwhile. What each event means is in docs/guides/shops.md.
@@ -24,6 +21,7 @@ import urllib.request
 import uuid
 from collections.abc import Callable
 from datetime import UTC, datetime
+from pathlib import Path
 
 import shop as example
 
@@ -40,13 +38,9 @@ class Sandbox:
 
     def __init__(self, shop: str) -> None:
         self.shop = shop
-        self.client = Client(
-            example.broker_url(),
-            shop=shop,
-            key=f"{shop}.key",
-            holdfast_keys="holdfast-keys.json",
-            store=":memory:",
-        )
+        file = Path(f"{shop}.holdfast.json")
+        self.client = Client.from_file(file, store=":memory:")
+        self.prefix = json.loads(file.read_bytes())["reference_prefix"]
         # Skip the events of earlier runs.
         list(self.client.events(idle_seconds=0))
         self.events = self.client.events(idle_seconds=PATIENCE_SECONDS)
@@ -78,6 +72,7 @@ class Sandbox:
         order = example.order_paid(self.shop, order_id)
         seller = seller or f"s-{order_id}"
         order |= {"amount": AMOUNT, "splits": [{"seller_id": seller, "amount": AMOUNT}]}
+        order["bank_reference"] = f"{self.prefix} {order_id}"
         self.client.publish("order.paid", order)
         return order
 
@@ -120,7 +115,7 @@ def paid(sandbox: Sandbox) -> None:
 
 
 def credit_late(sandbox: Sandbox) -> None:
-    """The credit arrives after the protection period: the release waits for it."""
+    """The credit arrives after the protection period: the release waits for it, and a full period more."""
     order = sandbox.order()
     held = sandbox.expect("order.held")
     while str(held["release_at"]) > datetime.now(UTC).isoformat():

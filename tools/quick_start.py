@@ -1,12 +1,11 @@
 """`python -m tools.quick_start`: runs the commands in docs/quick-start.md and writes their output into it.
 
 Run it after `make clean`; it leaves the installation stopped. A command followed by a comment is shown but
-not run. `<!-- 70 s later -->` makes the run pause.
+not run.
 """
 
 import re
 import subprocess
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import IO, cast
@@ -14,10 +13,8 @@ from typing import IO, cast
 CHECKOUT = Path(__file__).parents[1]
 PAGE = CHECKOUT / "docs" / "quick-start.md"
 # What the commands leave in the checkout beside `.local/`.
-_LEFT = ("holdfast-keys.json",)
-_PART = re.compile(
-    r"^```console\n(?P<block>.*?)^```|<!-- (?P<seconds>\d+) s later -->", re.DOTALL | re.MULTILINE
-)
+_LEFT = ("acme.holdfast.json", "acme.sqlite3")
+_PART = re.compile(r"^```console\n(?P<block>.*?)^```", re.DOTALL | re.MULTILINE)
 _COMMAND = re.compile(r"^\$ (?:.*\\\n)*.*$", re.MULTILINE)
 _END = "-- end of output: "
 # Exit codes for success or a negative result; any other code is a failure.
@@ -57,9 +54,6 @@ def main() -> None:
     shell = Shell()
 
     def run(part: re.Match[str]) -> str:
-        if part["seconds"]:
-            time.sleep(int(part["seconds"]))
-            return part[0]
         shown = []
         for command in _COMMAND.findall(part["block"]):
             shown.append(f"{command}\n")

@@ -51,7 +51,7 @@ def test_all_services_pay_out_before_and_after_a_reboot(tmp_path):
         install(reader)
         wait_until_scraped(machine)
         reader.open_for_business()
-        reader.fund("o-1", "RF61ACME100001")
+        reader.fund("o-1")
         reader.wait_for_the_day_close()
         for job in JOBS:
             machine.run(f"{_COMPOSE} run --rm -T {job.name}")
@@ -60,8 +60,8 @@ def test_all_services_pay_out_before_and_after_a_reboot(tmp_path):
         machine.wait_for(reader.renew_certificate("api", "deploy/api/tls"))
         machine.reboot()
         wait_until_scraped(machine)
-        reader.order("o-2", "RF34ACME100002")
-        reader.fund("o-2", "RF34ACME100002")
+        reader.order("o-2")
+        reader.fund("o-2")
         reader.pay_out("o-2")
 
 

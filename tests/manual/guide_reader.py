@@ -85,11 +85,13 @@ class Reader:
             "seller.enrolled", "destination_id", {}, destination=account
         )
 
-    def order(self, order_id, reference):
+    def order(self, order_id):
         command = commands_under("The first order")[-1].replace("o-1", order_id)
-        assert json.loads(self.type(command.replace("RF61ACME100001", reference)))["type"] == "order.held"
+        assert json.loads(self.type(command))["type"] == "order.held"
 
-    def fund(self, order_id, reference):
+    def fund(self, order_id):
+        instructions = commands_under("The first payout")[1].replace("o-1", order_id)
+        reference = json.loads(self.type(instructions))["reference"]
         self._deliver_statement("0.00", "12.50", "CRDT", text=[reference])
         self._wait_for_event("order.funded", order_id=order_id)
 

@@ -88,7 +88,7 @@ def test_only_direct_answers_are_linked_to_a_request():
 
 def test_a_creditor_reference_has_the_check_digits_of_iso_11649():
     assert creditor_reference("5390", "07547034") == "RF18539007547034"
-    assert f"// {creditor_reference('acme', 100001)}\n" in GUIDE.read_text()
+    assert creditor_reference("acme", 100001) == "RF61ACME100001"
 
 
 @pytest.mark.parametrize("parts", [("AC-ME", 1), ("", 1), ("ACME", -1), ("ACME", True), ("ACME", 10**17)])

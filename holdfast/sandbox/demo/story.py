@@ -121,7 +121,7 @@ class Story:
         for shop in shops:
             word = "the bank's credit" if shop.funding == "confirmed" else "the order alone"
             self._report(
-                f"`holdfast shop add {shop.shop_id}`: {shop.protection_days} days of protection from"
+                f"shop {shop.shop_id}: {shop.protection_days} days of protection from"
                 f" {word}, signs with {shop.signing.value}"
             )
 

@@ -221,8 +221,10 @@ def test_the_install_page_leads_to_an_order_and_a_paid_withdrawal(
         given = json.loads(out.read_text())
         login = login_of(given["broker_url"])
         url = servers.rabbitmq.url_of(login.name, login.password)
+        reference = json.loads(machine.run(commands_under("The first payout")[1]))["reference"]
         with closing(outsider.Shop(url, "bolt", key, given["keys"])) as shop:
-            sell_and_withdraw(servers, shop, tmp_path / "bank")
+            sell_and_withdraw(servers, shop, tmp_path / "bank", late_reference=reference)
+        assert_late_transfer_is_held(servers, endpoint)
     server_log = servers.postgres.log.read_text()
     assert "CREATE ROLE" in server_log
     stored = [read_file(path).get("HOLDFAST_DATABASE_URL", "") for path in (tmp_path / "etc").glob("*.env")]
@@ -279,7 +281,21 @@ def check_as_an_operator(machine):
                 attempt(channel)
 
 
-def sell_and_withdraw(servers, shop, bank):
+def assert_late_transfer_is_held(servers, endpoint):
+    """The page's order was paid on its sixth day, and gets all its five days from then."""
+
+    def received():
+        return {json.loads(body)["type"] for body, _ in endpoint.received}
+
+    wait_until(lambda: received() & {"hold.scheduled", "hold.released"}, what="the late transfer's effect")
+    held = """
+        SELECT h.state, h.release_at >= p.funded_at + interval '5 days'
+        FROM holds AS h JOIN payments AS p USING (payment_id) WHERE h.shop_id = 'acme'
+    """
+    assert servers.sql(held, "holdfast") == [("held", True)]
+
+
+def sell_and_withdraw(servers, shop, bank, *, late_reference):
     today = datetime.now(UTC).date()
     shop.enrols("s-1")
     shop.wait_for_event("seller.accepted")
@@ -296,7 +312,8 @@ def sell_and_withdraw(servers, shop, bank):
     )
     day = today - timedelta(days=1)
     credit = iso_files.Entry("100.00", text=["BOLT1"], day=day)
-    deliver(bank / "in" / "1.xml", iso_files.statement([credit], "0.00", "100.00", day=day))
+    late = iso_files.Entry("12.50", text=[late_reference], day=day, servicer_reference="LATE")
+    deliver(bank / "in" / "1.xml", iso_files.statement([credit, late], "0.00", "112.50", day=day))
     shop.wait_for_event("hold.released")
     wanted = {"withdrawal_id": "w-1", "seller_id": "s-1", "amount": 10_000, "currency": "EUR"}
     event_id, data = shop.seals(wanted | {"destination_id": "d-1"}, password=outsider.PASSWORD)
@@ -307,7 +324,8 @@ def sell_and_withdraw(servers, shop, bank):
     assert (payment.amount_minor, payment.payee_account) == (10_000, "DE89370400440532013000")
     debit = iso_files.Entry("100.00", "DBIT", payment.end_to_end_id, code="PMNT/ICDT/ESCT", day=today)
     deliver(
-        bank / "in" / "2.xml", iso_files.statement([debit], "100.00", day=today, sequence=2, message_id="M-2")
+        bank / "in" / "2.xml",
+        iso_files.statement([debit], "112.50", "12.50", day=today, sequence=2, message_id="M-2"),
     )
     shop.wait_for_event("payout.settled", withdrawal_id="w-1")
 

@@ -1,0 +1,99 @@
+"""The README, the quick start and the shop guide, followed in that order on one installation."""
+
+import json
+import os
+import re
+import subprocess
+from contextlib import ExitStack
+
+import pytest
+
+from holdfast.sandbox.installation import Installation
+from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.system import CHECKOUT
+
+_BLOCK = re.compile(r"^```(console|python)\n(.*?)^```", re.DOTALL | re.MULTILINE)
+_COMMAND = re.compile(r"^\$ (.*(?:\n {4}.*)*)", re.MULTILINE)
+
+
+def sections(page):
+    parts = (CHECKOUT / page).read_text(encoding="utf-8").split("\n## ")
+    return dict(part.split("\n", 1) for part in parts)
+
+
+class Reader:
+    """One shell and one Python session. A command that fails, or an HTTP error, fails the test."""
+
+    def __init__(self, monkeypatch):
+        self._monkeypatch, self.python = monkeypatch, {}
+
+    def type(self, command):
+        strict = 'set -aeo pipefail; curl() { command curl --fail-with-body "$@"; }'
+        script = f"{strict}\n{command}\nprintf '\\0'; env -0"
+        ran = subprocess.run(["bash", "-c", script], check=False, capture_output=True, text=True)
+        assert ran.returncode == 0, command + ran.stdout + ran.stderr
+        printed, *variables, _ = ran.stdout.split("\0")
+        for variable in variables:
+            self._monkeypatch.setenv(*variable.split("=", 1))
+        return printed
+
+    def follow(self, text):
+        printed = ""
+        for language, block in _BLOCK.findall(text):
+            if language == "python":
+                exec(block, self.python)  # noqa: S102
+            else:
+                printed += "".join(map(self.type, _COMMAND.findall(block)))
+        return printed
+
+    def close(self):
+        if "holdfast" in self.python:
+            self.python["holdfast"].close()
+
+
+@pytest.mark.timeout(600)
+def test_a_reader_gets_to_a_payout_a_card_order_and_through_the_guide(tmp_path, monkeypatch):
+    (_, to_the_payout), (_, script), (_, by_card) = _BLOCK.findall(sections("README.md")["Try it"])
+    up, *to_the_payout = _COMMAND.findall(to_the_payout)
+    by_card = _COMMAND.findall(by_card)
+    assert (len(to_the_payout), len(by_card)) == (3, 2)
+    assert (CHECKOUT / "examples" / "first_payout.py").read_text().endswith(script)
+    quick_start, guide = sections("docs/quick-start.md"), sections("docs/guides/shops.md")
+    inspection = quick_start.pop("Inspect the result")
+    assert _COMMAND.findall("".join(quick_start.values())) == [up, *to_the_payout]
+    # tests/workflow/test_http_examples.py builds and runs it.
+    del guide["Start from an example"]
+
+    for name in [name for name in os.environ if name.startswith("HOLDFAST_")]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("no_proxy", "*")
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "examples").symlink_to(CHECKOUT / "examples")
+    name, days = up.removesuffix(" make up").split("=")
+    # Longer than one of these days, so that a slow machine still meets a cooling-off.
+    caller = {"PATH": os.environ["PATH"], name: days, "HOLDFAST_COOLING_OFF_SECONDS": "8"}
+    installation, reader = Installation(tmp_path / ".local", caller=caller), Reader(monkeypatch)
+    with ExitStack() as leaving:
+        leaving.callback(installation.down)
+        leaving.callback(reader.close)
+        installation.up()
+        *_, events = map(reader.type, to_the_payout)
+        assert events.split()[-1] == "payout.settled"
+        held, paid = map(reader.type, by_card)
+        assert (json.loads(held)["type"], "by card" in paid) == ("order.held", True)
+        reader.follow(inspection)
+        printed = "".join(map(reader.follow, guide.values()))
+        named = re.findall(r"^\| `(\w+)`: ", guide["Test your integration"], flags=re.MULTILINE)
+        assert named
+        assert [name for name in named if f"\n{name}: " not in printed] == []
+
+        def balances():
+            answer = reader.python["holdfast"].request("balance.requested", {"request_id": "q"})
+            return {
+                one["seller_id"]: (one["held"], one["available"], one["paid_out"])
+                for one in answer.data["balances"]
+            }
+
+        expected = {"s-1": (0, 0, 1250), "s-2": (0, 4000, 0), "s-3": (10_000, 15_000, 0)}
+        wait_until(lambda: balances() == expected, what="the pages' amounts", log=lambda: str(balances()))
+        reader.type("holdfast audit --full")
