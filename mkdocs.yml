@@ -59,6 +59,7 @@ nav:
       - Stop payouts: stopping-payouts.md
       - Ledger and reconciliation: ledger.md
       - Close a month: close-a-month.md
+      - Sellers' totals: seller-totals.md
       - Reference:
           - Security and approvals: security.md
           - Personal data: personal-data.md

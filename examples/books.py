@@ -15,12 +15,21 @@ ADDS = {
     "hold.released": lambda e: {
         "held": -e["amount"] - e["fee"] - e["debt_paid"],
         "available": e["amount"] + e["debt_paid"],
+        "commission": e["fee"],
     },
     "hold.refunded": lambda e: {"held": 0 if e["after_release"] else -e["amount"]},
     "hold.reduced": lambda e: {"held": -e["amount"]},
     "hold.restored": lambda e: {"held": e["amount"]},
-    "seller.debited": lambda e: {"available": -e["taken"], "owed": e["amount"] - e["taken"]},
-    "seller.debit_reversed": lambda e: {"available": e["amount"] - e["debt_paid"], "owed": -e["debt_paid"]},
+    "seller.debited": lambda e: {
+        "available": -e["taken"],
+        "owed": e["amount"] - e["taken"],
+        "commission": -e["fee_returned"],
+    },
+    "seller.debit_reversed": lambda e: {
+        "available": e["amount"] - e["debt_paid"],
+        "owed": -e["debt_paid"],
+        "commission": e["fee_restored"],
+    },
     "seller.debt_paid": lambda e: {
         "available": 0 if e["by_transfer"] else -e["amount"],
         "owed": -e["amount"],
@@ -99,7 +108,7 @@ class Books:
             self._latest[kind, id_] = state, data
 
     def balances(self) -> dict[tuple[str, str], Counter[str]]:
-        """Return `held`, `available`, `in_payout`, `paid_out` and `owed`, by seller and currency."""
+        """Return `held`, `available`, `in_payout`, `paid_out`, `owed` and `commission` of each seller."""
         balances = defaultdict(Counter, {key: sums.copy() for key, sums in self._sums.items()})
         for (kind, _), (state, data) in self._latest.items():
             if kind == "withdrawal":

@@ -23,6 +23,10 @@ class MovementKind(StrEnum):
     DEBT_PAID = "debt_paid"
     ADOPTED = "adopted"
     CREDITED = "credited"
+    # These leave the balance unchanged: a sale ended in escrow, or its figures were corrected.
+    REFUNDED = "refunded"
+    CHARGED_BACK = "charged_back"
+    CORRECTED = "corrected"
 
 
 # These accounts sum to a seller's net balance: withdrawable minus owed.

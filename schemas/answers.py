@@ -94,6 +94,22 @@ class Movement(_Part):
     balance: int
     order_id: str | None = None
     withdrawal_id: str | None = None
+    price: int | None = None
+    refunds: int | None = None
+    clawbacks: int | None = None
+    commission: int | None = None
+
+
+class NeutralMovement(_Part):
+    """A movement that left the balance unchanged, such as a sale that was refunded in full while held."""
+
+    at: Moment
+    kind: Literal["refunded", "charged_back", "corrected", "released", "claimed", "claim_reversed"]
+    order_id: str | None = None
+    price: int | None = None
+    refunds: int | None = None
+    clawbacks: int | None = None
+    commission: int | None = None
 
 
 class StatementReported(Answer):
@@ -102,6 +118,9 @@ class StatementReported(Answer):
     `final` means that no movement can be added to the period. `currency` is absent if the seller never had a
     balance. Each page covers one currency; `next` leads to the others. A `released` movement is net of fee
     and debt, `claimed` is a clawback, and `adopted` a payout that was imported after a restore.
+
+    `price`, `refunds`, `clawbacks` and `commission` are absent if 0, and negative for a reversal. Over
+    `movements` and `neutral_movements`, they add up to the seller's totals for the period.
     """
 
     TYPE: ClassVar[str] = "statement.reported"
@@ -113,6 +132,7 @@ class StatementReported(Answer):
     opening: int
     closing: int
     movements: tuple[Movement, ...]
+    neutral_movements: tuple[NeutralMovement, ...] | None = None
     next: str | None = None
 
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from holdfast.gateway import instructions, lists, profile_store, resources
 from holdfast.gateway.resources import ListQuery, Resource
+from holdfast.gateway.seller_totals import SellerTotalsPage, SellerTotalsQuery, read_seller_totals
 from ledger.ids import SellerId, ShopId
 from schemas.event_data import SHOP_SCOPES
 from workers.query.snapshots import Snapshot
@@ -28,6 +29,8 @@ class ReadRoute:
             return profile_store.read_seller(
                 snapshot, shop_id, SellerId(query.seller_id), cooling_off=cooling_off
             )
+        if isinstance(query, SellerTotalsQuery):
+            return read_seller_totals(snapshot, shop_id, query)
         if isinstance(query, resources.OrderQuery):
             return instructions.read_instructions(snapshot.connection, shop_id, query.order_id)
         return profile_store.read_shop(snapshot, shop_id)
@@ -40,6 +43,7 @@ def _list(scope: str, query: type[ListQuery], listing: lists.ShopList) -> ReadRo
 READS: Final[Mapping[str, ReadRoute]] = {
     "/v1/shop": ReadRoute(SHOP_SCOPES, resources.ShopQuery, resources.ShopProfile),
     "/v1/seller": ReadRoute(("sellers",), resources.SellerQuery, resources.SellerProfile),
+    "/v1/seller-totals": ReadRoute(("sellers",), SellerTotalsQuery, SellerTotalsPage),
     "/v1/payment-instructions": ReadRoute(("orders",), resources.OrderQuery, resources.TransferInstructions),
     "/v1/orders": _list("orders", resources.OrdersQuery, lists.ORDERS),
     "/v1/refunds": _list("orders", resources.RefundsQuery, lists.REFUNDS),

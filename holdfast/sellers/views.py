@@ -44,7 +44,7 @@ from workers.payout.withdrawals.limit_store import read_available
 from workers.payout.withdrawals.terms import Conditions, Terms
 from workers.payout.withdrawals.terms_store import find_conditions, find_terms
 from workers.query.paging import PAGE_SIZE
-from workers.query.seller_profile import Span, export_statement, find_sales, read_statement_page
+from workers.query.seller_profile import Span, export_statement, read_statement_page
 from workers.query.status import WithdrawalStatus, find_order_statuses, find_withdrawal_statuses
 
 Document = dict[str, Any]
@@ -135,7 +135,11 @@ def show_overview(visit: Visit) -> Response:
             "password": None if enrolment is None else _describe_password(visit, enrolment),
             "accounts": [] if enrolment is None else list(_describe_accounts(visit, enrolment)),
             "verification": find_verification(visit.connection, link.shop_id, link.seller_id),
-            "balances": list(describe_balances(visit)),
+            "balances": [
+                one | {"held": one["held"] - unpaid, "unpaid": unpaid}
+                for one in describe_balances(visit)
+                for unpaid in [store.sum_unpaid(visit.connection, link, one["currency"])]
+            ],
             "may_schedule": bool(find_scheduling_shops(visit.connection, [link.shop_id])),
             "schedules": list(describe_schedules(visit)),
         }
@@ -249,8 +253,14 @@ def _find_run_wait(visit: Visit, schedule: Schedule) -> RunWait | None:
 
 
 def show_holds(visit: Visit) -> Response:
-    """Show a page of what is held, and when each part becomes free."""
-    page = store.find_holds(visit.connection, visit.link, visit.currency(), visit.query.get("after"))
+    """Show a page of what is held for paid orders, or for `unpaid` ones, and when each part becomes free."""
+    page = store.find_holds(
+        visit.connection,
+        visit.link,
+        visit.currency(),
+        visit.query.get("after"),
+        unpaid="unpaid" in visit.query,
+    )
     orders = find_order_statuses(
         visit.connection, [(visit.link.shop_id, one["order_id"]) for one in page.items]
     )
@@ -265,6 +275,7 @@ def show_holds(visit: Visit) -> Response:
             "release_at": one["release_at"],
             "is_due": one["release_at"] <= visit.now,
             "awaits_delivery": one["awaits_delivery"],
+            "is_card": one["is_card"],
             "starts_at_funding": bool(one["starts_at_funding"]),
             "waits_for": HOLD_WAITS[hold.why] or ("interruption" if hold.delay else None),
             "delayed_until": hold.delay and hold.delay.until,
@@ -330,7 +341,6 @@ def _describe_movements(visit: Visit, currency: str, *, start: datetime, end: da
     page = read_statement_page(
         visit.connection, *whose, start=start, end=end, after=visit.query.get("after"), size=PAGE_SIZE
     )
-    sales = find_sales(visit.connection, [one for one, _ in page.lines])
     return {
         "opening": page.period.opening_minor,
         "closing": page.period.closing_minor,
@@ -341,9 +351,7 @@ def _describe_movements(visit: Visit, currency: str, *, start: datetime, end: da
                 "amount": one.amount_minor,
                 "order_id": one.order_id,
                 "withdrawal_id": one.withdrawal_id,
-                "sale": {"gross": sale.gross_minor, "fee": sale.fee_minor}
-                if (sale := sales.get(one))
-                else None,
+                **one.breakdown(),
             }
             for one, _ in page.lines
         ],

@@ -10,9 +10,17 @@ from tests.console.seller_browser import CATALOGUES, PHONE, Phone
 from tests.integration.sellers.market import SECOND_ACCOUNT, Bank, Market
 from tests.workflow_support.banks import PENDING, REJECTED
 from tests.workflow_support.commands import execute
-from tests.workflow_support.events import WRONG_PASSWORD, dispute_opened, fresh
+from tests.workflow_support.events import (
+    WRONG_PASSWORD,
+    dispute_opened,
+    fresh,
+    order_data,
+    order_paid,
+    refund_requested,
+)
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.seller_page import serving_page
+from workers.payment.settlements.commands import AddProvider
 from workers.payout.erasure.commands import EraseSeller
 from workers.payout.instructions import BankStatus, TransferAnswer
 
@@ -79,7 +87,8 @@ SCREENS = {
     "03-payout-paid": (f"/payout?id={PAID}", "payout.title", "payout.carried"),
     "04-payout-failed": ("/payout?id=failed", "payout.title", "state.failed"),
     "05-payout-waiting": ("/payout?id=cooling", "payout.title", "state.cooling_off_help"),
-    "06-statement": ("/statement", "statement.title", "statement.sale"),
+    "06-statement": ("/statement", "statement.title", "statement.commission"),
+    "06-unpaid": ("/unpaid", "unpaid.title", "hold.from_if_paid"),
     "07-settings": ("/settings", "settings.title", "settings.link"),
     "08-accounts": ("/accounts", "accounts.title", "accounts.cooling"),
     "09-account-add": ("/accounts/add", "accounts.add", "account.holder_help"),
@@ -223,12 +232,32 @@ def test_a_statement_is_downloaded(open_tab, url, market):
     assert ",released,A-10231,,456.00,456.00,EUR," in download.value.path().read_text()
 
 
-def test_a_long_list_continues(open_tab, url, market):
+def test_abandoned_orders_are_apart_and_refunded_ones_are_on_the_statement(open_tab, url, market):
+    harness, shop = market.harness, market.shop
+    market.enrol("busy")
     for number in range(21):
-        market.hold("busy", 100, f"B-{number}", is_paid=False)
+        market.hold("busy", 67_09, f"B-{number}", is_paid=False)
+    for order_id, amount in (("R-1", 30_00), ("R-2", 100_00)):
+        order = market.hold("busy", 100_00, order_id)
+        harness.send_buyer_requests(refund_requested(shop, order, {"busy": amount}))
+    harness.pass_protection(shop, "R-1")
+    harness.release(harness.value("SELECT hold_id FROM holds WHERE order_id = 'R-1'"))
+    market.hold("busy", 129_00, "P-1")
+    execute(harness, AddProvider(name="cards", shop=shop, format="generic"))
+    card = {"order_id": "P-2", "currency": "EUR", "provider": "cards", "provider_reference": "pi_1"}
+    harness.send_orders(order_paid(shop, order_data(splits={"busy": 60_00}, **card)))
     phone = Phone(open_tab, url, market.link("busy"))
+    phone.sees("hold.card_from")
+    expect(phone.tab.locator(".hero dd").first).to_have_text("€189.00")
+    expect(phone.tab.get_by_text("Order B-")).to_have_count(0)
+    phone.check("29-abandoned-orders")
+    phone.tab.get_by_role("link", name="€1,408.89").click()
     phone.control("common.more").click()
     expect(phone.tab.get_by_text("Order B-")).to_have_count(21)
+    phone.open("/statement", "statement.title")
+    for figures in ("Sale.*€100.00Refund .€30.00Fee .€3.50", "in full.*€100.00Refund .€100.00"):
+        expect(phone.tab.get_by_text(re.compile(figures))).to_be_visible()
+    phone.check("29-refunded-orders")
 
 
 def test_without_its_script_the_page_has_nowhere_to_type_a_password(open_tab, url, market):

@@ -80,6 +80,8 @@ def every_request(client):
         yield model.SCOPE, client.http.get(path, params=EXAMPLES[model.TYPE])
     for path, route in READS.items():
         ids = {name: "x-1" for name in ("seller_id", "order_id") if name in route.query.model_fields}
+        if path == "/v1/seller-totals":
+            ids |= {"from": "2026-01-01T00:00:00Z", "to": "2027-01-01T00:00:00Z"}
         yield " or ".join(route.scopes), client.http.get(path, params=ids)
     yield "orders or sellers", client.get("events")
 

@@ -2,11 +2,14 @@
 
 import random
 import runpy
+from datetime import UTC, datetime
 from pathlib import Path
 
 from sqlalchemy import text
 
 from accounting.journal.balances import read_seller_balances
+from accounting.journal.debts import fee_to_return_sql
+from workers.query.sales import sum_sales
 
 EXAMPLE = runpy.run_path(str(Path(__file__).parents[2] / "examples" / "books.py"))
 Books = EXAMPLE["Books"]
@@ -23,6 +26,10 @@ _STATES = text("""
     FROM withdrawals AS w LEFT JOIN transfers AS t USING (payout_id)
     WHERE shop_id = :shop AND w.state <> 'checking'
 """)
+_FEES = text(
+    f"SELECT seller_id, currency, sum({fee_to_return_sql('h')}) FROM holds AS h"
+    " WHERE shop_id = :shop GROUP BY 1, 2"
+)
 
 
 def keep_books(events):
@@ -50,6 +57,17 @@ def read_events(connection, shop):
     return [dict(row) for row in rows.mappings()]
 
 
+def _read_commissions(connection, shop):
+    """Return each seller's commission, which their movements and their orders must agree on."""
+    of_orders = {
+        (seller, currency): minor for seller, currency, minor in connection.execute(_FEES, {"shop": shop})
+    }
+    ever = {"starts": [datetime(2000, 1, 1, tzinfo=UTC)], "end": datetime(2200, 1, 1, tzinfo=UTC)}
+    moved = {one[:2]: one.figures.fees for one in sum_sales(connection, shop, [*of_orders], **ever)}
+    assert dict.fromkeys(of_orders, 0) | moved == of_orders, (moved, of_orders)
+    return {(*key, "commission"): minor for key, minor in moved.items() if minor}
+
+
 def assert_books_agree(engine, *shops):
     """Deliver these shops' events, or every shop's, forwards, backwards, and shuffled with repeats."""
     with engine.connect() as connection:
@@ -59,7 +77,7 @@ def assert_books_agree(engine, *shops):
                 for one in read_seller_balances(connection, shop)
                 for account in ACCOUNTS
                 if getattr(one, account)
-            }
+            } | _read_commissions(connection, shop)
             states = {(kind, id_): state for kind, id_, state in connection.execute(_STATES, {"shop": shop})}
             events = read_events(connection, shop)
             draw = random.Random(0)  # noqa: S311 - repeatable orders of delivery

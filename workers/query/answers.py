@@ -20,6 +20,7 @@ from schemas.answers import (
     EventsRepeated,
     HoldStatus,
     Movement,
+    NeutralMovement,
     OrderStatusReported,
     PaymentInstructions,
     Position,
@@ -52,6 +53,7 @@ from workers.query.decisions import (
 from workers.query.next_releases import NextRelease, find_next_releases
 from workers.query.payment_instructions import find_payment_instructions
 from workers.query.sellers import (
+    FIRST_KEY,
     Period,
     SellerMovement,
     find_keys,
@@ -66,7 +68,6 @@ from workers.refusals import Refused
 
 _UNKNOWN_SELLER: Final = Refused(Reason.UNKNOWN_SELLER, "the seller is not enrolled and appears in no order")
 _BEFORE_ALL: Final = (datetime(1, 1, 1, tzinfo=UTC), UUID(int=0))
-_FIRST_KEY: Final = (SellerId(""), "")
 # A shop, and its own id of an order, a withdrawal or a seller.
 _Key = tuple[str, str]
 _Outlook = tuple[Conditions, NextRelease | None, Verification | None]
@@ -185,7 +186,7 @@ def _head(snapshot: Snapshot, asked: Asked, as_of: datetime) -> _Head:
 def _report_balances(
     snapshot: Snapshot, asked: Asked, question: BalanceRequested, lookups: _Lookups
 ) -> Answered | Refused:
-    as_of, after = question.as_of, _FIRST_KEY
+    as_of, after = question.as_of, FIRST_KEY
     if question.cursor is not None:
         cursor = read_cursor(question.cursor, parts=2, now=snapshot.now)
         if isinstance(cursor, Refused):
@@ -285,6 +286,7 @@ def _report_statement(snapshot: Snapshot, asked: Asked, question: StatementReque
     )
     keys, movements = _build_movements(lines, period.reached_minor if period is not None else 0)
     fitting = count_fitting(movements)
+    shown = [movement for group in movements[:fitting] for movement in group]
     following_page = None
     if period is not None and fitting < len(movements):
         at, cause_id = keys[fitting - 1]
@@ -301,7 +303,8 @@ def _report_statement(snapshot: Snapshot, asked: Asked, question: StatementReque
             final=snapshot.settled is not None and question.to <= min(snapshot.settled, as_of),
             opening=period.opening_minor if period is not None else 0,
             closing=period.closing_minor if period is not None else 0,
-            movements=tuple(movement for group in movements[:fitting] for movement in group),
+            movements=tuple(one for one in shown if isinstance(one, Movement)),
+            neutral_movements=tuple(one for one in shown if isinstance(one, NeutralMovement)) or None,
             next=following_page,
         )
     )
@@ -309,24 +312,21 @@ def _report_statement(snapshot: Snapshot, asked: Asked, question: StatementReque
 
 def _build_movements(
     lines: Sequence[SellerMovement], balance: int
-) -> tuple[list[tuple[datetime, UUID]], list[list[Movement]]]:
+) -> tuple[list[tuple[datetime, UUID]], list[list[Movement | NeutralMovement]]]:
     """Group a seller's movements by cause and add the running balance; return sort keys and groups."""
     keys: list[tuple[datetime, UUID]] = []
-    movements: list[list[Movement]] = []
+    movements: list[list[Movement | NeutralMovement]] = []
     for key, of_one_cause in groupby(lines, lambda line: (line.at, line.cause_id)):
         keys.append(key)
         movements.append([])
         for line in of_one_cause:
             balance += line.amount_minor
+            fields = {"at": line.at, "kind": line.kind.value, "order_id": line.order_id, **line.breakdown()}
+            change = {"amount": line.amount_minor, "balance": balance, "withdrawal_id": line.withdrawal_id}
             movements[-1].append(
-                Movement(
-                    at=line.at,
-                    kind=line.kind.value,
-                    amount=line.amount_minor,
-                    balance=balance,
-                    order_id=line.order_id,
-                    withdrawal_id=line.withdrawal_id,
-                )
+                Movement.model_validate(fields | change)
+                if line.amount_minor
+                else NeutralMovement.model_validate(fields)
             )
     return keys, movements
 

@@ -73,7 +73,7 @@ def read_cursor(text: str, *, parts: int, now: datetime) -> Cursor | Refused:
         return BAD_CURSOR
     if len(cursor.after) != parts or cursor.as_of.tzinfo is None or cursor.as_of > now:
         return BAD_CURSOR
-    return cursor
+    return BAD_CURSOR if any("\0" in part for part in cursor.after) else cursor
 
 
 BAD_CURSOR: Final = Refused(Reason.INVALID_DATA, "cursor: is not the `next` of an answer to this query")

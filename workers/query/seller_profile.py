@@ -1,6 +1,6 @@
 """One seller: their open holds as operators see them, and their statement."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
@@ -10,11 +10,9 @@ from uuid import UUID
 from sqlalchemy import BigInteger, Connection, literal_column, select, text, union_all
 
 from accounting.facts import left_of_hold_sql
-from infra.postgres.arrays import uuid_array
 from infra.postgres.tables import holds
-from ledger.ids import SellerId, ShopId, derive_id
+from ledger.ids import SellerId, ShopId
 from ledger.movements import MovementKind
-from ledger.postings import RELEASES, PostingKind
 from ledger.states import HoldState
 from ledger.waiting import Why
 from workers.query.exports import Export, Record
@@ -24,12 +22,12 @@ from workers.query.status import find_order_statuses
 
 _HOLDS_A_PAGE: Final = 15
 _CSV_BATCH: Final = 10_000
+_OF_SALE: Final = ("gross", "fee", "price", "refunds", "clawbacks", "commission")
 _CSV_COLUMNS: Final = (
     *("booked_at", "kind", "order_id", "withdrawal_id", "amount", "balance", "currency"),
-    *("shop", "seller", "gross", "fee"),
+    *("shop", "seller", *_OF_SALE),
 )
-_CSV_AMOUNTS: Final = ("amount", "balance", "gross", "fee")
-_FEES: Final = (PostingKind.FEE_TAKEN, PostingKind.PART_FEE_TAKEN)
+_CSV_AMOUNTS: Final = ("amount", "balance", *_OF_SALE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +113,8 @@ def read_statement_page(
             reached = (datetime.fromisoformat(at), UUID(cause_id))
         except ValueError:
             raise BadCursor from None
+        if reached[0].tzinfo is None:
+            raise BadCursor
     periods = read_periods(connection, shop_id, seller_id, start=start, end=end, after=reached)
     period = next((one for one in periods if one.currency == currency), Period(currency, 0, 0, 0))
     movements = read_movements(
@@ -130,33 +130,6 @@ def read_statement_page(
         lines.append((movement, balance))
         reached = (movement.at, movement.cause_id)
     return StatementPage(period, lines, None)
-
-
-@dataclass(frozen=True, slots=True)
-class Sale:
-    """What a buyer paid a seller and kept, and the shop's commission on it; minor units."""
-
-    gross_minor: int
-    fee_minor: int
-
-
-def find_sales(connection: Connection, movements: Iterable[SellerMovement]) -> dict[SellerMovement, Sale]:
-    """Return the price and the commission of the releases among these movements."""
-    releases = [one for one in movements if one.kind is MovementKind.RELEASED]
-    ids = {(one, kind): derive_id(kind, one.cause_id) for one in releases for kind in (*RELEASES, *_FEES)}
-    rows = connection.execute(
-        text("""
-            SELECT posting_id, amount_minor
-            FROM unnest(CAST(:ids AS uuid[])) AS given(posting_id) JOIN postings USING (posting_id)
-        """),
-        {"ids": uuid_array(ids.values())},
-    )
-    booked = {row.posting_id: row.amount_minor for row in rows}
-
-    def total(release: SellerMovement, kinds: Iterable[PostingKind]) -> int:
-        return sum(booked.get(ids[release, kind], 0) for kind in kinds)
-
-    return {one: Sale(total(one, (*RELEASES, *_FEES)), total(one, _FEES)) for one in releases}
 
 
 def export_statement(
@@ -175,15 +148,15 @@ def export_statement(
         part = read(after=None, size=_CSV_BATCH)
         yield {"kind": "opening", "balance": part.period.opening_minor}
         while True:
-            sales = find_sales(connection, [one for one, _ in part.lines])
             for one, balance in part.lines:
                 about: Record = {
                     "booked_at": one.at,
                     "order_id": one.order_id,
                     "withdrawal_id": one.withdrawal_id,
+                    **one.breakdown(),
                 }
-                if sale := sales.get(one):
-                    about |= {"gross": sale.gross_minor, "fee": sale.fee_minor}
+                if one.figures and one.kind is MovementKind.RELEASED:
+                    about |= {"gross": one.figures.net + one.figures.fees, "fee": one.figures.fees}
                 yield about | {"kind": one.kind.value, "amount": one.amount_minor, "balance": balance}
             if part.next is None:
                 break

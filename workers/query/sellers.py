@@ -6,8 +6,8 @@ avoids scanning the whole ledger.
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
-from datetime import datetime
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
 from itertools import groupby
 from typing import Any, Final
 from uuid import UUID
@@ -19,6 +19,7 @@ from infra.postgres.lookups import filter_sql
 from ledger.ids import OrderId, SellerId, ShopId
 from ledger.movements import OWN_ACCOUNTS, MovementKind, find_movements
 from ledger.postings import PostingKind
+from workers.query.sales import Figures, find_sales
 
 _OWN: Final = f"({', '.join(sorted(repr(kind.value) for kind in OWN_ACCOUNTS))})"
 # Must match the predicate of `postings_of_seller_idx`, so that the index is used.
@@ -32,6 +33,7 @@ _POSTINGS_A_CAUSE: Final = 4
 
 # Seller and currency.
 Key = tuple[SellerId, str]
+FIRST_KEY: Final = (SellerId(""), "")
 
 
 def is_known(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> bool:
@@ -119,6 +121,14 @@ class SellerMovement:
     amount_minor: int
     order_id: OrderId | None
     withdrawal_id: str | None
+    # On the first line of its cause only, so that a column adds up.
+    figures: Figures | None = None
+
+    def breakdown(self) -> dict[str, int]:
+        """Return the figures that are not 0, as statements name them."""
+        of = self.figures or Figures()
+        named = {"price": of.gross, "refunds": of.refunds, "clawbacks": of.clawbacks, "commission": of.fees}
+        return {name: minor for name, minor in named.items() if minor}
 
 
 # Page cursor: the timestamp and cause after which a page begins.
@@ -203,18 +213,30 @@ def read_movements(
         },
     ).all()
     causes = [(key, list(group)) for key, group in groupby(rows, lambda row: (row.booked_at, row.cause_id))]
-    if len(rows) == most:
+    if len(causes) > limit or len(rows) == most:
         # The limit may have cut off some of the last cause's postings.
-        causes.pop()
+        causes = causes[:-1][:limit]
+        last = causes[-1][0]
+        end = last[0] + timedelta.resolution
+    else:
+        last = (end, UUID(int=0))
     named = _name_causes(connection, {cause_id for (_, cause_id), _ in causes})
-    return [
-        SellerMovement(at, cause_id, movement, effect, known.order_id, known.withdrawal_id)
-        for (at, cause_id), group in causes
-        for known in (named.get(cause_id, _UNNAMED),)
-        for movement, effect in find_movements(
-            [(PostingKind(row.kind), row.amount_minor) for row in group], is_adopted=known.is_adopted
-        )
-    ]
+    lines = {
+        key: [
+            SellerMovement(*key, movement, effect, known.order_id, known.withdrawal_id)
+            for movement, effect in find_movements(
+                [(PostingKind(row.kind), row.amount_minor) for row in group], is_adopted=known.is_adopted
+            )
+        ]
+        for key, group in causes
+        for known in (named.get(key[1], _UNNAMED),)
+    }
+    sales = find_sales(connection, shop_id, seller_id, currency, start=max(start, after[0]), end=end)
+    for key, sale in sales.items():
+        if after < key <= last:
+            first, *others = lines.get(key) or [SellerMovement(*key, sale.kind, 0, sale.order_id, None)]
+            lines[key] = [replace(first, figures=sale.figures), *others]
+    return [line for key in sorted(lines)[:limit] for line in lines[key]]
 
 
 @dataclass(frozen=True, slots=True)

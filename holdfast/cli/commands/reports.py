@@ -3,13 +3,15 @@
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, tzinfo
 from typing import Annotated, Any
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 import typer
 from sqlalchemy import Connection
 
 from accounting.actions.errors import BadUsage, unknown
+from accounting.actions.fields import read_instant
 from accounting.actions.policy import Resource
 from holdfast.cli.command_line import example
 from holdfast.cli.options import (
@@ -31,18 +33,54 @@ from workers.shops.store import is_shop
 app = typer.Typer(help="Write reports for accountants, as CSV in major units.", no_args_is_help=True)
 
 
+def _local_option(name: str, meaning: str) -> Any:  # noqa: ANN401 - typer's own type
+    return typer.Option(
+        name, help=f"{meaning} (RFC 3339, or a date for its start in --time-zone).", metavar="TIME"
+    )
+
+
+def _read_local(name: str, text: str, zone: tzinfo) -> datetime:
+    try:
+        moment = read_instant(text)
+    except ValueError:
+        raise BadUsage(f"{name} must be a date such as 2026-11-01, or an RFC 3339 time") from None
+    return moment if ":" in text else moment.replace(tzinfo=zone)
+
+
 @app.command("sellers")
-@example("--shop acme --year 2026")
+@example("--shop acme --year 2026 --by month --time-zone Europe/Berlin")
 def report_sellers(
     shop: ShopOption,
-    year: Annotated[int, typer.Option("--year", min=1970, max=9998, help="The calendar year, in UTC.")],
     *,
+    year: Annotated[
+        int | None,
+        typer.Option("--year", min=1970, max=9998, help="A calendar year, in place of --from and --to."),
+    ] = None,
+    first: Annotated[str | None, _local_option("--from", "Start of the period, inclusive")] = None,
+    until: Annotated[str | None, _local_option("--to", "End of the period, exclusive")] = None,
+    by: Annotated[
+        reports.Interval, typer.Option("--by", help="The period of one row.")
+    ] = reports.Interval.QUARTER,
+    time_zone: Annotated[
+        str,
+        typer.Option("--time-zone", metavar="ZONE", help="The calendar's time zone, such as Europe/Berlin."),
+    ] = "UTC",
     json: JsonOption = False,
 ) -> None:
-    """Write each seller's quarterly sales, fees, refunds and order count, for tax reports (DAC7, 1099-K)."""
-    start, end = (datetime(one, 1, 1, tzinfo=UTC) for one in (year, year + 1))
+    """Write each seller's sales, fees, refunds and credits, for invoices and tax reports (DAC7, 1099-K)."""
+    try:
+        zone = UTC if time_zone == "UTC" else ZoneInfo(time_zone)
+    except (ZoneInfoNotFoundError, ValueError, OSError):
+        raise BadUsage(f"--time-zone {time_zone} is unknown; give a name such as Europe/Berlin") from None
+    if year is not None and first is None and until is None:
+        first, until = f"{year}-01-01", f"{year + 1}-01-01"
+    elif year is not None or first is None or until is None:
+        raise BadUsage("give either --year, or --from and --to")
+    start, end = _read_local("--from", first, zone), _read_local("--to", until, zone)
+    if end < start:
+        raise BadUsage("--to is earlier than --from")
     with _reading(shop) as connection:
-        _write(reports.report_sellers(connection, [shop], start, end), as_json=json)
+        _write(reports.report_sellers(connection, [shop], start, end, by=by, zone=zone), as_json=json)
 
 
 @app.command("trial-balance")

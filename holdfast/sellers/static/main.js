@@ -7,7 +7,7 @@ import { describeFailure } from "./forms.js";
 import { go, href, takeMessage } from "./navigation.js";
 import { emblem, h, hint, icon, returnLink } from "./parts.js";
 import { addAccount, enrol, removeAccount, showAccounts } from "./screens/accounts.js";
-import { showBalance } from "./screens/balance.js";
+import { showBalance, showUnpaid } from "./screens/balance.js";
 import { requestReset } from "./screens/forgot.js";
 import { showPayout, showPayouts } from "./screens/payouts.js";
 import { editSchedule, showSchedule } from "./screens/schedule.js";
@@ -19,6 +19,7 @@ import { chooseLanguage, t } from "./words.js";
 
 const SCREENS = new Map([
   ["/", showBalance],
+  ["/unpaid", showUnpaid],
   ["/withdraw", startWithdrawal],
   ["/withdraw/confirm", confirmWithdrawal],
   ["/payouts", showPayouts],

@@ -171,6 +171,7 @@ taken_parts = Table(
     Index(None, "payment_id"),  # the parts to restore to an order
     Index(None, "hold_id"),  # the parts of a hold, which are numbered
     Index("taken_parts_taken_at_idx", "taken_at"),
+    Index("taken_parts_released_idx", "returned_at", postgresql_where=text("released_minor IS NOT NULL")),
 )
 
 claims = Table(

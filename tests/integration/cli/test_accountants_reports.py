@@ -128,7 +128,7 @@ def test_sellers_totals_include_card_orders_and_refunds_after_release(set_up, ha
     assert shop.balances()["available"] == totals["net"]
 
 
-def test_a_quarter_ends_at_midnight_utc(set_up, harness):
+def test_a_quarter_ends_at_midnight_in_utc_or_in_the_given_time_zone(set_up, harness):
     shop = harness.a_shop()
     for number, moment in enumerate(("2025-03-31T23:59:59Z", "2025-04-01T00:00:00Z", "2026-01-01T00:00:00Z")):
         harness.released_order(shop, splits={"s-1": 1_000})
@@ -141,6 +141,22 @@ def test_a_quarter_ends_at_midnight_utc(set_up, harness):
     as_json = set_up("report", "sellers", "--shop", shop, "--year", "2025", "--json").json
     assert [(row["quarter"], row["net"]) for row in as_json] == [(1, -100), (2, -101)]
     assert set_up("report", "sellers", "--shop", "nobody", "--year", "2025").exit_code == 1
+
+    def months(*options):
+        rows = report(set_up, "sellers", "--shop", shop, "--by=month", *options)
+        return [(row["quarter"], row["month"], row["clawbacks"]) for row in rows]
+
+    assert months("--year=2025", "--time-zone=America/New_York") == [("1", "3", "2.01"), ("4", "12", "1.02")]
+    april = ("--to=2025-05-01", "--time-zone=Europe/Berlin")
+    assert months("--from=2025-04-01", *april) == [("2", "4", "2.01")]
+    assert months("--from=2025-04-01T00:00:00Z", *april) == [("2", "4", "1.01")]
+    for wrong in (
+        april,
+        ("--year=2025", *april),
+        ("--from=April", *april),
+        ("--year=2025", "--time-zone=Europe"),
+    ):
+        assert set_up("report", "sellers", "--shop", shop, *wrong).exit_code == 2
 
 
 def test_the_journal_adds_up_to_the_trial_balance(set_up, harness, shop):

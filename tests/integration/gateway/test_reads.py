@@ -226,6 +226,7 @@ def test_no_read_shows_a_silent_freeze(harness, shop):
     unpaid = shop.order(splits={seller: 100}, currency="EUR")
     harness.seller_withdraws(shop.platform.withdraws(seller, 900))
     queries = {"/v1/shop": {}, "/v1/payment-instructions": {"order_id": unpaid["order_id"]}}
+    queries["/v1/seller-totals"] = {"from": "2026-01-01T00:00:00Z", "to": "2027-01-01T00:00:00Z"}
 
     def read_all():
         return [shop.get(path[4:], **queries.get(path, {"seller_id": seller})) for path in READS]

@@ -165,17 +165,19 @@ def test_the_balance_and_its_holds_add_up(market, ada, monkeypatch):
     disputed = market.hold("ada", 2_000, "disputed")
     market.harness.send_buyer_requests(dispute_opened(market.shop, disputed, dispute_id=fresh("d")))
     [balance] = read(ada, "overview")["balances"]
-    assert [balance[name] for name in ("withdrawable", "held_back", "minimum", "held")] == [
+    assert [balance[name] for name in ("withdrawable", "held_back", "minimum", "held", "unpaid")] == [
         7_500,
         2_000,
         500,
-        6_000,
+        5_000,
+        1_000,
     ]
     holds = all_pages(lambda after: read(ada, "holds", currency="EUR", after=after))
+    holds += read(ada, "holds", currency="EUR", unpaid="true")["items"]
     assert [(one["order_id"], one["amount"], one["fee"], one["waits_for"]) for one in holds] == [
-        ("unpaid", 1_000, 50, "payment"),
         ("disputed", 2_000, 100, "dispute"),
         ("late", 3_000, 150, None),
+        ("unpaid", 1_000, 50, "payment"),
     ]
 
 
@@ -267,8 +269,8 @@ def test_a_closed_account_and_a_lapsed_reset_are_shown(market, ada):
 def test_a_sale_shows_its_price_and_fee_also_in_the_csv(market, ada):
     market.sell("ada", 500_000)
     market.withdraw("ada", 100)
-    sales = [one["sale"] for one in read(ada, "statement", **ALL_TIME)["items"]]
-    assert sales == [{"gross": 500_000, "fee": 25_000}, None]
+    sales = [(one.get("price"), one.get("commission")) for one in read(ada, "statement", **ALL_TIME)["items"]]
+    assert sales == [(500_000, 25_000), (None, None)]
     _, sale, payout, _ = csv.DictReader(ada.get("/api/statement.csv", params=ALL_TIME).text.splitlines())
     assert [sale[name] for name in ("gross", "fee", "amount")] == ["5000.00", "250.00", "4750.00"]
     assert payout["gross"] == payout["fee"] == ""

@@ -11,6 +11,8 @@ from schemas.outgoing import OUTGOING, FreezeReason, SellerChange
 from workers.escrow.clawbacks.booking import _REPORTED_CAUSES
 from workers.escrow.interruptions.decisions import Cause
 
+_NEUTRAL = {MovementKind.REFUNDED, MovementKind.CHARGED_BACK, MovementKind.CORRECTED}
+_OF_FEES = {MovementKind.RELEASED, MovementKind.CLAIMED, MovementKind.CLAIM_REVERSED}
 _WITHDRAWAL_STATES = {
     judge_withdrawal(WithdrawalFacts(state, None, transfer, is_stopped=False))
     for state in WithdrawalState
@@ -24,7 +26,8 @@ SOURCES = {
     ("order.status_reported", "holds.why"): Why,
     ("order.status_reported", "holds.delayed_by"): get_args(Cause),
     ("withdrawal.status_reported", "state"): _WITHDRAWAL_STATES,
-    ("statement.reported", "movements.kind"): MovementKind,
+    ("statement.reported", "movements.kind"): {*MovementKind} - _NEUTRAL,
+    ("statement.reported", "neutral_movements.kind"): _NEUTRAL | _OF_FEES,
     ("balance.reported", "balances.verification"): Verification,
     ("seller.accepted", "change"): get_args(SellerChange),
     ("dispute.accepted", "change"): ("opened", "resolved"),

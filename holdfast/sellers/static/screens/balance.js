@@ -24,6 +24,10 @@ const SOON_MS = 60_000;
 
 function describeWait(hold) {
   const date = moment(hold.release_at);
+  if (hold.waits_for === "payment" && hold.is_card) {
+    if (hold.starts_at_funding) return t("hold.card_then_period");
+    return t(hold.is_due ? "hold.card_due" : "hold.card_from", { date });
+  }
   if (hold.waits_for === "payment" && hold.starts_at_funding) return t("hold.after_payment");
   if (hold.waits_for === "payment" && !hold.is_due) return t("hold.from_if_paid", { date });
   if (hold.waits_for === "interruption" && hold.delayed_until) {
@@ -86,6 +90,24 @@ function details(overview, balance) {
   return rows.some((one) => one) && list(rows);
 }
 
+function unpaidRow(balance) {
+  return row({
+    title: t("unpaid.title"),
+    detail: t("unpaid.apart"),
+    value: money(balance.unpaid, balance),
+    address: href("/unpaid", { currency: balance.currency }),
+  });
+}
+
+export async function showUnpaid(overview, parameters) {
+  const screen = { title: t("unpaid.title"), back: href("/") };
+  const balance = chooseBalance(overview, parameters);
+  if (!balance?.unpaid) return { ...screen, body: empty("check", t("unpaid.none"), t("unpaid.help")) };
+  const readHolds = (after) => read("holds", { currency: balance.currency, unpaid: true, after });
+  const rows = pagedRows(await readHolds(), (hold) => holdRow(hold, balance), readHolds);
+  return { ...screen, body: [hint(t("unpaid.help")), list(rows)] };
+}
+
 export async function showBalance(overview, parameters) {
   const balance = chooseBalance(overview, parameters);
   const obstacle = await findObstacle(overview);
@@ -110,6 +132,7 @@ export async function showBalance(overview, parameters) {
       hero(overview, balance, !obstacle),
       details(overview, balance),
       section(t("balance.held"), held),
+      balance.unpaid > 0 && list(unpaidRow(balance)),
     ],
   };
 }

@@ -23,13 +23,18 @@ const YEARS = 10;
 export function movementRow(movement, unit) {
   const kind = t(`movement.${movement.kind}`);
   const order = movement.order_id && t("common.order", { id: movement.order_id });
-  const { sale } = movement;
-  const price = sale?.fee > 0 && { gross: money(sale.gross, unit), fee: money(sale.fee, unit) };
+  const { price, refunds, clawbacks, commission } = movement;
+  const parts = [
+    price && t("statement.price", { amount: money(price, unit) }),
+    refunds && t("statement.refunds", { amount: signedMoney(-refunds, unit) }),
+    clawbacks && t("statement.clawbacks", { amount: signedMoney(-clawbacks, unit) }),
+    commission && t("statement.commission", { amount: signedMoney(-commission, unit) }),
+  ].filter(Boolean);
   return row({
     title: order || kind,
     detail: [
       order ? `${day(movement.at)} · ${kind}` : day(movement.at),
-      price && [h("br"), t("statement.sale", price)],
+      parts.length > 1 && parts.map((part) => [h("br"), part]),
     ],
     value: h(movement.amount > 0 ? "span.gain" : "span", {}, signedMoney(movement.amount, unit)),
     address: movement.withdrawal_id && href("/payout", { id: movement.withdrawal_id }),

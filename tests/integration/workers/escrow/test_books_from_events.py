@@ -52,7 +52,9 @@ def balances(harness, shop, seller):
     assert_books_agree(harness.engine, shop)
     with harness.engine.connect() as connection:
         kept = balances_of(keep_books(read_events(connection, shop)))
-    return {account: minor for (id_, _, account), minor in kept.items() if id_ == seller}
+    return {
+        account: minor for (id_, _, account), minor in kept.items() if id_ == seller and account in ACCOUNTS
+    }
 
 
 def test_a_refund_after_release_with_an_advance_and_each_way_to_repay_it(harness, shop):
@@ -172,6 +174,7 @@ def test_sequence_follows_the_order_of_changes_and_not_the_start_of_transactions
 
 def test_the_example_adds_what_the_guides_table_says():
     values = {"amount": 1, "fee": 10, "debt_paid": 100, "taken": 1_000, "sent": 10_000}
+    values |= {"fee_returned": 100_000, "fee_restored": 1_000_000}
     section = (
         GUIDE.read_text(encoding="utf-8").partition("## Keep your own books")[2].partition("No other")[0]
     )
@@ -185,7 +188,7 @@ def test_the_example_adds_what_the_guides_table_says():
     for name, adds in coded.items():
         for is_set in (False, True):
             added = adds(values | {"after_release": is_set, "by_transfer": is_set})
-            assert [added.get(account, 0) for account in ACCOUNTS] == [
+            assert [added.get(account, 0) for account in (*ACCOUNTS, "commission")] == [
                 0
                 if is_set and "unless" in cell
                 else sum(

@@ -68,6 +68,7 @@ def test_seller_gets_the_balance_and_its_history(harness: Harness) -> None:
         order["order_id"],
     ]
     assert emitted["movements"][1]["withdrawal_id"] == withdrawal
+    assert [one.get("commission") for one in emitted["movements"]] == [100, None, -100]
     assert (emitted["opening"], emitted["closing"], emitted["currency"]) == (0, -4_000, "CNY")
     later = ask("statement.requested", seller_id=seller, **{"from": then, "to": "2035-01-01T00:00:00Z"})
     assert "to: at most" in later.get("detail", ""), "400 days"

@@ -1,0 +1,71 @@
+"""`GET /v1/seller-totals`. The models' docstrings are the OpenAPI document's descriptions."""
+
+from datetime import timedelta
+from typing import Annotated
+
+from pydantic import Field
+
+from holdfast.gateway.problems import invalid
+from holdfast.gateway.resources import MAX_ITEMS, ListPage, Resource
+from ledger.ids import SellerId, ShopId
+from schemas.fields import ExternalId, Instant
+from schemas.questions import MAX_STATEMENT_DAYS, Cursor
+from workers.query.decisions import read_cursor, write_cursor
+from workers.query.sales import sum_sales
+from workers.query.sellers import FIRST_KEY, find_keys
+from workers.query.snapshots import Snapshot
+from workers.refusals import Refused
+
+
+class SellerTotalsQuery(Resource):
+    from_: Annotated[Instant, Field(alias="from", description="The start of the period.")]
+    to: Annotated[Instant, Field(description="The first moment after the period.")]
+    seller_id: ExternalId | None = None
+    limit: Annotated[int, Field(ge=1, le=MAX_ITEMS, description="The most items in the page.")] = 50
+    cursor: Annotated[Cursor | None, Field(description="The previous page's `next`.")] = None
+
+
+class SellerTotal(Resource):
+    """`fees` is the commission, less what was returned. `net` is `gross` less fees, refunds and clawbacks."""
+
+    seller_id: str
+    currency: str
+    orders: int
+    gross: int
+    fees: int
+    refunds: int
+    clawbacks: int
+    net: int
+    credits: int
+
+
+class SellerTotalsPage(ListPage):
+    """Each seller's sales, refunds and commission in a period. Once `final`, they never change."""
+
+    final: bool
+    items: tuple[SellerTotal, ...]
+
+
+def read_seller_totals(snapshot: Snapshot, shop_id: ShopId, query: SellerTotalsQuery) -> SellerTotalsPage:
+    """Return a page of totals; raises `Problem` for a wrong period or cursor."""
+    if not timedelta(0) < query.to - query.from_ <= timedelta(days=MAX_STATEMENT_DAYS):
+        raise invalid(f"to: must be later than from, by at most {MAX_STATEMENT_DAYS} days")
+    as_of, after = snapshot.as_of, FIRST_KEY
+    if query.cursor is not None:
+        cursor = read_cursor(query.cursor, parts=2, now=snapshot.now)
+        if isinstance(cursor, Refused):
+            raise invalid(cursor.detail)
+        as_of, after = cursor.as_of, (SellerId(cursor.after[0]), cursor.after[1])
+    connection, limit = snapshot.connection, query.limit
+    seller_id = None if query.seller_id is None else SellerId(query.seller_id)
+    keys = find_keys(connection, shop_id, seller_id=seller_id, currency=None, after=after, limit=limit + 1)
+    totals = sum_sales(connection, shop_id, keys[:limit], starts=[query.from_], end=min(query.to, as_of))
+    return SellerTotalsPage(
+        as_of=as_of,
+        next=write_cursor(as_of, keys[limit - 1]) if len(keys) > limit else None,
+        final=snapshot.settled is not None and query.to <= min(snapshot.settled, as_of),
+        items=tuple(
+            SellerTotal(seller_id=seller, currency=currency, net=figures.net, **figures._asdict())
+            for seller, currency, _, figures in totals
+        ),
+    )
