@@ -30,7 +30,7 @@ def main():
         parser.error(str(error))
     for line in (*describe_decisions(world, options), *describe_failures(world, options)):
         say(line)
-    say(f"\nseed {options.seed}: {'BROKEN' if world.failures else 'all five promises were kept'}")
+    say(f"\nseed {options.seed}: {'BROKEN' if world.failures else 'all six promises were kept'}")
     return 1 if world.failures else 0
 
 

@@ -45,6 +45,13 @@ class Http:
             if not page["has_more"]:
                 return events, cursor
 
+    async def read_pages(self, path, **query):
+        response = await self._call("GET", path, {}, params=query)
+        require(response.is_success, Promise.SHOP, f"{path} got {response.status_code}: {response.text}")
+        page = response.json()
+        cursor = page.get("data", page).get("next")
+        return [page, *(await self.read_pages(path, **query | {"cursor": cursor}) if cursor else ())]
+
     async def listen(self):
         cursor = ""
         while True:

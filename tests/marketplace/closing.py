@@ -19,6 +19,7 @@ async def close_shop(shop):
     for order in shop.orders.values():
         world.check(order, order.check)
     await _compare_books(shop)
+    await world.play(shop, world.accountant.check_shop(shop))
     await world.operators.set_up("shop", "close", shop.id)
     if shop.terms.holdback or shop.terms.holdback_bps:
         exempt = ("--currency=EUR", "--holdback=0", "--holdback-bps=0")

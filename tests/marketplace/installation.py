@@ -139,9 +139,9 @@ class Holdfast:
         """Create the shop's broker user, as RabbitMQ's administrator would."""
         return self._installation.shop_broker_url(shop_id)
 
-    async def run(self, *arguments, login="first"):
-        """Run `holdfast ARGUMENTS --json` with an operator's login."""
-        words = [*map(str, arguments), "--json"]
+    async def run(self, *arguments, login="first", as_json=True):
+        """Run `holdfast ARGUMENTS` with an operator's login."""
+        words = [*map(str, arguments), *(["--json"] if as_json else [])]
         return await asyncio.wrap_future(self._terminals.submit(_run, self._logins[login], words))
 
     def delete_queue(self, name):

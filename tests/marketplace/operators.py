@@ -56,9 +56,9 @@ class Operators:
         self.abandoned_disputes = set()
         self.won_disputes = set()
 
-    async def read(self, *arguments, login="first"):
+    async def read(self, *arguments, **how):
         """Run one command, and return its output."""
-        outcome = await self._run(*arguments, login=login)
+        outcome = await self._run(*arguments, **how)
         if outcome.exit_code:
             raise Refused(" ".join(map(str, arguments)), outcome.error or outcome.output)
         return outcome.output

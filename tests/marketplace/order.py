@@ -21,6 +21,8 @@ class Item:
 
     def __post_init__(self):
         self.kept = self.price
+        self.unpaid = 0
+        """What the shop took off the price before the buyer paid."""
         self.deducted_for_now = 0
         """The chargeback of an open dispute; negative while the provider has returned an assigned refund."""
         self.unnamed = 0
@@ -61,6 +63,8 @@ class Order(Subject):
         """What the buyer gained at the shop's cost."""
         self.possible_gain = 0
         """What else they gained at its cost, if they won a race."""
+        self.nettable = 0
+        """What was missing from the first payment, and may be netted against any seller's refund."""
         self.changes = 0
         """How often money moved; each time can round the commission."""
         self.fundings = []

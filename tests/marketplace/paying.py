@@ -41,7 +41,7 @@ async def pays_late(order):
 @PAYMENTS.add(10, method="transfer")
 async def pays_short(order):
     await order.report()
-    order.discount = order.rng.choice((1, 1_50, 3_00))
+    order.discount = order.nettable = order.rng.choice((1, 1_50, 3_00))
     await _funded_by(order, order.transfer(order.amount - order.discount, "short payment"))
 
 
@@ -66,6 +66,7 @@ async def pays_twice(order):
 async def pays_in_parts(order):
     await order.report()
     first = order.transfer(order.amount // 2)
+    order.nettable = order.amount - first.amount
     await days(order.rng.random())
     purpose = None if order.shop.terms.accept_overpayments else "payment in parts"
     await _funded_by(order, order.transfer(order.amount - first.amount, purpose, first))
@@ -97,6 +98,7 @@ async def deducts_a_promised_refund(order):
     amount = item.price // 4
     await order.send("refund.requested", refund_id=order.shop.new_id("r"), refunds=item.part(amount))
     item.kept -= amount
+    item.unpaid = amount
     await _funded_by(order, order.transfer(order.amount - amount))
 
 
@@ -141,6 +143,7 @@ async def pays_after_the_cancellation(order):
 async def is_charged_in_parts(order):
     await order.report()
     order.shop.provider.charge(order, order.amount // 2)
+    order.nettable = order.amount - order.amount // 2
     await days(order.rng.uniform(0, 2))
     order.shop.provider.charge(order, order.amount - order.amount // 2)
 
@@ -161,6 +164,7 @@ async def is_charged_only_for_what_is_in_stock(order):
     missing = item.price if len(order.items) > 1 else item.price // 3
     await order.send("refund.requested", refund_id=order.shop.new_id("r"), refunds=item.part(missing))
     item.kept -= missing
+    item.unpaid = missing
     order.shop.provider.charge(order, order.amount - missing)
 
 

@@ -1,4 +1,4 @@
-"""The five promises, and the record from which a broken one is explained."""
+"""The six promises, and the record from which a broken one is explained."""
 
 import time
 from enum import Enum
@@ -9,6 +9,7 @@ class Promise(Enum):
     SELLER = "A seller gets the price of what their buyers kept, less commission."
     OPERATOR = "A stop holds until the bank has the payment, and a refusal lasts."
     SHOP = "Answers and events are true, and enough for the shop's own books."
+    ACCOUNTANT = "Every page and report gives the same true figures, and a closed period never changes."
     EVERYONE = "All money has a way out, to its owner."
 
 

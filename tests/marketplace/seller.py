@@ -71,6 +71,16 @@ class Seller(Subject):
         await self.shop.send(self, "seller.link_requested", {"seller_id": self.id, **link})
         return token
 
+    async def download_statement(self, query):
+        world, headers = self.shop.world, {"Authorization": f"Bearer {await self._follow_link()}"}
+        url = f"{world.holdfast.sellers_url}/api/statement.csv"
+
+        async def answered():
+            response = await world.http.get(url, params=query, headers=headers)
+            return response.status_code != 503 and response.raise_for_status()
+
+        return (await until(answered, "the page's statement", Promise.ACCOUNTANT)).text
+
     async def _post(self, token, body):
         async def is_answered():
             url, headers = f"{world.holdfast.sellers_url}/api/requests", {"Authorization": f"Bearer {token}"}

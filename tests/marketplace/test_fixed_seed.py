@@ -18,7 +18,7 @@ def world():
         yield finished
 
 
-def test_a_rough_marketplace_keeps_all_five_promises(world):
+def test_a_rough_marketplace_keeps_all_six_promises(world):
     if world.failures:
         pytest.fail("\n".join(describe_failures(world, OPTIONS)), pytrace=False)
     assert world.sent == INBOUND.keys() - EXCLUDED_EVENTS.keys(), "send it in a story, or exclude it"

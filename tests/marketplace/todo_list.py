@@ -30,12 +30,15 @@ class TodoList:
         await self._browser.aclose()
 
     async def _page(self, path, **query):
+        return html.fromstring(await self.download(path, **query))
+
+    async def download(self, path, **query):
         response = (await self._browser.get(path, params=query)).raise_for_status()
         if response.url.path == "/login":
             [token] = html.fromstring(response.text).xpath("//input[@name='csrf']/@value")
             (await self._browser.post("/login", data={"csrf": token, **self._login})).raise_for_status()
             response = (await self._browser.get(path, params=query)).raise_for_status()
-        return html.fromstring(response.text)
+        return response.text
 
     async def kinds(self):
         """Return the title of each item, by its kind or by the screen that it links to."""

@@ -7,6 +7,7 @@ import time
 import httpx
 
 from tests.marketplace import alerts, closing
+from tests.marketplace.accountant import Accountant
 from tests.marketplace.bank import Bank
 from tests.marketplace.clock import days, may_act
 from tests.marketplace.operators import Operators
@@ -39,6 +40,7 @@ class World:
         self.company = self.bank.open_account("Escrow Ltd", Subject("the client account", None, None), None)
         self.operators = Operators(self)
         self.treasury = Treasury(self)
+        self.accountant = Accountant(self)
         self.runbook = Runbook(self)
         self.quiet = QuietMoments(self, say)
         self._stories, self._background = set(), set()
@@ -105,6 +107,7 @@ class World:
         shops = await asyncio.gather(*map(self._open_shop, plan.shops))
         self._say(f"{len(shops)} shops are trading")
         self.play(self.company.owner, self.quiet.work())
+        self.play(self.company.owner, self.accountant.work())
         await asyncio.gather(*map(self._trade, shops, plan.shops))
         self.is_trading = False
         await self._finish_stories()
@@ -120,6 +123,7 @@ class World:
                 self.check(stop.subject, lambda stop=stop, payment=payment: stop.check(payment))
         if not self.failures:
             await self.play(self.company.owner, closing.close_the_books(self))
+            await self.play(self.company.owner, self.accountant.check_filed_reports())
         if self.holdfast.is_monitored and not self.failures:
             self._say("the alerts are checked")
             await self.play(self.company.owner, alerts.expect_silence(self))

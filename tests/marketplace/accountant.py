@@ -1,0 +1,164 @@
+"""The accountant compares every page and report with the facts, and files reports while trading goes on."""
+
+import asyncio
+import csv
+from collections import Counter, defaultdict
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from itertools import zip_longest
+
+from tests.marketplace.clock import days, until
+from tests.marketplace.promises import Promise, require
+
+# A statement's names for the figures of the sellers' report.
+_FIGURES = {"price": "gross", "refunds": "refunds", "clawbacks": "clawbacks", "commission": "fees"}
+_COMMISSION = ("fee_taken", "part_fee_taken", "fee_returned", "fee_restored")
+
+
+class Accountant:
+    def __init__(self, world):
+        self._world = world
+        start = datetime.now(UTC) - timedelta(days=1)
+        self._run = {"from": start.isoformat(), "to": (start + timedelta(days=3)).isoformat()}
+        self._downloading = asyncio.Lock()
+        self._reports = {}
+        self._totals = defaultdict(dict)
+
+    async def work(self):
+        """End two periods in the midst of trading, and keep their reports once Holdfast calls them final."""
+        for _ in range(2):
+            await days(8 if self._world.is_trading else 0)
+            end = datetime.now(UTC).isoformat()
+            balance = ("trial-balance", f"--as-of={end}")
+            commands = [("journal", f"--to={end}"), balance, (*balance, "--net-chargebacks")]
+            for shop in self._world.shops.values():
+                self._totals[shop][end] = await self._final_totals(shop, end)
+                commands.append(
+                    ("sellers", f"--shop={shop.id}", f"--from={self._run['from']}", f"--to={end}")
+                )
+            for command in commands:
+                self._reports[command] = await self._report(*command)
+
+    async def _final_totals(self, shop, end):
+        async def final_pages():
+            pages = await shop.http.read_pages("seller-totals", **self._run | {"to": end})
+            return all(page["final"] for page in pages) and pages
+
+        pages = await until(final_pages, "a period to become final", Promise.ACCOUNTANT)
+        return [item for page in pages for item in page["items"]]
+
+    async def _report(self, *command):
+        return await self._world.operators.read("report", *command, as_json=False)
+
+    async def _download(self, path, **query):
+        async with self._downloading:
+            return await self._world.runbook.todo_list.download(path, **query)
+
+    async def check_filed_reports(self):
+        for command, filed in self._reports.items():
+            for then, now in zip_longest(filed.split("\n"), (await self._report(*command)).split("\n")):
+                require(then == now, Promise.ACCOUNTANT, f"`{' '.join(command)}` had {then}, and has {now}")
+
+    async def check_shop(self, shop):
+        """Compare the figures of a shop whose orders have all ended."""
+        for end, filed in self._totals[shop].items():
+            _same(f"the totals up to {end}", then=filed, now=await self._final_totals(shop, end))
+        end = datetime.now(UTC).isoformat()
+        totals = await self._final_totals(shop, end)
+        period = (f"--shop={shop.id}", f"--from={self._run['from']}", f"--to={end}")
+        report = _rows(await self._report("sellers", *period, "--by=month", "--time-zone=Europe/Berlin"))
+        download = _rows(await self._download("/reports/sellers.csv", shop=shop.id))
+        journal = _rows(await self._report("journal", *period))
+        trial = _rows(await self._report("trial-balance", f"--shop={shop.id}", f"--as-of={end}"))
+        _same("the accounts", journal=_balances(journal, "account"), trial=_balances(trial, "account"))
+        fees = _balances(
+            [r for r in journal if r["account"] == "fees" and r["kind"] in _COMMISSION], "seller"
+        )
+        for seller in (one for one in shop.sellers.values() if one.items):
+            reports = {
+                "api": [row for row in totals if row["seller_id"] == seller.id],
+                "command": [row for row in report if row["seller"] == seller.id],
+                "console": [row for row in download if row["seller"] == seller.id],
+            }
+            await self._check_seller(seller, reports, fees[seller.id])
+
+    async def _check_seller(self, seller, reports, journal_fees):
+        shop, statements = seller.shop, await self._read_statements(seller)
+        figures = {name: _sums(rows, *_FIGURES) for name, rows in statements.items()}
+        figures |= {name: _sums(rows, *_FIGURES.values()) for name, rows in reports.items()}
+        _same("sales, refunds, clawbacks and commission", seller, **figures)
+        fees, net, credits_ = _sums(reports["api"], "fees", "net", "credits")
+        by_events = shop.books.by_the_guide.balances()[seller.id, "EUR"]["commission"]
+        _same("the commission", seller, report=fees, journal=journal_fees, events=by_events)
+        due = seller.extra + sum(item.due for _, item in seller.items)
+        is_right = abs(net + credits_ - due) <= sum(order.roundings for order, _ in seller.items)
+        require(is_right, Promise.ACCOUNTANT, f"{net} and credits of {credits_} are not {due}", seller)
+        for order, item in seller.items:
+            lines = [row for row in statements["statement"] if row.get("order_id") == order.id]
+            [details] = await shop.http.read_pages("order", order_id=order.id)
+            net_fees = [one for one in details["data"]["net_fees"] if one["seller_id"] == seller.id]
+            _same("the commission", order, order=_sums(net_fees, "amount"), lines=_sums(lines, "commission"))
+            _check_item(order, item, lines)
+
+    async def _read_statements(self, seller):
+        shop, run = seller.shop, self._run | {"currency": "EUR"}
+        pages = await shop.http.read_pages("statement", seller_id=seller.id, **run)
+        lists = [page["data"].get(name, ()) for page in pages for name in ("movements", "neutral_movements")]
+        whose = {"shop": shop.id, "id": seller.id, "currency": "EUR", "from": run["from"][:10]}
+        return {
+            "statement": [line for lines in lists for line in lines],
+            "console_csv": _rows(await self._download("/seller/statement.csv", **whose)),
+            "page_csv": _rows(await seller.download_statement(run)),
+        }
+
+
+def _check_item(order, item, lines):
+    """Compare the statement's lines about an item with what its buyer paid and kept."""
+    price, refunds, clawbacks, commission = _sums(lines, *_FIGURES)
+    hold = {"seller_id": item.seller.id}
+    message = f"{item.seller.id} sold {item.price - item.unpaid}, of which {item.kept} were kept: {lines}"
+
+    def check(condition):
+        require(condition, Promise.ACCOUNTANT, message, order)
+
+    check(abs(price - refunds - clawbacks - commission - item.due) <= order.roundings)
+    # When operators claw back an order that was never paid, the shop's fee stays.
+    if not order.events("seller.debited", cause="claim", **hold):
+        check(price - refunds - clawbacks == item.kept)
+    was_paid = order.events("order.funded") or order.events("order.held", funded=True)
+    if not was_paid and not order.events("hold.released", **hold):
+        check(not lines)
+    elif lines or not order.events("order.closed"):
+        # A transfer does not say which of several refunds its buyer deducted.
+        is_unclear = not order.is_card and len(order.events("hold.refunded")) > 1
+        unclear = sum(one.unpaid for one in order.items) if is_unclear else 0
+        check(abs(item.price - item.unpaid - price) <= order.nettable + unclear)
+        # A refund of what was never paid lowers the price.
+        if not order.events("refund.failed", reason="cancelled"):
+            accepted = sum(event["amount"] for event in order.events("hold.refunded", **hold))
+            check(refunds + item.price - price == accepted)
+
+
+def _same(what, subject=None, **surfaces):
+    first, *others = surfaces.values()
+    require(all(other == first for other in others), Promise.ACCOUNTANT, f"{what}: {surfaces}", subject)
+
+
+def _rows(text):
+    return list(csv.DictReader(text.removeprefix("\N{BOM}").splitlines()))
+
+
+def _minor(value):
+    """Read an amount of JSON, or of a CSV file, which has major units."""
+    return value if isinstance(value, int) else int(Decimal(value or 0) * 100)
+
+
+def _sums(rows, *names):
+    return [sum(_minor(row.get(name)) for row in rows) for name in names]
+
+
+def _balances(rows, by):
+    found = Counter()
+    for row in rows:
+        found[row[by]] += _minor(row["credit"]) - _minor(row["debit"])
+    return found
