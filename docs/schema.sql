@@ -3736,6 +3736,8 @@ CREATE INDEX taken_parts_hold_id_idx ON public.taken_parts USING btree (hold_id)
 
 CREATE INDEX taken_parts_payment_id_idx ON public.taken_parts USING btree (payment_id);
 
+CREATE INDEX taken_parts_released_idx ON public.taken_parts USING btree (returned_at) WHERE (released_minor IS NOT NULL);
+
 CREATE INDEX taken_parts_taken_at_idx ON public.taken_parts USING btree (taken_at);
 
 CREATE INDEX trace_contexts_recorded_at_idx ON public.trace_contexts USING brin (recorded_at);
