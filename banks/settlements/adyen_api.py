@@ -7,8 +7,14 @@ from urllib.parse import quote
 
 import httpx
 
-from banks.settlements.fetching import TIMEOUT_SECONDS, Fetch, FetchFailed, ProviderBusy, with_retries
-from banks.settlements.reports import MAX_REPORT_BYTES
+from banks.settlements.fetching import (
+    TIMEOUT_SECONDS,
+    BadReport,
+    Fetch,
+    FetchFailed,
+    ProviderBusy,
+    with_retries,
+)
 
 # So many numbers after the highest report are tried, so that a missing one does not hide the later ones.
 _LOOK_AHEAD: Final = 5
@@ -24,14 +30,18 @@ def fetch_batches(fetch: Fetch, *, key: str, url: str, merchant_account: str, fi
         while number <= highest + _LOOK_AHEAD:
             if number not in delivered:
                 address = f"{folder}/settlement_detail_report_batch_{number}.csv"
-                content = with_retries(partial(_download, client, address))
-                if content is None:
-                    missing.append(number)
-                else:
-                    fetch.deliver(str(number), content)
-                    highest = max(highest, number)
+                try:
+                    if with_retries(partial(_download, client, address, fetch, number)):
+                        highest = max(highest, number)
+                    else:
+                        missing.append(number)
+                except BadReport as error:
+                    # It does not extend the search: a login page would answer for every number.
+                    fetch.problems.append(
+                        f"batch {number}: {error}: generate it again, or raise --first-batch"
+                    )
             number += 1
-    if highest < first_batch and not delivered:
+    if highest < first_batch and not (delivered or fetch.problems):
         raise FetchFailed(f"Adyen has no report of batch {first_batch}: check it and the merchant account")
     fetch.problems += [
         f"Adyen has later reports, but none of batch {one}: generate it, or raise --first-batch"
@@ -40,22 +50,18 @@ def fetch_batches(fetch: Fetch, *, key: str, url: str, merchant_account: str, fi
     ]
 
 
-def _download(client: httpx.Client, address: str) -> bytes | None:
-    """Return a whole report, or None if it does not exist."""
+def _download(client: httpx.Client, address: str, fetch: Fetch, number: int) -> bool:
+    """Deliver a batch's report; return False if it does not exist."""
     try:
         with client.stream("GET", address) as response:
             status = response.status_code
             if status == HTTPStatus.NOT_FOUND:
-                return None
+                return False
             if status == HTTPStatus.TOO_MANY_REQUESTS or response.is_server_error:
                 raise ProviderBusy(f"Adyen answers with status {status}")
             if status != HTTPStatus.OK:
                 raise FetchFailed(f"Adyen answers with status {status}: check the key and its role")
-            content = bytearray()
-            for chunk in response.iter_bytes():
-                content += chunk
-                if len(content) > MAX_REPORT_BYTES:
-                    raise FetchFailed(f"a report is larger than {MAX_REPORT_BYTES >> 20} MiB")
-            return bytes(content)
+            fetch.deliver(str(number), response.iter_bytes())
+            return True
     except httpx.HTTPError as error:
         raise ProviderBusy(f"the download from Adyen failed ({type(error).__name__})") from None

@@ -6,7 +6,7 @@ The record only saves downloads and feeds an alert. If it is lost, reports are d
 
 import fcntl
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,8 +14,8 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from banks.iso20022.transport.kept_files import write_durably, write_unfinished
-from banks.settlements.reports import recognise
+from banks.iso20022.transport.kept_files import sync_file, write_durably
+from banks.settlements.reports import MAX_REPORT_BYTES, recognise
 from infra.files import sync_path
 
 TIMEOUT_SECONDS: Final = 60
@@ -34,12 +34,18 @@ class ProviderBusy(FetchFailed):
     """The provider is unreachable, failing or limiting requests, so a later attempt may succeed."""
 
 
+class BadReport(FetchFailed):
+    """One report is unusable, which says nothing about the others."""
+
+
 class _Record(msgspec.Struct):
     """Times are Unix seconds."""
 
     began_at: float
     succeeded_at: float | None = None
     delivered: set[str] = set()
+    # Stripe: the `--since` of the last success.
+    since: float | None = None
 
 
 @dataclass(slots=True)
@@ -53,15 +59,23 @@ class Fetch:
     notes: list[str] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
 
-    def deliver(self, settlement_id: str, content: bytes) -> None:
-        """Put a whole report into the incoming folder; raise FetchFailed if it is no report."""
-        unfinished = self._path("part")
-        write_unfinished(unfinished, content)
-        if recognise(unfinished) is None:
-            unfinished.unlink()
-            raise FetchFailed("the provider's answer is not a settlement report")
-        name = f"{self.provider}_{settlement_id}.csv"
-        unfinished.replace(self.incoming / name)
+    def deliver(self, settlement_id: str, content: Iterable[bytes]) -> None:
+        """Stream a report to disk, and then into the incoming folder; raise BadReport if it is no report."""
+        unfinished, name = self._path("part"), f"{self.provider}_{settlement_id}.csv"
+        try:
+            unfinished.touch(mode=0o600)
+            with unfinished.open("wb") as file:
+                for chunk in content:
+                    file.write(chunk)
+                    if file.tell() > MAX_REPORT_BYTES:
+                        raise BadReport(f"its report is larger than {MAX_REPORT_BYTES >> 20} MiB")
+                sync_file(file)
+            if recognise(unfinished) is None:
+                cause = "not a settlement report" if unfinished.stat().st_size else "empty"
+                raise BadReport(f"the provider's answer is {cause}")
+            unfinished.replace(self.incoming / name)
+        finally:
+            unfinished.unlink(missing_ok=True)
         sync_path(self.incoming)
         self.record.delivered.add(settlement_id)
         self.save()

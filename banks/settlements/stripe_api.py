@@ -17,6 +17,10 @@ from schemas.currencies import CURRENCY_DIGITS
 
 # Payouts complete out of order, so this much before the last success is listed again.
 _WINDOW: Final = timedelta(days=30)
+# A payout that is not itemised by then is an error, which keeps it from leaving that window unnoticed.
+_PATIENCE: Final = timedelta(days=10)
+# As Stripe's errors quote one; no key has this form.
+_PERMISSION: Final = re.compile(r"'((?![a-z]k_)[a-z_]{1,80}_read)'")
 _PAGE_SIZE: Final = 100
 # Where Stripe's minor unit is not that of ISO 4217.
 _DIGITS: Final = {**CURRENCY_DIGITS, "ISK": 2, "UGX": 2, "MGA": 0}
@@ -34,7 +38,7 @@ _COLUMNS: Final = (
 _Object = dict[str, Any]
 
 
-def fetch_payouts(fetch: Fetch, *, key: str, url: str, since: date) -> None:
+def fetch_payouts(fetch: Fetch, *, key: str, url: str, since: date, is_production: bool) -> None:
     """Deliver a report for each reconciled payout that was created from `since` (UTC) and has none yet."""
     client = stripe.StripeClient(
         key,
@@ -42,20 +46,41 @@ def fetch_payouts(fetch: Fetch, *, key: str, url: str, since: date) -> None:
         max_network_retries=0,
         http_client=stripe.RequestsClient(timeout=TIMEOUT_SECONDS),
     )
-    start = max(
-        datetime.combine(since, time(), UTC).timestamp(),
-        (fetch.record.succeeded_at or 0) - _WINDOW.total_seconds(),
-    )
+    record = fetch.record
+    start = first = datetime.combine(since, time(), UTC).timestamp()
+    if record.succeeded_at and record.since is not None and record.since <= first:
+        start = max(first, record.succeeded_at - _WINDOW.total_seconds())
     for payout in reversed([*_list(client.v1.payouts.list, {"created": {"gte": int(start)}})]):
-        id_ = payout["id"]
-        if not payout["automatic"]:
-            fetch.notes.append(f"payout {id_} is manual, and Stripe cannot itemise it: use automatic payouts")
-        elif payout["reconciliation_status"] == "completed" and id_ not in fetch.record.delivered:
-            listed = _list(client.v1.balance_transactions.list, {"payout": id_, "expand": ["data.source"]})
-            try:
-                fetch.deliver(id_, _report(payout, [*listed]))
-            except FetchFailed as error:
-                fetch.problems.append(f"payout {id_}: {error}")
+        if is_production and not payout["livemode"]:
+            raise FetchFailed("Stripe's payouts are in test mode, and this is production: use a live key")
+        try:
+            _fetch_payout(fetch, client, payout)
+        except FetchFailed as error:
+            fetch.problems.append(f"payout {payout['id']}: {error}")
+    if not fetch.problems:
+        record.since = first
+
+
+def _fetch_payout(fetch: Fetch, client: stripe.StripeClient, payout: _Object) -> None:
+    id_, state = payout["id"], payout["reconciliation_status"]
+    if not payout["automatic"]:
+        fetch.notes.append(f"payout {id_} is manual, and Stripe cannot itemise it: use automatic payouts")
+        return
+    if payout["status"] in ("failed", "canceled"):
+        fetch.notes.append(
+            f"payout {id_} has failed: operators fund its orders once a later one returns its sum"
+        )
+    if id_ in fetch.record.delivered:
+        return
+    if state == "completed":
+        listed = _list(client.v1.balance_transactions.list, {"payout": id_, "expand": ["data.source"]})
+        fetch.deliver(id_, map(_as_csv, _rows(payout, listed)))
+    elif state == "in_progress" and payout["created"] > (datetime.now(UTC) - _PATIENCE).timestamp():
+        fetch.notes.append(f"payout {id_} is not itemised yet: a later run fetches it")
+    else:
+        raise FetchFailed(
+            f"Stripe does not itemise it ({state}): deliver its report by hand, then use a later --since"
+        )
 
 
 def _list(method: Callable[..., Any], parameters: _Object) -> Iterator[_Object]:
@@ -76,27 +101,35 @@ def _request(method: Callable[..., Any], parameters: _Object) -> _Object:
     except stripe.APIConnectionError:
         raise ProviderBusy("cannot connect to Stripe") from None
     except (stripe.AuthenticationError, stripe.PermissionError) as error:
-        raise FetchFailed(f"Stripe refuses the key ({error.http_status}): check its permissions") from None
+        missing = _PERMISSION.findall(str(error)) if isinstance(error, stripe.PermissionError) else []
+        advice = f"give it the permission {', '.join(missing)}" if missing else "check its permissions"
+        raise FetchFailed(f"Stripe refuses the key ({error.http_status}): {advice}") from None
     except stripe.StripeError as error:
         status = error.http_status or 0
         is_busy = status == HTTPStatus.TOO_MANY_REQUESTS or status >= HTTPStatus.INTERNAL_SERVER_ERROR
         raise (ProviderBusy if is_busy else FetchFailed)(f"Stripe answers with status {status}") from None
 
 
-def _report(payout: _Object, transactions: Sequence[_Object]) -> bytes:
+def _as_csv(row: Sequence[object]) -> bytes:
+    line = io.StringIO()
+    csv.writer(line).writerow(row)
+    return line.getvalue().encode()
+
+
+def _rows(payout: _Object, transactions: Iterator[_Object]) -> Iterator[Sequence[object]]:
+    """Yield a report's header and rows; raise FetchFailed at the end if they do not add up."""
     currency = payout["currency"]
     if not re.fullmatch(r"\w+", payout["id"]) or currency.upper() not in _DIGITS:
         raise FetchFailed("its id or currency is invalid")
-    if any(one["currency"] != currency for one in transactions):
-        raise FetchFailed(f"not all of its transactions are in {currency.upper()}")
 
     def major(minor: int) -> str:
         return f"{Decimal(minor).scaleb(-_DIGITS[currency.upper()]):f}"
 
-    content, net_minor = io.StringIO(), 0
-    writer = csv.writer(content)
-    writer.writerow(_COLUMNS)
+    net_minor = 0
+    yield _COLUMNS
     for one in transactions:
+        if one["currency"] != currency:
+            raise FetchFailed(f"not all of its transactions are in {currency.upper()}")
         source, category = one.get("source") or {}, one["reporting_category"]
         if isinstance(source, str):
             # Some sources cannot be expanded, but without its own a payment would name no order.
@@ -107,9 +140,8 @@ def _report(payout: _Object, transactions: Sequence[_Object]) -> bytes:
             net_minor += one["net"]
             ids = (payout["id"], one["id"], category, source.get("id"), source.get("payment_intent"))
             amounts = (major(one[name]) for name in ("amount", "fee", "net"))
-            writer.writerow([*ids, currency, source.get("currency"), *amounts])
+            yield [*ids, currency, source.get("currency"), *amounts]
     if net_minor != payout["amount"]:
         raise FetchFailed(
             f"its transactions add up to {major(net_minor)} {currency.upper()}, not {major(payout['amount'])}"
         )
-    return content.getvalue().encode()

@@ -19,6 +19,7 @@ from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, owner_id
 from holdfast.cli.output import print_json, print_line
 from holdfast.environment import Environment
+from infra import settings
 from infra.files import BadText, read_text
 
 _MAX_KEY_BYTES = 4096
@@ -48,12 +49,12 @@ def fetch_reports(
     json: JsonOption = False,
 ) -> None:
     """Download new settlement reports for the bank connector. Needs no broker or database."""
-    Environment(Resource.NOTHING)
+    is_production = Environment(Resource.NOTHING).settings.environment is settings.Environment.PRODUCTION
     address = _check_url(url or _URLS[source])
     if source is Source.STRIPE:
         if since is None or merchant_account is not None or first_batch is not None:
             raise BadUsage("--format stripe needs --since, and takes no --merchant-account or --first-batch")
-        download = partial(_load_stripe(), since=_read_since(since))
+        download = partial(_load_stripe(), since=_read_since(since), is_production=is_production)
     else:
         if since is not None or not merchant_account or first_batch is None:
             raise BadUsage("--format adyen needs --merchant-account and --first-batch, and takes no --since")

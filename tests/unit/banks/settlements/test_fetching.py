@@ -38,11 +38,12 @@ class Provider(BaseHTTPRequestHandler):
         if self.headers["Authorization"] != f"Bearer {KEY}" and self.headers["X-API-Key"] != KEY:
             self.answer(401, {"error": {"message": f"Invalid API Key: {self.headers['Authorization']}"}})
         elif failures:
-            self.answer(failures.pop(0), {"error": {"message": "later"}})
+            self.answer(failures.pop(0), {"error": {"message": server.message}})
         elif url.path == "/v1/payouts":
             self.page([one for one in server.payouts if one["created"] >= int(query["created[gte]"])], query)
         elif url.path == "/v1/balance_transactions":
             assert query["expand[0]"] == "data.source"
+            server.written.append(sum(one.stat().st_size for one in server.incoming.glob(".fetched/*.part")))
             self.page(server.transactions[query["payout"]], query)
         else:
             name = url.path.removeprefix("/reports/download/MerchantAccount/AcmeCOM/")
@@ -71,6 +72,7 @@ def provider(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     server = ThreadingHTTPServer(("127.0.0.1", 0), Provider)
     server.payouts, server.transactions, server.reports, server.failures = [], {}, {}, {}
+    server.message, server.written = "later", []
     server.incoming = tmp_path / "in"
     server.incoming.mkdir()
 
@@ -103,7 +105,12 @@ def transaction(number, category, amount, fee=0, source=None, *, currency="eur")
 def payout(provider, id_, *transactions, currency="eur", **changes):
     amount = sum(one["net"] for one in transactions)
     one = {"id": id_, "object": "payout", "amount": amount, "currency": currency, "created": NOW}
-    one |= {"automatic": True, "reconciliation_status": "completed"} | changes
+    one |= {
+        "automatic": True,
+        "livemode": False,
+        "status": "paid",
+        "reconciliation_status": "completed",
+    } | changes
     provider.payouts.insert(0, one)
     provider.transactions[id_] = [
         transaction(id_, "payout", -amount, 0, one, currency=currency),
@@ -211,3 +218,56 @@ def test_adyens_batches_are_fetched_by_rising_number_and_a_gap_is_reported(provi
     assert provider.fetch(ADYEN)[:2] == (1, [])
     batch(provider, 8)
     assert provider.fetch(ADYEN)[:2] == (0, ["acme_8.csv"])
+
+
+def test_an_empty_report_of_adyen_holds_up_no_later_one(provider):
+    provider.reports["settlement_detail_report_batch_7.csv"] = ""
+    batch(provider, 8)
+    code, files, output = provider.fetch(ADYEN)
+    assert (code, files, "batch 7: the provider's answer is empty" in output) == (1, ["acme_8.csv"], True)
+
+
+@pytest.mark.parametrize(("state", "days"), [("not_applicable", 0), ("in_progress", 11)])
+def test_an_automatic_payout_that_is_not_itemised_is_an_error(provider, state, days):
+    payout(provider, "po_1", reconciliation_status=state, created=NOW - days * 86_400)
+    payout(provider, "po_2", transaction(1, "charge", 100), status="failed")
+    code, files, output = provider.fetch(STRIPE)
+    assert (code, files) == (1, ["acme_po_2.csv"])
+    assert "po_1: Stripe does not itemise it" in output
+    assert "po_2 has failed" in output
+
+
+def test_an_earlier_first_day_is_honoured_until_a_run_succeeds(provider):
+    first_payout(provider)["created"] = NOW - 90 * 86_400
+    assert provider.fetch((*STRIPE[:-1], f"{datetime.now(UTC):%F}"))[:2] == (0, [])
+    provider.failures["txn_1"] = [400]
+    assert provider.fetch(STRIPE)[:2] == (1, [])
+    assert provider.fetch(STRIPE)[:2] == (0, ["acme_po_1.csv"])
+
+
+def test_production_takes_only_live_payouts(provider, monkeypatch):
+    monkeypatch.setenv("HOLDFAST_ENVIRONMENT", "production")
+    one = first_payout(provider)
+    code, files, output = provider.fetch(STRIPE)
+    assert (code, files, "test mode" in output) == (1, [], True)
+    one["livemode"] = True
+    assert provider.fetch(STRIPE)[:2] == (0, ["acme_po_1.csv"])
+
+
+@pytest.mark.parametrize("permission", ["rak_charge_read", "charge_read"])
+def test_a_missing_permission_is_named_without_the_key(provider, permission):
+    first_payout(provider)
+    provider.message = f"The key '{KEY}' of 'acct_1' lacks the '{permission}' permission."
+    provider.failures["txn_1"] = [403]
+    output = provider.fetch(STRIPE)[2]
+    assert (f"the permission {permission}" in output, KEY in output, "acct_1" in output) == (
+        True,
+        False,
+        False,
+    )
+
+
+def test_a_report_is_written_while_its_pages_arrive(provider):
+    payout(provider, "po_1", *(transaction(n, "fee", -1, source="x" * 100_000) for n in range(5)))
+    provider.fetch(STRIPE)
+    assert provider.written[0] < provider.written[-1]
