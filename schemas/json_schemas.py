@@ -46,7 +46,11 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
         "`provider` and `provider_reference` are given together; the reference is unique for the provider.",
         _CURRENCY,
     ),
-    "bank.credited": ("`statement_line` is unique among the bank's statement entries.", _CURRENCY),
+    "bank.credited": (
+        "`statement_line` is unique among the bank's statement entries.",
+        "If `bank_reference` names no order, `other_references` fund the only one that they name.",
+        _CURRENCY,
+    ),
     "bank.debited": (
         "`statement_line` is unique among the bank's statement entries.",
         f"`reason` {_ONE_LINE}.",

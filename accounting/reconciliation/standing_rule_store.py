@@ -119,8 +119,9 @@ def quoted_orders_sql(c: str, p: str) -> str:
     # Most credits have no text but their reference, and then nothing is searched.
     texts = f"""concat_ws(' ', nullif({c}.bank_reference, {p}.bank_reference),
                           nullif({c}.text, {c}.bank_reference), {c}.end_to_end_id)"""
+    others = f"SELECT unnest(string_to_array({bare_sql(f'{c}.other_references')}, ' '))"
     return f"""
-        SELECT quoted.payment_id FROM ({phrases_sql(texts)}) AS phrases
+        SELECT quoted.payment_id FROM ({phrases_sql(texts)} UNION ALL {others}) AS phrases
         CROSS JOIN LATERAL (
             SELECT * FROM payments AS o
             WHERE {bare_sql("o.reference_key")} = phrase AND {_IS_QUOTABLE} {FENCE}) AS quoted

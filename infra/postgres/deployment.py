@@ -60,6 +60,8 @@ class Gate(Enum):
     PROMISES = "0091"
     # They know none of the features that release 0.6 adds.
     RELEASE_0_6 = "0116"
+    # They know none of the features that release 0.7 adds.
+    RELEASE_0_7 = "0123"
 
     @property
     def sql(self) -> str:

@@ -37,7 +37,9 @@ _PART_OF_LINE: Final = (
     *(column for column in _LINE_CONTENT if column != "xact"),
     *("account", "text", "value_date", "statement_id", "counter_account", "cash_account"),
 )
-_CREDIT_STATE: Final = _all_but("bank_credits", "credit_id", "assigned_payment_id", *_LINE_CONTENT)
+_CREDIT_STATE: Final = _all_but(
+    "bank_credits", "credit_id", "assigned_payment_id", "other_references", *_LINE_CONTENT
+)
 _DEBIT_STATE: Final = _all_but("bank_debits", "debit_id", "reason", *_LINE_CONTENT)
 # The agreed terms of a hold. They are immutable, even for the owner; only triggers move `release_at`.
 HOLD_TERMS: Final = (

@@ -51,11 +51,14 @@ def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> 
             sellers = store.find_sellers_of_order(connection, sender_id, data.order_id)
             return [balance_subject(sender_id, seller_id) for seller_id in sellers]
         case Blocks.CREDITED_ORDERS:
-            reference = comparable(data.bank_reference)
-            holds = store.find_holds_of_entry(connection, sender_id, reference=reference)
-            orders = [payment_subject(shop_id, order_id) for shop_id, order_id, _ in holds]
+            references = (comparable(data.bank_reference), *(data.other_references or ()))
+            orders = [
+                payment_subject(shop_id, order_id)
+                for one in references
+                for shop_id, order_id, _ in store.find_holds_of_entry(connection, sender_id, reference=one)
+            ]
             entry = entry_subject(sender_id, data.currency, data.amount)
-            return [entry, reference_subject("credited", reference), *orders]
+            return [entry, *(reference_subject("credited", one) for one in references), *orders]
         case Blocks.DEBITED_ORDERS:
             entry = entry_subject(sender_id, data.currency, -data.amount)
             if data.kind not in {None, DebitKind.REVERSAL}:

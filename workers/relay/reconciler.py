@@ -239,7 +239,9 @@ def _resume_credits(work: UnitOfWork, scan: Round) -> int:
     ids += overdue_store.find_credits_of_open_debits(
         work.connection, grace_seconds=scan.grace_seconds, limit=_LIMIT
     )
-    work.command_for_each(PAYMENT_MATCH, ids, lambda chunk: MatchCredits(credit_ids=chunk))
+    # These are not overdue: an order that arrives after its credit looks only for its `bank_reference`.
+    early = overdue_store.find_paid_by_other_references(work.connection, arrived=arrived)
+    work.command_for_each(PAYMENT_MATCH, ids + early, lambda chunk: MatchCredits(credit_ids=chunk))
     return len(ids)
 
 

@@ -155,7 +155,8 @@ _CREDITS_ADD_UP = f"""
                OR CASE WHEN c.assigned_payment_id IS NULL
                   -- Most references match without normalisation.
                   THEN p.bank_reference <> c.bank_reference
-                       AND {comparable_sql("p.bank_reference")} <> {comparable_sql("c.bank_reference")}
+                       AND {comparable_sql("p.bank_reference")} <> ALL(
+                           {comparable_sql("c.bank_reference")} || string_to_array(c.other_references, ' '))
                   ELSE c.assigned_payment_id <> c.payment_id
                        OR NOT EXISTS (SELECT FROM operator_actions AS o
                                       WHERE o.action IN ('credit_assigned', 'shortage_accepted',

@@ -61,6 +61,7 @@ _LINE: Final = (
     _instant("booked_at", "booked_at"),
     _text("statement_line", "statement_line"),
 )
+_OTHER_REFERENCES: Final = _if_given(_text("other_references", "string_to_array(other_references, ' ')"))
 _CLOSED: Final = (_text("account", "account"), _text("statement_id", "statement_id"))
 _SEQUENCE: Final = (_number("sequence", "sequence"),)
 _CLOSED_WITH: Final = (
@@ -108,7 +109,7 @@ _ROWS_SAY_WHAT_WAS_SIGNED: Final = f"""
     UNION ALL
     SELECT 'credit ' || bank_id || '/' || statement_line,
            {_SINCE.format(moment="received_at")}
-           AND content_hash <> {_content_hash("bank.credited", *_LINE)}
+           AND content_hash <> {_content_hash("bank.credited", *_LINE[:-1], _LINE[-1] + _OTHER_REFERENCES)}
     FROM bank_credits WHERE part_of IS NULL
     UNION ALL
     SELECT 'debit ' || bank_id || '/' || statement_line,

@@ -1,7 +1,7 @@
 """Reads camt.052, .053 and .054 of any version into statements and entries, one at a time."""
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import date, timedelta, tzinfo
 from pathlib import Path
 
@@ -31,6 +31,8 @@ _ADDRESS_TAGS = {
     "country": "Ctry",
 }
 _DIRECTIONS = {"CRDT": True, "DBIT": False}
+# BAI's opening and closing ledger balances, which some North American banks give as proprietary types.
+_BAI_OPENING, _BAI_CLOSING = "010", "015"
 _MAX_DIGITS = 9
 
 
@@ -152,7 +154,7 @@ def _statement(element: etree._Element, header: _Header, zone: tzinfo | None) ->
     id_opening, id_closing = (opening, closing) if pages else _ends(balances, first_page=True, last_page=True)
     written_days = _days(parts.get("FrToDt"), id_closing, text("CreDtTm"), str) or days
     number = text("ElctrncSeqNb") or text("LglSeqNb")
-    return Statement(
+    statement = Statement(
         statement_id=text("Id"),
         account=account,
         currency=currency,
@@ -170,6 +172,26 @@ def _statement(element: etree._Element, header: _Header, zone: tzinfo | None) ->
         closing_minor=_balance(closing, currency),
         id_opening_minor=_balance(id_opening, currency),
     )
+    return _with_bai_balances(statement, [balance for _, balance in balances], parts.get("FrToDt"), zone)
+
+
+def _with_bai_balances(
+    statement: Statement, balances: list[Fields], span: Fields | None, zone: tzinfo | None
+) -> Statement:
+    """Give a statement without ISO's booked balances those that have BAI codes. No id changes."""
+    by_code = {balance.first("Tp/CdOrPrtry/Prtry"): balance for balance in reversed(balances)}
+    opening, closing = by_code.get(_BAI_OPENING), by_code.get(_BAI_CLOSING)
+    if not (opening or closing) or (statement.opening_minor, statement.closing_minor) != (None, None):
+        return statement
+    try:
+        opening_minor, closing_minor = (_balance(one, statement.currency) for one in (opening, closing))
+    except Unreadable:
+        # A proprietary type may mean something else at this bank.
+        return statement
+    days = _days(span, closing, "", lambda written: in_zone(written, zone))
+    first_day, last_day = days or (statement.first_day, statement.last_day)
+    dated = replace(statement, first_day=first_day, last_day=last_day)
+    return replace(dated, opening_minor=opening_minor, closing_minor=closing_minor, without_bai=statement)
 
 
 def _is_final(balance: Fields | None) -> bool:
@@ -238,7 +260,7 @@ def _entry(fields: Fields, statement: Statement, details: list[Detail], zone: tz
         is_credit=is_credit,
         amount_minor=amount,
         currency=currency,
-        booked_on=day or statement.last_day,
+        booked_on=day or (statement.without_bai or statement).last_day,
         written_day=day_of(written) or statement.id_day,
         unreadable_day="" if day else written,
         is_booked=fields.first("Sts/Cd", "Sts/Prtry", "Sts") in ("BOOK", ""),
@@ -269,6 +291,7 @@ def _detail(fields: Fields, entry_currency: str) -> Detail:
         servicer_reference=given(fields.first("Refs/AcctSvcrRef")),
         message_id=given(fields.first("Refs/MsgId")),
         payment_information_id=given(fields.first("Refs/PmtInfId")),
+        other_ids=(*fields.all("Refs/InstrId"), *fields.all("Refs/Prtry/Ref")),
         # Banks give fractions of minor units for foreign-currency payments; the entry's amount is booked.
         amount_minor=_amount_in(fields, path, currency) if path else None,
         currency=currency,

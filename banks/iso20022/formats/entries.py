@@ -56,6 +56,8 @@ class Detail:
     charges_minor: int = 0
     # Set for the part of a batch that no single transaction accounts for.
     is_several: bool = False
+    # The instruction id and proprietary references, which the payer may have chosen.
+    other_ids: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,6 +147,8 @@ class Statement:
     closing_minor: int | None = None
     # The opening balance that ids derive from, which ignores paging in the group header.
     id_opening_minor: int | None = None
+    # If its balances have BAI codes: the statement without them, as releases up to 0.6 read it.
+    without_bai: "Statement | None" = None
 
     @property
     def is_paged(self) -> bool:

@@ -10,12 +10,15 @@ from collections.abc import Sequence
 
 from banks.iso20022.formats.entries import Detail, Entry
 from banks.iso20022.formats.typed_references import (
+    find_creditor_readings,
     find_creditor_references,
     is_creditor_reference,
     loosen,
     unwrap,
     without_separators,
 )
+from ledger.references import comparable
+from schemas.bank_credited import MAX_OTHER_REFERENCES, OTHER_REFERENCE_PATTERN
 
 # A line of one of these lengths was wrapped, so the next line joins it without a space.
 _FULL_LINES = frozenset({35, 70, 140})
@@ -117,6 +120,27 @@ class ReferenceFinder:
             if len(found) == 1:
                 return found.pop()
         return chosen if len(chosen) <= MAX_REFERENCE else ""
+
+    def find_others(self, reference: str, entry: Entry, detail: Detail) -> tuple[str, ...]:
+        """Return the references of either kind that any field may mean, normalized, except `reference`."""
+        wrapped = (detail.text, detail.other_remittance, entry.information.splitlines())
+        ids = (detail.end_to_end_id, detail.payment_information_id, detail.message_id, *detail.other_ids)
+        sources = {*map(text_of, wrapped), _typed_text(entry, detail), detail.information}
+        sources |= {*detail.structured, *ids}
+        # Check digits make it safe to let a reference end with its line.
+        spaced = map(" ".join, (*wrapped, entry.subfields))
+        found = {one for text in sources.union(spaced) for one in find_creditor_readings(text)}
+        for source in sources - {"", reference} if self.has_patterns else ():
+            creditors = find_creditor_readings(source)
+            found.update(
+                one
+                for one in self._matches([source]) | self._retyped(source)
+                if not any(without_separators(one) in whole for whole in creditors)
+            )
+        found = {comparable(one.strip()) for one in (*found, *detail.structured)} - {comparable(reference)}
+        others = sorted(one for one in found if re.fullmatch(OTHER_REFERENCE_PATTERN, one))
+        # A part of them could hide that two orders are named.
+        return tuple(others) if len(others) <= MAX_OTHER_REFERENCES else ()
 
     def with_quoted(self, text: str, entry: Entry, detail: Detail) -> str:
         """Add to the text of an ambiguous credit the references that it lacks, for the standing rules."""

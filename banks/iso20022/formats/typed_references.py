@@ -24,7 +24,10 @@ _DATE = re.compile(
 )
 # ISO 11649: `RF`, two check digits, and up to 21 letters and digits.
 _CREDITOR_REFERENCE = re.compile(r"RF[0-9]{2}[A-Z0-9]{1,21}")
-_CREDITOR_START = re.compile(rf"(?<![^\W_])R{_SEPARATOR.pattern}*F")
+_GAP = rf"{_SEPARATOR.pattern}*"
+_CREDITOR_START = re.compile(rf"(?<![^\W_])R{_GAP}F")
+_CREDITOR_RUN = re.compile(rf"(?=(R{_GAP}F(?:{_GAP}[0-9]){{2}}(?:{_GAP}[A-Z0-9]){{1,31}}[0-9]*))")
+_NUMBER_OR_LETTER = re.compile(r"[0-9]+|[A-Z]")
 _AFTER_CHECK_DIGITS = re.compile(r"RF[0-9]{2}\Z")
 _PRINTED = re.compile(r"RF[0-9]{2}([ -])(?:[A-Z0-9]{4}\1)*(?=[A-Z]{0,3}[0-9])[A-Z0-9]{1,4}(?![^\W_])")
 # One element of a regular expression: an escape, a set, or a character.
@@ -57,6 +60,24 @@ def find_creditor_references(text: str) -> set[str]:
         if (printed := _PRINTED.match(text, start)) and (whole := without_separators(printed[0])) in valid:
             valid = {one for one in valid if len(one) >= len(whole)}
         found |= valid
+    return found
+
+
+def find_creditor_readings(text: str) -> set[str]:
+    """
+    Return every ISO 11649 reference that a text may mean; only the orders can tell which is right.
+
+    One further word in 97 fits the check digits, and zeros that a bank inserts after them always do.
+    """
+    found: set[str] = set()
+    for match in _CREDITOR_RUN.finditer(text.upper()):
+        read = ""
+        for piece in _NUMBER_OR_LETTER.findall(match[1]):
+            read += piece
+            head, body = read[:4], read[4:]
+            if is_creditor_reference(head + body.lstrip("0")):
+                zeros = len(body) - len(body.lstrip("0"))
+                found.update(head + body[cut:] for cut in range(zeros + 1))
     return found
 
 

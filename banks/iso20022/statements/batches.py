@@ -131,6 +131,7 @@ class OpenBatch:
     bank_reference: str
     # The entry's other lines.
     shown: Sequence[Shown] = ()
+    other_references: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,10 +37,9 @@ from banks.iso20022.statements.duplicates import (
 )
 from banks.iso20022.statements.lines import FIRST_LINES, MAX_ID, LineWriter, printable, version_id
 from banks.iso20022.statements.overlaps import Overlaps, Tally, with_nearby_days
+from banks.iso20022.statements.releases import EarlierFiles
 from banks.iso20022.statements.surveys import Survey, balance_warning, read_statements, survey
-from banks.iso20022.transport.kept_files import write_durably
 from infra.crypto.encryption import DecryptionFailed, Vault
-from infra.postgres.deployment import Gate
 from ledger.references import comparable
 
 log = structlog.get_logger(__name__)
@@ -80,24 +79,17 @@ class StatementBook:
             charge_codes=frozenset(terms.charge_codes),
             interest_codes=frozenset(terms.interest_codes),
         )
-        self._files_of_0_2 = _files_of_release(profile, "0.2")
-        self._files_of_0_3 = _files_of_release(profile, "0.3")
-        self._files_of_0_4 = _files_of_release(profile, "0.4")
+        self._earlier = EarlierFiles(profile.folders)
         self._exact_references = ReferenceFinder(terms.references, is_exact=True)
 
     def book(
         self, connection: Connection, path: Path, file: str, surveys: Sequence[Survey]
     ) -> dict[str, object]:
         """Book a camt or MT940 file; return a summary for `bank files`."""
-        size = path.stat().st_size
-        is_of_0_2 = self._files_of_0_2.get(file) == size
-        is_of_0_3 = is_of_0_2 or self._files_of_0_3.get(file) == size
-        current = replace(self._rules, adds_quoted=Gate.RELEASE_0_6.is_open(connection))
-        if is_of_0_3 or self._files_of_0_4.get(file) == size:
-            current = replace(current, references=self._exact_references)
-        rules = replace(current, as_release_0_2=is_of_0_2, as_release_0_3=is_of_0_3)
+        rules = self._rules_of(connection, path, file)
+        surveys = _as_first_read(surveys, rules)
         overlaps = Overlaps(connection, self._profile, file)
-        if not is_of_0_3:
+        if not rules.as_release_0_3:
             overlaps.compare(surveys)
         summary = _Summary(notes=overlaps.notes, warnings=overlaps.warnings)
         batches = _in_batches(read_statements(path, self._profile))
@@ -109,7 +101,7 @@ class StatementBook:
             summary.lines += writer.lines
         for earlier, tallies in overlaps.tallies.items():
             if earlier != file:
-                self._book_proven(connection, earlier, tallies, summary, current)
+                self._book_proven(connection, earlier, tallies, summary, rules)
         overlaps.save()
         _complete_paged_statements(connection, summary)
         for warning in summary.warnings:
@@ -117,13 +109,26 @@ class StatementBook:
         entries = sum(surveyed.entries for surveyed in surveys)
         return {"statements": len(surveys), "entries": entries, "sentence": summary.describe(entries)}
 
+    def _rules_of(self, connection: Connection, path: Path, file: str) -> Rules:
+        releases = self._earlier.find_releases(connection, path, file)
+        return replace(
+            self._rules,
+            references=self._exact_references if "0.4" in releases else self._rules.references,
+            as_release_0_2="0.2" in releases,
+            as_release_0_3="0.3" in releases,
+            adds_quoted="0.5" not in releases,
+            as_release_0_6="0.6" in releases,
+        )
+
     def _book_proven(
         self, connection: Connection, file: str, tallies: Mapping[int, Tally], summary: _Summary, rules: Rules
     ) -> None:
         """Book the entries of an earlier file that were taken for repeats, and are now proven not to be."""
         path, keep_alive = self._profile.folders.done / file, partial(reading_store.keep_alive, connection)
         try:
-            surveys = survey(path, self._profile, keep_alive)
+            surveys = _as_first_read(
+                survey(path, self._profile, keep_alive), self._rules_of(connection, path, file)
+            )
         except (FileNotFoundError, Unreadable):
             surveys = []
         if any(
@@ -534,18 +539,14 @@ def _complete_paged_statements(connection: Connection, summary: _Summary) -> Non
             store.insert_rows(connection, "statements", [day], returning="statement_id")
 
 
-def _files_of_release(profile: Profile, release: str) -> dict[str, int]:
-    """
-    Return the sizes of the files that were in `done` when a release with newer rules first started, by name.
-
-    After a database restore these files are read again. Holdfast may still have their lines, so they must be
-    split and identified as they were the first time. The list is in `kept`, which outlives a restore.
-    """
-    note = profile.folders.kept / f".read-by-{release}.json"
-    if not note.exists():
-        sizes = {path.name: path.stat().st_size for path in profile.folders.done.iterdir()}
-        write_durably(note, json.dumps(sizes).encode())
-    return dict(json.loads(note.read_bytes()))
+def _as_first_read(surveys: Sequence[Survey], rules: Rules) -> Sequence[Survey]:
+    """Drop the BAI balances of an earlier release's file, because balances decide which entries repeat."""
+    return [
+        replace(one, statement=replace(bare, account=one.statement.account, currency=one.statement.currency))
+        if rules.as_release_0_6 and (bare := one.statement.without_bai)
+        else one
+        for one in surveys
+    ]
 
 
 def _in_batches(read: Iterator[tuple[object, Entry | None]]) -> Iterator[list[Entry]]:

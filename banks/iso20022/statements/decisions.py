@@ -88,8 +88,10 @@ class Rules:
     as_release_0_2: bool = False
     # Likewise for a file of release 0.3.1 or earlier, which neither counted entries nor searched their text.
     as_release_0_3: bool = False
-    # False while a connector of release 0.5 may run, which would take the longer text for another entry's.
+    # False for a file of release 0.5 or earlier, whose texts had nothing appended.
     adds_quoted: bool = True
+    # For a file of release 0.6 or earlier, which found neither other references nor BAI balances.
+    as_release_0_6: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +107,7 @@ class Line:
     currency: str
     kind: CreditKind | DebitKind
     bank_reference: str = ""
+    other_references: tuple[str, ...] = ()
     text: str = ""
     end_to_end_id: str = ""
     transaction_id: str = ""
@@ -161,6 +164,11 @@ def explain_breakdown(
         )
         lines += of_entry
     if len(entries) == 1 and any(line.is_open for line in lines):
+        return []
+    if len(lines) == 1 and {comparable(lines[0].bank_reference), *lines[0].other_references}.intersection(
+        batch.other_references
+    ):
+        # The open line may have funded its order already.
         return []
     if len(lines) == 1 and batch.bank_reference:
         # Without patterns any text is a reference, and the open line may have confirmed an order with it.
@@ -321,7 +329,19 @@ class _Explanation:
             line = self._debit(detail, line, ours)
         if is_whole or detail.is_several:
             line = self._marked_open(detail, line)
-        return [line, *charges]
+        return [self._with_other_references(detail, line, is_whole=is_whole), *charges]
+
+    def _with_other_references(self, detail: Detail, line: Line, *, is_whole: bool) -> Line:
+        is_batch = detail.is_several or (line.is_open and self.entry.breakdown_id)
+        if line.kind is not CreditKind.PAYMENT or is_batch or self.rules.as_release_0_6:
+            return line
+        source = self._own_entry(is_whole=is_whole)
+        others = self.rules.references.find_others(line.bank_reference, source, detail)
+        return replace(line, other_references=others) if others else line
+
+    def _own_entry(self, *, is_whole: bool) -> Entry:
+        """Return the entry without a batch's text, which is not the reference of each of its transactions."""
+        return self.entry if is_whole or not self.entry.information else replace(self.entry, information="")
 
     def _marked_open(self, detail: Detail, line: Line) -> Line:
         entry = self.entry
@@ -343,8 +363,7 @@ class _Explanation:
         entry = self.entry
         text = text_of(detail.text) or " ".join(entry.information.split())
         text = text or " ".join(detail.other_remittance)
-        # The text of a batch is not the reference of each of its transactions.
-        source = entry if is_whole or not entry.information else replace(entry, information="")
+        source = self._own_entry(is_whole=is_whole)
         reference = self.rules.references.find(source, detail)
         if detail.is_several and (detail.text or self.rules.references.is_reference(reference)):
             reference = ""

@@ -134,7 +134,7 @@ class LineWriter:
         rows = []
         for entry in entries:
             encoded = msgspec.json.encode(replace(entry, line=0))
-            digest = hashlib.sha256(encoded).hexdigest()[:32]
+            digest = _breakdown_digest(encoded)
             self._copies[digest] += 1
             content = f"{digest}-{self._copies[digest]}"
             id_ = hashlib.sha256(f"{self._account}\n{self._message_id}\n{content}".encode()).hexdigest()[:32]
@@ -235,6 +235,7 @@ class LineWriter:
             servicer_reference=entry.servicer_reference,
             breakdown_id=entry.breakdown_id,
             bank_reference=lines[name].bank_reference,
+            other_references=lines[name].other_references,
             shown=[line.shown for line in lines.values() if not line.is_open],
         )
 
@@ -333,6 +334,7 @@ class LineWriter:
         optional = {
             "reason": "" if line.is_credit else printable(line.reason),
             "text": line.text,
+            "other_references": line.other_references,
             "end_to_end_id": line.end_to_end_id,
             "entry_reference": line.entry_reference,
             "value_date": place.value_date,
@@ -379,6 +381,14 @@ def version_id(statement_id: str, version: int) -> str:
     return f"{statement_id[: MAX_ID - 4]}~{version}"
 
 
+def _breakdown_digest(encoded: bytes) -> str:
+    """Hash an encoded entry without the field that release 0.7 added, to recognise stored copies."""
+    entry = msgspec.json.decode(encoded)
+    for detail in entry["details"]:
+        del detail["other_ids"]
+    return hashlib.sha256(msgspec.json.encode(entry)).hexdigest()[:32]
+
+
 def _batch_row(batch: OpenBatch) -> dict[str, Any]:
     return {
         "statement_line": batch.statement_line,
@@ -400,6 +410,7 @@ def _batch_of(row: store.Row) -> OpenBatch:
         servicer_reference=row["servicer_reference"] or "",
         breakdown_id=row["breakdown_id"] or "",
         bank_reference=row["data"]["bank_reference"],
+        other_references=row["data"].get("other_references", ()),
         shown=[(amount, reference, id_) for amount, reference, id_ in row["shown"]],
     )
 

@@ -32,6 +32,7 @@ from banks.iso20022.payments import store
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements import reading_store, statuses
 from banks.iso20022.statements.booking import StatementBook
+from banks.iso20022.statements.releases import READING_ORDER, VERIFIED, read_order
 from banks.iso20022.statements.surveys import Survey, survey
 from banks.iso20022.transport.archives import Unpacked, unpack
 from banks.iso20022.transport.folders import (
@@ -60,10 +61,6 @@ _NAMED_AT_MOST = 5
 _PARTS_PER_INSERT = 256
 # The SQLSTATE class "program limit exceeded", such as a value too long for an index.
 _TOO_LARGE = "54"
-# In `kept`: the names of the files in `done`, one per line, in the order of reading.
-_READING_ORDER = ".reading-order"
-# In `done`, which neither the bank nor its client writes: the files that have passed the PGP checks.
-_VERIFIED = ".verified"
 # The kind of a file that was refused by those checks.
 _UNVERIFIED = "unverified"
 
@@ -88,7 +85,7 @@ class FileReader:
         self._recall_payments = recall_payments
         self._keyring = keyring
         # The folder whose files are booked as they are.
-        self._inbox = self._folders.incoming if keyring is None else self._folders.done / _VERIFIED
+        self._inbox = self._folders.incoming if keyring is None else self._folders.done / VERIFIED
         self._book = StatementBook(profile, vault)
         # The original position of each file that waits to be read again after a restore.
         self._recalled: dict[str, int] = {}
@@ -129,7 +126,7 @@ class FileReader:
         settle_seconds = self._folders.settle_seconds
         if self._keyring is None:
             # Left over if PGP has been switched off.
-            verified = self._folders.done / _VERIFIED
+            verified = self._folders.done / VERIFIED
             requeue_claimed(verified)
             for path in verified.glob("[!.]*"):
                 requeue(path, incoming)
@@ -254,7 +251,7 @@ class FileReader:
         forgotten = self._find_forgotten()
         # A batch gets a line of its own only if it is read before its camt.054. In another order, Holdfast
         # could keep that line and also receive its parts, without the offset.
-        positions = self._reading_order() if forgotten else {}
+        positions = read_order(self._folders) if forgotten else {}
         self._inbox.mkdir(exist_ok=True)
         forgotten.sort(key=lambda path: path.stat().st_mtime)
         recalled = [path.name for path in forgotten if requeue(path, self._inbox)]
@@ -280,12 +277,6 @@ class FileReader:
         self._epoch, self._done_version = (None, None) if forgotten else versions
         self._latest = [name for _, name in newest]
         return forgotten
-
-    def _reading_order(self) -> dict[str, int]:
-        """Return the order in which each file was first read, by name; release 0.2 did not record it."""
-        order = self._folders.kept / _READING_ORDER
-        names = order.read_bytes().splitlines() if order.exists() else []
-        return {os.fsdecode(name): position for position, name in reversed([*enumerate(names)])}
 
     def _unpack(self, path: Path, named: str, row: dict[str, object]) -> list[Path]:
         """Unpack an archive into the inbox; return its intact members."""
@@ -382,7 +373,7 @@ class FileReader:
     def _put_away(self, path: Path, folder: Path, name: str) -> None:
         if folder == self._folders.done and not (folder / name).exists():
             self._latest.append(name)
-            with (self._folders.kept / _READING_ORDER).open("ab") as order:
+            with (self._folders.kept / READING_ORDER).open("ab") as order:
                 # The newline comes first, so that a write cut short does not damage the next name.
                 order.write(b"\n" + os.fsencode(name))
                 sync_file(order)

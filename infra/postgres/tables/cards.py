@@ -27,6 +27,8 @@ providers = Table(
     Column("format", Text, nullable=False),
     # The normalised account that it pays from.
     Column("payer_account", Text, nullable=True),
+    # Words that the bank shows with its payouts.
+    Column("statement_text", Text, nullable=True),
     moment("added_at", default_now=True),
 )
 
@@ -113,6 +115,12 @@ settlement_lines = Table(
         "settlement_lines_open_idx",
         "settlement_key",
         postgresql_where=text("state <> 'applied' OR is_fee_open"),
+    ),
+    # Lines that may bring back the sum of a failed payout.
+    Index(
+        "settlement_lines_returned_idx",
+        *("provider", "gross_minor"),
+        postgresql_where=text("kind = 'other' AND gross_minor > 0"),
     ),
     Index("settlement_lines_cancelled_at_idx", "changed_at", postgresql_where=text("cancels_out")),
 )

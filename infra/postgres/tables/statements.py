@@ -81,6 +81,8 @@ bank_credits = Table(
     *_optional_line_columns(),
     *_booking_columns(),
     Column("collection_account", Text, nullable=True),
+    # The normalised references that the payer may have meant besides `bank_reference`, separated by spaces.
+    Column("other_references", Text, nullable=True),
     written_by(),
     Index("bank_credits_part_of_idx", "part_of", postgresql_where=text("part_of IS NOT NULL")),
     # Surpluses in suspense.
@@ -98,6 +100,12 @@ bank_credits = Table(
     Index(None, "bank_reference"),
     # Lookup by normalised reference, from a payment or from a reversing debit.
     Index("bank_credits_comparable_idx", text(f"({comparable_sql('bank_reference')})")),
+    Index(
+        "bank_credits_other_references_idx",
+        text("string_to_array(other_references, ' ')"),
+        postgresql_using="gin",
+        postgresql_where=text("other_references IS NOT NULL AND payment_id IS NULL"),
+    ),
     # Credits in suspense, for the overdue scan and the operators' queries.
     Index(
         "bank_credits_lying_idx",

@@ -221,6 +221,9 @@ TABLE: dict[str, dict[str, Kind]] = {
         "statement_id": ID,
         "counter_account": ID,
         "collection_account": ID,
+        "other_references": Kind(
+            accepted=(["RF3442"], ["A-1"] * 64), refused=(None, "A", [], ["a"], ["A B"], [""], ["A"] * 65)
+        ),
         "kind": CREDIT_KIND,
     },
     "bank.debited": {

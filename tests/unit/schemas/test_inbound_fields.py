@@ -34,6 +34,7 @@ CARD = {"provider": "acme-stripe", "provider_reference": "pi_1"}
 NOT_IN_EXAMPLES = {
     *(("order.paid", field) for field in ("splits.0.fee", *CARD)),
     ("withdrawal.requested", "schedule_id"),
+    ("bank.credited", "other_references"),
 }
 FIELDS = [(type_, path) for type_, rows in TABLE.items() for path in rows]
 

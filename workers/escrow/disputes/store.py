@@ -255,6 +255,9 @@ def find_order_money(connection: Connection, payment_id: UUID) -> OrderMoney:
                 SELECT FROM (
                     SELECT * FROM bank_credits
                     WHERE {comparable_sql("bank_reference")} = {comparable_sql("p.bank_reference")}
+                    UNION ALL
+                    SELECT * FROM bank_credits WHERE other_references IS NOT NULL AND payment_id IS NULL
+                      AND string_to_array(other_references, ' ') @> ARRAY[p.reference_key]
                     {FENCE}
                 ) AS c
                 CROSS JOIN LATERAL (

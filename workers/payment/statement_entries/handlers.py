@@ -31,6 +31,7 @@ from workers.payment.statement_entries.matching import (
     accept_differences,
     debit_posting,
     find_acceptable,
+    match_other_references,
     match_references,
     match_reversals,
 )
@@ -119,7 +120,11 @@ def match_credits(transactions: Transactions, commands: Sequence[MatchCredits]) 
     with transactions.begin("match_credits") as work:
         _rematch(work, credit_ids, differences_follow=True)
         acceptable = find_acceptable(work, credit_ids)
+        with_others = store.find_with_other_references(work.connection, credit_ids)
         resume_settlements(work)
+    if with_others:
+        with transactions.begin("match_credits") as work:
+            match_other_references(work, with_others)
     if acceptable:
         with transactions.begin("accept_shortages") as work:
             accept_differences(work, acceptable)
@@ -325,6 +330,7 @@ def _credit_row(event: InboundEvent, now: datetime) -> store.NewCredit:
     return store.NewCredit(
         credit_id=_entry_id("credit", event),
         collection_account=credit.collection_account,
+        other_references=" ".join(credit.other_references or ()) or None,
         **_entry_fields(event, credit, now),
     )
 

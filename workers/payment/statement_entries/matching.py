@@ -231,6 +231,29 @@ def match_references(
     return matched
 
 
+def match_other_references(work: UnitOfWork, credit_ids: Sequence[UUID]) -> None:
+    """
+    Fund the orders that these credits in suspense name by their other references, and pay exactly.
+
+    Call it in a unit of work of its own, because it locks credits and then payments.
+    """
+    connection, deferrer = work.connection, CommandDeferrer(work, (), awaits=[PAYMENT_INTAKE])
+    draft = store.find_paid_orders(connection, credit_ids)
+    if not draft:
+        return
+    credits_ = store.lock_open_credits(connection, (), credit_ids=draft)
+    payments = {one.payment_id: one for one in store.lock_payments_to_fund(connection, draft.values())}
+    paid = store.find_paid_orders(connection, draft)
+    # An order takes one credit; its duplicates stay in suspense.
+    matches = [
+        Match(credit, payments.pop(paid[credit.credit_id]))
+        for credit in credits_
+        if paid.get(credit.credit_id) in payments
+    ]
+    waiting = _defer_behind_orders(work, deferrer, matches, {})
+    confirm_matches(work, [match for match in matches if match.payment.reference not in waiting])
+
+
 def find_acceptable(work: UnitOfWork, credit_ids: Sequence[UUID]) -> list[UUID]:
     """Return the credits whose amount differs from their order's in a way that its shop may accept."""
     paid = overpayment_store.find_paid_in_full(work.connection, credit_ids)

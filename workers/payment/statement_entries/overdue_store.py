@@ -7,6 +7,7 @@ from uuid import UUID
 from sqlalchemy import Connection, text
 
 from accounting.facts import is_unfunded_sql, left_of_credit_sql
+from accounting.reconciliation.other_reference_store import paid_orders_sql
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
 from accounting.reconciliation.settlement_store import is_from_provider_sql
 from accounting.reconciliation.standing_rule_store import lacks_timely_credit_sql
@@ -113,6 +114,14 @@ def find_matchable_credits(
             {"grace": grace_seconds, "limit": limit, "after": arrived.after, "until": arrived.until},
         )
     )
+
+
+def find_paid_by_other_references(connection: Connection, *, arrived: Window) -> list[UUID]:
+    """Return the credits in suspense whose other references name an order that they pay."""
+    scanned = f"""(
+        SELECT * FROM bank_credits WHERE {_IN_SUSPENSE} AND received_at > :after AND received_at <= :until)"""
+    window = {"after": arrived.after, "until": arrived.until}
+    return list(connection.scalars(text(paid_orders_sql(scanned)), window))
 
 
 def find_refunded_shortages(connection: Connection, *, limit: int) -> list[UUID]:

@@ -17,6 +17,7 @@ from accounting.facts import (
 )
 from accounting.journal.postings import SellerCurrency
 from accounting.reconciliation.open_transfers import is_open_refund_sql
+from accounting.reconciliation.other_reference_store import paid_orders_sql
 from accounting.reconciliation.settlement_store import is_from_provider_sql
 from accounting.reconciliation.standing_rule_store import lacks_timely_credit_sql
 from accounting.reconciliation.statement_store import HAS_ALL_LINES
@@ -56,12 +57,14 @@ _REFERENCE: Final = comparable_sql("bank_reference")
 _OF_PAYMENT: Final = comparable_sql("p.bank_reference")
 _ACCOUNT: Final = comparable_sql("account")
 
+_IDS: Final = "CAST(:ids AS uuid[])"
 _REFERENCES: Final = "CAST(:references AS text[])"
 _LINES: Final = "CAST(:lines AS text[])"
 _CREDITS_BY_REFERENCE: Final = lookup_sql("bank_credits", "credit_id", {_REFERENCE: _REFERENCES})
 _CREDITS_BY_LINE: Final = lookup_sql(
     "bank_credits", "credit_id", {"bank_id": "CAST(:banks AS text[])", "statement_line": _LINES}
 )
+_CREDITS_BY_ID: Final = lookup_sql("bank_credits", "*", {"credit_id": _IDS})
 _PARTS_BY_LINE: Final = lookup_sql("bank_credits", "credit_id", {"part_of": _LINES})
 _DEBITS_BY_REFERENCE: Final = lookup_sql("bank_debits", "debit_id", {_REFERENCE: _REFERENCES})
 _DEBITS_BY_LINE: Final = lookup_sql("bank_debits", "debit_id", {"takes_back": _LINES})
@@ -312,17 +315,34 @@ def find_ordered(connection: Connection, references: Iterable[str]) -> set[str]:
     return set(connection.scalars(text(ordered), {"references": _text_set(references)}))
 
 
-def lock_open_credits(connection: Connection, references: Iterable[str]) -> list[OpenCredit]:
-    """Lock unmatched buyers' credits with these references, in id order, until the transaction ends."""
+def find_with_other_references(connection: Connection, credit_ids: Collection[UUID]) -> list[UUID]:
+    """Return those of these credits that are in suspense and have other references."""
+    query = f"""
+        SELECT DISTINCT credit_id FROM ({_CREDITS_BY_ID}) AS bank_credits
+        WHERE other_references IS NOT NULL AND {_IS_OPEN_CREDIT}
+    """
+    return list(connection.scalars(text(query), {"ids": uuid_array(credit_ids)}))
+
+
+def find_paid_orders(connection: Connection, credit_ids: Collection[UUID]) -> dict[UUID, UUID]:
+    """Return, by credit, the payment that it pays exactly and that only its other references name."""
+    rows = connection.execute(text(paid_orders_sql(f"({_CREDITS_BY_ID})")), {"ids": uuid_array(credit_ids)})
+    return {row.credit_id: row.payment_id for row in rows}
+
+
+def lock_open_credits(
+    connection: Connection, references: Iterable[str], *, credit_ids: Iterable[UUID] = ()
+) -> list[OpenCredit]:
+    """Lock unmatched buyers' credits with these references or ids, in id order."""
     locked = [
         row.credit_id
         for row in connection.execute(
             text(f"""
                 SELECT credit_id FROM bank_credits
-                WHERE credit_id = ANY(ARRAY({_CREDITS_BY_REFERENCE})) AND {_IS_OPEN_CREDIT}
+                WHERE credit_id = ANY({_IDS} || ARRAY({_CREDITS_BY_REFERENCE})) AND {_IS_OPEN_CREDIT}
                 ORDER BY credit_id FOR UPDATE
             """),
-            {"references": _text_set(references)},
+            {"references": _text_set(references), "ids": uuid_array(credit_ids)},
         )
     ]
     if not locked:
@@ -356,6 +376,16 @@ def lock_open_credits(connection: Connection, references: Iterable[str]) -> list
 
 def lock_unfunded_payments(connection: Connection, references: Iterable[str]) -> list[UnfundedPayment]:
     """Lock payments that await a bank credit, in id order. Those whose credits are all late are left out."""
+    which = f"p.payment_id = ANY(ARRAY({_PAYMENTS_BY_REFERENCE})) AND {_AWAITS_CREDIT}"
+    return _lock_payments(connection, which, {"references": _text_set(references)})
+
+
+def lock_payments_to_fund(connection: Connection, payment_ids: Iterable[UUID]) -> list[UnfundedPayment]:
+    """Lock payments in id order. The caller then checks that they still await a credit."""
+    return _lock_payments(connection, f"p.payment_id = ANY({_IDS})", {"ids": uuid_array(payment_ids)})
+
+
+def _lock_payments(connection: Connection, which: str, values: Mapping[str, str]) -> list[UnfundedPayment]:
     return [
         UnfundedPayment(
             payment_id=row.payment_id,
@@ -379,11 +409,9 @@ def lock_unfunded_payments(connection: Connection, references: Iterable[str]) ->
                        (SELECT s.identified_since IS NULL
                                OR p.received_at < greatest(s.identified_since, s.grace_until)
                         FROM shops AS s WHERE s.shop_id = p.shop_id) AS accepts_unassigned
-                FROM payments AS p
-                WHERE p.payment_id = ANY(ARRAY({_PAYMENTS_BY_REFERENCE})) AND {_AWAITS_CREDIT}
-                ORDER BY p.payment_id FOR UPDATE OF p
+                FROM payments AS p WHERE {which} ORDER BY p.payment_id FOR UPDATE OF p
             """),
-            {"references": _text_set(references)},
+            values,
         )
     ]
 
@@ -465,6 +493,7 @@ class _NewEntry:
 class NewCredit(_NewEntry):
     credit_id: UUID
     collection_account: str | None
+    other_references: str | None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,15 +1,20 @@
 """A reference is found where the payer wrote it; where two could be meant, none is."""
 
 from dataclasses import replace
+from random import Random
 from textwrap import wrap
 from types import SimpleNamespace
 
 import pytest
 
+from banks.iso20022.formats.camt import read_statements
 from banks.iso20022.formats.entries import Detail, Entry
 from banks.iso20022.formats.references import ReferenceFinder, payer_text, text_of
 from banks.iso20022.statements.duplicates import _reads_alike
+from ledger.references import comparable
 from tests.workflow_support.iso_files import DAY
+from tests.workflow_support.statement_files import statement
+from tests.workflow_support.typed_references import rf, typed_credit
 
 ENTRY = Entry(line=1, is_credit=True, amount_minor=100, currency="EUR", booked_on=DAY)
 PATTERNS = ["ACME-[0-9]{6}", "RF[0-9]{2}ACME[0-9]{6}"]
@@ -130,8 +135,33 @@ def test_a_repeated_entry_is_recognised_although_its_reference_was_respelled():
 def test_every_reference_in_groups_of_four_is_found_among_words(separator):
     """Some of them have a beginning with valid check digits."""
     for number in range(1_000):
-        body = f"ACME{number:08d}"
-        digits = "".join(str(int(character, 36)) for character in f"{body}RF00")
-        reference = f"RF{98 - int(digits) % 97:02d}{body}"
+        reference = rf(f"ACME{number:08d}")
         text = f"Order {separator.join(wrap(reference, 4))}, thank you"
         assert ReferenceFinder([]).find(ENTRY, Detail(text=(text,))) == reference
+
+
+def test_of_10_000_references_among_words_each_is_read_and_none_as_another(tmp_path):
+    random, finder = Random(1), ReferenceFinder([])  # noqa: S311 - test data
+    bodies = [f"ACME{n:05d}" + "".join(random.choices("0123ABCXYZ", k=n % 13)) for n in range(10_000)]
+    orders = dict.fromkeys(map(rf, bodies))
+    path = tmp_path / "statement.xml"
+    path.write_bytes(statement("", "", *(typed_credit(random, one, "1.00", "R") for one in orders)))
+    entries = [entry for _, entry in read_statements(path) if entry]
+    for reference, entry in zip(orders, entries, strict=True):
+        first = finder.find(entry, *entry.details)
+        readings = (comparable(first), *finder.find_others(first, entry, *entry.details))
+        assert [one for one in readings if one in orders] == [reference], entry.details
+
+
+@pytest.mark.parametrize(
+    ("text", "others"),
+    [
+        ("RF10ACME10082", ("RF10ACME10082",)),
+        ("RF10ACME10083", ()),
+        ("forRF61ACME100001thanks", ("RF61ACME100001",)),
+        ("ACME100001", ("ACME100001",)),
+        (" ".join(f"ACME{number:06d}" for number in range(65)), ()),
+    ],
+)
+def test_other_readings_cut_no_number_and_are_all_or_none(text, others):
+    assert ReferenceFinder(["ACME[0-9]{6}"]).find_others("", ENTRY, Detail(information=text)) == others

@@ -1,0 +1,169 @@
+"""A reference in any field or reading funds its order, if it names only one; earlier files stay as read."""
+
+import secrets
+
+import pytest
+
+from accounting.audit.invariants.signed_content import CHECKS
+from tests.workflow_support.cards import audit_findings
+from tests.workflow_support.events import an_event, bank_credited, fresh
+from tests.workflow_support.harness import unfinalized
+from tests.workflow_support.iso_connector import publish
+from tests.workflow_support.shops import HandlerShop
+from tests.workflow_support.statement_files import block, camt053, camt054, entry, mt940, statement, tag, tx
+from tests.workflow_support.typed_references import rf
+from workers.relay.reconciler import sweep
+
+CREDITOR = "RmtInf/Strd/CdtrRefInf/Ref"
+RF = "RF95Q812100005"
+
+
+def new_reference(prefix="Q"):
+    return rf(prefix + secrets.token_hex(5).upper())
+
+
+@pytest.fixture
+def shop(harness):
+    return HandlerShop(harness, currency="EUR")
+
+
+@pytest.fixture
+def pay(bank, harness):
+    def pay(*details):
+        entries = [entry("100.00", one, reference=fresh("R")) for one in details]
+        bank.send(statement("", "", *entries, id_=fresh("S")))
+        harness.send_bank_events(*(bank_credited(event.data) for event in publish(bank)))
+        harness.fire_timers("match_credits")
+
+    return pay
+
+
+def test_each_field_and_reading_funds_its_order_once(shop, pay):
+    references = [*(new_reference() for _ in range(4)), RF, "ACME-100777"]
+    orders = [shop.order(bank_reference=one) for one in references]
+    details = [
+        tx(text="VIREMENT", e2e=references[0]),
+        tx(more=tag(CREDITOR, new_reference()) + tag("RmtInf/Strd/AddtlRmtInf", references[1])),
+        tx(payer="", more=tag("Refs/PmtInfId", references[2])),
+        tx(more=tag(CREDITOR, new_reference()) + tag(CREDITOR, references[3])),
+        tx(more=tag(CREDITOR, "RF9500000000000Q812100005")),
+        tx(text="thanks", more=tag("Refs/PmtInfId", "acme-100777")),
+    ]
+    pay(*details, *details)
+    assert (shop.credited(*orders), shop.balances()["bank_cash"]) == ([10_000] * 6, -60_000)
+    assert audit_findings(shop.harness.engine) == {}
+    with shop.harness.engine.connect() as connection:
+        connection.exec_driver_sql(
+            f"UPDATE bank_credits SET other_references = 'A' WHERE other_references = '{references[0]}'"
+        )
+        forged = connection.exec_driver_sql(f"SELECT count(*) FROM ({CHECKS[1].statement}) AS c WHERE broken")
+        assert forged.scalar() == 2
+
+
+@pytest.mark.parametrize(
+    ("references", "text"),
+    [(("RF10ACME1008", "RF10ACME10082"), "RF10ACME1008 2 chairs"), (("RF340042", "RF3442"), "RF3400000042")],
+)
+def test_two_named_orders_get_nothing_even_if_one_is_paid(shop, pay, references, text):
+    orders = [shop.order(bank_reference=one) for one in references]
+    pay(tx(text=text))
+    assert shop.credited(*orders) == [0, 0]
+    for _ in range(2):
+        pay(tx(text=references[0], e2e=references[1]), tx(text=text))
+        assert shop.credited(*orders) == [10_000, 0]
+
+
+def test_another_amount_another_shops_account_or_a_quoted_order_prevents_it(shop, harness):
+    account = fresh("account")
+    harness.a_shop(account=account)
+    order, quoted = shop.order(bank_reference=new_reference()), shop.order()
+    others = {"other_references": [order["bank_reference"]]}
+    shop.entry(9_999, "thanks", **others)
+    shop.entry(10_000, "thanks", collection_account=account, **others)
+    shop.entry(10_000, "thanks", kind="other", **others)
+    shop.entry(10_000, f"for {quoted['bank_reference']}", **others)
+    assert shop.credited(order, quoted) == [0, 0]
+
+
+def test_an_order_that_follows_its_credit_cannot_be_cancelled_and_is_funded(harness, pay):
+    shop, reference = HandlerShop(harness, currency="EUR", prefix="LATE"), new_reference("LATE")
+    pay(tx(text="VIREMENT", e2e=reference))
+    order = shop.order(bank_reference=reference)
+    cancelled = an_event(f"/shops/{shop.id}", "order.cancelled", {"order_id": order["order_id"]})
+    harness.send_buyer_requests(cancelled)
+    sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)
+    harness.run()
+    assert shop.credited(order) == [10_000]
+
+
+def test_a_queued_order_is_awaited_because_it_may_be_named_too(shop, harness, pay):
+    first, second = new_reference(), new_reference()
+    orders = [shop.order(bank_reference=first)]
+    with harness.backlog("payment.intake"):
+        pay(tx(text=f"{first} or {second}"))
+        orders.append(shop.order(bank_reference=second))
+    harness.relay()
+    assert shop.credited(*orders) == [0, 0]
+
+
+def test_only_a_credit_booked_by_the_deadline_funds(shop, harness):
+    harness.execute("UPDATE shops SET unpaid_days = 3 WHERE shop_id = :shop", shop=shop.id)
+    timely, late = (shop.order(bank_reference=new_reference()) for _ in range(2))
+    shop.entry(10_000, other_references=[timely["bank_reference"]])
+    shop.entry(10_000, other_references=[late["bank_reference"]], booked_at="2099-01-01T00:00:00Z")
+    assert shop.credited(timely, late) == [10_000, 0]
+
+
+def test_a_notification_does_not_reverse_the_credit_that_it_repeats(bank):
+    bank.send(
+        statement("0", "25", entry("25.00", tx(payer="", more=tag("Refs/PmtInfId", RF)), reference="R"))
+    )
+    bank.send(camt054(entry("25.00", tx("25.00", RF), reference="R")))
+    assert [line["other_references"] for line in bank.emitted()] == [[RF]]
+
+
+def test_the_customer_reference_of_mt940_is_searched(bank):
+    bank.configure('book_by = "mt940"')
+    bank.send(mt940("0", "25", f":61:2612181218C25,00NTRF{RF}", ":86:VIREMENT"))
+    assert [line["other_references"] for line in bank.emitted()] == [[RF]]
+
+
+def with_bai_codes(opening, closing, *entries, id_="S-1"):
+    content = camt053(block(opening, closing, *entries, id_=id_, kinds=("010", "015")))
+    for code in (b"010", b"015"):
+        content = content.replace(b"<Cd>%s</Cd>" % code, b"<Prtry>%s</Prtry>" % code)
+    return content
+
+
+@pytest.mark.parametrize("is_restored_at_once", [False, True])
+@pytest.mark.parametrize("oldest_code", ["0115", "0122"])
+def test_files_of_earlier_releases_give_the_same_lines_after_a_restore(
+    bank, oldest_code, is_restored_at_once
+):
+    both = tx(text="two", more=tag(CREDITOR, RF) + tag(CREDITOR, "RF3442"))
+    files = [
+        with_bai_codes("0", "25", entry("25.00", both)),
+        statement("25", "26", entry("1.00", both), id_="2"),
+    ]
+    with unfinalized(bank.engine, oldest_code):
+        bank.send(*files)
+    assert {("other_references" in one, one["text"] == "two") for one in bank.emitted()} == {
+        (False, oldest_code == "0115")
+    }
+    (bank.profile.folders.kept / ".read-by-0.5.json").unlink(missing_ok=True)
+    final_at = "now()" if oldest_code == "0115" else "now() - interval '1 day'"
+    bank.execute(f"UPDATE deployment SET disputes_direct_since = {final_at}")
+    try:
+        bank.configure()
+        if not is_restored_at_once:
+            bank.send(with_bai_codes("26", "28", entry("2.00", both), id_="3"))
+            assert bank.emitted()[-1]["other_references"] == ["RF3442", RF]
+        before = bank.emitted(), bank.closed()
+        assert sorted(before[1]) == [(2500, 2600), (2600, 2800)][: 2 - is_restored_at_once]
+        bank.forget_everything()
+        bank.configure()
+        bank.reader.start()
+        assert (bank.emitted(), bank.closed()) == before
+        assert bank.send(files[0] + b"\n").startswith("0 lines booked")
+    finally:
+        bank.execute("UPDATE deployment SET disputes_direct_since = NULL")
