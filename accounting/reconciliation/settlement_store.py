@@ -40,6 +40,27 @@ def awaits_bank_entry_sql(s: str, v: str) -> str:
                 AND NOT {is_replaced_sql(s, v)})"""
 
 
+def returned_in_sql(s: str) -> str:
+    """
+    The id of another settlement that brings back the sum of the settlement `s`, or null.
+
+    Providers report a failed payout only so, and not all name it. A line that was booked before `s` arrived
+    is about an earlier payout.
+    """
+    return f"""(
+        SELECT min(repeat.settlement_id) FROM (
+            SELECT * FROM settlement_lines
+            WHERE (provider, gross_minor) = ({s}.provider, {s}.net_minor)
+              AND kind = 'other' AND gross_minor > 0 {FENCE}) AS back
+        JOIN settlements AS repeat USING (settlement_key)
+        WHERE repeat.settlement_id <> {s}.settlement_id AND repeat.currency = {s}.currency
+          AND NOT EXISTS (
+              SELECT FROM payments WHERE state = 'received'
+                AND (provider, provider_reference) = (back.provider, back.order_reference) {FENCE})
+          AND CASE back.state WHEN 'applied' THEN back.changed_at >= {s}.received_at
+                              ELSE NOT {is_replaced_sql("repeat", s)} END)"""
+
+
 def awaits_cover_sql(p: str) -> str:
     """A line would fund the payment `p`, but the shop does not cover what the provider kept."""
     return f"""({p}.provider IS NOT NULL AND EXISTS (

@@ -6,13 +6,28 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from accounting.reconciliation.settlement_store import IS_OPEN_LINE, is_complete_sql, is_replaced_sql
+from accounting.reconciliation.settlement_store import (
+    IS_OPEN_LINE,
+    awaits_bank_entry_sql,
+    is_complete_sql,
+    is_replaced_sql,
+    returned_in_sql,
+)
+from accounting.reconciliation.suspense import is_unmatched_credit_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE, lookup_sql
 from ledger.ids import ShopId
 
 _OF_SHOP = "(CAST(:shop AS text) IS NULL OR v.shop_id = :shop)"
 _OF_SETTLEMENT = "(CAST(:only AS text) IS NULL OR (s.provider, s.settlement_id) = (:provider, :only))"
+_IS_WAITING = awaits_bank_entry_sql("s", "v")
+_CANDIDATES = f"""ARRAY(
+    SELECT c.statement_line FROM bank_credits AS c
+    WHERE {is_unmatched_credit_sql("c")} AND c.taken_minor = 0 AND c.part_of IS NULL
+      AND (c.bank_id, c.currency, c.amount_minor) = (s.bank_id, s.currency, s.net_minor)
+      AND coalesce(c.kind, 'payment') IN ('payment', 'other')
+      AND v.shop_id = coalesce((SELECT shop_id FROM credit_owners WHERE credit_id = c.credit_id), v.shop_id)
+    ORDER BY abs(extract(epoch FROM c.booked_at - s.received_at)), c.statement_line LIMIT 3)"""
 # Why a line `l` of a settlement `s` is in manual review.
 _CAUSE = """coalesce((
     SELECT 'order ' || p.order_id || CASE
@@ -31,7 +46,7 @@ def _read(connection: Connection, query: str, **values: object) -> list[dict[str
 
 def find_providers(connection: Connection, shop_id: ShopId | None) -> list[dict[str, Any]]:
     query = f"""
-        SELECT provider, shop_id AS shop, format, payer_account, added_at FROM providers AS v
+        SELECT provider, shop_id AS shop, format, payer_account, statement_text, added_at FROM providers AS v
         WHERE {_OF_SHOP} ORDER BY provider
     """
     return _read(connection, query, shop=shop_id)
@@ -43,7 +58,9 @@ def find_settlements(
     """
     Return settlements, the latest first, with their state and their number of open lines; minor units.
 
-    `only` is a provider and a settlement's id, which several versions of a report may share.
+    `only` is a provider and a settlement's id, which several versions of a report may share. One that
+    waits for its bank entry has `candidates`, the nearest credits of its amount in suspense, and
+    `returned_in` if another settlement brings its sum back.
     """
     query = f"""
         SELECT s.provider, v.shop_id AS shop, s.settlement_id AS settlement, s.net_minor AS net, s.currency,
@@ -59,7 +76,9 @@ def find_settlements(
                s.bank_id AS bank,
                coalesce((SELECT statement_line FROM bank_credits WHERE credit_id = s.entry_id),
                         (SELECT statement_line FROM bank_debits WHERE debit_id = s.entry_id)) AS entry,
-               s.received_at
+               s.received_at,
+               CASE WHEN {_IS_WAITING} THEN {returned_in_sql("s")} END AS returned_in,
+               CASE WHEN {_IS_WAITING} THEN {_CANDIDATES} ELSE '{{}}' END AS candidates
         FROM settlements AS s LEFT JOIN providers AS v USING (provider)
         CROSS JOIN LATERAL (
             SELECT count(*) AS lines FROM settlement_lines

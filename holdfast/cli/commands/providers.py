@@ -1,6 +1,6 @@
 """`holdfast provider`: payment providers, their settlements, and lines that are not booked yet."""
 
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -37,9 +37,12 @@ def list_providers(*, shop: _ShopOption = None, json: JsonOption = False) -> Non
         print_json(rows)
         return
     print_table(
-        ("provider", "shop", "format", "payer account", "added (UTC)"),
+        ("provider", "shop", "format", "payer account", "statement text", "added (UTC)"),
         [
-            (row["provider"], row["shop"], row["format"], row["payer_account"] or "", row["added_at"])
+            (
+                *(row["provider"], row["shop"], row["format"], row["payer_account"] or ""),
+                *(row["statement_text"] or "", row["added_at"]),
+            )
             for row in rows
         ],
     )
@@ -59,11 +62,17 @@ def list_settlements(*, shop: _ShopOption = None, limit: LimitOption = 100, json
         [
             (
                 *(row["provider"], row["settlement"], row["state"], money(row["net"], row["currency"])),
-                *(row["lines"], row["open_lines"], row["entry"] or "", row["received_at"]),
+                *(row["lines"], row["open_lines"], row["entry"] or _suggest(row), row["received_at"]),
             )
             for row in rows
         ],
     )
+
+
+def _suggest(settlement: dict[str, Any]) -> str:
+    if settlement["returned_in"]:
+        return f"failed? {settlement['returned_in']} returns its sum"
+    return f"perhaps {' or '.join(settlement['candidates'])}" if settlement["candidates"] else ""
 
 
 @app.command("lines")

@@ -64,7 +64,11 @@ def _match_entries(work: UnitOfWork, shop_id: ShopId, currency: str) -> bool:
     if not any(settlement.shop_id == shop_id for settlement in waiting):
         return False
     amounts = {amount_minor for settlement in waiting for amount_minor in ways_to_pay(settlement, waiting)}
-    for match in decide_matches(waiting, store.find_unused_entries(work.connection, currency, amounts)):
+    entries = store.find_unused_entries(work.connection, currency, amounts)
+    with_text = store.find_providers_with_text(work.connection) if entries else []
+    ids = [entry.entry_id for entry in entries]
+    unnamed = store.find_unnamed_credits(work.connection, ids) if with_text else {}
+    for match in decide_matches(waiting, entries, with_text, unnamed):
         if match.settlements[0].shop_id == shop_id:
             entry = match.entry and store.lock_unused_entry(work.connection, match.entry)
             if entry == match.entry:

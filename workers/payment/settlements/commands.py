@@ -32,11 +32,12 @@ from workers.payment.settlements.decisions import (
     ways_to_pay,
 )
 from workers.payment.settlements.handlers import request_booking, resume_settlements
-from workers.payment.settlements.records import BankEntry, Settlement
+from workers.payment.settlements.records import BankEntry, Provider, Settlement
 from workers.payment.settlements.review_store import LineInReview
 
 # Each line is an action that the approver is shown.
 _MAX_LINES_AT_ONCE: Final = 10_000
+_TEXT_LENGTHS: Final = range(4, 141)
 _RESOLVED: Final = "settlement_line_resolved"
 _UNLIMITED_MINOR: Final = 1 << 100
 
@@ -48,9 +49,16 @@ _SettlementArgument = Annotated[
 ]
 
 
+def _check_statement_text(value: str) -> str:
+    words = " ".join(value.split())
+    if words and not (words.isprintable() and sum(map(str.isalnum, words)) in _TEXT_LENGTHS):
+        raise ValueError("must have 4 to 140 letters or digits, such as 'STRIPE TRANSFER'")
+    return words
+
+
 class AddProvider(Command):
     """
-    Register a shop's account at a card payment provider, or change its report format or paying account.
+    Register a shop's account at a card payment provider, or change its format, paying account or text.
 
     Each account needs a name of its own, such as acme-stripe. Needs two operators in production.
     """
@@ -70,6 +78,13 @@ class AddProvider(Command):
             help="The provider's bank account, to recognise transfers that lack a settlement id.",
         ),
     ] = None
+    statement_text: Annotated[
+        Annotated[str, AfterValidator(_check_statement_text)] | None,
+        Option(
+            metavar="TEXT",
+            help="Words that the bank shows with its payouts, if they lack both id and account; '' for none.",
+        ),
+    ] = None
 
     def execute(self, context: Context) -> Result:
         context.require_finalized(Gate.CARDS, "would refund card payments by bank transfer")
@@ -77,9 +92,10 @@ class AddProvider(Command):
         before = store.lock_provider(context.connection, self.name)
         if before is not None and before.shop_id != self.shop:
             raise CommandFailed(f"provider {self.name} belongs to shop {before.shop_id}: choose another name")
-        after = store.Provider(
-            self.name, self.shop, self.format.value, before.payer_account if before else None
-        )
+        after = replace(before or Provider(self.name, self.shop, self.format), format=self.format.value)
+        if self.statement_text is not None:
+            context.require_finalized(Gate.RELEASE_0_7, "ignore --statement-text")
+            after = replace(after, statement_text=self.statement_text or None)
         if self.payer_account is not None:
             after = replace(after, payer_account=comparable(self.payer_account))
         if after != before:
@@ -94,12 +110,13 @@ class AddProvider(Command):
                 "shop": self.shop,
                 "format": after.format,
                 "payer_account": after.payer_account,
+                "statement_text": after.statement_text,
             },
             f"provider {self.name} of shop {self.shop} is registered, with {after.format} reports",
         )
 
 
-def _require_provider(context: Context, name: str) -> store.Provider:
+def _require_provider(context: Context, name: str) -> Provider:
     provider = store.find_providers(context.connection, [name]).get(name)
     if provider is None:
         raise CommandFailed(f"there is no provider {name}: see `holdfast provider list`")
@@ -322,7 +339,7 @@ class ResolveLine(Command):
         )
 
     def _assign_to_order(
-        self, context: Context, provider: store.Provider, order_id: OrderId, line: LineInReview, currency: str
+        self, context: Context, provider: Provider, order_id: OrderId, line: LineInReview, currency: str
     ) -> LineKind:
         connection, kind = context.connection, self._kind_of(context, line)
         order = review_store.find_order(connection, provider, order_id, currency)

@@ -9,6 +9,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import timedelta
 from typing import Final
 from uuid import UUID
 
@@ -17,7 +18,10 @@ from ledger.states import LineState
 from schemas.provider_settled import SIGN_OF_KIND, LineKind
 from workers.payment.settlements.cover import Cover
 from workers.payment.settlements.order_decisions import CardOrder, OrderChange, change_order
-from workers.payment.settlements.records import BankEntry, Line, Settlement
+from workers.payment.settlements.records import BankEntry, Line, Provider, Settlement, UnnamedCredit
+
+# How far a credit's booking may be from its report's arrival, if only a text connects them.
+_TEXT_WINDOW: Final = timedelta(days=14)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,50 +55,106 @@ def ways_to_pay(settlement: Settlement, waiting: Iterable[Settlement]) -> dict[i
     return ways
 
 
-def decide_matches(waiting: Sequence[Settlement], entries: Iterable[BankEntry]) -> list[SettlementMatch]:
-    """
-    Pair settlements of one currency with bank entries; a pair is made only if neither side has another.
+@dataclass(frozen=True, slots=True)
+class _Fit:
+    """An entry that may pay a group of settlements. One that is not proven only makes others ambiguous."""
 
-    An entry fits if it has the amount, and carries the settlement's id or comes from the provider's account.
-    The id is the stronger evidence, because a provider pays all its customers from one account.
+    group: tuple[Settlement, ...]
+    entry: BankEntry
+    is_named: bool
+    is_proven: bool
+
+    @property
+    def ends(self) -> tuple[UUID, UUID]:
+        return self.group[0].settlement_key, self.entry.entry_id
+
+    @property
+    def ids(self) -> tuple[UUID, ...]:
+        return (*(settlement.settlement_key for settlement in self.group), self.entry.entry_id)
+
+
+def decide_matches(
+    waiting: Sequence[Settlement],
+    entries: Iterable[BankEntry],
+    with_text: Sequence[Provider],
+    unnamed: Mapping[UUID, UnnamedCredit],
+) -> list[SettlementMatch]:
+    """
+    Pair settlements of one currency with bank entries, where no other pairing would move other money.
+
+    An entry fits if it has the amount, and the settlement's id or the provider's account or statement text.
+    The id is the strongest evidence, because a provider pays all its customers alike.
     """
     by_amount: dict[tuple[str, int], list[BankEntry]] = defaultdict(list)
     for entry in entries:
         by_amount[entry.bank_id, entry.amount_minor].append(entry)
-    fitting = [
-        (group, entry, is_named)
+    fits = [
+        fit
         for settlement in waiting
         if settlement.net_minor
         for amount_minor, group in ways_to_pay(settlement, waiting).items()
         for entry in by_amount[settlement.bank_id, amount_minor]
-        for is_named in (_carries(entry.wording, settlement.settlement_id),)
-        if entry.shop_id in {None, settlement.shop_id}
-        and (
-            is_named
-            or (settlement.payer_account is not None and entry.counter_account == settlement.payer_account)
-        )
+        if (fit := _find_fit(group, entry, with_text, unnamed.get(entry.entry_id)))
     ]
-    named = {
-        id_
-        for group, entry, is_named in fitting
-        if is_named
-        for id_ in (group[0].settlement_key, entry.entry_id)
-    }
-    pairs = [
-        (group, entry, (*(settlement.settlement_key for settlement in group), entry.entry_id))
-        for group, entry, is_named in fitting
-        if is_named or named.isdisjoint((group[0].settlement_key, entry.entry_id))
-    ]
-    uses = Counter(id_ for _, _, ids in pairs for id_ in ids)
+    named = {id_ for fit in fits if fit.is_named for id_ in fit.ends}
+    fits = [fit for fit in fits if fit.is_named or named.isdisjoint(fit.ends)]
+    uses = Counter(id_ for fit in fits for id_ in fit.ids)
+    alike: dict[object, list[_Fit]] = defaultdict(list)
+    for fit in fits:
+        alike[fit.ids if fit.is_named else (fit.group[0].provider, fit.entry.amount_minor)].append(fit)
     return [
         *(SettlementMatch((settlement,), None) for settlement in waiting if not settlement.net_minor),
-        *(SettlementMatch(group, entry) for group, entry, ids in pairs if all(uses[id_] == 1 for id_ in ids)),
+        *(SettlementMatch(fit.group, fit.entry) for same in alike.values() for fit in _pair(same, uses)),
     ]
 
 
-def _carries(wording: str, settlement_id: str) -> bool:
-    # As a whole word: batch 12 is not batch 123.
-    pattern = rf"(?<![A-Za-z0-9]){re.escape(settlement_id)}(?![A-Za-z0-9])"
+def _find_fit(
+    group: tuple[Settlement, ...],
+    entry: BankEntry,
+    with_text: Sequence[Provider],
+    credit: UnnamedCredit | None,
+) -> _Fit | None:
+    settlement, shop_id = group[0], group[0].shop_id
+    if entry.shop_id not in {None, shop_id}:
+        return None
+    is_named = _carries(entry.wording, settlement.settlement_id)
+    if is_named or (settlement.payer_account and entry.counter_account == settlement.payer_account):
+        return _Fit(group, entry, is_named, is_proven=True)
+    is_from_elsewhere = entry.counter_account and settlement.payer_account
+    if credit is None or is_from_elsewhere or abs(entry.booked_at - settlement.received_at) > _TEXT_WINDOW:
+        return None
+    shown = [one for one in with_text if _carries(_words(entry.wording), _words(one.statement_text or ""))]
+    if any(one.provider == settlement.provider for one in shown):
+        # The connector publishes a payer's account only if some provider is registered with it.
+        is_shared = entry.counter_account or any(one.shop_id != shop_id for one in shown)
+        is_own = credit.account_shop_id == shop_id or not is_shared
+        return _Fit(group, entry, is_named, is_proven=is_own and shop_id not in credit.expected_by)
+    # A provider without a registered text may use the same one.
+    is_rival = shown and all(one.provider != settlement.provider for one in with_text)
+    return _Fit(group, entry, is_named, is_proven=False) if is_rival else None
+
+
+def _pair(alike: Sequence[_Fit], uses: Mapping[UUID, int]) -> list[_Fit]:
+    """Pair one provider's equal payouts with their entries by age, if equally many and uncontested."""
+    if any(count != uses[id_] for id_, count in Counter(id_ for fit in alike for id_ in fit.ids).items()):
+        return []
+    fits = {(fit.group, fit.entry): fit for fit in alike if fit.is_named or not fit.group[0].is_returned}
+    groups = list(dict.fromkeys(group for group, _ in fits))
+    entries = sorted({entry for _, entry in fits}, key=lambda entry: (entry.booked_at, entry.entry_id))
+    paid = [settlement for group in groups for settlement in group]
+    if len(groups) != len(entries) or len(paid) != len(set(paid)):
+        return []
+    pairs = [fit for key in zip(groups, entries, strict=True) if (fit := fits.get(key)) and fit.is_proven]
+    return pairs if len(pairs) == len(groups) else []
+
+
+def _words(text: str) -> str:
+    return " ".join(re.findall(r"[^\W_]+", text))
+
+
+def _carries(wording: str, words: str) -> bool:
+    # As whole words: batch 12 is not batch 123.
+    pattern = rf"(?<![A-Za-z0-9]){re.escape(words)}(?![A-Za-z0-9])"
     return re.search(pattern, wording, re.IGNORECASE) is not None
 
 

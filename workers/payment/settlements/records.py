@@ -1,5 +1,6 @@
 """A provider's settlement, its lines and its bank entry, as the rules see them."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from uuid import UUID
@@ -23,6 +24,9 @@ class Settlement:
     currency: str
     net_minor: int
     payer_account: str | None
+    received_at: datetime
+    # Another report brings its sum back, as after a failed payout.
+    is_returned: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +46,27 @@ class BankEntry:
     wording: str
     # The shop that its account or reference identifies.
     shop_id: ShopId | None
+
+
+@dataclass(frozen=True, slots=True)
+class Provider:
+    """A shop's account at a payment provider; `payer_account` is normalized."""
+
+    provider: str
+    shop_id: ShopId
+    format: str
+    payer_account: str | None = None
+    statement_text: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class UnnamedCredit:
+    """A credit in suspense that neither names nor quotes an order."""
+
+    # The shop whose collection account received it.
+    account_shop_id: ShopId | None
+    # The shops with a statement text that have a recent order which awaits a transfer of this amount.
+    expected_by: Sequence[ShopId]
 
 
 class Line(Struct, gc=False):

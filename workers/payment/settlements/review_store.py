@@ -12,7 +12,7 @@ from infra.postgres.arrays import uuid_array
 from infra.postgres.tables import settlement_lines, settlements
 from ledger.ids import OrderId
 from schemas.provider_settled import LineKind
-from workers.payment.settlements.store import Provider
+from workers.payment.settlements.records import Provider
 
 _IN_REVIEW: Final = """
     SELECT l.line_key, l.line_id, l.kind, l.gross_minor, l.order_reference, (

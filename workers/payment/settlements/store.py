@@ -1,7 +1,7 @@
 """SQL for payment providers, their settlements and lines, and what the lines moved on orders."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 from uuid import UUID
@@ -17,13 +17,16 @@ from accounting.facts import (
     owes_money_sql,
 )
 from accounting.journal.card_refunds import open_sql, reimbursed_sql
+from accounting.reconciliation.other_reference_store import named_orders_sql
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
 from accounting.reconciliation.settlement_store import (
     IS_OPEN_LINE,
     awaits_bank_entry_sql,
     is_paid_by_sql,
     is_replaced_sql,
+    returned_in_sql,
 )
+from accounting.reconciliation.standing_rule_store import is_unpaid_transfer_sql, quoted_orders_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import array_of, text_array, uuid_array
@@ -38,25 +41,20 @@ from ledger.ids import SellerId, ShopId
 from ledger.states import LineState
 from schemas.provider_settled import LineKind
 from workers.payment.settlements.order_decisions import CardOrder, add_lines
-from workers.payment.settlements.records import BankEntry, Line, Settlement
+from workers.payment.settlements.records import BankEntry, Line, Provider, Settlement, UnnamedCredit
 
 _IDS: Final = "CAST(:ids AS uuid[])"
-
-
-@dataclass(frozen=True, slots=True)
-class Provider:
-    """A shop's account at a payment provider; `payer_account` is normalized."""
-
-    provider: str
-    shop_id: ShopId
-    format: str
-    payer_account: str | None
+_PROVIDERS: Final = select(*providers.c["provider", "shop_id", "format", "payer_account", "statement_text"])
 
 
 def find_providers(connection: Connection, names: Iterable[str]) -> dict[str, Provider]:
-    query = select(*providers.c["provider", "shop_id", "format", "payer_account"])
-    rows = connection.execute(query.where(providers.c.provider.in_(sorted(set(names)))))
+    rows = connection.execute(_PROVIDERS.where(providers.c.provider.in_(sorted(set(names)))))
     return {row.provider: Provider(**row._asdict()) for row in rows}
+
+
+def find_providers_with_text(connection: Connection) -> list[Provider]:
+    rows = connection.execute(_PROVIDERS.where(providers.c.statement_text.is_not(None)))
+    return [Provider(**row._asdict()) for row in rows]
 
 
 def lock_provider(connection: Connection, name: str) -> Provider | None:
@@ -69,7 +67,7 @@ def write_provider(connection: Connection, provider: Provider, *, is_new: bool) 
     if is_new:
         connection.execute(insert(providers).values(asdict(provider)))
     else:
-        changed = {"format": provider.format, "payer_account": provider.payer_account}
+        changed = {name: getattr(provider, name) for name in ("format", "payer_account", "statement_text")}
         connection.execute(update(providers).filter_by(provider=provider.provider).values(changed))
 
 
@@ -231,7 +229,8 @@ def find_waiting(connection: Connection, currency: str | None = None) -> list[Se
     rows = connection.execute(
         text(f"""
             SELECT s.settlement_key, s.bank_id, s.provider, s.settlement_id, v.shop_id, s.currency,
-                   s.net_minor, v.payer_account
+                   s.net_minor, v.payer_account, s.received_at,
+                   {returned_in_sql("s")} IS NOT NULL AS is_returned
             FROM {_SETTLEMENTS}
             WHERE {awaits_bank_entry_sql("s", "v")} AND s.currency = coalesce(:currency, s.currency)
             ORDER BY s.received_at, s.settlement_key
@@ -274,6 +273,29 @@ def find_unused_entries(connection: Connection, currency: str, amounts: Collecti
         {"currency": currency, "amounts": array_of(list(amounts))},
     )
     return [BankEntry(**row._asdict()) for row in rows]
+
+
+def find_unnamed_credits(connection: Connection, entry_ids: Collection[UUID]) -> dict[UUID, UnnamedCredit]:
+    """Return the credits among these entries that name no order, and that the bank marks as no return."""
+    account = comparable_sql("coalesce(c.collection_account, c.account)")
+    rows = connection.execute(
+        text(f"""
+            SELECT c.credit_id,
+                   (SELECT shop_id FROM collection_accounts
+                    WHERE (bank_id, account_key) = (c.bank_id, {account})) AS shop_id,
+                   ARRAY(SELECT v.shop_id FROM providers AS v WHERE v.statement_text IS NOT NULL AND EXISTS (
+                       SELECT FROM (SELECT * FROM payments AS o
+                                    WHERE shop_id = v.shop_id AND {is_unpaid_transfer_sql("o")} {FENCE}) AS o
+                       WHERE (o.amount_minor, o.currency) = (c.amount_minor, c.currency)
+                         AND o.received_at > c.booked_at - interval '30 days')) AS expected_by
+            FROM ({lookup_sql("bank_credits", "*", {"credit_id": _IDS})}) AS c
+            LEFT JOIN payments AS no_order ON false
+            WHERE coalesce(c.kind, 'payment') = 'payment' AND NOT EXISTS ({named_orders_sql("c")})
+              AND NOT EXISTS ({quoted_orders_sql("c", "no_order")})
+        """),
+        {"ids": uuid_array(entry_ids)},
+    )
+    return {row.credit_id: UnnamedCredit(row.shop_id, row.expected_by) for row in rows}
 
 
 def lock_unused_entry(connection: Connection, entry: BankEntry) -> BankEntry | None:

@@ -1,0 +1,116 @@
+"""A payout that carries no settlement id finds its credit, unless the money may be somebody else's."""
+
+from itertools import permutations
+
+import pytest
+
+from tests.workflow_support.cards import audit_findings, line
+from tests.workflow_support.events import fresh, order_data, order_paid
+from workers.payment.settlements.commands import AddProvider, MatchSettlement, ResolveLine
+from workers.query.settlements import find_settlements
+
+
+def register(shop, text=None):
+    text = fresh("PSP TRANSFER") if text is None else text
+    shop.command(AddProvider(name=shop.provider, shop=shop.id, format="generic", statement_text=text))
+    return text
+
+
+def reported(shop, amount=5_000):
+    shop.report(line("payment", order := shop.order(amount)))
+    return order
+
+
+def listed(shop, field):
+    with shop.harness.engine.connect() as connection:
+        return [row[field] for row in find_settlements(connection, shop.id, limit=9)]
+
+
+def test_a_credit_is_suggested_until_its_text_is_registered(new_shop):
+    shop = new_shop()
+    order, credit = reported(shop), shop.entry(5_000, text="ACH Stripe,  Transfer ST-X7")
+    assert (shop.credited(order), listed(shop, "candidates")) == ([0], [[credit]])
+    register(shop, "STRIPE TRANSFER")
+    assert (shop.credited(order), listed(shop, "candidates"), shop.surplus()) == ([5_000], [[]], 0)
+    register(shop, "")
+    later = reported(shop)
+    shop.entry(5_000, "STRIPE TRANSFER")
+    assert shop.credited(later) == [0]
+
+
+@pytest.mark.parametrize(
+    "doubt", ["amount", "word", "date", "names", "quotes", "expected", "shared", "rival"]
+)
+def test_a_text_is_not_enough_in_doubt(new_shop, doubt):
+    shop = new_shop()
+    text, order, other = register(shop), reported(shop), new_shop(currency=shop.currency)
+    by_transfer = order_data(currency=shop.currency, splits={"s-1": 5_000 if doubt == "expected" else 7})
+    shop.harness.send_orders(order_paid(shop.id, by_transfer))
+    if doubt == "shared":
+        register(other, text)
+    if doubt == "rival":
+        reported(other)
+    changes = {
+        "amount": {"amount": 5_001},
+        "word": {"text": f"{text}S"},
+        "date": {"booked_at": "2020-01-01T00:00:00Z"},
+        "names": {"reference": by_transfer["bank_reference"]},
+        "quotes": {"text": f"{text} {by_transfer['bank_reference']}"},
+    }
+    shop.entry(**{"amount": 5_000, "text": text} | changes.get(doubt, {}))
+    assert shop.credited(order) == [0]
+
+
+def test_a_shared_text_counts_on_the_shops_own_account(new_shop):
+    shop = new_shop(account=(account := fresh("account")))
+    other = new_shop(currency=shop.currency)
+    text = register(other, register(shop))
+    orders = reported(shop), reported(other)
+    shop.entry(5_000, text, collection_account=account)
+    assert shop.credited(*orders) == [5_000, 0]
+
+
+@pytest.mark.parametrize("steps", sorted({"".join(one) for one in permutations("rrcc")}))
+def test_equal_payouts_match_whenever_reports_and_credits_are_equally_many(new_shop, steps):
+    shop, orders = new_shop(), []
+    text = register(shop)
+    for step in steps:
+        assert sum(shop.credited(*orders)) < 10_000
+        if step == "r":
+            orders.append(reported(shop))
+        else:
+            shop.entry(5_000, text)
+    assert (shop.credited(*orders), shop.balances()["bank_cash"], shop.surplus()) == ([5_000] * 2, -10_000, 0)
+
+
+def test_equal_payouts_wait_while_another_shops_fits(new_shop):
+    shop = new_shop(payer=(payer := "GB33BUKB20201555555555"))
+    other = new_shop(payer=payer, currency=shop.currency)
+    orders = reported(shop), reported(shop), reported(other)
+    for _ in range(2):
+        shop.entry(5_000, counter_account=payer)
+    assert shop.credited(*orders) == [0, 0, 0]
+    other.entry(5_000, *listed(other, "settlement"))
+    shop.scan()
+    assert shop.credited(*orders) == [5_000] * 3
+
+
+@pytest.mark.parametrize("steps", ["frc", "rfc", "rcf", "crf"])
+def test_a_failed_payout_takes_no_credit_and_is_paid_from_its_repeat(new_shop, steps):
+    shop = new_shop()
+    text, order = register(shop), shop.order(5_000)
+    for step in steps:
+        if step == "c":
+            shop.entry(5_000, text)
+        else:
+            shop.report(
+                line("payment", order) if step == "f" else line("other", gross=5_000), settlement_id=step
+            )
+    shop.entry(5_000, text)
+    assert (shop.credited(order), {*listed(shop, "returned_in")}) == ([0], {None, "r"})
+    shop.command(ResolveLine(name=shop.provider, settlement="r", all=True, to_shop=True, why="repeat"))
+    shop.command(MatchSettlement(name=shop.provider, settlement="f", from_shop=True, why="failed"))
+    assert shop.balances() == {"bank_cash": -5_000, "held": 5_000}
+    assert (shop.credited(order, reported(shop)), shop.surplus()) == ([5_000, 5_000], 0)
+    if steps == "crf":
+        assert audit_findings(shop.harness.engine) == {}
