@@ -917,6 +917,7 @@ CREATE TABLE public.bank_credits (
     xact xid8 DEFAULT pg_current_xact_id(),
     surplus_minor bigint DEFAULT '0'::bigint NOT NULL,
     part_of text,
+    other_references text,
     CONSTRAINT bank_credits_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint))),
     CONSTRAINT bank_credits_matched_check CHECK (((payment_id IS NULL) = (matched_at IS NULL))),
     CONSTRAINT bank_credits_taken_back_check CHECK (((taken_back_at IS NULL) OR (payment_id IS NULL)))
@@ -2027,7 +2028,8 @@ CREATE TABLE public.providers (
     shop_id text NOT NULL,
     format text NOT NULL,
     payer_account text,
-    added_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+    added_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    statement_text text
 );
 
 CREATE TABLE public.quarantine_overflow (
@@ -3432,6 +3434,8 @@ CREATE INDEX bank_credits_freed_idx ON public.bank_credits USING btree (credit_i
 
 CREATE INDEX bank_credits_lying_idx ON public.bank_credits USING btree (received_at) WHERE ((payment_id IS NULL) AND (taken_back_at IS NULL) AND (booked_as IS NULL));
 
+CREATE INDEX bank_credits_other_references_idx ON public.bank_credits USING gin (string_to_array(other_references, ' '::text)) WHERE ((other_references IS NOT NULL) AND (payment_id IS NULL));
+
 CREATE INDEX bank_credits_part_of_idx ON public.bank_credits USING btree (part_of) WHERE (part_of IS NOT NULL);
 
 CREATE INDEX bank_credits_payment_idx ON public.bank_credits USING btree (payment_id) WHERE (payment_id IS NOT NULL);
@@ -3715,6 +3719,8 @@ CREATE INDEX settlement_lines_cancelled_idx ON public.settlement_lines USING btr
 CREATE INDEX settlement_lines_open_idx ON public.settlement_lines USING btree (settlement_key) WHERE ((state <> 'applied'::text) OR is_fee_open);
 
 CREATE INDEX settlement_lines_provider_order_reference_idx ON public.settlement_lines USING btree (provider, order_reference);
+
+CREATE INDEX settlement_lines_returned_idx ON public.settlement_lines USING btree (provider, gross_minor) WHERE ((kind = 'other'::text) AND (gross_minor > 0));
 
 CREATE INDEX settlement_lines_settlement_key_idx ON public.settlement_lines USING btree (settlement_key);
 
