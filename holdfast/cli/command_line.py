@@ -1,5 +1,6 @@
 """Command-line parsing and help formatting that all commands share."""
 
+import re
 from collections.abc import Callable
 from copy import copy
 from typing import Any, Final, TypeVar
@@ -70,11 +71,16 @@ class HoldfastCommand(TyperCommand):
 
     def format_help(self, ctx: Any, formatter: Any) -> None:  # noqa: ANN401 - as above
         """Print the help, followed by an example."""
-        command = current_name(ctx.command_path.partition(" ")[2])
+        from holdfast.cli.help_panels import print_panels  # noqa: PLC0415 - rich is slow to import
+
         shown = _for_help(self, ctx)
-        if self.example or not any(parameter.required for parameter in self.params):
-            shown.epilog = f"Example: holdfast {command} {self.example}".rstrip()
+        usage, parameters = shown.get_usage(ctx), [one for one in shown.get_params(ctx) if not one.hidden]
+        # Typer prints only the usage and the description.
+        shown.get_usage, shown.get_params = lambda _ctx: usage, lambda _ctx: []
         TyperCommand.format_help(shown, ctx, formatter)
+        line = f"holdfast {current_name(ctx.command_path.partition(' ')[2])} {self.example}".rstrip()
+        is_complete = self.example or not any(parameter.required for parameter in self.params)
+        print_panels(parameters, ctx, example=line if is_complete else "")
 
 
 class HoldfastGroup(TyperGroup):
@@ -103,5 +109,7 @@ def _for_help(command: Any, ctx: Any) -> Any:  # noqa: ANN401 - as above
         if getattr(parameter, "is_flag", False):
             parameter.display_type_rich = lambda **_: None
     shown = copy(command)
+    # Typer would keep a docstring's line breaks, and wrap each line again.
+    shown.help = command.help and re.sub(r"(?<=\S)\n(?=\S)(?!- )", " ", command.help)
     shown.get_params = lambda _ctx: parameters
     return shown

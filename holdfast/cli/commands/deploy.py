@@ -29,6 +29,7 @@ from ledger.names import person
 app = typer.Typer(help="Write deployment files, and prepare operators' passwords.", no_args_is_help=True)
 
 _UNUSED_PASSWORD = "a dry run asks for none"  # noqa: S105
+_SERVERS, _WEB = "Servers and bank", "Web addresses"
 
 OutOption = Annotated[
     Path, typer.Option("--out", metavar="DIR", help="The folder for the settings and secrets. Back it up.")
@@ -41,6 +42,7 @@ OperatorsOption = Annotated[
     list[str] | None,
     typer.Option(
         "--operator",
+        rich_help_panel="Options",
         metavar="LOGIN[=FILE]",
         help=(
             "One of the first two operators: an existing database login, or a new one with the verifier in"
@@ -50,12 +52,18 @@ OperatorsOption = Annotated[
 ]
 CaFileOption = Annotated[
     Path | None,
-    typer.Option("--ca-file", metavar="FILE", help="A PEM file with the CA certificates of the servers."),
+    typer.Option(
+        "--ca-file",
+        rich_help_panel=_SERVERS,
+        metavar="FILE",
+        help="A PEM file with the CA certificates of the servers.",
+    ),
 ]
 CaForOption = Annotated[
     list[Service] | None,
     typer.Option(
         "--ca-for",
+        rich_help_panel=_SERVERS,
         help="Use --ca-file only for this server; repeatable. Default: as in the first run, else for all.",
     ),
 ]
@@ -63,6 +71,7 @@ PlainPasswordsOption = Annotated[
     bool,
     typer.Option(
         "--plain-passwords",
+        rich_help_panel=_SERVERS,
         help="Send new logins' passwords to PostgreSQL unhashed, as Neon requires. The server may log them.",
     ),
 ]
@@ -70,6 +79,7 @@ BrokerUrlOption = Annotated[
     str | None,
     typer.Option(
         "--broker-url",
+        rich_help_panel=_SERVERS,
         metavar="URL",
         help="amqps://HOST:PORT/VHOST, without credentials. Default: vhost holdfast on the API's host.",
     ),
@@ -78,6 +88,7 @@ BankUrlOption = Annotated[
     str | None,
     typer.Option(
         "--bank-url",
+        rich_help_panel=_SERVERS,
         metavar="URL",
         help="The bank connector's URL, without credentials. Default: port 8700; the host depends on --for.",
     ),
@@ -86,6 +97,7 @@ BankProfileOption = Annotated[
     Path | None,
     typer.Option(
         "--bank-profile",
+        rich_help_panel=_SERVERS,
         metavar="FILE",
         help="A bank's profile (TOML); also sets up the connector for that bank.",
     ),
@@ -94,22 +106,34 @@ ApiUrlOption = Annotated[
     str | None,
     typer.Option(
         "--api-url",
+        rich_help_panel=_WEB,
         metavar="URL",
         help="Serve the HTTP API at this https address, with api.crt and api.key from --out.",
     ),
 ]
 SellersUrlOption = Annotated[
     str | None,
-    typer.Option("--sellers-url", metavar="URL", help="The same for the seller page, with sellers.crt."),
+    typer.Option(
+        "--sellers-url",
+        rich_help_panel=_WEB,
+        metavar="URL",
+        help="The same for the seller page, with sellers.crt.",
+    ),
 ]
 ConsoleUrlOption = Annotated[
     str | None,
-    typer.Option("--console-url", metavar="URL", help="The same for the web console, with console.crt."),
+    typer.Option(
+        "--console-url",
+        rich_help_panel=_WEB,
+        metavar="URL",
+        help="The same for the web console, with console.crt.",
+    ),
 ]
 ProxiesOption = Annotated[
     str | None,
     typer.Option(
         "--proxies",
+        rich_help_panel=_WEB,
         metavar="ADDRESSES",
         help="The TLS proxy that serves those URLs, comma-separated; then no certificates are needed.",
     ),

@@ -63,6 +63,20 @@ def test_both_spellings_of_a_flag_set_the_stored_parameter(flag, paid):
     assert context.params["made"] is paid
 
 
+def test_help_cuts_no_name_at_80_columns_and_groups_long_lists(capsys, monkeypatch):
+    monkeypatch.setattr("typer.rich_utils.MAX_WIDTH", 80)
+    cut, ungrouped = [], []
+    for name, command in (COMMANDS | {"shop add": find("shop add")}).items():
+        command.get_help(command.context_class(command, info_name=f"holdfast {name}"))
+        panels = re.findall(r"╭.*?╯", capsys.readouterr().out, re.DOTALL)
+        options = [one for one in command.params if one.param_type_name == "option" and not one.hidden]
+        wanted = {word for one in options for word in one.opts + one.secondary_opts} - OPTION_ALIASES
+        listed = [set(re.findall(r"(?:│ |, )(-[\w-]+)(?=[ ,])", panel)) for panel in panels]
+        cut += [(name, word) for word in wanted.difference(*listed)]
+        ungrouped += [name for panel in panels if len(re.findall(r"^│ -", panel, re.MULTILINE)) > 12]
+    assert (cut, ungrouped) == ([], [])
+
+
 def test_the_top_level_help_is_grouped(capsys):
     shown = help_of("", capsys)
     sections = re.findall(r"^╭─ ([\w ]+) ─", shown, re.MULTILINE)
