@@ -55,6 +55,10 @@ NUMBERS = [
     ("readAccountNumber", ["123", "US"], "account.digits_between"),
     ("readAccountNumber", ["DE89 3704 0044 0532 0130 01", "DE"], "account.is_iban"),
     ("readAccountNumber", ["\uff10\uff1012-34 5", "JP"], "0012345"),
+    ("readAccountNumber", ["12345678", "HK"], "account.digits_between"),
+    ("readAccountNumber", ["123-456789", "HK"], "123456789"),
+    ("readAccountNumber", ["123-45678901234567", "HK"], "12345678901234567"),
+    ("readAccountNumber", ["0123456-00", "NZ"], "account.digits_between"),
     ("readBankCode", ["ICBC", "CN", True], "account.code_or_bic"),
     ("readBankCode", ["icbkcnbj", "CN", True], "ICBKCNBJ"),
     ("readBankCode", ["102100099996", "CN", True], "102100099996"),
@@ -104,6 +108,16 @@ def test_each_country_has_its_fields_and_the_number_is_confirmed(open_form):
     phone.control("account.number", "textbox").fill("002-0123456")
     phone.control("common.continue").click()
     expect(phone.tab.locator("dd")).to_have_text(["山田 太郎", "Japan", "BOTKJPJT", "0020 1234 56"])
+    phone.control("account.change").click()
+    phone.field("account.country").select_option("NZ")
+    phone.control("account.number", "textbox").fill("12-3456-0123456-00")
+    phone.control("common.continue").click()
+    phone.sees("account.foreign_bic")
+    for bic, shown in (("", ["123456", "0123 4560 0"]), ("ASBBNZ2A", ["ASBBNZ2A", "1234 5601 2345 600"])):
+        phone.tab.get_by_role("textbox", name="BIC").fill(bic)
+        phone.control("common.continue").click()
+        expect(phone.tab.locator("dd")).to_have_text(["山田 太郎", "New Zealand", *shown])
+        phone.control("account.change").click()
 
 
 def test_the_form_asks_for_what_the_bank_needs(open_form):

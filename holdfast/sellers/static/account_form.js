@@ -8,6 +8,7 @@ import {
   readAccountNumber,
   readBankCode,
   readBic,
+  readBicIn,
   readIban,
   requireLatin,
 } from "./account_numbers.js";
@@ -95,11 +96,13 @@ function nationalFields(rules, countries, home) {
   function update() {
     const code = country.control.value;
     const format = FORMATS[code];
-    bank_code.element.querySelector("label").textContent = codeLabel(code);
+    bank_code.element.querySelector("label").textContent = format?.includesCode ? "BIC" : codeLabel(code);
     const otherHelp = takesNational(code) ? "account.bank_code_help" : "account.bic_help";
     bank_code.helper.textContent = format?.code
       ? t("account.code_help", { digits: format.code })
       : t(format ? "account.ifsc_help" : otherHelp);
+    if (format?.includesCode) bank_code.helper.textContent = t("account.bic_optional");
+    account_number.helper.textContent = format?.hasHelp ? t(`account.number_help.${code}`) : "";
     branch.element.hidden = !format?.branch || isBic(bank_code.control.value, code);
     if (format?.branch) branch.element.querySelector("label").textContent = t(`account.branch.${code}`);
     account_number.control.inputMode = format && !format.hasLetters ? "numeric" : "text";
@@ -112,8 +115,15 @@ function nationalFields(rules, countries, home) {
   );
   country.control.addEventListener("input", () => Object.values(fields).forEach((one) => one.setError("")));
   update();
+  function readOneNumber(code) {
+    const bic = optional(bank_code, (text) => readBicIn(text, code));
+    const number = required(account_number, (text) => readAccountNumber(text, code, rules.iban_lengths));
+    const digits = bic ? 0 : FORMATS[code].code;
+    return { country: code, bank_code: bic ?? number.slice(0, digits), account_number: number.slice(digits) };
+  }
   function readNumbers() {
     const code = required(country);
+    if (FORMATS[code]?.includesCode) return readOneNumber(code);
     const bank = required(bank_code, (text) => readBankCode(text, code, takesNational(code)));
     // A BIC names no branch, so the number beside it may begin with the branch's code.
     const national = isBic(bank, code) ? undefined : code;

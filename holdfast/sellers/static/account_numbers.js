@@ -4,16 +4,17 @@
 import { compact, parseIban } from "./parsing.js";
 
 // `code` and `branch` are counts of digits, and `number` the least and most digits of an account number.
-// With `hasLetters`, some banks put a few letters in it.
+// With `hasLetters`, some banks put a few letters in it. With `includesCode`, sellers know one number,
+// which begins with the code. With `hasHelp`, a text says which parts to enter.
 export const FORMATS = {
   AU: { code: 6, number: [4, 10] },
   CA: { code: 3, branch: 5, prefix: "0", number: [3, 12] },
   CN: { code: 12, number: [8, 32] },
   GB: { code: 6, number: [8, 8] },
-  HK: { code: 3, number: [6, 15] },
+  HK: { code: 3, number: [9, 17], hasHelp: true },
   IN: { pattern: /^[A-Z]{4}0[A-Z\d]{6}$/, number: [5, 34], hasLetters: true },
   JP: { code: 4, branch: 3, number: [7, 7] },
-  NZ: { code: 6, number: [9, 12] },
+  NZ: { code: 6, number: [15, 18], includesCode: true, hasHelp: true },
   US: { code: 9, number: [4, 17], hasLetters: true, hasType: true },
 };
 const BIC = /^[A-Z]{6}[A-Z2-9][A-NP-Z\d](?:[A-Z\d]{3})?$/;
@@ -59,6 +60,11 @@ export const isBic = (typed, country) => BIC.test(bare(typed)) && bare(typed).sl
 
 const hasAbaChecksum = (digits) =>
   [...digits].reduce((sum, digit, at) => sum + digit * [3, 7, 1][at % 3], 0) % 10 === 0;
+
+export function readBicIn(typed, country) {
+  if (!isBic(readBic(typed), country)) throw new Mistake("account.foreign_bic");
+  return bare(typed);
+}
 
 /** Return a bank's BIC or national code. Without `takesNational`, an unlisted country needs the BIC. */
 export function readBankCode(typed, country, takesNational) {
