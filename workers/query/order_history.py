@@ -7,6 +7,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection
 
+from accounting.journal.causes import UNDOING
 from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
 from infra.postgres.references import comparable_sql
 from ledger.event_ids import (
@@ -34,7 +35,6 @@ from ledger.postings import PostingKind
 from ledger.references import comparable
 from ledger.states import PaymentState
 from workers.query.bank_trail import find_files
-from workers.query.causes import UNDOING
 from workers.query.history import collect_history, find_events, read_rows, values_of
 from workers.query.status import find_order_statuses
 from workers.query.timeline import History, Row
