@@ -14,13 +14,12 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from accounting.audit.invariants.check import has_prefix, prefix_of
 from accounting.journal.balances import IS_SELLERS_POSTING, lines_at_sql
 from accounting.journal.bank_entries import find_bank_entries
+from accounting.journal.causes import Cause, CauseReader
 from accounting.journal.postings import POSTING_COLUMNS, BookedPosting
-from infra.postgres.lookups import FENCE
 from ledger.accounts import ASSET_KINDS, HOUSE, NO_SELLER, SELLER_KINDS, AccountKind
-from ledger.ids import OrderId, SellerId, ShopId, refund_part_id
+from ledger.ids import SellerId, ShopId
 
 # SQL statements time out after half a minute each, and a commit may wait for a standby.
 _LONGEST_TRANSACTION: Final = timedelta(minutes=5)
@@ -41,7 +40,7 @@ class Movement:
     kind: str
     amount_minor: int
     balance_minor: int
-    order_id: OrderId | None
+    order_id: str | None
     withdrawal_id: str | None
     posting_id: UUID
     bank_line: str | None
@@ -84,7 +83,8 @@ def read_statement(
         {"shop": shop_id, "seller": seller_id, "start": start, "end": end},
     )
     rows = [BookedPosting(*row) for row in found]
-    causes = _find_causes(connection, shop_id, {row.cause_id for row in rows})
+    named = CauseReader(connection, before=end).name(rows)
+    causes = {row.posting_id: cause for row, cause in zip(rows, named, strict=True)}
     lines = {id_: one.name for id_, one in find_bank_entries(connection, rows, before=end).items() if one}
     for row in rows:
         for account, sign in ((row.debit, -1), (row.credit, 1)):
@@ -110,15 +110,15 @@ def _add_up(
     key: AccountKey,
     opening_minor: int,
     changes: Sequence[tuple[int, BookedPosting]],
-    causes: Mapping[UUID, tuple[OrderId | None, str | None]],
+    causes: Mapping[UUID, Cause],
     lines: Mapping[UUID, str],
 ) -> AccountStatement:
     movements: list[Movement] = []
     balance_minor = opening_minor
     for change, row in sorted(changes, key=lambda one: (one[1].booked_at, one[0] < 0, one[1].posting_id)):
         balance_minor += change
-        order_id, withdrawal_id = causes.get(row.cause_id, (None, None))
-        about = (order_id, withdrawal_id, row.posting_id, lines.get(row.posting_id))
+        cause = causes[row.posting_id]
+        about = (cause.order_id, cause.withdrawal_id, row.posting_id, lines.get(row.posting_id))
         movements.append(Movement(row.booked_at, row.kind, change, balance_minor, *about))
     return AccountStatement(*key, opening_minor, tuple(movements), balance_minor)
 
@@ -175,52 +175,3 @@ def _key(shop_id: ShopId, seller_id: SellerId, account: str, currency: str, lies
 
 def _direction(account: str) -> int:
     return -1 if AccountKind(account) in ASSET_KINDS else 1
-
-
-def _find_causes(
-    connection: Connection, shop_id: ShopId, cause_ids: set[UUID]
-) -> Mapping[UUID, tuple[OrderId | None, str | None]]:
-    """Look up the order or withdrawal behind each posting's cause."""
-    ids = list(cause_ids)
-    causes: dict[UUID, tuple[OrderId | None, str | None]] = {}
-    for statement in _CAUSES:
-        by_key = f"""SELECT id, found.* FROM unnest(CAST(:ids AS uuid[])) AS id
-                     CROSS JOIN LATERAL ({statement} {FENCE}) AS found WHERE found.shop_id = :shop"""
-        for id_, _, order_id, withdrawal_id in connection.execute(
-            text(by_key), {"shop": shop_id, "ids": ids}
-        ):
-            causes[id_] = (order_id, withdrawal_id)
-    for row in connection.execute(
-        text(_REFUND_PARTS), {"shop": shop_id, "ids": [*cause_ids - causes.keys()]}
-    ):
-        cause_id = refund_part_id(row.refund_key, row.hold_id, row.attempt)
-        if cause_id in cause_ids:
-            causes[cause_id] = (row.order_id, None)
-    return causes
-
-
-_ORDER: Final = "SELECT shop_id, order_id, NULL FROM payments WHERE payment_id"
-# The shop, order and withdrawal of a cause `id`.
-_CAUSES: Final = (
-    f"{_ORDER} = id",
-    "SELECT shop_id, order_id, NULL FROM holds WHERE hold_id = id",
-    "SELECT shop_id, NULL, reference FROM payouts WHERE payout_id = id",
-    # For a reversed credit, the debit records which payment it had funded.
-    f"""{_ORDER} IN (SELECT coalesce(c.payment_id, d.payment_id) FROM bank_credits AS c
-                     LEFT JOIN bank_debits AS d USING (credit_id) WHERE credit_id = id)""",
-    f"{_ORDER} = (SELECT payment_id FROM bank_debits WHERE debit_id = id)",
-    f"{_ORDER} = (SELECT payment_id FROM card_movements WHERE movement_id = id)",
-    f"{_ORDER} = (SELECT payment_id FROM card_adjustments WHERE adjustment_id = id)",
-    """SELECT c.shop_id, h.order_id, NULL FROM claims AS c LEFT JOIN holds AS h USING (hold_id)
-       WHERE claim_id = id""",
-)
-
-# A refund part's cause id is derived, and shares only its prefix with the refund's key.
-_REFUND_PARTS = f"""
-    SELECT r.refund_key, hold_id, r.order_id, tried.attempt
-    FROM (SELECT DISTINCT {prefix_of("id")} AS prefix FROM unnest(CAST(:ids AS uuid[])) AS id) AS prefixes
-    CROSS JOIN LATERAL (SELECT * FROM refunds WHERE {has_prefix("refund_key")} {FENCE}) AS r
-    CROSS JOIN LATERAL (SELECT hold_id FROM refund_parts WHERE refund_key = r.refund_key {FENCE}) AS part
-    CROSS JOIN generate_series(0, r.attempt) AS tried(attempt)
-    WHERE r.shop_id = :shop
-"""

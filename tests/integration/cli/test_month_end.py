@@ -205,6 +205,10 @@ def test_chargebacks_are_shown_net_and_a_later_win_changes_nothing(set_up, harne
     assert trial_balance("--net-chargebacks", "--as-of", FIRST) == filed
     assert balances(trial_balance("--net-chargebacks")) == {"bank_cash": 700, "available": -630, "fees": -70}
     assert commission(set_up, shop) == {"s-1": -70}
+    period = ("--from", str(LAST), "--to", str(SECOND))
+    accounts = set_up("statement", "--shop", shop.id, "--seller", "s-1", *period, "--json").json["accounts"]
+    named = {one["kind"]: one["order_id"] for account in accounts for one in account["movements"]}
+    assert named["held_taken_back"] == named["part_released"] == held["order_id"]
 
 
 def test_the_journal_names_the_seller_of_a_returned_fee_and_a_credits_reason(set_up, harness):
