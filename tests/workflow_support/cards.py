@@ -9,6 +9,7 @@ from tests.workflow_support.events import an_event, fresh
 from tests.workflow_support.shops import HandlerShop
 from workers.payment.settlements.commands import AddProvider, BookDeposit
 from workers.payment.settlements.handlers import resume_settlements
+from workers.query.deposits import find_missing_deposits
 
 
 def line(kind, order=None, gross=None, fee=0, **changes):
@@ -87,6 +88,11 @@ class CardShop(HandlerShop):
         with self.harness.transactions.begin("scan") as work:
             resume_settlements(work, with_lines=True)
         self.harness.run()
+
+
+def missing_deposit(shop):
+    with shop.harness.engine.connect() as connection:
+        return sum(one.amount for one in find_missing_deposits(connection) if one.shop == shop.id)
 
 
 def audit_findings(engine, audit=run_audit):

@@ -4,7 +4,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -96,6 +96,16 @@ def start(module: str, url: str) -> subprocess.CompletedProcess[str]:
     )
 
 
+def assert_an_order_is_released(engine):
+    with closing(Harness(engine)) as harness:
+        harness.released_order(harness.a_shop())
+        assert [emitted.type for emitted in harness.emitted] == [
+            "order.held",
+            "order.funded",
+            "hold.released",
+        ]
+
+
 def test_an_order_goes_through_whatever_the_database_would_give_a_session(blank_database_url: str) -> None:
     """From the first migration on: what the code relies on, each session sets itself."""
     with psycopg.connect(blank_database_url) as connection:
@@ -106,16 +116,7 @@ def test_an_order_goes_through_whatever_the_database_would_give_a_session(blank_
     )
     migrate(blank_database_url)
     with database_engine(blank_database_url) as engine:
-        harness = Harness(engine)
-        try:
-            harness.released_order(harness.a_shop())
-            assert [emitted.type for emitted in harness.emitted] == [
-                "order.held",
-                "order.funded",
-                "hold.released",
-            ]
-        finally:
-            harness.close()
+        assert_an_order_is_released(engine)
         assert find_violations(engine) == {}
 
 
@@ -265,16 +266,7 @@ def test_with_several_hosts_the_one_that_takes_writes_is_found(pair: PostgresPai
     url = several_hosts(pair, "?target_session_attrs=read-write")
     migrate(url)
     with database_engine(url) as engine:
-        harness = Harness(engine)
-        try:
-            harness.released_order(harness.a_shop())
-            assert [emitted.type for emitted in harness.emitted] == [
-                "order.held",
-                "order.funded",
-                "hold.released",
-            ]
-        finally:
-            harness.close()
+        assert_an_order_is_released(engine)
 
 
 def test_several_hosts_that_are_not_told_apart_are_warned_of(

@@ -22,12 +22,12 @@ from tests.workflow_support.events import (
     debit_data,
     fresh,
     order_data,
-    order_paid,
     refund_requested,
     statement_closed,
     statement_data,
 )
 from tests.workflow_support.shop_books import assert_books_agree
+from tests.workflow_support.shops import HandlerShop
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.payment.statement_entries.commands import RepayDebt, ResolveDebit, SplitCredit, UndoMatch
 from workers.payment.statement_entries.handlers import receive_bank_events
@@ -39,26 +39,21 @@ pytestmark = pytest.mark.typed_names
 BY_TWO = ("--why", "the payer wrote", "--operator", "ada", "--second-operator", "grace")
 
 
-class Books:
+class Books(HandlerShop):
     """A shop, and the bank's entries for it."""
 
     def __init__(self, holdfast, harness, bank):
-        self.holdfast, self.harness, self.bank = holdfast, harness, bank
-        self.shop, self.currency, self.details = harness.a_shop(), "CNY", {}
-
-    def order(self, amount, seller="s-1"):
-        order = order_data(splits={seller: amount}) | {"currency": self.currency}
-        self.harness.send_orders(order_paid(self.shop, order))
-        return order
+        super().__init__(harness)
+        self.holdfast, self.bank = holdfast, bank
 
     def credit(self, amount, **changes):
         entry = {"bank_reference": fresh("T"), "amount": amount, "currency": self.currency}
-        credit = credit_data(entry, **self.details | changes)
+        credit = credit_data(entry, **self.on_entries | changes)
         self.harness.send_bank_events(bank_credited(credit))
         return credit
 
     def debit(self, credit, **changes):
-        debit = debit_data(credit, **self.details | changes)
+        debit = debit_data(credit, **self.on_entries | changes)
         self.harness.send_bank_events(bank_debited(debit))
         return debit
 
@@ -68,40 +63,29 @@ class Books:
         return result.data
 
     def split(self, credit, *orders):
-        return self.run(SplitCredit, credit, shop=self.shop, order=[one["order_id"] for one in orders])
+        return self.run(SplitCredit, credit, shop=self.id, order=[one["order_id"] for one in orders])
 
     def repay(self, credit, seller="s-1"):
-        return self.run(RepayDebt, credit, shop=self.shop, seller=seller)
+        return self.run(RepayDebt, credit, shop=self.id, seller=seller)
 
     def incur_debt(self, amount):
         """Claw back a released order of 100.00 and `amount` more."""
-        self.release(10_000)
-        fields = {"shop": self.shop, "seller": "s-1", "currency": self.currency, "why": "x"}
+        self.earn(10_000)
+        fields = {"shop": self.id, "seller": "s-1", "currency": self.currency, "why": "x"}
         execute(self.harness, AddClawback(**fields, amount=10_000 + amount, name=fresh("c")))
 
-    def release(self, amount):
+    def earn(self, amount):
         order = self.order(amount)
         self.credit(amount, bank_reference=order["bank_reference"])
-        self.harness.pass_protection(self.shop, order["order_id"])
+        self.harness.pass_protection(self.id, order["order_id"])
         self.harness.fire_timers()
 
-    def credited(self, *orders):
-        query = """
-            SELECT CASE WHEN funded_at IS NULL THEN 0 ELSE amount_minor - missing_minor END
-            FROM payments WHERE order_id = :order
-        """
-        return [self.harness.value(query, order=order["order_id"]) for order in orders]
-
     def balance(self, account):
-        query = """
-            SELECT coalesce(sum(credit_minor - debit_minor), 0) FROM entries
-            WHERE shop_id = :shop AND account = :account
-        """
-        return self.harness.value(query, shop=self.shop, account=account)
+        return self.balances().get(account, 0)
 
     def events(self, type_, *names):
         query = "SELECT data FROM events WHERE (shop_id, type) = (:shop, :type)"
-        rows = self.harness.execute(query, shop=self.shop, type=type_)
+        rows = self.harness.execute(query, shop=self.id, type=type_)
         return sorted(tuple(row.data[name] for name in names) for row in rows)
 
 
@@ -115,7 +99,7 @@ def books(set_up, make_harness):
 
 def test_one_credit_funds_two_orders_once(books):
     first, second, credit = books.order(3_000), books.order(2_000), books.credit(5_000)
-    named = ("sim", credit["statement_line"], "--shop", books.shop)
+    named = ("sim", credit["statement_line"], "--shop", books.id)
     command = ("suspense", "split", *named, "--order", first["order_id"], "--order", second["order_id"])
     assert books.holdfast(*command, *BY_TWO[:4]).exit_code == 2
     done = books.holdfast(*command, *BY_TWO, "--json").json
@@ -150,9 +134,9 @@ def test_a_split_that_does_not_fit_changes_nothing(books):
 
 @pytest.mark.parametrize("names_it", [True, False], ids=["by entry", "by reference"])
 def test_a_reversal_undoes_every_part(books, names_it):
-    released, held, credit = books.order(3_000), books.order(2_000, "s-2"), books.credit(5_500)
+    released, held, credit = books.order(3_000), books.order(splits={"s-2": 2_000}), books.credit(5_500)
     assert books.split(credit, released, held)["rest"] == 500
-    books.harness.pass_protection(books.shop, released["order_id"])
+    books.harness.pass_protection(books.id, released["order_id"])
     books.harness.fire_timers()
     assert books.balance("available") == 3_000
     debit = books.debit(credit, **{"takes_back": credit["statement_line"]} if names_it else {})
@@ -178,7 +162,7 @@ def test_a_debit_of_one_parts_amount_blocks_all_orders_until_operators_decide(bo
     first, second, credit = books.order(3_000), books.order(2_000), books.credit(5_000)
     books.split(credit, first, second)
     debit = books.debit(credit, amount=2_000)
-    books.harness.pass_protection(books.shop, first["order_id"])
+    books.harness.pass_protection(books.id, first["order_id"])
     books.harness.fire_timers()
     assert (books.credited(first, second), books.balance("available")) == ([3_000, 2_000], 0)
     assert books.run(ResolveDebit, debit, takes_back=credit["statement_line"])["again"] is False
@@ -190,7 +174,7 @@ def test_a_refund_names_the_whole_credit_and_is_limited_to_its_order(books):
     first, second, credit = books.order(3_000), books.order(2_000), books.credit(5_000)
     books.split(credit, first, second)
     for amount in (2_001, 2_000):
-        books.harness.send_buyer_requests(refund_requested(books.shop, second, {"s-1": amount}))
+        books.harness.send_buyer_requests(refund_requested(books.id, second, {"s-1": amount}))
     [sent] = books.bank.submitted
     named = sent.destination["statement_line"], sent.destination["credit_amount"]
     assert (sent.amount_minor, named) == (2_000, (credit["statement_line"], 5_000))
@@ -231,7 +215,7 @@ def test_a_reversal_that_waits_for_a_split_undoes_its_parts(books):
         SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'
     """
     with ThreadPoolExecutor(1) as pool, harness.transactions.begin("suspense split") as work:
-        split = split_credit(work, bank_id="sim", statement_line=line, shop_id=books.shop, order_ids=orders)
+        split = split_credit(work, bank_id="sim", statement_line=line, shop_id=books.id, order_ids=orders)
         action = Action("ada", "credit_split", line, "", {"credit_id": split.credit_id})
         record_actions(work.connection, [action])
         reversing = pool.submit(receive_bank_events, harness.transactions, [debit])
@@ -244,7 +228,7 @@ def test_a_reversal_that_waits_for_a_split_undoes_its_parts(books):
 def test_a_transfer_repays_a_debt_once_and_its_excess_stays_in_suspense(books):
     books.incur_debt(4_000)
     credit = books.credit(1_500)
-    named = ("sim", credit["statement_line"], "--shop", books.shop, "--seller", "s-1")
+    named = ("sim", credit["statement_line"], "--shop", books.id, "--seller", "s-1")
     assert books.holdfast("suspense", "repay", *named, *BY_TWO[:4]).exit_code == 2
     assert books.holdfast("suspense", "repay", *named, *BY_TWO, "--json").json["owed"] == 2_500
     assert books.repay(credit)["again"] is True
@@ -265,17 +249,17 @@ def test_a_reversed_repayment_is_owed_again(books, amount):
     books.incur_debt(4_000)
     credit = books.credit(amount)
     books.repay(credit)
-    books.release(1_000)
+    books.earn(1_000)
     books.run(ResolveDebit, books.debit(credit), takes_back=credit["statement_line"])
     assert (books.balance("receivable"), books.balance("available")) == (-3_000, 0)
     assert books.events("seller.debt_incurred", "amount", "owed") == [(4_000, 4_000)]
-    assert_books_agree(books.harness.engine, books.shop)
+    assert_books_agree(books.harness.engine, books.id)
 
 
 def crash(books, folder, place, *words):
     """Run a `suspense` command in a process that dies at this failpoint; publish what it left behind."""
     environment = {name: value for name, value in os.environ.items() if name.startswith("HOLDFAST_")}
-    command, log = ["holdfast", "suspense", *words, "--shop", books.shop, *BY_TWO], folder / place
+    command, log = ["holdfast", "suspense", *words, "--shop", books.id, *BY_TWO], folder / place
     child = start_process(command, environment, log, die_at=[f"suspense {words[0]}: {place}"])
     assert child.wait() == CRASH_EXIT_CODE, log.read_text()
     books.harness.relay()
@@ -308,9 +292,9 @@ def test_parts_count_in_no_statement_and_cash_still_reconciles(books):
     details = {"account": account, "statement_id": fresh("st"), "booked_at": f"{today()}T00:00:00Z"}
     # The bank names the account and the statement only after the split.
     credit = books.credit(5_500, booked_at=details["booked_at"])
-    books.split(credit, books.order(3_000, "s-2"), books.order(2_000, "s-2"))
+    books.split(credit, books.order(splits={"s-2": 3_000}), books.order(splits={"s-2": 2_000}))
     books.harness.send_bank_events(bank_credited(credit | details))
-    books.details = details
+    books.on_entries = details
     books.debit(credit, amount=1_000, takes_back=credit["statement_line"])
     books.incur_debt(4_000)
     books.repay(books.credit(4_200))

@@ -13,18 +13,12 @@ from holdfast.launcher.catalogue import PROCESSES
 from infra.postgres.roles import role_name
 from tests.integration.console.books import ACCOUNT
 from tests.integration.console.chores import a_credit, add_suspense, unpaid_orders
-from tests.workflow_support.cards import CardShop, line
+from tests.workflow_support.cards import CardShop, line, missing_deposit
 from tests.workflow_support.events import bank_credited, credit_data
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
 from tests.workflow_support.schemas import schema_variable
-from workers.query.deposits import find_missing_deposits
 from workers.query.suspense import SuspenseFilter, find_suspense
 from workers.query.tasks import Overdue, TaskKind, find_cases
-
-
-def missing_deposit(shop):
-    with shop.harness.engine.connect() as connection:
-        return sum(one.amount for one in find_missing_deposits(connection) if one.shop == shop.id)
 
 
 def entry(office, name):

@@ -11,7 +11,6 @@ from banks.iso20022.calendars import StatementCalendar
 from workers.query.day_close import days_without_statement
 
 # A Friday; the Thursday and Friday after it are the holidays of Christmas.
-FRIDAY = date(2026, 12, 18)
 
 
 def an_account(currency: str = "EUR", *, ended: date | None = None) -> OperatingAccount:

@@ -2,24 +2,18 @@
 
 import pytest
 
-from banks.iso20022.payments.file_store import find_bank_file
 from infra import failpoints
 from tests.workflow_support.harness import unfinalized
-from tests.workflow_support.iso_connector import publish
+from tests.workflow_support.iso_connector import publish, shown
 from tests.workflow_support.provider_reports import GENERIC, STRIPE, payments
-
-
-def listed(connector, name):
-    with connector.engine.begin() as connection:
-        return find_bank_file(connection, name)
 
 
 def test_a_report_is_listed_and_published_once(connector):
     connector.receive("cards_1.csv", STRIPE.encode())
-    assert not listed(connector, "cards_1.csv")["settlements"][0]["published"]
+    assert not shown(connector, "cards_1.csv")["settlements"][0]["published"]
     [event] = publish(connector)
     assert (event.type, event.data["provider"], event.data["net"]) == ("provider.settled", "cards", 115274)
-    file = listed(connector, "cards_1.csv")
+    file = shown(connector, "cards_1.csv")
     assert (file["state"], file["statements"], file["entries"]) == ("read", 1, 6)
     assert file["settlements"] == [
         {
@@ -35,7 +29,7 @@ def test_a_report_is_listed_and_published_once(connector):
     connector.receive("cards_2.csv", STRIPE.encode())
     connector.receive("cards_3.csv", STRIPE.encode("utf-16"))
     assert publish(connector) == []
-    assert "all of its settlements were read before" in listed(connector, "cards_3.csv")["sentence"]
+    assert "all of its settlements were read before" in shown(connector, "cards_3.csv")["sentence"]
 
 
 def test_a_misnamed_report_can_be_delivered_again(connector):
@@ -47,7 +41,7 @@ def test_a_misnamed_report_can_be_delivered_again(connector):
 def test_one_bad_row_refuses_the_whole_report(connector):
     connector.receive("report.csv", (payments(100) + "cards,s-2,x,payment,p,5,1,5,EUR").encode())
     assert publish(connector) == []
-    file = listed(connector, "report.csv")
+    file = shown(connector, "report.csv")
     assert (file["state"], file["sentence"]) == ("refused", "line 102: net: 5 is not gross 5 less fee 1")
 
 

@@ -26,11 +26,10 @@ from tests.integration.workers.payment.settlements.card_support import (
     send,
 )
 from tests.workflow_support.books import find_violations
-from tests.workflow_support.cards import audit_findings, line, loss_assigned, loss_withdrawn
+from tests.workflow_support.cards import audit_findings, line, loss_assigned, loss_withdrawn, missing_deposit
 from tests.workflow_support.events import fresh, order_data, order_paid, refund_requested
 from tests.workflow_support.harness import unfinalized
 from workers.escrow.card_orders.commands import AssignLoss, CancelRefund, WithdrawLoss
-from workers.query.deposits import find_missing_deposits
 from workers.query.order_history import trace_order
 from workers.query.tasks import Overdue, TaskKind, find_cases
 
@@ -151,11 +150,6 @@ def cart(shop, *, withdrawn=()):
 
 def both(shop):
     return of(shop), of(shop, "s-2")
-
-
-def missing_deposit(shop):
-    with shop.harness.engine.connect() as connection:
-        return sum(one.amount for one in find_missing_deposits(connection) if one.shop == shop.id)
 
 
 def answers(emitted_):

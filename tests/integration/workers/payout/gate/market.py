@@ -97,6 +97,9 @@ class Market:
         self.harness.book_withdrawals(request)
         self.settle()
 
+    def review(self, verdict, amount=WITHDRAWAL, **options):
+        return verdict(shop=self.shop, withdrawal=f"w-{amount}", why="x", **options)
+
     def with_every_kind(self):
         harness, (other, _) = self.harness, self.a_seller(10_000)
         self.refunded, in_parts = (

@@ -36,10 +36,6 @@ class Stop:
     reports: bool = True
 
 
-def _review(market, verdict):
-    return verdict(shop=market.shop, withdrawal=f"w-{WITHDRAWAL}", why="x")
-
-
 def _lose_data(market):
     market.harness.execute(
         "INSERT INTO forgotten (forgotten_id, forgotten_until, server)"
@@ -86,14 +82,14 @@ STOPS = {
         {WITHDRAWAL},
         lambda m: m.run(VerifySeller(**m.whom, reference="r")),
     ),
-    "reset": Stop(Market.reset_password, {WITHDRAWAL}, lambda m: m.by_two(_review(m, ApproveWithdrawal))),
+    "reset": Stop(Market.reset_password, {WITHDRAWAL}, lambda m: m.by_two(m.review(ApproveWithdrawal))),
     "removal": Stop(
         lambda m: m.run(RemoveDestination(**m.whom, destination="d-1")),
         {WITHDRAWAL},
         failures=("destination_removed",),
     ),
     "rejection": Stop(
-        lambda m: m.by_two(_review(m, RejectWithdrawal)), {WITHDRAWAL}, failures=("cancelled",), reports=False
+        lambda m: m.by_two(m.review(RejectWithdrawal)), {WITHDRAWAL}, failures=("cancelled",), reports=False
     ),
     "shop's rejection": Stop(
         lambda m: m.run(RejectShopPayout(shop=m.shop, reference="fees", why="x")),

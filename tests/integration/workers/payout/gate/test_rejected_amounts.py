@@ -9,10 +9,6 @@ from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdra
 PAID, SMALL, APPROVED, TOO_MUCH = 5_00, 7_00, 20_00, 40_00
 
 
-def review(command, market, amount, **options):
-    return command(shop=market.shop, withdrawal=f"w-{amount}", why="x", **options)
-
-
 @pytest.fixture(autouse=True)
 def _with_a_limit_of_ten_and_an_approved_payout_at_the_connector(market):
     market.harness.execute(
@@ -24,13 +20,13 @@ def _with_a_limit_of_ten_and_an_approved_payout_at_the_connector(market):
     market.withdraw(PAID)
     assert market.go_on() == {PAID}
     market.withdraw(APPROVED)
-    market.by_two(review(ApproveWithdrawal, market, APPROVED))
+    market.by_two(market.review(ApproveWithdrawal, APPROVED))
     market.withdraw(TOO_MUCH)
     market.submit()
 
 
 def test_amount_only_ends_only_that_withdrawal(market):
-    result = market.by_two(review(RejectWithdrawal, market, TOO_MUCH, amount_only=True))
+    result = market.by_two(market.review(RejectWithdrawal, TOO_MUCH, amount_only=True))
     market.withdraw(SMALL)
     assert (result.data["stopped"], market.go_on()) == ([], {PAID, APPROVED, SMALL})
     assert market.money()["available"] == 90_00 - PAID - APPROVED - SMALL
@@ -40,7 +36,7 @@ def test_amount_only_ends_only_that_withdrawal(market):
 def test_a_plain_rejection_lists_what_else_it_stopped(market):
     market.run(FreezeSeller(**market.whom, reason="legal"))
     market.withdraw(SMALL)
-    result = market.by_two(review(RejectWithdrawal, market, TOO_MUCH))
+    result = market.by_two(market.review(RejectWithdrawal, TOO_MUCH))
     ids = {amount: [transfer.end_to_end_id] for amount, transfer in market.open_transfers().items()}
     assert (result.data["stopped"], result.data["may_be_at_bank"]) == (ids[APPROVED], ids[PAID])
     assert result.data["sent_to_review"] == [f"w-{SMALL}"]
@@ -51,16 +47,16 @@ def test_a_plain_rejection_lists_what_else_it_stopped(market):
 
 @pytest.mark.parametrize("amount_only", [False, True])
 def test_operators_who_differ_about_the_account_decide_nothing(market, amount_only):
-    market.run(review(RejectWithdrawal, market, TOO_MUCH, amount_only=not amount_only), "ada")
-    second = review(RejectWithdrawal, market, TOO_MUCH, amount_only=amount_only)
+    market.run(market.review(RejectWithdrawal, TOO_MUCH, amount_only=not amount_only), "ada")
+    second = market.review(RejectWithdrawal, TOO_MUCH, amount_only=amount_only)
     assert [market.run(second, name).data["state"] for name in ("ben", "ada")] == ["proposed", "rejected"]
     assert (APPROVED in market.go_on()) == amount_only
 
 
 def test_amount_only_lifts_no_earlier_refusal(market):
-    market.by_two(review(RejectWithdrawal, market, TOO_MUCH))
+    market.by_two(market.review(RejectWithdrawal, TOO_MUCH))
     market.withdraw(SMALL)
-    market.by_two(review(RejectWithdrawal, market, SMALL, amount_only=True))
+    market.by_two(market.review(RejectWithdrawal, SMALL, amount_only=True))
     market.withdraw(SMALL + 1)
     assert market.go_on() == {PAID}
 

@@ -34,10 +34,6 @@ def why(market, **more):
     return status.why
 
 
-def review(market, kind, amount=WITHDRAWAL):
-    return kind(shop=market.shop, withdrawal=f"w-{amount}", why="x")
-
-
 @at_each_stage
 def test_a_debt_takes_only_the_payouts_that_it_needs_once_the_seller_is_verified(market, is_submitted):
     small = market.harness.released_order(market.shop, splits={market.seller: 1_000}, currency="EUR")
@@ -80,7 +76,7 @@ def test_a_thief_is_not_paid_after_a_freeze_a_reset_and_an_unfreeze(market, is_s
         market.submit()
     STOPS["freeze"].make(market)
     with pytest.raises(CommandFailed, match="needs no review"):
-        market.run(review(market, ApproveWithdrawal))
+        market.run(market.review(ApproveWithdrawal))
     with market.harness.engine.connect() as connection:
         before, _ = count_in_review(connection)
         market.reset_password()
@@ -91,9 +87,9 @@ def test_a_thief_is_not_paid_after_a_freeze_a_reset_and_an_unfreeze(market, is_s
         "paused",
         "payout_review",
     )
-    market.run(review(market, ApproveWithdrawal))
+    market.run(market.review(ApproveWithdrawal))
     assert market.go_on() == set(), "one operator is not enough"
-    market.by_two(review(market, RejectWithdrawal))
+    market.by_two(market.review(RejectWithdrawal))
     assert (market.go_on(), market.failures(), market.money()) == (set(), ["cancelled"], {"available": 9_000})
     assert "withdrawal.pending" not in {one.type for one in market.harness.emitted}
     assert market.violations() == []
@@ -103,7 +99,7 @@ def test_a_second_reset_needs_a_second_review(market):
     market.withdraw()
     STOPS["pause"].make(market)
     market.reset_password()
-    assert "still waits: paused" in market.by_two(review(market, ApproveWithdrawal)).text
+    assert "still waits: paused" in market.by_two(market.review(ApproveWithdrawal)).text
     market.harness.send_seller_requests(market.platform.enrols(market.seller, password="the second password"))
     market.reset_password()
     STOPS["pause"].lift(market)
@@ -113,9 +109,9 @@ def test_a_second_reset_needs_a_second_review(market):
 def test_the_first_operators_rejection_holds_the_payment_until_two_agree(market):
     market.withdraw()
     market.submit()
-    market.run(review(market, RejectWithdrawal))
+    market.run(market.review(RejectWithdrawal))
     assert (market.go_on(), market.failures()) == (set(), [])
-    market.by_two(review(market, ApproveWithdrawal))
+    market.by_two(market.review(ApproveWithdrawal))
     assert market.go_on() == {WITHDRAWAL}
 
 
@@ -123,10 +119,10 @@ def test_a_rejection_lasts(market):
     market.withdraw()
     market.withdraw(1_000)
     market.submit()
-    market.by_two(review(market, RejectWithdrawal))
+    market.by_two(market.review(RejectWithdrawal))
     market.withdraw(2_000)
     assert market.go_on() == set()
-    market.by_two(review(market, ApproveWithdrawal, 1_000))
+    market.by_two(market.review(ApproveWithdrawal, 1_000))
     assert market.go_on() == {1_000}
 
 
@@ -150,7 +146,7 @@ def test_nothing_is_cancelled_at_the_connector_before_the_upgrade_is_finalized(m
     market.submit()
     with unfinalized(market.harness.engine, "0090"):
         with pytest.raises(CommandFailed, match="--finalize"):
-            market.run(review(market, RejectWithdrawal))
+            market.run(market.review(RejectWithdrawal))
         STOPS["removal"].make(market)
         assert (market.go_on(), market.failures()) == (set(), [])
     assert (market.go_on(), market.failures()) == (set(), ["destination_removed"])
@@ -255,7 +251,7 @@ def test_a_rejection_after_a_data_loss_returns_only_what_the_bank_does_not_know(
     market.withdraw()
     STOPS["freeze"].make(market)
     STOPS["data loss"].make(market)
-    assert "may already have it" in market.by_two(review(market, RejectWithdrawal)).text
+    assert "may already have it" in market.by_two(market.review(RejectWithdrawal)).text
     market.submit()
     assert (bank.asked, market.failures()) == ([], [])
     STOPS["data loss"].lift(market)
