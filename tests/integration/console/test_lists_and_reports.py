@@ -140,6 +140,9 @@ def test_the_journal_names_orders_and_withdrawals_and_adds_up_to_the_trial_balan
     later = download(ada, f"/reports/journal.csv?shop=lantern&from={day + timedelta(1)}")
     assert (earlier + later, bool(earlier)) == (journal, True)
     assert balances(download(ada, f"/reports/trial-balance.csv?shop=lantern&to={day}")) == balances(earlier)
+    by_bank = "/reports/trial-balance.csv?cash=bank-day&chargebacks=net"
+    assert {row["status"] for row in download(ada, by_bank)} == {"provisional"}
+    assert file_name(ada, f"{by_bank}&to={day}") == f"trial-balance-all-shops-net-bank-day-{day}.csv"
 
 
 def test_the_sellers_report_and_the_evidence_cover_their_period(office, ada):
