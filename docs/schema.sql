@@ -3470,7 +3470,7 @@ CREATE INDEX bank_debits_payment_id_idx ON public.bank_debits USING btree (payme
 
 CREATE INDEX bank_debits_recent_idx ON public.bank_debits USING btree (received_at) WHERE (payment_id IS NOT NULL);
 
-CREATE INDEX bank_debits_reversals_idx ON public.bank_debits USING btree (received_at) WHERE ((credit_id IS NULL) AND (COALESCE(kind, 'reversal'::text) = 'reversal'::text) AND (NOT takes_nothing));
+CREATE INDEX bank_debits_reversals_idx ON public.bank_debits USING btree (received_at) WHERE ((credit_id IS NULL) AND (booked_as IS NULL) AND (COALESCE(kind, 'reversal'::text) = 'reversal'::text) AND (NOT takes_nothing));
 
 CREATE INDEX bank_debits_statement_idx ON public.bank_debits USING btree (bank_id, statement_id) WHERE (statement_id IS NOT NULL);
 

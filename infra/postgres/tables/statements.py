@@ -210,7 +210,8 @@ bank_debits = Table(
         "bank_debits_reversals_idx",
         "received_at",
         postgresql_where=text(
-            "credit_id IS NULL AND coalesce(kind, 'reversal') = 'reversal' AND NOT takes_nothing"
+            "credit_id IS NULL AND booked_as IS NULL AND coalesce(kind, 'reversal') = 'reversal'"
+            " AND NOT takes_nothing"
         ),
     ),
     # Finds the debit that reversed a credit, and so the payment that the credit had funded.

@@ -8,9 +8,11 @@ from typing import Any
 import pytest
 from sqlalchemy import Connection, Engine, event, text
 
+from accounting.reconciliation.reversal_store import is_open_reversal_sql
 from holdfast.cli.app import main
 from tests.workflow_support.harness import ENCRYPTION_KEY, Harness
 from tests.workflow_support.schemas import in_schema
+from workers.escrow.holds.exposure_store import count_released_without_credit
 from workers.query.gauges import read_gauges
 from workers.relay.reconciler import sweep
 
@@ -86,3 +88,31 @@ def test_holds_not_yet_due_are_not_read_by_the_overdue_scan_or_the_exporter(harn
     due = [plan for plan in plans if "h.release_at < " in plan]
     assert len(due) == 3
     assert [plan for plan in due if not re.search(r"Index Cond: .*\(release_at < ", plan)] == []
+
+
+def test_the_overdue_scan_looks_clawbacks_up_by_their_order(engine: Engine) -> None:
+    """In an old installation, PostgreSQL would choose a merge join, which reads them all."""
+    with _explained() as plans, engine.connect() as connection:
+        connection.execute(text("SET LOCAL enable_nestloop = off"))
+        count_released_without_credit(connection, older_than_seconds=0, limit=1)
+    assert re.search(r"claims_\w+_idx .*\n *Index Cond: \(+shop_id = h", plans[-1]), plans[-1]
+
+
+def test_a_search_for_open_reversals_reads_none_that_are_booked(engine: Engine) -> None:
+    """Every release makes that search."""
+    history = text("""
+        INSERT INTO bank_debits (debit_id, bank_id, statement_line, content_hash, bank_reference, reason,
+                                 amount_minor, currency, booked_at, received_at, credit_id, kind, booked_as)
+        SELECT gen_random_uuid(), 'sim', n, '', '', '', 1, 'EUR', now(), now(),
+               CASE WHEN n % 10 = 0 THEN gen_random_uuid() END,
+               CASE WHEN n % 10 = 0 OR n % 100 = 1 THEN 'reversal' ELSE 'transfer' END,
+               CASE WHEN n % 100 = 1 THEN 'settlement' WHEN n % 10 <> 0 THEN 'transfer' END
+        FROM generate_series(1, 5000) AS n
+    """)
+    with engine.connect() as connection:
+        connection.execute(text("SET LOCAL session_replication_role = replica"))
+        connection.execute(history)
+        connection.execute(text("ANALYZE bank_debits"))
+        search = text(f"EXPLAIN ANALYZE SELECT FROM bank_debits AS d WHERE {is_open_reversal_sql('d')}")
+        plan = "\n".join(connection.scalars(search))
+    assert "Rows Removed" not in plan, plan

@@ -138,7 +138,7 @@ def count_released_without_credit(connection: Connection, *, older_than_seconds:
                       AND NOT EXISTS (
                           SELECT FROM claims AS c
                           WHERE (c.shop_id, c.order_id, c.seller_id) = (h.shop_id, h.order_id, h.seller_id)
-                            AND c.cause = 'operator' AND c.returned_at IS NULL)
+                            AND c.cause = 'operator' AND c.returned_at IS NULL {FENCE})
                     LIMIT :limit
                 ) AS old
             """),
