@@ -5,7 +5,7 @@ import re
 import socket
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
@@ -16,6 +16,7 @@ import uvicorn
 from starlette.types import ASGIApp
 
 from infra.production import is_loopback
+from infra.runner import Runner
 from infra.server_certificate import context_factory
 from infra.settings import SettingsError, variable_of
 
@@ -57,6 +58,31 @@ class _Server(uvicorn.Server):
             # The loop may have ended already.
             with suppress(RuntimeError):
                 self._wake()
+
+
+def serve_until_stopped(
+    runner: Runner,
+    listener: Listener,
+    server: AbstractContextManager[tuple[str, threading.Thread]],
+    log_listening: Callable[[str], object],
+) -> None:
+    """
+    Enter `server`, which comes from `listening`, and block until the process stops.
+
+    Raises:
+        SettingsError: the port is taken, or the certificate or its key cannot be loaded.
+    """
+    runner.begin()
+    try:
+        url, thread = runner.resources.enter_context(server)
+    except OSError as error:
+        raise SettingsError(
+            f"cannot serve at {listener.address}:{listener.port}: {error}."
+            f" Check {variable_of(listener.name)}_PORT and the TLS files."
+        ) from error
+    log_listening(url)
+    runner.announce_ready()
+    runner.wait(fatal=lambda: None if thread.is_alive() else "the web server has stopped")
 
 
 def read_proxies(listener: Listener, listed: str | None) -> tuple[Network, ...]:

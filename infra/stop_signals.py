@@ -12,7 +12,6 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any
 
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
@@ -45,9 +44,9 @@ def exiting_if_stopped() -> Iterator[None]:
             signal.signal(number, handler)
 
 
-def on_stop_signal(stop: Callable[[int], None]) -> dict[signal.Signals, Any]:
+def on_stop_signal(stop: Callable[[int], None]) -> None:
     """
-    Call `stop` with the signal's number on SIGTERM or SIGINT; return the previous handlers.
+    Call `stop` with the signal's number on SIGTERM or SIGINT.
 
     It runs in a thread of its own. A handler interrupts the main thread, and would wait for ever for a lock
     which that holds, such as the lock of the `Event` that it is waiting for.
@@ -56,7 +55,8 @@ def on_stop_signal(stop: Callable[[int], None]) -> dict[signal.Signals, Any]:
     def handle(number: int, _frame: object) -> None:
         threading.Thread(target=stop, args=(number,), name="stop", daemon=True).start()
 
-    return {number: signal.signal(number, handle) for number in _SIGNALS}
+    for number in _SIGNALS:
+        signal.signal(number, handle)
 
 
 def _exit(*_: object) -> None:

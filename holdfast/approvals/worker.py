@@ -19,19 +19,15 @@ from sqlalchemy.exc import SQLAlchemyError
 
 from holdfast.approvals import store
 from holdfast.approvals.executor import Executor
-from infra.observability.health import serve_health
-from infra.observability.log_lines import write_exit_message
-from infra.observability.logs import configure_logs
-from infra.postgres.engine import create_database_engine
-from infra.settings import Settings, SettingsError, load_settings
-from infra.stop_signals import on_stop_signal
+from infra.outages import Outage, cause_of
+from infra.runner import Runner, run_process
+from infra.settings import Settings, load_settings
 from workers.runtime.database_watch import overdue
 from workers.runtime.failures import describe_failure, is_unavailable, wait_for_database
-from workers.runtime.process import WrongDeployment, announce_ready_file, await_deployment
+from workers.runtime.process import await_deployment
 
 log = structlog.get_logger(__name__)
 
-_NAME: Final = "approvals"
 # Commands notify this process. Polling finds the requests of earlier releases, which do not.
 _POLL_SECONDS: Final = 1.0
 _STOP_SECONDS: Final = 0.2
@@ -41,32 +37,20 @@ _TAKE_OVER_SECONDS: Final = 2.0
 
 def main() -> int:
     """Execute operators' requests until SIGTERM or SIGINT; return the exit code."""
-    try:
-        settings = load_settings()
-    except SettingsError as error:
-        write_exit_message(f"holdfast {_NAME}: {error}")
-        return 2
-    configure_logs(format_=settings.log_format, process=_NAME, sample_lines=settings.log_sample_lines)
-    stopping = threading.Event()
-    on_stop_signal(lambda _number: stopping.set())
-    engine = create_database_engine(settings, application_name=f"holdfast-{_NAME}")
-    try:
-        if settings.metrics_port:
-            serve_health(settings.metrics_address, settings.metrics_port, live=overdue, ready=lambda: None)
-        await_deployment(engine, settings, stopping)
-        announce_ready_file()
-        log.info("worker_ready")
-        execute_all(engine, settings, stopping)
-    except OSError as error:
-        log.critical("cannot_listen", port=settings.metrics_port, problem=error.strerror)
-        return 2
-    except WrongDeployment as error:
-        log.critical("wrong_deployment", problem=str(error))
-        return 2
-    finally:
-        engine.dispose()
-    log.info("worker_stopped")
-    return 0
+    return run_process("approvals", _run)
+
+
+def _run(runner: Runner) -> None:
+    settings = load_settings()
+    runner.configure(settings)
+    engine = runner.open_database(settings)
+    runner.serve_health(settings, live=overdue)
+    await_deployment(engine, settings)
+    runner.begin()
+    runner.start("executor", lambda stopping: execute_all(engine, settings, stopping))
+    runner.announce_ready()
+    log.info("worker_ready")
+    runner.wait(live=overdue)
 
 
 def execute_all(engine: Engine, settings: Settings, stopping: threading.Event) -> None:
@@ -77,8 +61,9 @@ def execute_all(engine: Engine, settings: Settings, stopping: threading.Event) -
             _work(engine, executor, stopping)
         except SQLAlchemyError as error:
             log.warning("database_awaited", because=describe_failure(error))
-            with suppress(SQLAlchemyError):
-                wait_for_database(engine, stopping)
+            outage = Outage("database")
+            outage.record(cause_of(error))
+            wait_for_database(engine, stopping, outage)
             stopping.wait(_AFTER_ERROR_SECONDS)
 
 

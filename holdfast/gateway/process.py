@@ -10,28 +10,22 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from typing import Final
 
-import structlog
 from sqlalchemy import Engine
 from starlette.types import ASGIApp
 
 from holdfast.gateway.connections import BoundedProtocol
-from holdfast.web_server import Listener, listening
-from infra.observability.health import Check, Observer, first_problem, serve_health
-from infra.observability.log_lines import write_exit_message
-from infra.observability.logs import configure_logs
+from holdfast.web_server import Listener, listening, serve_until_stopped
+from infra.observability.health import Observer
 from infra.postgres.engine import OVERFLOW_SESSIONS, create_database_engine, create_lookup_engine
 from infra.postgres.polling import poll
 from infra.postgres.revisions import schema_problem
 from infra.rabbitmq.amqp import parse_broker_url
 from infra.rabbitmq.publisher import Publisher
-from infra.settings import ENCRYPTION_KEY_BYTES, Settings, SettingsError, load_settings, variable_of
-from infra.stop_signals import exiting_if_stopped, on_stop_signal
+from infra.runner import Runner, run_process
+from infra.settings import ENCRYPTION_KEY_BYTES, Settings, load_settings
 from workers.runtime.database_watch import overdue
-from workers.runtime.process import WrongDeployment, announce_ready_file, await_deployment
+from workers.runtime.process import await_deployment
 
-log = structlog.get_logger(__name__)
-
-_LOOK_SECONDS: Final = 0.5
 # Beside connections: those being accepted, database sessions, logs.
 _OTHER_FILES: Final = 3_000
 
@@ -61,36 +55,17 @@ def load_keyless_settings() -> Settings:
     return load_settings(encryption_key=base64.b64encode(secrets.token_bytes(ENCRYPTION_KEY_BYTES)).decode())
 
 
-@exiting_if_stopped()
 def run(name: str, configure: Callable[[Settings], Service]) -> int:
     """Serve until SIGTERM or SIGINT; the exit code is 2 for a wrong configuration."""
-    stopping = threading.Event()
-    try:
-        settings = load_keyless_settings()
-        parse_broker_url(str(settings.broker_url))
-        service = configure(settings)
-    except SettingsError as error:
-        write_exit_message(f"holdfast {name}: {error}")
-        return 2
-    configure_logs(format_=settings.log_format, process=name, sample_lines=settings.log_sample_lines)
-    try:
-        with ExitStack() as running:
-            _serve(running, settings, service, stopping)
-    except WrongDeployment as error:
-        log.critical("wrong_deployment", problem=str(error))
-        return 2
-    except OSError as error:
-        write_exit_message(
-            f"holdfast {name}: cannot serve at {service.listener.address}:{service.listener.port}: {error}."
-            f" Check {variable_of(name)}_PORT, HOLDFAST_METRICS_PORT and the TLS files."
-        )
-        return 2
-    log.info("worker_stopped")
-    return 0 if stopping.is_set() else 1
+    return run_process(name, lambda runner: _serve(runner, configure))
 
 
-def _serve(running: ExitStack, settings: Settings, service: Service, stopping: threading.Event) -> None:
-    name = service.listener.name
+def _serve(runner: Runner, configure: Callable[[Settings], Service]) -> None:
+    name, running, stopping = runner.name, runner.resources, runner.stopping
+    settings = load_keyless_settings()
+    parse_broker_url(str(settings.broker_url))
+    service = configure(settings)
+    runner.configure(settings)
     engine = open_engine(running, settings, name)
     lookups = create_lookup_engine(settings, application_name=f"holdfast-{name}")
     running.callback(lookups.dispose)
@@ -99,35 +74,15 @@ def _serve(running: ExitStack, settings: Settings, service: Service, stopping: t
     publisher.connect()
     database = Observer("the database", lambda: poll(engine, schema_problem))
     database.start(stopping)
-    needs: list[Check] = [lambda: database.problem, lambda: _broker_problem(publisher)]
-    is_serving = threading.Event()
-    if settings.metrics_port:
-        checks = [*needs, lambda: None if is_serving.is_set() else "the web server is not listening"]
-        health = serve_health(
-            settings.metrics_address, settings.metrics_port, live=overdue, ready=lambda: first_problem(checks)
-        )
-        running.callback(health.shutdown)
-    await_deployment(engine, settings, stopping, process=name, has_key=False)
+    runner.serve_health(settings, live=overdue, ready=lambda: database.problem or _broker_problem(publisher))
+    await_deployment(engine, settings, process=name, has_key=False)
     _allow_open_files(BoundedProtocol.MAX_CONNECTIONS + _OTHER_FILES)
     app = service.create_app(Resources(engine, lookups, publisher, stopping, running))
-    on_stop_signal(lambda _number: stopping.set())
-    url, thread = running.enter_context(
-        listening(
-            app,
-            service.listener,
-            drain_seconds=settings.drain_seconds,
-            share_port=True,
-            http=BoundedProtocol,
-        )
+    server = listening(
+        app, service.listener, drain_seconds=settings.drain_seconds, share_port=True, http=BoundedProtocol
     )
     gc.freeze()
-    service.log_listening(url)
-    is_serving.set()
-    announce_ready_file()
-    while thread.is_alive() and not stopping.is_set():
-        stopping.wait(_LOOK_SECONDS)
-    is_serving.clear()
-    log.info("worker_stopping", drain_seconds=settings.drain_seconds)
+    serve_until_stopped(runner, service.listener, server, service.log_listening)
 
 
 def open_engine(running: ExitStack, settings: Settings, name: str) -> Engine:

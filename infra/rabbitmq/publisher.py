@@ -21,6 +21,7 @@ from pika.frame import Method
 
 from infra.backoff import backoff_seconds
 from infra.observability.metrics import PUBLISHES_NOT_TAKEN, begin_at_zero
+from infra.outages import Outage
 from infra.rabbitmq.amqp import connection_parameters
 from infra.rabbitmq.exchange_channel import ClosedExchanges, Entry, ExchangeChannel, Job, Place, refusal_of
 from infra.rabbitmq.exchange_names import (
@@ -150,7 +151,7 @@ class Publisher:
             thread.join(CLOSE_SECONDS)
 
     def _run(self) -> None:
-        failures = 0
+        outage, failures = Outage("broker"), 0
         while not self._closing.is_set():
             session = _PublishingSession(
                 self._parameters,
@@ -169,8 +170,10 @@ class Publisher:
                 session.abandon()
             if self._closing.is_set():
                 break
-            # Log once per state change, not once per attempt.
-            if session.was_ready or failures == 0:
+            if session.was_ready:
+                outage.end()
+            # By class: the text of a connection error differs with each attempt.
+            if outage.record(type(session.lost_because).__name__):
                 log.warning(
                     "publisher_connection_lost", publisher=self._name, error=repr(session.lost_because)
                 )

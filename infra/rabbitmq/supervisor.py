@@ -1,7 +1,5 @@
 """Run a worker process until it is asked to stop or one of its threads dies."""
 
-import os
-import signal
 import sys
 import threading
 import time
@@ -13,7 +11,7 @@ from infra.observability.health import Check
 from infra.observability.metrics import WORKER_THREADS
 from infra.rabbitmq.broker import HoldfastBroker
 from infra.rabbitmq.work_queue import WorkQueue
-from infra.stop_signals import on_stop_signal
+from infra.runner import Runner
 
 log = structlog.get_logger(__name__)
 
@@ -21,81 +19,46 @@ log = structlog.get_logger(__name__)
 WORKER_IDLE_MS = 200
 # How often the consumer of an empty queue checks its lease and the queue's leader. A delivery wakes it.
 EMPTY_WAIT_SECONDS = 1.0
-WATCH_SECONDS = 0.5
 # Beyond the drain itself: closing connections to a broker that may not answer.
 CLOSE_SECONDS = 3.0
-# A hung worker holds up every release, and not every service manager probes `/livez`.
-HUNG_SECONDS = 30.0
-# After such a worker has drained: a hung thread must not keep the interpreter from exiting.
-_EXIT_SECONDS = 10.0
 # The GIL switch interval; Python's default is 5 ms.
 _SWITCH_SECONDS = 0.001
 
 
-def run(broker: HoldfastBroker, *, threads: int, drain_seconds: float, live: Check = lambda: None) -> int:
+def run(runner: Runner, broker: HoldfastBroker, *, threads: int, live: Check) -> None:
     """
-    Work until SIGTERM or SIGINT, then finish the running batches, requeue the rest, and return 0.
+    Work until the process stops, then finish the running batches and requeue the rest.
 
-    Returns 1 if a thread has died, the broker class reported a fatal error, or `live` keeps reporting a
-    problem: such a process looks alive but does no work, so it must be restarted. Stopping takes at most
-    `drain_seconds` plus a few seconds for closing connections. Call it from the main thread.
+    The process fails if a thread has died, the broker class reported a fatal error, or `live` keeps reporting
+    a problem. Stopping takes at most the time to drain, plus a few seconds for closing connections.
     """
-    asked_to_stop = threading.Event()
-
-    def stop(signal_number: int) -> None:
-        log.info("worker_stopping", signal=signal.Signals(signal_number).name, drain_seconds=drain_seconds)
-        asked_to_stop.set()
-        broker.stop()
-
-    previous = on_stop_signal(stop)
-    try:
-        broker.batches_ahead = threads + 1
-        broker.empty_wait_seconds = EMPTY_WAIT_SECONDS
-        if broker.low_priority:
-            # Add a thread, as a burst occupies all the others. It must regain the GIL after each statement.
-            threads += 1
-            sys.setswitchinterval(_SWITCH_SECONDS)
-        broker.await_recovery()
-        worker = Worker(broker, worker_threads=threads, worker_timeout=WORKER_IDLE_MS)
-        work_queue = worker.work_queue = WorkQueue()
-        if not asked_to_stop.is_set():
-            worker.start()
-            WORKER_THREADS.set_function(lambda: sum(thread.is_alive() for thread in worker.workers))
-            log.info("worker_started", queues=sorted(broker.queues), threads=threads)
-        trouble = _watch(broker, worker, asked_to_stop, live)
-        broker.stop()
-        work_queue.stop()
-        _drain(worker, drain_seconds)
-    finally:
-        for number, handler in previous.items():
-            signal.signal(number, handler)
-    trouble = trouble or broker.fatal_error
-    if trouble is not None:
-        log.critical("worker_ended", because=trouble)
-        last_resort = threading.Timer(_EXIT_SECONDS, os._exit, [1])
-        last_resort.daemon = True
-        last_resort.start()
-        return 1
-    log.info("worker_stopped")
-    return 0
+    runner.begin(on_stop=broker.stop)
+    broker.batches_ahead = threads + 1
+    broker.empty_wait_seconds = EMPTY_WAIT_SECONDS
+    if broker.low_priority:
+        # Add a thread, as a burst occupies all the others. It must regain the GIL after each statement.
+        threads += 1
+        sys.setswitchinterval(_SWITCH_SECONDS)
+    broker.await_recovery()
+    worker = Worker(broker, worker_threads=threads, worker_timeout=WORKER_IDLE_MS)
+    work_queue = worker.work_queue = WorkQueue()
+    if not runner.stopping.is_set():
+        worker.start()
+        WORKER_THREADS.set_function(lambda: sum(thread.is_alive() for thread in worker.workers))
+        log.info("worker_started", queues=sorted(broker.queues), threads=threads)
+    runner.wait(live=live, fatal=lambda: broker.fatal_error or _dead_threads(worker))
+    broker.stop()
+    work_queue.stop()
+    _drain(worker, runner.drain_seconds)
+    if broker.fatal_error is not None:
+        runner.fail(broker.fatal_error)
 
 
-def _watch(broker: HoldfastBroker, worker: Worker, asked_to_stop: threading.Event, live: Check) -> str | None:
-    """Block until asked to stop and return None, or return a description of a fatal failure."""
-    live_at = time.monotonic()
-    while not asked_to_stop.wait(WATCH_SECONDS):
-        if (problem := live()) is None:
-            live_at = time.monotonic()
-        elif time.monotonic() - live_at > HUNG_SECONDS:
-            return problem
-        if broker.fatal_error is not None:
-            return broker.fatal_error
-        dead = [thread.name for thread in worker.workers if not thread.is_alive()]
-        if dead:
-            return f"worker thread died: {', '.join(dead)}"
-        dead = [name for name, thread in worker.consumers.items() if not thread.is_alive()]
-        if dead:
-            return f"consumer thread died: {', '.join(dead)}"
+def _dead_threads(worker: Worker) -> str | None:
+    if dead := [thread.name for thread in worker.workers if not thread.is_alive()]:
+        return f"worker thread died: {', '.join(dead)}"
+    if dead := [name for name, thread in worker.consumers.items() if not thread.is_alive()]:
+        return f"consumer thread died: {', '.join(dead)}"
     return None
 
 

@@ -1,7 +1,6 @@
 """`python -m workers.exporter.worker`: exports ledger gauges, read from PostgreSQL."""
 
 import sys
-import threading
 import time
 from collections.abc import Iterable
 
@@ -12,27 +11,23 @@ from prometheus_client.registry import Collector
 from sqlalchemy import Engine
 from sqlalchemy.exc import SQLAlchemyError
 
-from infra.observability.health import serve_health
-from infra.observability.log_lines import write_exit_message
-from infra.observability.logs import configure_logs
-from infra.postgres.engine import create_database_engine
+from infra.outages import Outage, cause_of
 from infra.postgres.probe import ReadOnlyServer, must_be_the_primary
 from infra.postgres.refusals import configuration_error
-from infra.settings import Settings, SettingsError, load_settings
-from infra.stop_signals import on_stop_signal
+from infra.runner import Runner, run_process
+from infra.settings import Settings, load_settings
+from infra.startup import WrongDeployment
 from workers.exporter.snapshot import Snapshot
 from workers.exporter.todo import REQUIRED_PROCESSES, read_todo_gauges
 from workers.query.gauges import read_gauges
 from workers.query.tasks import Overdue
 from workers.runtime.database_watch import overdue
 from workers.runtime.failures import describe_failure
-from workers.runtime.process import WrongDeployment, announce_ready_file
 
 log = structlog.get_logger(__name__)
 
 # The exporter is not ready once its last reading is older than this many intervals.
 _OLD_ROUNDS = 4
-_NAME = "exporter"
 
 
 class _Books(Collector):
@@ -45,15 +40,12 @@ class _Books(Collector):
 
 def main() -> int:
     """Read every few seconds and answer scrapes from the last reading, until shutdown."""
-    try:
-        settings = load_settings()
-    except SettingsError as error:
-        write_exit_message(f"holdfast {_NAME}: {error}")
-        return 2
-    configure_logs(format_=settings.log_format, process=_NAME, sample_lines=settings.log_sample_lines)
-    stopping = threading.Event()
-    on_stop_signal(lambda _number: stopping.set())
-    engine = create_database_engine(settings, application_name=f"holdfast-{_NAME}")
+    return run_process("exporter", _run)
+
+
+def _run(runner: Runner) -> None:
+    settings = load_settings()
+    runner.configure(settings)
     snapshot = Snapshot(time.monotonic)
     REGISTRY.register(_Books(snapshot))
 
@@ -62,36 +54,17 @@ def main() -> int:
             return f"the last reading of the database is {snapshot.age_seconds:.0f} s old"
         return None
 
-    try:
-        server = serve_health(settings.metrics_address, settings.metrics_port, live=overdue, ready=ready)
-    except OSError as error:
-        log.critical(
-            "cannot_listen",
-            address=settings.metrics_address,
-            port=settings.metrics_port,
-            problem=error.strerror,
-            remedy="give each process on a host its own HOLDFAST_METRICS_PORT",
-        )
-        return 2
-    log.info("exporter_listening", port=server.server_address[1])
-    try:
-        _read_on(engine, snapshot, stopping, settings)
-    except WrongDeployment as error:
-        log.critical("wrong_deployment", problem=str(error))
-        return 2
-    finally:
-        server.shutdown()
-        engine.dispose()
-    log.info("worker_stopped")
-    return 0
+    log.info("exporter_listening", port=runner.serve_health(settings, live=overdue, ready=ready, always=True))
+    runner.begin()
+    _read_on(runner, runner.open_database(settings), snapshot, settings)
 
 
-def _read_on(engine: Engine, snapshot: Snapshot, stopping: threading.Event, settings: Settings) -> None:
-    failing, has_read = False, False
+def _read_on(runner: Runner, engine: Engine, snapshot: Snapshot, settings: Settings) -> None:
+    outage, has_read = Outage("database"), False
     overdue_after = Overdue(
         settings.end_unknown_after_seconds, settings.dispute_alarm_seconds, [*REQUIRED_PROCESSES]
     )
-    while not stopping.is_set():
+    while not runner.stopping.is_set():
         try:
             with engine.connect() as connection:
                 must_be_the_primary(connection)
@@ -101,16 +74,14 @@ def _read_on(engine: Engine, snapshot: Snapshot, stopping: threading.Event, sett
             problem = None if has_read else configuration_error(error, settings.database_url)
             if problem is not None:
                 raise WrongDeployment(problem) from error
-            # Log once per change of state, not once per reading.
-            if not failing:
+            if outage.record(cause_of(error)):
                 log.warning("books_not_read", error=type(error).__name__, because=describe_failure(error))
-            failing = True
         else:
-            if failing:
+            if outage.end():
                 log.info("books_read_again")
-            failing, has_read = False, True
-            announce_ready_file()
-        stopping.wait(settings.exporter_seconds)
+            has_read = True
+            runner.announce_ready()
+        runner.stopping.wait(settings.exporter_seconds)
 
 
 if __name__ == "__main__":

@@ -9,6 +9,7 @@ from typing import cast
 from infra.crypto.encryption import Vault
 from infra.crypto.passwords import Passwords
 from infra.settings import Environment
+from infra.startup import WrongDeployment
 from ledger.states import Purpose
 from workers.payout.bank import HttpBank
 from workers.payout.passwords.checked import Requests
@@ -26,7 +27,7 @@ from workers.payout.transfers.life_cycle import TransferTools
 from workers.payout.withdrawals.handlers import receive_withdrawals, resume_withdrawals
 from workers.payout.withdrawals.processing import WithdrawalRequests, remove_destination, send_to_review
 from workers.recovery.restore_reconciliation import keep_reviewing_withdrawals, resume_payouts_when_safe
-from workers.runtime.process import WorkerProcess, WrongDeployment, run_worker
+from workers.runtime.process import WorkerProcess, run_worker
 
 # Password checks are memory-hard and bank calls block on I/O, so each has its own bounded thread pool.
 _BANK_THREADS = 8

@@ -28,6 +28,7 @@ from infra.messaging.outbox_publisher import Published
 from infra.messaging.queue_progress import delete_old_reports, find_processed_until
 from infra.messaging.recorded_messages import delete_discarded
 from infra.observability.metrics import RELAY_LOOP_STALLED
+from infra.outages import Outage, cause_of
 from infra.postgres.polling import poll
 from infra.rabbitmq.availability import Availability
 from infra.rabbitmq.kept_inbound import kept_inbound
@@ -294,7 +295,7 @@ def repeat(
     `availability` is suspended while the database is unreachable. Relays query the database constantly, so
     they notice an outage even when no messages arrive; the metric and its alert rely on that.
     """
-    failing_since: float | None = None
+    outage, failing_since = Outage(name), 0.0
     # A round of `replay` lasts for the whole replay, whose progress has its own alert.
     patience_seconds = math.inf if name == "replay" else _STALLED_SECONDS
     stalled_from = time.monotonic() + patience_seconds
@@ -308,7 +309,7 @@ def repeat(
                 more, stalled_from = False, -math.inf
             except Exception as error:
                 stalled_from = -math.inf
-                if failing_since is None:
+                if outage.record(cause_of(error)):
                     failing_since = time.monotonic()
                     unavailable = isinstance(error, SQLAlchemyError | OSError)
                     log.warning(
@@ -319,9 +320,8 @@ def repeat(
                         waiting.enter_context(availability.suspended(describe_failure(error)))
                 stopping.wait(_AFTER_ERROR_SECONDS)
                 continue
-            if failing_since is not None:
+            if outage.end():
                 log.info("loop_recovered", loop=name, seconds=round(time.monotonic() - failing_since, 1))
-                failing_since = None
                 waiting.close()
             if not more:
                 stopping.wait(pause_seconds)

@@ -4,9 +4,10 @@ import threading
 import time
 from contextlib import ExitStack, suppress
 
-from sqlalchemy import Connection, Engine
+from sqlalchemy import Engine
 from sqlalchemy.exc import SQLAlchemyError
 
+from infra.outages import Outage, cause_of
 from infra.postgres.client_deadlines import most_overdue_seconds
 from infra.postgres.clock import DatabaseClock
 from infra.postgres.probe import must_take_writes
@@ -37,6 +38,7 @@ class DatabaseWatch:
         self._availability = availability
         self._stopping = stopping
         self._problem: str | None = None
+        self._outage = Outage("database")
         self._answered_at = self._ask_for_room_at = time.monotonic()
 
     @property
@@ -57,6 +59,7 @@ class DatabaseWatch:
                     waiting.enter_context(self._availability.suspended(cause))
                 elif cause is None:
                     waiting.close()
+                    self._outage.end()
                 closed = cause is not None
                 self._stopping.wait(_ASK_SECONDS)
 
@@ -76,6 +79,7 @@ class DatabaseWatch:
         except SQLAlchemyError as error:
             # A lock timeout shows that the database is up.
             if classify_failure(error) in OUTAGES:
+                self._outage.record(cause_of(error))
                 cause = describe_failure(error)
                 problem = f"the database does not accept writes ({cause})"
         self._problem, self._answered_at = problem, time.monotonic()
@@ -86,11 +90,6 @@ def overdue() -> str | None:
     """Describe a statement that is hung far past its deadline; None if there is none."""
     seconds = most_overdue_seconds()
     return f"a statement has waited {seconds:.0f} s past its deadline" if seconds > OVERDUE_SECONDS else None
-
-
-def reads_nothing(connection: Connection) -> None:
-    """Check only that the database responds."""
-    connection.exec_driver_sql("SELECT 1")
 
 
 def watch_clock(clock: DatabaseClock, stopping: threading.Event) -> threading.Thread:

@@ -1,11 +1,10 @@
 """Classify failures: which are worth a retry, and which mean that a dependency is unavailable."""
 
 import threading
-from collections.abc import Callable
 
 import structlog
 from psycopg.errors import InsufficientPrivilege
-from sqlalchemy import Connection, Engine
+from sqlalchemy import Engine
 from sqlalchemy.exc import DBAPIError, InterfaceError, OperationalError, SQLAlchemyError
 from sqlalchemy.exc import TimeoutError as PoolTimeout
 
@@ -13,6 +12,7 @@ from infra.backoff import backoff_seconds
 from infra.messaging.commands import MalformedCommand
 from infra.messaging.quarantine import QuarantineUnavailable
 from infra.observability.metrics import UNCLASSIFIED_DATABASE_ERRORS
+from infra.outages import Outage, cause_of
 from infra.postgres import sqlstates
 from infra.postgres.client_deadlines import ServerSilent
 from infra.postgres.probe import must_take_writes
@@ -105,16 +105,9 @@ def _missing_right(error: BaseException) -> str:
     return f" ({message})" if message else ""
 
 
-def wait_for_database(
-    engine: Engine,
-    stopping: threading.Event,
-    *,
-    ask: Callable[[Connection], object] = must_take_writes,
-) -> bool:
+def wait_for_database(engine: Engine, stopping: threading.Event, outage: Outage | None = None) -> bool:
     """
-    Block until `ask` succeeds or the process shuts down; back off with jitter.
-
-    The transaction of `ask` is rolled back.
+    Block until the database accepts writes or the process shuts down; record each failure in `outage`.
 
     Returns:
         Whether the database was unavailable at first.
@@ -123,12 +116,14 @@ def wait_for_database(
     while not stopping.is_set():
         try:
             with engine.connect() as connection:
-                ask(connection)
+                must_take_writes(connection)
             break
         except SQLAlchemyError as error:
             if classify_failure(error) not in OUTAGES:
                 # The database is up; only this transaction failed, for example on a lock.
                 break
+            if outage is not None:
+                outage.record(cause_of(error))
             stopping.wait(backoff_seconds(failures, first=_FIRST_PING_SECONDS, most=_LAST_PING_SECONDS))
             failures += 1
     return failures > 0

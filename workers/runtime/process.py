@@ -1,18 +1,15 @@
 """The parts of every worker process (settings, database, publisher, broker), its startup and shutdown."""
 
 import gc
-import os
 import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import structlog
 from sqlalchemy import Connection, Engine, text
-from sqlalchemy.exc import SQLAlchemyError
 
 from accounting.journal.unit_of_work import Transactions
 from infra.crypto.encryption import Vault
@@ -23,17 +20,13 @@ from infra.messaging.commands import Command, decode_command
 from infra.messaging.ingress import InboundEvent, Ingress
 from infra.messaging.outbox_publisher import OutboxPublisher
 from infra.messaging.queue_progress import ProbeReporter, new_lease
-from infra.observability.health import Check, first_problem, serve_health
-from infra.observability.log_lines import write_exit_message
-from infra.observability.logs import configure_logs
+from infra.observability.health import Check, first_problem
 from infra.observability.metrics import CLOCK_AGREES, CLOCK_OFFSET_SECONDS, QUARANTINED, begin_at_zero
 from infra.postgres.citus import citus_problem
 from infra.postgres.clock import DatabaseClock
-from infra.postgres.engine import create_database_engine
 from infra.postgres.fitness import find_risks
 from infra.postgres.namespace import schema_of
 from infra.postgres.prepared_statements import keep_prepared_statements
-from infra.postgres.refusals import configuration_error
 from infra.postgres.revisions import schema_problem
 from infra.postgres.rights_check import find_surplus_rights
 from infra.postgres.roles import role_name
@@ -46,14 +39,15 @@ from infra.rabbitmq.messages import DEFERRED_HEADER, Delivery
 from infra.rabbitmq.pika_internals import version_problem
 from infra.rabbitmq.publisher import Publisher
 from infra.rabbitmq.session import SUSPECT_DELIVERY_COUNT, delivery_count
-from infra.settings import Environment, Settings, SettingsError, load_settings
-from infra.stop_signals import exiting_if_stopped
+from infra.runner import Runner, run_process
+from infra.settings import Environment, Settings, load_settings
+from infra.startup import WrongDeployment, refusing_wrong_database, retry_start
 from schemas.reasons import QuarantineReason
 from workers.ordering.handlers import AWAITED_QUEUES, Deferral, leave_out_answered
 from workers.ordering.messages import earliest_arrivals, keep_deferred, keep_failed, keep_pending
 from workers.runtime.actors import BatchActor, Context, Options
-from workers.runtime.database_watch import DatabaseWatch, overdue, reads_nothing, watch_clock
-from workers.runtime.failures import classify_failure, describe_failure, is_unavailable, wait_for_database
+from workers.runtime.database_watch import DatabaseWatch, overdue, watch_clock
+from workers.runtime.failures import classify_failure, describe_failure, wait_for_database
 from workers.runtime.log_context import command_ids, event_ids
 from workers.runtime.readiness import watch_readiness
 from workers.runtime.rounds import in_transactions
@@ -65,10 +59,6 @@ if TYPE_CHECKING:
 log = structlog.get_logger(__name__)
 
 _READY_POLL_SECONDS = 0.1
-
-
-class WrongDeployment(Exception):
-    """The database is not the one that this process is set up for; the message says what to do."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,63 +182,49 @@ def _for_commands(
     return handle_deliveries
 
 
-@exiting_if_stopped()
 def run_worker(
     name: str,
     declare: Callable[[WorkerProcess], None],
     *,
     loops: Callable[[WorkerProcess, threading.Event], Sequence[threading.Thread]] | None = None,
 ) -> int:
-    """
-    Run one worker process until shutdown; return its exit code.
+    """Run one worker process until shutdown; return its exit code."""
 
-    Waits while the database is unreachable. Exits with a message for the operator if the environment or the
-    database is misconfigured, since waiting would not help.
-    """
-    try:
-        settings = load_settings()
-        parse_broker_url(str(settings.broker_url))
-    except SettingsError as error:
-        write_exit_message(f"holdfast {name}: {error}")
-        return 2
-    configure_logs(format_=settings.log_format, process=name, sample_lines=settings.log_sample_lines)
-    if (problem := version_problem()) is not None:
-        log.critical("wrong_deployment", problem=problem)
-        return 2
-    engine = create_database_engine(settings, application_name=f"holdfast-{name}")
-    keep_prepared_statements(engine)
-    publisher = Publisher(str(settings.broker_url), name=f"holdfast-{name}")
-    tracing: Tracing | None = None
-    try:
-        if settings.tracing:
-            tracing = _start_tracing(engine, name)
-        process = assemble(settings, engine, publisher, tracing=tracing)
+    def main(runner: Runner) -> None:
+        process = _open(runner)
+        settings, engine, broker = process.settings, process.engine, process.broker
         declare(process)
-        watch = DatabaseWatch(engine, process.broker.availability, process.broker.stopping)
-        # Serve health checks first, so that probes get an answer during the wait for the database.
+        watch = DatabaseWatch(engine, broker.availability, broker.stopping)
+        live = partial(_liveness_problem, broker)
         if settings.metrics_port:
-            _serve_health(process, watch)
-        await_deployment(engine, settings, process.broker.stopping, process=name)
-        threads = [*process.beside, *(loops(process, process.broker.stopping) if loops else [])]
+            runner.serve_health(settings, live=live, ready=_readiness(process, watch))
+        await_deployment(engine, settings, process=name)
+        threads = [*process.beside, *(loops(process, broker.stopping) if loops else [])]
         threads.append(threading.Thread(target=watch.run, name="database-watch", daemon=True))
-        threads += [_announce_ready(process), watch_clock(process.clock, process.broker.stopping)]
+        threads.append(watch_clock(process.clock, broker.stopping))
         for thread in threads:
             thread.start()
+        runner.start("ready", partial(_announce_ready, runner, broker))
         gc.freeze()
-        return supervisor.run(
-            process.broker,
-            threads=settings.worker_threads,
-            drain_seconds=settings.drain_seconds,
-            live=lambda: _liveness_problem(process.broker),
-        )
-    except WrongDeployment as error:
-        log.critical("wrong_deployment", problem=str(error))
-        return 2
-    finally:
-        publisher.close()
-        if tracing is not None:
-            tracing.close()
-        engine.dispose()
+        supervisor.run(runner, broker, threads=settings.worker_threads, live=live)
+
+    return run_process(name, main)
+
+
+def _open(runner: Runner) -> WorkerProcess:
+    settings = load_settings()
+    parse_broker_url(str(settings.broker_url))
+    runner.configure(settings)
+    if (problem := version_problem()) is not None:
+        raise WrongDeployment(problem)
+    engine = runner.open_database(settings)
+    keep_prepared_statements(engine)
+    tracing = _start_tracing(engine, runner.name) if settings.tracing else None
+    if tracing is not None:
+        runner.resources.callback(tracing.close)
+    publisher = Publisher(str(settings.broker_url), name=f"holdfast-{runner.name}")
+    runner.resources.callback(publisher.close)
+    return assemble(settings, engine, publisher, tracing=tracing)
 
 
 def _start_tracing(engine: Engine, name: str) -> "Tracing":
@@ -266,34 +242,14 @@ def _liveness_problem(broker: HoldfastBroker) -> str | None:
     return broker.fatal_error or broker.stalled or overdue()
 
 
-def _serve_health(process: WorkerProcess, watch: DatabaseWatch) -> None:
-    settings, broker = process.settings, process.broker
+def _readiness(process: WorkerProcess, watch: DatabaseWatch) -> Check:
+    broker = process.broker
     looked_at = watch_readiness(process.engine, process.vault, process.publisher, broker, broker.stopping)
-
-    def ready() -> str | None:
-        return looked_at() or watch.problem or process.clock.problem or first_problem(process.needs)
-
-    try:
-        serve_health(
-            settings.metrics_address,
-            settings.metrics_port,
-            live=lambda: _liveness_problem(broker),
-            ready=ready,
-        )
-    except OSError as error:
-        raise WrongDeployment(
-            f"cannot listen on {settings.metrics_address}:{settings.metrics_port} ({error.strerror}): give"
-            " each process on a host its own HOLDFAST_METRICS_PORT"
-        ) from error
+    return lambda: looked_at() or watch.problem or process.clock.problem or first_problem(process.needs)
 
 
 def await_deployment(
-    engine: Engine,
-    settings: Settings,
-    stopping: threading.Event,
-    *,
-    process: str | None = None,
-    has_key: bool = True,
+    engine: Engine, settings: Settings, *, process: str | None = None, has_key: bool = True
 ) -> None:
     """
     Wait for the database and check the deployment; retry if the database becomes unreachable meanwhile.
@@ -301,20 +257,8 @@ def await_deployment(
     Raises:
         WrongDeployment: the database does not match this process's configuration.
     """
-    unavailable = False
-    while not stopping.is_set():
-        try:
-            check_deployment(engine, settings, process=process, has_key=has_key)
-        except SQLAlchemyError as error:
-            if not unavailable:
-                log.warning("database_awaited", because=str(getattr(error, "orig", error)).partition("\n")[0])
-            unavailable = True
-            # Writability is checked only once this is known to be the right database.
-            wait_for_database(engine, stopping, ask=reads_nothing)
-        else:
-            if unavailable:
-                log.info("database_reached")
-            return
+    check = partial(check_deployment, engine, settings, process=process, has_key=has_key)
+    retry_start(check, settings.database_url)
 
 
 def check_deployment(
@@ -330,37 +274,29 @@ def check_deployment(
         WrongDeployment: the message gives the remedy.
         SQLAlchemyError: the database is unreachable, so nothing is known about the deployment.
     """
-    try:
-        with engine.connect() as connection:
-            problem = (
-                citus_problem(connection) or schema_problem(connection) or foreign_ledger_problem(connection)
-            )
-            if problem is not None:
-                raise WrongDeployment(problem)
-            found = connection.execute(
-                text("""
-                    SELECT protection_day_seconds, proven_since IS NOT NULL AND production IS NOT TRUE AS open
-                    FROM deployment
-                """)
-            ).one_or_none()
-            day_seconds = found and found.protection_day_seconds
-            if found and found.open and settings.environment is Environment.PRODUCTION:
-                raise WrongDeployment(
-                    "dual control is off in this database, so one operator can change shops, keys and"
-                    " accounts: run `holdfast operator production on`"
-                )
-            warn_of_risks(connection, settings)
-            if process is not None and settings.environment is Environment.PRODUCTION:
-                must_have_own_login(connection, process)
-            if has_key and (problem := encryption_key_problem(connection, open_vault(settings))) is not None:
-                raise WrongDeployment(problem)
-    except SQLAlchemyError as error:
-        problem = configuration_error(error, settings.database_url)
+    with refusing_wrong_database(settings.database_url), engine.connect() as connection:
+        problem = (
+            citus_problem(connection) or schema_problem(connection) or foreign_ledger_problem(connection)
+        )
         if problem is not None:
-            raise WrongDeployment(problem) from error
-        if is_unavailable(error):
-            raise
-        raise WrongDeployment(f"the database cannot be read ({type(error).__name__})") from error
+            raise WrongDeployment(problem)
+        found = connection.execute(
+            text("""
+                SELECT protection_day_seconds, proven_since IS NOT NULL AND production IS NOT TRUE AS open
+                FROM deployment
+            """)
+        ).one_or_none()
+        day_seconds = found and found.protection_day_seconds
+        if found and found.open and settings.environment is Environment.PRODUCTION:
+            raise WrongDeployment(
+                "dual control is off in this database, so one operator can change shops, keys and"
+                " accounts: run `holdfast operator production on`"
+            )
+        warn_of_risks(connection, settings)
+        if process is not None and settings.environment is Environment.PRODUCTION:
+            must_have_own_login(connection, process)
+        if has_key and (problem := encryption_key_problem(connection, open_vault(settings))) is not None:
+            raise WrongDeployment(problem)
     if day_seconds != settings.protection_day_seconds:
         raise WrongDeployment(
             f"the database was created with a day of {day_seconds} seconds, but"
@@ -446,22 +382,10 @@ def assemble(
     )
 
 
-def _announce_ready(process: WorkerProcess) -> threading.Thread:
-    """Touch HOLDFAST_READY_FILE, if given, once every queue is being consumed."""
-
-    def announce() -> None:
-        stopping = process.broker.stopping
-        while not stopping.is_set() and not process.broker.ready:
-            stopping.wait(_READY_POLL_SECONDS)
-        if not stopping.is_set():
-            log.info("worker_ready", queues=sorted(process.broker.queues))
-            announce_ready_file()
-
-    return threading.Thread(target=announce, name="ready", daemon=True)
-
-
-def announce_ready_file() -> None:
-    """Touch HOLDFAST_READY_FILE, if given: the launcher of this process waits for the file."""
-    path = os.environ.get("HOLDFAST_READY_FILE")
-    if path:
-        Path(path).touch()
+def _announce_ready(runner: Runner, broker: HoldfastBroker, stopping: threading.Event) -> None:
+    """Announce readiness once every queue is being consumed."""
+    while not stopping.wait(_READY_POLL_SECONDS):
+        if broker.ready:
+            log.info("worker_ready", queues=sorted(broker.queues))
+            runner.announce_ready()
+            return

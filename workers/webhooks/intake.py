@@ -25,6 +25,7 @@ from sqlalchemy.exc import SQLAlchemyError
 
 from infra.backoff import backoff_seconds
 from infra.failpoints import failpoint
+from infra.outages import Outage, cause_of
 from infra.postgres.polling import poll
 from infra.rabbitmq.amqp import CONNECTION_ERRORS, connect
 from infra.rabbitmq.pika_internals import time_limit
@@ -110,7 +111,7 @@ class Intake:
 
     def run(self, stopping: threading.Event) -> None:
         """Consume until the process stops. After a failure, closing the connection requeues its messages."""
-        failures = 0
+        outage, failures = Outage("webhook intake"), 0
         while not stopping.is_set():
             connection = None
             try:
@@ -119,9 +120,10 @@ class Intake:
                 while not stopping.is_set():
                     consumer.work()
                     self.problem, failures = None, 0
+                    outage.end()
             except _OUTAGES as error:
                 self.problem = f"the broker or database is unavailable ({describe_failure(error)})"
-                if not failures:
+                if outage.record(cause_of(error)):
                     log.warning("webhook_intake_waits", because=describe_failure(error))
                 failures += 1
             finally:

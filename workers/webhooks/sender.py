@@ -27,6 +27,7 @@ from sqlalchemy.exc import SQLAlchemyError
 from infra.crypto.encryption import DecryptionFailed, Vault
 from infra.failpoints import failpoint
 from infra.observability.metrics import WEBHOOK_REQUESTS, begin_at_zero
+from infra.outages import Outage, cause_of
 from infra.postgres.polling import poll
 from infra.tls import verifying_context
 from ledger.ids import ShopId
@@ -75,6 +76,7 @@ class Sender:
         self._engine = engine
         self._vault = vault
         self._stopping = stopping
+        self._outage = Outage("webhook sender")
         self._is_production = is_production
         self._tls: ssl.SSLContext = verifying_context(None)
         self._id = uuid4()
@@ -126,13 +128,14 @@ class Sender:
                     if not self._stopping.is_set():
                         shops = store.claim_shops(connection, self._id, besides=busy)
         except SQLAlchemyError as error:
-            if self.problem is None:
+            if self._outage.record(cause_of(error)):
                 log.warning("database_awaited", because=describe_failure(error))
             self.problem = f"the database is unavailable ({describe_failure(error)})"
             return []
         if is_heartbeat_due:
             self._heartbeat_at = started_at + _HEARTBEAT_SECONDS
         self.problem = None
+        self._outage.end()
         return shops
 
     async def _serve(self, shop_id: ShopId) -> None:

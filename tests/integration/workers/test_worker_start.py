@@ -9,7 +9,7 @@ from typing import Any
 import psycopg
 import pytest
 from pydantic import SecretStr
-from sqlalchemy import Engine, create_engine, event, text
+from sqlalchemy import Engine, event, text
 from sqlalchemy.exc import OperationalError
 from structlog.testing import capture_logs
 
@@ -57,7 +57,7 @@ def test_database_lost_between_two_queries_is_waited_for(engine: Engine, setting
 
     event.listen(engine, "before_cursor_execute", go_away)
     with capture_logs() as lines:
-        await_deployment(engine, settings, threading.Event())
+        await_deployment(engine, settings)
     assert len(asked) > 3
     assert [line["event"] for line in lines] == ["database_awaited", "database_reached"]
     assert lines[0]["because"] == "the connection is lost"
@@ -68,13 +68,19 @@ def test_a_database_with_another_length_of_a_day_is_refused_at_once(
 ) -> None:
     other = settings.model_copy(update={"protection_day_seconds": 2})
     with pytest.raises(WrongDeployment, match="HOLDFAST_PROTECTION_DAY_SECONDS"):
-        await_deployment(engine, other, threading.Event())
+        await_deployment(engine, other)
 
 
-def test_stopping_worker_does_not_wait_for_the_database(settings: Settings) -> None:
-    stopping = threading.Event()
-    stopping.set()
-    await_deployment(create_engine("postgresql+psycopg://nobody@127.0.0.1:9/none"), settings, stopping)
+def test_a_table_that_a_migration_has_locked_is_waited_for(engine: Engine, settings: Settings) -> None:
+    impatient = create_database_engine(
+        settings.model_copy(update={"lock_timeout_ms": 50}), application_name="test"
+    )
+    with engine.connect() as migration, capture_logs() as lines:
+        migration.exec_driver_sql("LOCK deployment")
+        event.listen(impatient, "handle_error", lambda _context: migration.rollback())
+        await_deployment(impatient, settings)
+    impatient.dispose()
+    assert "55P03" in lines[0]["because"]
 
 
 def test_payment_worker_reads_bank_events_until_the_switch(engine: Engine, settings: Settings) -> None:
@@ -106,10 +112,10 @@ def test_the_wrong_encryption_key_stops_a_start_and_ends_readiness(
         ensure_own_keys(connection, open_vault(settings))
     try:
         with pytest.raises(WrongDeployment, match="HOLDFAST_ENCRYPTION_KEY"):
-            await_deployment(engine, wrong, threading.Event())
+            await_deployment(engine, wrong)
         assert "HOLDFAST_ENCRYPTION_KEY" in str(database_problem(engine, open_vault(wrong)))
         for right in (settings, rotating):
-            await_deployment(engine, right, threading.Event())
+            await_deployment(engine, right)
             assert database_problem(engine, open_vault(right)) is None
     finally:
         with engine.begin() as connection:

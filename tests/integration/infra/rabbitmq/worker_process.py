@@ -5,6 +5,7 @@ import threading
 import time
 from collections.abc import Sequence
 
+from infra import runner
 from infra.rabbitmq import broker as broker_module
 from infra.rabbitmq import supervisor
 from infra.rabbitmq.broker import HoldfastBroker
@@ -69,7 +70,13 @@ if wrong == "consumer":
 
     dramatiq.worker.ConsumerThread.run = end
 if wrong == "hung":
-    broker_module.STUCK_BATCH_SECONDS = supervisor.HUNG_SECONDS = 0.5
-code = supervisor.run(broker, threads=2, drain_seconds=2.0, live=lambda: broker.stalled)
-publisher.close()
-sys.exit(code)
+    broker_module.STUCK_BATCH_SECONDS = runner.HUNG_SECONDS = 0.5
+
+
+def main(running):
+    running.drain_seconds = 2.0
+    running.resources.callback(publisher.close)
+    supervisor.run(running, broker, threads=2, live=lambda: broker.stalled)
+
+
+sys.exit(runner.run_process("test", main))
