@@ -62,23 +62,27 @@ class EventPublisher:
         self._publisher = publisher
         self._key = key
         self._source = source
+        self._pause_seconds = _FIRST_PAUSE_SECONDS
 
     def run(self, stopping: threading.Event) -> None:
-        pause_seconds = _FIRST_PAUSE_SECONDS
         while not stopping.is_set():
-            events = self._feed.wait(stopping, MAX_BATCH_EVENTS * _MESSAGES_AHEAD, _IDLE_SECONDS)
-            if not events or stopping.is_set():
-                continue
-            if self._publish(events):
-                if pause_seconds > _FIRST_PAUSE_SECONDS:
-                    log.info("statement_feed_resumed")
-                pause_seconds = _FIRST_PAUSE_SECONDS
-                continue
-            if pause_seconds == _FIRST_PAUSE_SECONDS:
-                # Log once per outage, not once per retry.
-                log.warning("statement_feed_waits_for_broker", waiting=len(events))
-            stopping.wait(pause_seconds * random.uniform(0.5, 1.0))  # noqa: S311 - spreads load, no secret
-            pause_seconds = min(pause_seconds * 2, _LONGEST_PAUSE_SECONDS)
+            self.publish_next(stopping)
+
+    def publish_next(self, stopping: threading.Event) -> None:
+        """Wait for events and publish them; pause if the broker does not confirm them."""
+        events = self._feed.wait(stopping, MAX_BATCH_EVENTS * _MESSAGES_AHEAD, _IDLE_SECONDS)
+        if not events or stopping.is_set():
+            return
+        if self._publish(events):
+            if self._pause_seconds > _FIRST_PAUSE_SECONDS:
+                log.info("statement_feed_resumed")
+            self._pause_seconds = _FIRST_PAUSE_SECONDS
+            return
+        if self._pause_seconds == _FIRST_PAUSE_SECONDS:
+            # Log once per outage, not once per retry.
+            log.warning("statement_feed_waits_for_broker", waiting=len(events))
+        stopping.wait(self._pause_seconds * random.uniform(0.5, 1.0))  # noqa: S311 - spreads load, no secret
+        self._pause_seconds = min(self._pause_seconds * 2, _LONGEST_PAUSE_SECONDS)
 
     def _publish(self, events: Sequence[BankEvent]) -> bool:
         """Publish events of one type; return whether the broker confirmed all of them."""

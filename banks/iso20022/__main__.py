@@ -8,9 +8,7 @@ from banks.iso20022.server import run_connector
 from banks.keys import make_signing_key
 from banks.startup_errors import CannotStart
 from infra.observability.log_lines import write_exit_message
-from infra.observability.logs import configure_logs
-from infra.rabbitmq.amqp import parse_broker_url
-from infra.settings import SettingsError, load_settings
+from infra.runner import run_process
 
 
 def main(arguments: list[str]) -> int:
@@ -26,11 +24,8 @@ def main(arguments: list[str]) -> int:
         if chosen.command == "keygen":
             sys.stdout.write(make_signing_key(chosen.file) + "\n")
             return 0
-        settings = load_settings()
-        parse_broker_url(str(settings.broker_url))
-        configure_logs(format_=settings.log_format, process="bank")
-        return run_connector(settings)
-    except (CannotStart, SettingsError) as error:
+        return run_process("bank", run_connector)
+    except CannotStart as error:
         write_exit_message(f"bank: {error}")
         return 2
 

@@ -300,6 +300,7 @@ class Sftp(_Part):
     # The server's host key, as in `known_hosts`: "ssh-ed25519 AAAA…".
     host_key: Annotated[str, Field(pattern=r"^[a-z0-9@.-]+ [A-Za-z0-9+/=]+$")]
     key_file: Path | None = None
+    passphrase_file: Path | None = None
     password_file: Path | None = None
     out: str = "out"
     incoming: Annotated[str, Field(alias="in")] = "in"

@@ -2,19 +2,17 @@
 
 import base64
 import hmac
-import os
 import threading
 import time
 from collections.abc import Callable
-from contextlib import closing, nullcontext
+from contextlib import closing
 from datetime import UTC, datetime
 from http import HTTPStatus
-from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 import structlog
-from sqlalchemy import Connection, Engine, text
-from sqlalchemy.exc import OperationalError, SQLAlchemyError
+from sqlalchemy import Engine
+from sqlalchemy.exc import SQLAlchemyError
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
@@ -26,6 +24,7 @@ from starlette.routing import Route
 from banks.interface import TransferInterface, no_such_thing, refused
 from banks.iso20022.book import JournalBook, reencrypt_payers
 from banks.iso20022.calendar_store import save_calendar
+from banks.iso20022.lock import ConnectorLock
 from banks.iso20022.payments import store
 from banks.iso20022.payments.reach import describe_reach
 from banks.iso20022.payments.writing import PaymentWriter
@@ -40,129 +39,99 @@ from banks.iso20022.transport.pgp import Keyring
 from banks.iso20022.watch import report_fetches, report_holidays, report_key_expiry, report_problems
 from banks.keys import read_signing_key
 from banks.publishing import EventPublisher
-from banks.serving import Address, Loop, Service
+from banks.serving import Address, serve
 from banks.startup_errors import CannotStart
 from banks.wire import RequestRefused
 from infra.crypto.encryption import DecryptionFailed, Vault
 from infra.keys.vault import open_vault
-from infra.observability.health import serve_health
 from infra.observability.metrics import BANK_ROUND_FAILS
-from infra.postgres.advisory_locks import AdvisoryLock, lock_key
-from infra.postgres.engine import create_database_engine
+from infra.outages import Outage, cause_of
 from infra.postgres.revisions import schema_problem
 from infra.production import is_loopback
+from infra.rabbitmq.amqp import parse_broker_url
 from infra.rabbitmq.publisher import Publisher
-from infra.settings import Environment, Settings
+from infra.runner import Loop, Runner
+from infra.settings import Environment, Settings, load_settings
+from infra.startup import retry_start
 
 log = structlog.get_logger(__name__)
 
 _PASS_SECONDS = 1.0
 _WATCH_SECONDS = 60.0
 _RETENTION_SECONDS = 86_400.0
-# A host that loses power leaves its session open, so set an idle timeout; `reacquire` runs more often.
-_SILENT_AT_MOST = "3min"
+# The tasks of this process, by name.
+_outages: dict[str, Outage] = {}
 
 
-def run_connector(settings: Settings) -> int:
-    """Run until SIGTERM or SIGINT; return the exit code.
+def run_connector(runner: Runner) -> None:
+    """Run until the process stops; wait first for the database and for another connector's locks.
 
     Raises:
         CannotStart: the profile, key, folder or schema is unusable; the message gives the remedy.
     """
+    settings = load_settings()
+    parse_broker_url(str(settings.broker_url))
+    runner.configure(settings)
     profile = _profile(settings)
-    with closing(Keyring(profile.pgp)) if profile.pgp else nullcontext() as keyring:
-        return _run(settings, profile, keyring)
-
-
-def _run(settings: Settings, profile: Profile, keyring: Keyring | None) -> int:
     address, credentials = _interface(settings, profile)
     key = read_signing_key(profile.bank.signing_key)
-    kept = KeptFiles(profile.folders.kept)
+    vault, bank_side = open_vault(settings), _bank_side(profile)
+    engine = runner.open_database(settings)
+    runner.serve_health(settings)
+    lock = ConnectorLock(engine, profile.bank.id)
+    kept = retry_start(lambda: _take_over(engine, lock, profile), settings.database_url)
     make_folders(profile.folders)
-    engine = create_database_engine(settings, application_name="holdfast-bank")
-    _check_schema(engine)
-    connector_lock = ConnectorLock(engine, profile.bank.id)
-    vault = open_vault(settings)
-    bank_side = _bank_side(profile)
-    writer = PaymentWriter(engine, vault, profile, kept, bank_side, keyring=keyring)
-    # Recover before serving any request: the journal may have lost payments in a restore.
-    writer.start()
+    keyring = runner.resources.enter_context(closing(Keyring(profile.pgp))) if profile.pgp else None
+
+    def may_upload() -> bool:
+        lock.hold()
+        return not runner.stopping.is_set()
+
+    writer = PaymentWriter(engine, vault, profile, kept, bank_side, keyring=keyring, may_upload=may_upload)
     reader = FileReader(engine, vault, profile, bank_side, writer.recall, keyring=keyring)
-    reader.start()
     feed = JournalFeed(engine)
     publisher = Publisher(str(settings.broker_url), name=f"bank-{profile.bank.id}")
-    ready_file = os.environ.get("HOLDFAST_READY_FILE")
-    service = Service(address, Path(ready_file) if ready_file else None)
-    _serve_health(settings, service)
+    events = EventPublisher(feed, publisher, key, f"/banks/{profile.bank.id}")
 
-    def stop() -> None:
+    def recover() -> None:
+        lock.hold()
+        writer.start()
+        reader.start()
+
+    def wake() -> None:
         feed.wake()
         publisher.close()
 
-    return service.run(
-        create_app(JournalBook(engine, vault, profile, kept, writer.recall), credentials),
-        {
-            "payments": repeated("payments", lambda: writer.write_due(datetime.now(UTC)), _PASS_SECONDS),
-            "statements": _reading(reader, feed),
-            "telling": EventPublisher(feed, publisher, key, f"/banks/{profile.bank.id}").run,
-            "retention": _retaining(engine, profile, kept),
-            "watch": repeated(
-                "watch", lambda: _watch(engine, profile, vault, connector_lock, keyring), _WATCH_SECONDS
-            ),
-        },
-        on_stop=stop,
-    )
+    # Before serving any request: the journal may have lost payments in a restore.
+    retry_start(recover, settings.database_url)
+    loops = {
+        "payments": repeated("payments", lambda: writer.write_due(datetime.now(UTC)), _PASS_SECONDS),
+        "statements": _reading(reader, feed),
+        "publishing": repeated("publishing", lambda: events.publish_next(runner.stopping), 0),
+        "retention": _retaining(engine, profile, kept),
+        "watch": repeated("watch", lambda: _watch(engine, profile, vault, lock, keyring), _WATCH_SECONDS),
+    }
+    book = JournalBook(engine, vault, profile, kept, writer.recall)
+    serve(runner, address, create_app(book, credentials, lambda: _describe_link(bank_side)), loops, wake=wake)
 
 
-class ConnectorLock:
-    """A session whose advisory lock keeps other connectors off this database, whatever their folder."""
+def _take_over(engine: Engine, lock: ConnectorLock, profile: Profile) -> KeptFiles:
+    """Lock the journal and then open the archive, which the previous connector may change until it ends."""
+    with engine.begin() as connection:
+        problem = schema_problem(connection)
+    if problem is not None:
+        raise CannotStart(problem)
+    lock.hold()
+    return KeptFiles(profile.folders.kept)
 
-    def __init__(self, engine: Engine, bank_id: str) -> None:
-        """
-        Open the session, take the lock and claim the journal.
 
-        Raises:
-            CannotStart: another connector holds the lock, or the journal belongs to another bank.
-        """
-        self._engine = engine
-        self._session = self._open()
-        try:
-            # Wait for the lock: the server takes a moment to notice a killed connector.
-            key = lock_key(self._session, AdvisoryLock.BANK_CONNECTOR)
-            self._session.execute(text("SELECT pg_advisory_lock(:key)"), {"key": key})
-        except OperationalError as error:
-            self._session.close()
-            raise CannotStart("another connector is using this database: stop it first") from error
-        owner = store.claim_journal(self._session, bank_id)
-        if owner != bank_id:
-            self.close()
-            raise CannotStart(
-                f"this database has the journal of bank {owner}, and a journal is one bank's: give the"
-                f" connector of {bank_id} a database of its own (see docs/guides/banks.md)"
-            )
-
-    def _open(self) -> Connection:
-        session = self._engine.connect().execution_options(isolation_level="AUTOCOMMIT")
-        session.execute(text(f"SET idle_session_timeout = '{_SILENT_AT_MOST}'"))
-        return session
-
-    def reacquire(self) -> None:
-        """Reacquire the lock if the session was lost.
-
-        Raises:
-            CannotStart: another connector now holds it.
-        """
-        if self._session.invalidated:
-            # SQLAlchemy would connect it again, but without its options.
-            self._session = self._open()
-        key = lock_key(self._session, AdvisoryLock.BANK_CONNECTOR)
-        if not self._session.execute(text("SELECT pg_try_advisory_lock(:key)"), {"key": key}).scalar_one():
-            raise CannotStart("another connector has taken over this database")
-
-    def close(self) -> None:
-        """Release the lock and close the session."""
-        self._session.execute(text("SELECT pg_advisory_unlock_all()"))
-        self._session.close()
+def _describe_link(bank_side: BankSide) -> dict[str, object]:
+    """Return what `holdfast doctor` cannot find in the journal."""
+    login_at = bank_side.last_login_at
+    return {
+        "last_login_at": login_at and login_at.isoformat(),
+        "failing": {what: cause for what, outage in [*_outages.items()] if (cause := outage.cause)},
+    }
 
 
 def _reading(reader: FileReader, feed: JournalFeed) -> Loop:
@@ -202,40 +171,25 @@ def _retaining(engine: Engine, profile: Profile, kept: KeptFiles) -> Loop:
     return run
 
 
-def _check_schema(engine: Engine) -> None:
-    with engine.begin() as connection:
-        problem = schema_problem(connection)
-    if problem is not None:
-        raise CannotStart(problem)
-
-
-def _serve_health(settings: Settings, service: Service) -> None:
-    if settings.metrics_port:
-        serve_health(
-            settings.metrics_address,
-            settings.metrics_port,
-            live=lambda: "a thread has died" if service.failed.is_set() else None,
-            ready=lambda: None,
-        )
-
-
 def repeated(what: str, work: Callable[[], object], pause_seconds: float) -> Loop:
     """Return a loop that repeats `work`, and retries after database, I/O and decryption errors."""
 
     def run(stopping: threading.Event) -> None:
-        failing = False
+        outage = _outages[what] = Outage(what)
         fails = BANK_ROUND_FAILS.labels(what=what)
         while not stopping.is_set():
             try:
                 work()
-                failing = False
-                fails.set(0)
             except (SQLAlchemyError, OSError, DecryptionFailed) as error:
                 fails.set(1)
-                if not failing:
+                if outage.record(cause_of(error)):
                     _log_failed_round(what, error)
-                failing = True
-            stopping.wait(pause_seconds)
+                stopping.wait(pause_seconds or _PASS_SECONDS)
+            else:
+                fails.set(0)
+                if outage.end():
+                    log.info("bank_pass_recovered", what=what)
+                stopping.wait(pause_seconds)
 
     return run
 
@@ -245,17 +199,20 @@ def _log_failed_round(what: str, error: Exception) -> None:
     log.error(
         "bank_pass_failed",
         what=what,
+        because=cause_of(error),
         error=type(error).__name__,
         sqlstate=getattr(getattr(error, "orig", None), "sqlstate", None),
         exc_info=None if isinstance(error, SQLAlchemyError) else error,
     )
 
 
-def create_app(book: JournalBook, credentials: str | None) -> Starlette:
+def create_app(
+    book: JournalBook, credentials: str | None, describe_link: Callable[[], dict[str, object]] = dict
+) -> Starlette:
     """Build the HTTP interface; if `credentials` is set, every request must present them."""
 
     async def health(_request: Request) -> Response:
-        return JSONResponse({"ok": True})
+        return JSONResponse({"ok": True, **describe_link()})
 
     async def let_in(request: Request, call_next: RequestResponseEndpoint) -> Response:
         given = request.headers.get("authorization", "")
@@ -328,7 +285,7 @@ def _watch(
         report_key_expiry(keyring.expires_at, datetime.now(UTC))
     report_fetches(profile.folders.incoming, datetime.now(UTC))
     report_holidays(profile, datetime.now(UTC))
-    connector_lock.reacquire()
+    connector_lock.hold()
     watch_journal(engine, profile, vault)
 
 

@@ -10,7 +10,6 @@ from banks.simulated.server import run_from_environment
 from banks.startup_errors import CannotStart
 from infra.observability.log_lines import write_exit_message
 from infra.observability.logs import configure_logs
-from infra.rabbitmq.amqp import BadBrokerUrl
 
 _USAGE = """\
 Register the public key for the bank `sim`. Then start it with HOLDFAST_BANK_URL,
@@ -53,7 +52,7 @@ def main(arguments: list[str]) -> int:
             return 0
         configure_logs(format_=os.environ.get("HOLDFAST_LOG_FORMAT", "auto"), process="bank")
         return run_from_environment()
-    except (CannotStart, BadBrokerUrl) as error:
+    except CannotStart as error:
         write_exit_message(f"simulated bank: {error}")
         return 2
 

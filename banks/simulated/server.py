@@ -8,13 +8,14 @@ from urllib.parse import urlsplit
 
 from banks.keys import public_key, read_signing_key
 from banks.publishing import EventPublisher
-from banks.serving import Address, Service
+from banks.serving import Address, serve
 from banks.simulated.app import create_app
 from banks.simulated.book import Book
 from banks.simulated.journal import Journal
 from banks.simulated.statements import SOURCE
 from banks.startup_errors import CannotStart
 from infra.rabbitmq.publisher import Publisher
+from infra.runner import Runner, run_process
 
 LOOPBACK = "127.0.0.1"
 _LOOPBACK_NAMES = frozenset({LOOPBACK, "localhost", "::1"})
@@ -29,7 +30,6 @@ class BankSettings:
     broker_url: str
     journal_folder: Path
     key_file: Path
-    ready_file: Path | None = None
 
 
 def bank_settings(environment: Mapping[str, str]) -> BankSettings:
@@ -54,40 +54,42 @@ def bank_settings(environment: Mapping[str, str]) -> BankSettings:
         host, port = None, None
     if url.scheme != "http" or host not in _LOOPBACK_NAMES or port is None:
         raise CannotStart("HOLDFAST_BANK_URL must be http://127.0.0.1:<port> for the simulated bank")
-    ready_file = environment.get("HOLDFAST_READY_FILE")
     return BankSettings(
         host=str(host),
         port=port,
         broker_url=needed("HOLDFAST_BROKER_URL"),
         journal_folder=Path(needed("SIMULATED_BANK_JOURNAL")),
         key_file=Path(needed("SIMULATED_BANK_KEY_FILE")),
-        ready_file=Path(ready_file) if ready_file else None,
-    )
-
-
-def run_bank(settings: BankSettings) -> int:
-    """
-    Run until SIGTERM or SIGINT; return the exit code.
-
-    Raises:
-        CannotStart: the key or the journal is missing, damaged or in use.
-    """
-    key = read_signing_key(settings.key_file)
-    book = Book(Journal(settings.journal_folder))
-    publisher = Publisher(settings.broker_url, name="simulated-bank")
-    service = Service(Address(settings.host, settings.port), settings.ready_file)
-
-    def stop() -> None:
-        book.wake()
-        publisher.close()
-
-    return service.run(
-        create_app(book, public_key=public_key(key), on_failure=service.fail),
-        {"clock": book.run_clock, "statement-feed": EventPublisher(book, publisher, key, SOURCE).run},
-        on_stop=stop,
     )
 
 
 def run_from_environment() -> int:
-    """Run the bank that `os.environ` describes."""
-    return run_bank(bank_settings(os.environ))
+    """Run the bank that `os.environ` describes; return the exit code."""
+    return run_process("simulated bank", _run)
+
+
+def _run(runner: Runner) -> None:
+    """
+    Run until the process stops.
+
+    Raises:
+        CannotStart: the key or the journal is missing, damaged or in use.
+    """
+    settings = bank_settings(os.environ)
+    key = read_signing_key(settings.key_file)
+    book = Book(Journal(settings.journal_folder))
+    publisher = Publisher(settings.broker_url, name="simulated-bank")
+
+    def wake() -> None:
+        book.wake()
+        publisher.close()
+
+    serve(
+        runner,
+        Address(settings.host, settings.port),
+        create_app(
+            book, public_key=public_key(key), on_failure=lambda: runner.fail("the journal cannot be written")
+        ),
+        {"clock": book.run_clock, "statement-feed": EventPublisher(book, publisher, key, SOURCE).run},
+        wake=wake,
+    )

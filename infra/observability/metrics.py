@@ -297,7 +297,7 @@ BANK_REJECTIONS_UNMATCHED = Gauge(
 )
 BANK_ROUND_FAILS = Gauge(
     "holdfast_bank_round_fails",
-    "1 while a task of the connector is failing. Label what: payments, statements, watch, retention."
+    "1 while a connector task is failing. Label what: payments, statements, publishing, watch, retention."
     " Normal: 0.",
     ["what"],
 )

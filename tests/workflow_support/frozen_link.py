@@ -11,16 +11,25 @@ _CHUNK_BYTES = 65_536
 class FrozenLink:
     """Passes bytes on until it is frozen; what clients send meanwhile arrives when it thaws."""
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, *, is_up: bool = True) -> None:
         parts = urlsplit(url)
         self._target = (parts.hostname or "", parts.port or 0)
-        self._listener = socket.create_server(("127.0.0.1", 0))
+        self._listener = socket.socket()
+        self._listener.bind(("127.0.0.1", 0))
+        # How many of the next connections it closes at once.
+        self.drops = 0
         self._flows = threading.Event()
         self._flows.set()
         self._sockets: list[socket.socket] = []
         user = parts.netloc.rpartition("@")[0]
         port = self._listener.getsockname()[1]
         self.url = parts._replace(netloc=f"{user}@127.0.0.1:{port}").geturl()
+        if is_up:
+            self.come_up()
+
+    def come_up(self) -> None:
+        """Stop refusing connections."""
+        self._listener.listen()
         threading.Thread(target=self._accept, daemon=True).start()
 
     def freeze(self) -> None:
@@ -39,6 +48,10 @@ class FrozenLink:
         with contextlib.suppress(OSError):
             while True:
                 near, _ = self._listener.accept()
+                if self.drops:
+                    self.drops -= 1
+                    near.close()
+                    continue
                 self._sockets.append(near)
                 threading.Thread(target=self._connect, args=(near,), daemon=True).start()
 

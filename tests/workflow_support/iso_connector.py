@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+import pytest
 from sqlalchemy import Engine, text
 
 from banks.interface import Answer
@@ -27,7 +28,9 @@ from banks.iso20022.transport.pgp import Keyring
 from banks.iso20022.transport.sftp import SftpSide
 from banks.iso20022.watch import statement_problems
 from banks.wire import TransferRequest
+from infra import failpoints
 from infra.crypto.encryption import Vault
+from infra.postgres.advisory_locks import AdvisoryLock
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.harness import ensure_deployment
 from workers.payout.instructions import BankStatus, ReturnedTransfer, TransferAnswer, TransferInstruction
@@ -62,6 +65,16 @@ def dying_at(place: str) -> Callable[[str], None]:
             raise Died(place)
 
     return end
+
+
+def die(connector, place):
+    with pytest.MonkeyPatch.context() as dying:
+        dying.setattr(failpoints, "_at_each", dying_at(place))
+        try:
+            connector.write()
+        except Died:
+            return True
+    return False
 
 
 @dataclass
@@ -153,6 +166,13 @@ class Connector:
     def execute(self, statement: str) -> None:
         with self.engine.begin() as connection:
             connection.execute(text(statement))
+
+    def end_lock_session(self) -> None:
+        """End the session that holds the connector's lock, as the server does after its idle timeout."""
+        assert self.query(f"""
+            SELECT pg_terminate_backend(pid, 30000) FROM pg_locks JOIN pg_database ON oid = database
+            WHERE datname = current_database() AND objid = {AdvisoryLock.BANK_CONNECTOR:d} AND granted
+        """) == [True]
 
     def forget_everything(self) -> None:
         """Simulate a database restore to before the connector's first day."""

@@ -25,6 +25,8 @@ class Server:
         # Writes from this offset on fail.
         self.full_at: int | None = None
         self.logins = 0
+        # What happens to the next connections: "drop" or "refuse".
+        self.mishaps: list[str] = []
         for name in ("out", "in"):
             (folder / name).mkdir(parents=True)
         self.key = asyncssh.generate_private_key("ssh-ed25519")
@@ -50,7 +52,16 @@ class Server:
 
     def _count_login(self) -> asyncssh.SSHServer:
         self.logins += 1
-        return asyncssh.SSHServer()
+        server = asyncssh.SSHServer()
+        match self.mishaps and self.mishaps.pop(0):
+            case "drop":
+                server.connection_made = lambda connection: self._loop.call_soon(connection.abort)
+            case "refuse":
+                server.public_key_auth_supported = lambda: True
+                server.connection_made = lambda connection: setattr(
+                    server, "begin_auth", lambda _user: connection.set_authorized_keys(None) or True
+                )
+        return server
 
     def _serve(self, channel: asyncssh.SSHServerChannel[bytes]) -> asyncssh.SFTPServer:
         served = asyncssh.SFTPServer(channel, chroot=str(self.folder).encode())

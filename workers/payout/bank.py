@@ -16,7 +16,7 @@ from urllib.parse import quote
 
 import httpx
 import structlog
-from pydantic import BaseModel, ConfigDict, NonNegativeInt, ValidationError
+from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, NonNegativeInt, ValidationError
 
 from infra.tls import http_target
 from workers.payout.instructions import (
@@ -127,6 +127,11 @@ class _Return(_Answer):
 
 class _Returns(_Answer):
     returns: list[_Return]
+
+
+class _Health(_Answer):
+    last_login_at: AwareDatetime | None = None
+    failing: dict[str, str] = Field(default_factory=dict)
 
 
 _AnswerT = TypeVar("_AnswerT", bound=_Answer)
@@ -266,6 +271,13 @@ class HttpBank:
             )
             for entry in sorted(answer.transfers, key=lambda entry: entry.seq)
         ]
+
+    def health(self) -> _Health:
+        """Ask the ISO 20022 connector for its last login and failing tasks; other banks report neither."""
+        try:
+            return _parse(_Health, self._exchange("GET", "/health").body) or _Health()
+        except _NoAnswer:
+            return _Health()
 
     def close(self) -> None:
         """Close the idle connections."""

@@ -1,12 +1,13 @@
 """SQL for operators' commands on the connector's bank files: list, retry, cancel, resolve and give up."""
 
 from collections.abc import Sequence
-from typing import Any
+from datetime import datetime
+from typing import Any, NamedTuple
 
 from sqlalchemy import Connection, text
 
 from banks.iso20022.payments.gate_store import is_stopped_sql
-from banks.iso20022.payments.upload_store import is_answered_sql
+from banks.iso20022.payments.upload_store import is_answered_sql, is_unknown_sql
 from banks.iso20022.transport.upload_stages import DISCARD, Resolution
 from banks.settlements.store import find_settlements
 
@@ -33,6 +34,36 @@ _OUTGOING = f"""
     FROM connector.payment_files AS f WHERE f.stage <> 'decided'
 """
 _FILES = f"{_INCOMING} UNION ALL {_OUTGOING}"
+
+
+class Exchange(NamedTuple):
+    """The latest files to and from the bank, and what has not reached it."""
+
+    sent_at: datetime | None
+    received_at: datetime | None
+    unfiled_payments: int
+    waiting_files: list[str]
+    unknown_files: list[str]
+
+
+def find_exchange(connection: Connection) -> Exchange | None:
+    """Return the state of the exchange of files; None if no connector has used this database."""
+    row = connection.execute(
+        text(f"""
+            SELECT (SELECT max(handed_over_at) FROM (
+                        SELECT handed_over_at FROM connector.payment_files
+                        WHERE handed_over_at IS NOT NULL ORDER BY created_at DESC LIMIT 100) AS latest),
+                   (SELECT max(received_at) FROM connector.received_files),
+                   (SELECT count(*) FROM connector.transfers WHERE state = 'pending' AND message_id IS NULL),
+                   ARRAY(SELECT message_id FROM connector.payment_files
+                         WHERE upload_stage IN ('not_started', 'started', 'uploaded') AND lost_at IS NULL
+                         ORDER BY created_at),
+                   ARRAY(SELECT message_id FROM connector.payment_files AS f
+                         WHERE {is_unknown_sql("f")} ORDER BY created_at)
+            FROM connector.journal
+        """)
+    ).one_or_none()
+    return None if row is None else Exchange(*row)
 
 
 def find_bank_files(connection: Connection, *, limit: int, after: str | None = None) -> list[dict[str, Any]]:

@@ -5,7 +5,7 @@ upload starts again only if the bank provably has nothing. Otherwise its outcome
 answers the file or two operators resolve it.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, assert_never
 
 import structlog
@@ -33,7 +33,15 @@ _CHANGED = "its temporary file does not have the size that was uploaded"
 class Uploader:
     """Takes archived payment files through the stages of their upload. Not thread-safe."""
 
-    def __init__(self, engine: Engine, profile: Profile, kept: KeptFiles, keyring: Keyring | None) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        profile: Profile,
+        kept: KeptFiles,
+        keyring: Keyring | None,
+        may_upload: Callable[[], bool],
+    ) -> None:
+        self._may_upload = may_upload
         self._keyring = keyring
         self._engine = engine
         self._profile = profile
@@ -162,6 +170,8 @@ class Uploader:
             # A stop either has committed and is seen here, or waits and finds the upload started.
             gate_store.block_stops(connection)
             if upload_store.has_open_data_loss(connection) or gate_store.is_stopped(connection, message_id):
+                return upload
+            if not self._may_upload():
                 return upload
             if payments == find_pending(connection, message_id):
                 return self._record(connection, message_id, upload, Stage.STARTED)

@@ -9,7 +9,7 @@ puts their payments in a new file. So neither a copied folder nor a process pres
 
 import json
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import datetime, timedelta
 from typing import Any
@@ -38,6 +38,7 @@ from banks.iso20022.transport.upload_stages import Stage, Upload
 from banks.startup_errors import CannotStart
 from infra.crypto.encryption import Vault
 from infra.failpoints import failpoint
+from infra.startup import LockTaken
 from schemas.postal_address import PostalAddress
 
 log = structlog.get_logger(__name__)
@@ -72,13 +73,16 @@ class PaymentWriter:
         bank_side: BankSide,
         *,
         keyring: Keyring | None,
+        may_upload: Callable[[], bool] = lambda: True,
     ) -> None:
+        """`may_upload` is false once the process is stopping, and raises if it has lost its lock."""
+        self._may_upload = may_upload
         self._engine = engine
         self._vault = vault
         self._profile = profile
         self._kept = kept
         self._bank_side = bank_side
-        self._uploader = Uploader(engine, profile, kept, keyring)
+        self._uploader = Uploader(engine, profile, kept, keyring, may_upload)
         # Payment files that this process has created in the journal but not archived yet.
         self._decided: set[str] = set()
         self._cancel_at = 0.0
@@ -206,10 +210,15 @@ class PaymentWriter:
             has_work = self._find_due(connection, now) or self._decided or uploads
             if not has_work or upload_store.has_open_data_loss(connection):
                 return 0
+        if not self._may_upload():
+            return 0
         # Log in first: while the bank is unreachable, payments stay out of files and can still be stopped.
         with self._bank_side.login() as session:
-            self._commit_files(now)
-            return sum(self._uploader.send(session, *waiting) for waiting in self._uploader.reconcile())
+            # A login and each upload take time.
+            if self._may_upload():
+                self._commit_files(now)
+            uploads = self._uploader.reconcile()
+            return sum(self._uploader.send(session, *waiting) for waiting in uploads if self._may_upload())
 
     def _cancel_now_and_then(self, now: datetime) -> None:
         """Cancel what the gate refuses; not in each pass, because thousands may wait for a file for hours."""
@@ -312,7 +321,7 @@ class PaymentWriter:
         self._decided.discard(message_id)
         if not is_ours and upload == Upload(Stage.NOT_STARTED):
             self._kept.path(message_id).unlink()
-            raise CannotStart(f"another connector has taken over and will send the payments of {message_id}")
+            raise LockTaken(f"another connector has taken over and will send the payments of {message_id}")
 
     def _describe(self, file: Mapping[str, Any]) -> PaymentFile:
         with self._engine.begin() as connection:

@@ -6,6 +6,7 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
+from datetime import datetime
 from pathlib import Path
 from typing import Protocol
 
@@ -46,6 +47,9 @@ class Session(Protocol):
 class BankSide(Protocol):
     """Where the bank collects payment files and delivers its own."""
 
+    last_login_at: datetime | None
+    """When the bank's server last accepted a login of this process."""
+
     def login(self) -> AbstractContextManager[Session]:
         """Open a session for uploads, or raise `OSError`."""
 
@@ -58,6 +62,7 @@ class OutFolder:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
+        self.last_login_at: datetime | None = None
 
     def login(self) -> AbstractContextManager[Session]:
         if not os.access(self._folder, os.W_OK | os.X_OK):

@@ -21,6 +21,7 @@ from banks.iso20022.formats.pain001 import KeptFile, read_payment_file
 from banks.iso20022.transport.upload_stages import Stage, Upload
 from banks.startup_errors import CannotStart
 from infra.files import sync_path
+from infra.startup import LockTaken
 
 _OWNER_ONLY = 0o600
 _LISTED_AT_ONCE = 2_000
@@ -46,7 +47,8 @@ class KeptFiles:
         Open the folder, or make one.
 
         Raises:
-            CannotStart: another connector has it open, or it can't be written.
+            LockTaken: another connector has it open.
+            CannotStart: it can't be written.
         """
         self._folder = folder
         self._added = 0
@@ -58,7 +60,8 @@ class KeptFiles:
             # By end-to-end id. The lock makes this process the only one that adds any.
             self.cancellations = self._read_cancellations()
         except BlockingIOError:
-            raise CannotStart(f"another connector is using {folder}") from None
+            self.close()
+            raise LockTaken(f"another connector is using {folder}") from None
         except OSError as error:
             raise CannotStart(f"the folder of kept files can't be used: {error}") from error
 

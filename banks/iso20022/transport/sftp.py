@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Any, TypeVar, cast
@@ -34,6 +35,7 @@ from banks.iso20022.transport.kept_files import sync_file
 from banks.startup_errors import CannotStart
 from infra.backoff import backoff_seconds
 from infra.files import BadText, read_text
+from infra.outages import cause_of
 
 log = structlog.get_logger(__name__)
 
@@ -44,13 +46,16 @@ _CHUNK_BYTES = 1 << 20
 # Every server takes a write of this size in one request.
 _WRITE_BYTES = 1 << 14
 _BACKOFF_SECONDS = {"first": 10, "most": 300}
-# Banks lock an account after a few refused logins.
-_REFUSED_BACKOFF_SECONDS = {"first": 2 * 3600, "most": 24 * 3600}
+# After each refused login in a row. The first may be maintenance, but banks lock an account after a few.
+_REFUSED_DELAYS_SECONDS = (300, 2 * 3600, 6 * 3600, 24 * 3600)
+# Some servers report no type.
+_FILE_TYPES = (asyncssh.FILEXFER_TYPE_REGULAR, asyncssh.FILEXFER_TYPE_UNKNOWN)
 # A download under its temporary name; earlier releases wrote no attempt's id into it.
 _DOWNLOAD = re.compile(r"\.(.+?)(?:\.[0-9a-f]{8}\.sftp)?\.part", re.DOTALL)
 
 Result = TypeVar("Result")
 _State = tuple[int | None, int | None]
+_Listing = dict[str, asyncssh.SFTPAttrs]
 
 
 class LoginRefused(OSError):
@@ -61,24 +66,35 @@ class _Backoff:
     """Delays the next attempt after a failure, and meanwhile fails with its cause."""
 
     def __init__(self) -> None:
-        self._failures = 0
+        self._failures = self._refusals = 0
         self._until = 0.0
-        self._cause = ""
+        self._problem = ""
+
+    def check(self) -> None:
+        if time.monotonic() < self._until:
+            raise OSError(self._problem)
 
     @contextmanager
     def attempt(self) -> Iterator[None]:
-        if (left := self._until - time.monotonic()) > 0:
-            raise OSError(f"{self._cause}; the next attempt is in {left:.0f} s")
+        self.check()
         try:
             yield
         except Exception as error:
-            delays = _REFUSED_BACKOFF_SECONDS if isinstance(error, LoginRefused) else _BACKOFF_SECONDS
-            self._until = time.monotonic() + backoff_seconds(self._failures, **delays)
-            # A database error's text may quote a row.
-            self._cause = str(error) if isinstance(error, OSError) else type(error).__name__
-            self._failures += 1
+            delay_seconds = self._next_delay_seconds(error)
+            self._until = time.monotonic() + delay_seconds
+            at = datetime.now(UTC) + timedelta(seconds=delay_seconds)
+            self._problem = f"{cause_of(error)}; the next attempt is after {at:%Y-%m-%d %H:%M:%S} UTC"
+            if isinstance(error, OSError):
+                raise OSError(self._problem) from error
             raise
-        self._failures = 0
+        self._failures = self._refusals = 0
+
+    def _next_delay_seconds(self, error: Exception) -> float:
+        if isinstance(error, LoginRefused):
+            self._refusals = min(self._refusals + 1, len(_REFUSED_DELAYS_SECONDS))
+            return _REFUSED_DELAYS_SECONDS[self._refusals - 1]
+        self._failures += 1
+        return backoff_seconds(self._failures - 1, **_BACKOFF_SECONDS)
 
 
 class _Session:
@@ -147,6 +163,7 @@ class SftpSide:
         self._options = _options(terms)
         self._logging_in = threading.Lock()
         self._logins, self._uploads = _Backoff(), _Backoff()
+        self.last_login_at: datetime | None = None
         self._next_fetch = 0.0
         self._failure: OSError | None = None
         # Size and mtime of each remote file: at the last poll, and when it was downloaded.
@@ -155,7 +172,8 @@ class SftpSide:
 
     @contextmanager
     def login(self) -> Iterator[Session]:
-        with self._uploads.attempt(), self._connected() as session:
+        self._uploads.check()
+        with self._connected() as session, self._uploads.attempt():
             session.check_folder()
             yield session
 
@@ -183,7 +201,7 @@ class SftpSide:
     async def _bring(self, sftp: asyncssh.SFTPClient, incoming: Path) -> None:
         before, self._seen = self._seen, {}
         failure: asyncssh.SFTPError | OSError | None = None
-        listing = {str(one.filename): one.attrs for one in await sftp.readdir(self._terms.incoming)}
+        listing = await self._list(sftp)
         names = sorted(listing)
         listed = {safe_name(name) for name in names}
         for name, download in _unfinished_downloads(incoming):
@@ -196,11 +214,12 @@ class SftpSide:
                 # A bank that forbids deletion lists its old files; they cost no request.
                 self._seen[name] = state
                 continue
-            there = str(PurePosixPath(self._terms.incoming) / name)
             try:
-                if is_being_written(name) or "/" in name or not await sftp.isfile(there):
+                if is_being_written(name) or "/" in name:
                     continue
-                self._seen[name] = state = await _state(sftp, there)
+                if (found := await self._state(sftp, name, listing)) is None:
+                    continue
+                self._seen[name] = state = found
                 if before.get(name) == state and self._brought.get(name) != state:
                     await self._bring_one(sftp, name, incoming, state)
             except (asyncssh.SFTPError, OSError) as error:
@@ -211,6 +230,26 @@ class SftpSide:
         if failure is not None:
             raise failure
 
+    async def _list(self, sftp: asyncssh.SFTPClient) -> _Listing:
+        return {str(one.filename): one.attrs for one in await sftp.readdir(self._terms.incoming)}
+
+    async def _state(
+        self, sftp: asyncssh.SFTPClient, name: str, listing: _Listing | None = None
+    ) -> _State | None:
+        """Return a file's size and time, from a listing if `stat` fails; None if there is no such file."""
+        attributes: asyncssh.SFTPAttrs | None
+        try:
+            attributes = await sftp.stat(str(PurePosixPath(self._terms.incoming) / name))
+        except asyncssh.SFTPError as error:
+            attributes = (listing or await self._list(sftp)).get(name)
+            is_link = attributes is not None and attributes.type == asyncssh.FILEXFER_TYPE_SYMLINK
+            if is_link and not isinstance(error, asyncssh.SFTPNoSuchFile | asyncssh.SFTPNoSuchPath):
+                # A listing does not show whether a link's target is complete.
+                raise
+        if attributes is None or attributes.type not in _FILE_TYPES:
+            return None
+        return attributes.size, attributes.mtime
+
     async def _bring_one(self, sftp: asyncssh.SFTPClient, name: str, incoming: Path, state: _State) -> None:
         there, local = str(PurePosixPath(self._terms.incoming) / name), safe_name(name)
         download = incoming / unfinished_name(f"{local}.{secrets.token_hex(4)}.sftp")
@@ -220,10 +259,7 @@ class SftpSide:
             attempts = _without_prefixes(
                 [path for its, path in _unfinished_downloads(incoming) if its == local]
             )
-        try:
-            state_after = await _state(sftp, there)
-        except (asyncssh.SFTPNoSuchFile, asyncssh.SFTPNoSuchPath):
-            state_after = None
+        state_after = await self._state(sftp, name)
         if state[0] not in (None, size) and state_after is not None:
             # The bank is still writing it.
             return
@@ -250,33 +286,42 @@ class SftpSide:
             try:
                 with self._logging_in, self._logins.attempt(), _as_os_error():
                     sftp = runner.run(connect())
+                self.last_login_at = datetime.now(UTC)
                 yield _Session(runner, sftp, self._terms.out)
             finally:
                 with contextlib.suppress(OSError, asyncssh.Error):
                     runner.run(asyncio.wait_for(opened.aclose(), _CONNECT_SECONDS))
 
 
-def _read_private_key(path: Path) -> asyncssh.SSHKey:
+def _read_private_key(path: Path, passphrase: str | None) -> asyncssh.SSHKey:
+    # asyncssh reads binary keys too, but no text that has a byte order mark.
     try:
-        return asyncssh.read_private_key(path)
-    except asyncssh.KeyImportError:
-        # asyncssh reads binary keys too, but no text that has a byte order mark.
-        with contextlib.suppress(BadText):
-            return asyncssh.import_private_key(read_text(path))
-        raise
+        content = read_text(path).encode()
+    except BadText:
+        content = path.read_bytes()
+    try:
+        return asyncssh.import_private_key(content, passphrase)
+    except (asyncssh.KeyImportError, asyncssh.KeyEncryptionError) as error:
+        raise CannotStart(
+            f"sftp: a key can't be read: {error}; check sftp.key_file and sftp.passphrase_file"
+        ) from None
+
+
+def _read_secret(path: Path) -> str:
+    try:
+        return read_text(path).rstrip("\r\n")
+    except BadText as error:
+        raise CannotStart(f"sftp: {path}: {error}") from None
 
 
 def _options(terms: Sftp) -> dict[str, Any]:
     try:
         host_key = asyncssh.import_public_key(terms.host_key)
-        keys = None if terms.key_file is None else [_read_private_key(terms.key_file)]
-        password = None
-        if terms.password_file is not None:
-            password = read_text(terms.password_file).strip()
+        passphrase = _read_secret(terms.passphrase_file) if terms.passphrase_file else None
+        keys = [_read_private_key(terms.key_file, passphrase)] if terms.key_file else None
+        password = _read_secret(terms.password_file).strip() if terms.password_file else None
     except (OSError, asyncssh.KeyImportError) as error:
         raise CannotStart(f"sftp: a key can't be read: {error}") from None
-    except BadText as error:
-        raise CannotStart(f"sftp: {terms.password_file}: {error}") from None
     return {
         "username": terms.user,
         # Ignore the user's SSH files, other keys and the SSH agent.
@@ -298,7 +343,7 @@ def _as_os_error() -> Iterator[None]:
         yield
     except asyncssh.PermissionDenied as error:
         raise LoginRefused(
-            "SFTP: the server refused the login; fix the key or password and restart the connector"
+            "SFTP: the server refused the login (if the key or password is wrong, fix it and restart)"
         ) from error
     except (asyncssh.SFTPConnectionLost, asyncssh.SFTPNoConnection) as error:
         raise OSError(f"SFTP: {type(error).__name__}: {error}") from error
@@ -341,11 +386,6 @@ def _without_prefixes(downloads: list[Path]) -> list[Path]:
             if all(longest.read(len(chunk)) == chunk for chunk in chunks):
                 path.unlink()
     return [path for path in downloads if path.exists()]
-
-
-async def _state(sftp: asyncssh.SFTPClient, path: str) -> _State:
-    attributes = await sftp.stat(path)
-    return attributes.size, attributes.mtime
 
 
 async def _stat(sftp: asyncssh.SFTPClient, path: str) -> asyncssh.SFTPAttrs | None:

@@ -11,7 +11,7 @@ from accounting.actions.errors import FAILED
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_line
 from holdfast.doctor.alarms import check_alarms
-from holdfast.doctor.bank import check_bank
+from holdfast.doctor.bank import check_bank, check_bank_files
 from holdfast.doctor.broker import check_broker, check_topology
 from holdfast.doctor.database import check_database
 from holdfast.doctor.deferred import check_deferred_work
@@ -51,6 +51,7 @@ _CHECKS = (
     Check("closing shops", check_closing_shops),
     Check("webhooks", check_webhooks),
     Check("bank", check_bank, "check the bank connector and HOLDFAST_BANK_URL"),
+    Check("bank files", check_bank_files),
 )
 
 

@@ -13,7 +13,7 @@ from schemas.bank_debited import BankDebited
 from schemas.bank_statement_closed import BankStatementClosed
 from tests.integration.banks.iso20022.connector_process import START_SECONDS, environment, take
 from tests.workflow_support import iso_files as iso
-from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.child_processes import start_process, wait_until
 from tests.workflow_support.inbound import Inbound
 from workers.payout.bank import HttpBank
 from workers.payout.instructions import BankStatus, TransferInstruction
@@ -35,8 +35,9 @@ def test_payouts_out_and_credits_in_by_the_real_client_and_broker(
     process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
     try:
         wait_until((tmp_path / "ready").exists, patience=START_SECONDS)
-        second = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
-        assert (second.returncode, "another connector is using" in second.stderr) == (2, True)
+        second = start_process(["banks.iso20022"], environment, tmp_path / "second.log")
+        wait_until(lambda: second.log.exists() and "another connector is using" in second.log.read_text())
+        assert second.terminate() == 0
 
         url = environment["HOLDFAST_BANK_URL"]
         stranger = httpx.get(url.replace("payout:an%20open%20word@", "") + "/transfers/w-1")

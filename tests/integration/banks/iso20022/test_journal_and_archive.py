@@ -10,21 +10,21 @@ from pathlib import Path
 import pytest
 from sqlalchemy.exc import OperationalError
 
-from banks.iso20022 import server
+from banks.iso20022 import lock
 from banks.iso20022.book import reencrypt_payers
 from banks.iso20022.formats.pain001 import read_payment_file
+from banks.iso20022.lock import ConnectorLock
 from banks.iso20022.payments import store
 from banks.iso20022.payments.writing import FilesMissing
-from banks.iso20022.server import ConnectorLock
 from banks.iso20022.transport.kept_files import KeptFiles
 from banks.startup_errors import CannotStart
 from banks.wire import RequestRefused
 from infra import failpoints
 from infra.crypto.encryption import Vault
 from infra.postgres.advisory_locks import AdvisoryLock
+from infra.startup import LockTaken
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.child_processes import wait_until
-from tests.workflow_support.harness import database_engine
 from tests.workflow_support.iso_connector import Connector
 from tests.workflow_support.races import wait_for_waiters
 
@@ -50,7 +50,7 @@ def test_payouts_lost_in_a_restore_are_never_paid_again(connector: Connector) ->
 def test_missing_archived_files_block_writing_until_operators_decide(connector: Connector) -> None:
     connector.pay("w-1")
     connector.write()
-    with pytest.raises(CannotStart, match="another connector"):
+    with pytest.raises(LockTaken, match="another connector"):
         KeptFiles(connector.profile.folders.kept)
     [kept] = connector.kept.names()
     content = connector.kept.path(kept).read_bytes()
@@ -118,19 +118,20 @@ def test_a_decision_that_shows_after_its_process_has_died_is_paid_by_the_next(co
     assert connector.paid() == ["w-1"]
 
 
-def test_one_connector_works_on_a_database_and_for_one_bank(connector: Connector, database_url: str) -> None:
+def test_one_connector_works_on_a_database_and_for_one_bank(connector: Connector) -> None:
     connector.execute("DELETE FROM connector.journal")
-    first = ConnectorLock(connector.engine, "haus")
-    first.reacquire()
-    with (
-        database_engine(database_url, lock_timeout_ms=100) as impatient,
-        pytest.raises(CannotStart, match="another connector is using this database"),
-    ):
-        ConnectorLock(impatient, "haus")
-    first.close()
+    first, other = ConnectorLock(connector.engine, "haus"), ConnectorLock(connector.engine, "other")
+    first.hold()
+    first.hold()
+    with pytest.raises(LockTaken, match="another connector is using this database"):
+        other.hold()
+    connector.end_lock_session()
     with pytest.raises(CannotStart, match="journal of bank haus, and a journal is one bank's"):
-        ConnectorLock(connector.engine, "other")
-    ConnectorLock(connector.engine, "haus").close()
+        other.hold()
+    connector.end_lock_session()
+    for one in (first, other):
+        with pytest.raises(OperationalError):
+            one.hold()
 
 
 def test_the_server_lets_go_of_a_connector_that_is_silent_and_not_of_one_that_insists(
@@ -138,20 +139,19 @@ def test_the_server_lets_go_of_a_connector_that_is_silent_and_not_of_one_that_in
 ) -> None:
     """A machine without power says no goodbye; and a session that was lost is followed by one like it."""
     connector.execute("DELETE FROM connector.journal")
-    monkeypatch.setattr(server, "_SILENT_AT_MOST", "1s")
+    monkeypatch.setattr(lock, "_SILENT_AT_MOST", "1s")
     holders = f"""
         SELECT state FROM pg_stat_activity JOIN pg_locks USING (pid)
         WHERE locktype = 'advisory' AND objid = {AdvisoryLock.BANK_CONNECTOR:d}
     """
     connector_lock = ConnectorLock(connector.engine, "haus")
     for _ in range(2):
+        connector_lock.hold()
         # In a transaction the server would end it between two looks.
         assert connector.query(holders) == ["idle"]
         wait_until(lambda: not connector.query(holders), what="the silent session's end")
         with pytest.raises(OperationalError):
-            connector_lock.reacquire()
-        connector_lock.reacquire()
-    connector_lock.close()
+            connector_lock.hold()
 
 
 def test_bank_status_applies_on_every_level_and_only_a_booking_settles(connector: Connector) -> None:

@@ -14,9 +14,10 @@ import banks.iso20022
 from banks.iso20022.payments import file_store, store
 from banks.iso20022.transport import sftp
 from banks.iso20022.transport.upload_stages import Resolution
+from holdfast.doctor.bank import check_bank_files
 from infra import failpoints
 from tests.workflow_support import iso_files as iso
-from tests.workflow_support.iso_connector import Died, dying_at
+from tests.workflow_support.iso_connector import die
 from workers.query.tasks import Overdue, TaskKind, find_cases
 
 PLACES = sorted(
@@ -65,16 +66,6 @@ def clock(monkeypatch):
     clock = SimpleNamespace(skipped=0)
     monkeypatch.setattr(sftp, "time", SimpleNamespace(monotonic=lambda: time.monotonic() + clock.skipped))
     return clock
-
-
-def die(connector, place):
-    with pytest.MonkeyPatch.context() as dying:
-        dying.setattr(failpoints, "_at_each", dying_at(place))
-        try:
-            connector.write()
-        except Died:
-            return True
-    return False
 
 
 def to_do(connector):
@@ -199,20 +190,40 @@ def test_a_missing_folder_is_not_taken_for_a_vanished_file(connector, server, cl
     assert (bank.copies("w-1"), to_do(connector)) == (1, [])
 
 
-def test_a_refused_login_commits_no_file_and_is_not_repeated_for_an_hour(connector, server, clock):
+def test_a_refused_login_commits_no_file_and_is_repeated_soon_and_then_rarely(connector, server, clock):
     asyncssh.generate_private_key("ssh-ed25519").write_private_key(server.folder / "client.key")
     bank = Receiver(connector, server)
     connector.pay("w-1")
-    for clock.skipped in (0, 1, 600, 3500):
+    logins = []
+    for minutes in (0, 2, 6, 120, 130, 480, 500, 24 * 60):
+        clock.skipped = 60 * minutes
         for work in (connector.write, connector.reader.read_new):
             with pytest.raises(OSError, match="refused the login"):
                 work()
-    assert server.logins == 1
+        logins.append(server.logins)
+    assert logins == [1, 1, 2, 2, 3, 3, 4, 4]
     assert connector.query("SELECT message_id FROM connector.payment_files") == []
     server.client_key.write_private_key(server.folder / "client.key")
     connector.restart()
     connector.write()
     assert bank.copies("w-1") == 1
+
+
+def test_doctor_names_waiting_and_unknown_files(connector, database_url, monkeypatch):
+    monkeypatch.setenv("HOLDFAST_DATABASE_URL", database_url)
+    with connector.engine.begin() as connection:
+        store.claim_journal(connection, "haus")
+    unknown = unknown_file(connector)
+    connector.pay("w-2")
+    assert die(connector, "payments: noted")
+    [waiting] = connector.kept.names() - {unknown}
+    connector.pay("w-3")
+    assert [(one.level, one.detail) for one in check_bank_files()] == [
+        ("ok", "last sent: never; last received: never"),
+        ("ok", "payments that wait for a file: 1"),
+        ("warning", f"not uploaded yet: {waiting}"),
+        ("warning", f"outcome unknown: {unknown}"),
+    ]
 
 
 def test_an_idle_connector_does_not_log_in_to_upload(connector, server):
