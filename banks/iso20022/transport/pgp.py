@@ -1,13 +1,15 @@
 """OpenPGP through GnuPG: signs and encrypts payment files, and decrypts and verifies the bank's files."""
 
+import codecs
 import math
 import os
 import re
 import shutil
 import tempfile
+import threading
 import time
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -38,10 +40,28 @@ _FIRST_BYTES = frozenset(
 # In GnuPG's key listing: revoked, invalid and disabled.
 _UNUSABLE = ("r", "i", "d")
 _SIGN, _ENCRYPT = "s", "e"
+# The first pattern that GnuPG's output matches explains why a message was not decrypted.
+_CAUSES = (
+    ("not integrity protected", "it has no integrity packet (MDC); ask the bank to turn that on"),
+    ("exceeded --max-output", f"its content is past the limit of {MAX_FILE_BYTES >> 30} GiB"),
+    (
+        r"(?s)\A(?!.*\] (PLAINTEXT|ENC_TO) ).*(\] NEWSIG|verification suppressed)",
+        "it is a detached signature; ask the bank to sign within the file",
+    ),
+    ("Bad passphrase|we are in batchmode", "pgp.passphrase_file does not unlock the key that it needs"),
+    (
+        r"(?i)unknown (version|algorithm)|(unknown|invalid) cipher",
+        "this GnuPG does not know its version or cipher",
+    ),
+)
 
 
 class Keyring:
-    """The profile's keys, in a private GnuPG folder that lasts until `close`. Thread-safe."""
+    """
+    The profile's keys, in a private temporary folder that lasts until `close`. Thread-safe.
+
+    Systems delete old temporary files, so the keys also stay in memory, and are imported again if necessary.
+    """
 
     def __init__(self, terms: Pgp) -> None:
         """
@@ -53,25 +73,50 @@ class Keyring:
         self._terms = terms
         self.expires_at: dict[str, float] = {}
         """By fingerprint: the Unix time at which a key can no longer do its job; infinite if never."""
+        self._passphrase = _read_passphrase(terms.passphrase_file)
+        files = {"key_file": terms.key_file, "bank_key_file": terms.bank_key_file}
+        self._keys = {f"pgp.{setting}: {path}": _read_keys(setting, path) for setting, path in files.items()}
+        self._using = threading.Lock()
+        self._is_closed = False
+        self._open()
+
+    def _open(self) -> None:
+        # Always a new folder: any user may have taken the name of a deleted one.
         self._home = tempfile.TemporaryDirectory(prefix="holdfast-pgp-", ignore_cleanup_errors=True)
         try:
             self._gpg = _open_gpg(self._home.name)
-            self._passphrase = _read_passphrase(terms.passphrase_file)
             self._import_keys()
             self._check_signing()
         except CannotStart:
-            self.close()
+            self._home.cleanup()
             raise
+        self._imported = self._list_files()
+
+    def _list_files(self) -> set[tuple[Path, int, int]]:
+        """Return each key file with its owner, and the size of the public keyring, which GnuPG recreates."""
+        home = Path(self._home.name)
+        public = {(path, path.stat().st_uid, path.stat().st_size) for path in home.glob("pubring.kbx")}
+        return public | {(path, path.stat().st_uid, 0) for path in home.glob("private-keys-v1.d/*.key")}
+
+    @contextmanager
+    def _intact(self) -> Iterator[gnupg.GPG]:
+        """Yield GnuPG with all keys; raise `OSError` if any is lost, so that no file is blamed for that."""
+        with self._using:
+            if self._list_files() != self._imported and not self._is_closed:
+                self._home.cleanup()
+                try:
+                    self._open()
+                except CannotStart as error:
+                    raise OSError(f"PGP: cannot restore the deleted keyring: {error}") from None
+            yield self._gpg
+            if self._list_files() != self._imported:
+                raise OSError("PGP: the temporary keyring was deleted while in use")
 
     def _import_keys(self) -> None:
         terms = self._terms
-        for setting, path in (("key_file", terms.key_file), ("bank_key_file", terms.bank_key_file)):
-            try:
-                imported = self._gpg.import_keys(path.read_bytes())
-            except OSError as error:
-                raise CannotStart(f"pgp.{setting}: {path}: {error.strerror}") from None
-            if not imported.fingerprints:
-                raise CannotStart(f"pgp.{setting}: {path} has no key that GnuPG can import")
+        for source, content in self._keys.items():
+            if not self._gpg.import_keys(content).fingerprints:
+                raise CannotStart(f"{source} has no key that GnuPG can import")
         if terms.fingerprint not in self._gpg.list_keys(secret=True).fingerprints:
             raise CannotStart(f"pgp.fingerprint: {terms.key_file} has no private key {terms.fingerprint}")
         keys = {key["fingerprint"]: key for key in self._gpg.list_keys()}
@@ -110,15 +155,16 @@ class Keyring:
             OSError: a key has expired, or GnuPG failed.
         """
         terms = self._terms
-        result = self._gpg.encrypt(
-            content,
-            terms.bank_fingerprint,
-            sign=True,
-            passphrase=self._passphrase,
-            armor=terms.armor,
-            # Unlike `--default-key`, this never falls back to another key.
-            extra_args=["--local-user", terms.fingerprint, f"--set-filename={plain_name(name)}"],
-        )
+        with self._intact() as gpg:
+            result = gpg.encrypt(
+                content,
+                terms.bank_fingerprint,
+                sign=True,
+                passphrase=self._passphrase,
+                armor=terms.armor,
+                # Unlike `--default-key`, this never falls back to another key.
+                extra_args=["--local-user", terms.fingerprint, f"--set-filename={plain_name(name)}"],
+            )
         if not result.ok or result.returncode != 0:
             raise OSError(f"PGP: cannot sign and encrypt {name} ({result.status}); check the keys' expiry")
         return bytes(result.data)
@@ -133,22 +179,27 @@ class Keyring:
         """
         signers = self._terms.signers
         options = [f"--max-output={MAX_FILE_BYTES}", *([] if signers else ["--skip-verify"])]
-        with source.open("rb") as file:
-            result = self._gpg.decrypt_file(
+        with self._intact() as gpg, source.open("rb") as file:
+            if file.read(len(codecs.BOM_UTF8)) != codecs.BOM_UTF8:
+                file.seek(0)
+            result = gpg.decrypt_file(
                 file, passphrase=self._passphrase, output=str(target), extra_args=options
             )
         if result.returncode != 0 and "No space left on device" in result.stderr:
             raise OSError(f"PGP: no space left to decrypt {source.name}")
+        if result.returncode < 0 or "gpg: can't connect to the" in result.stderr:
+            raise OSError(f"PGP: GnuPG or its agent stopped while decrypting {source.name}")
+        has_failed = result.returncode != 0 or not target.exists()
+        if has_failed and (cause := _find_cause(result.stderr)):
+            raise Unreadable(f"cannot be decrypted: {cause}")
         # A message may also be encrypted to keys that are not ours.
         problems = [one for one in result.problems if one["status"] != "no secret key"]
         if problems:
             raise Unreadable(
                 f"its PGP signature is not valid: {problems[-1]['status']} ({problems[-1]['keyid']})"
             )
-        if result.returncode != 0 or not target.exists():
-            raise Unreadable(
-                "cannot be decrypted: it is damaged, too large, or not encrypted to a key in pgp.key_file"
-            )
+        if has_failed:
+            raise Unreadable("cannot be decrypted: it is damaged or incomplete")
         # `valid` would be true for any key in the ring, including ours.
         signed_by = {signature.get("pubkey_fingerprint", "") for signature in result.sig_info.values()}
         if signed_by and signed_by.isdisjoint(signers):
@@ -157,6 +208,7 @@ class Keyring:
 
     def close(self) -> None:
         """Delete the keyring; GnuPG's agent then exits."""
+        self._is_closed = True
         self._home.cleanup()
 
 
@@ -185,6 +237,25 @@ def _open_gpg(home: str) -> gnupg.GPG:
         with suppress(OSError, ValueError):
             return gnupg.GPG(gnupghome=home, options=[*_OPTIONS, f"--agent-program={agent}"], env=environment)
     raise CannotStart("pgp: cannot run `gpg` and `gpg-agent`; install GnuPG 2.2 or later")
+
+
+def _find_cause(output: str) -> str | None:
+    """Return the cause of a failure from GnuPG's status lines and messages, if they name one."""
+    for pattern, cause in _CAUSES:
+        if re.search(pattern, output):
+            return cause
+    if "[GNUPG:] DECRYPTION_INFO" not in output and (keys := re.findall(r"NO_SECKEY ([0-9A-F]{16})", output)):
+        return f"it is encrypted to the key {keys[0]}, which is not in pgp.key_file"
+    return None
+
+
+def _read_keys(setting: str, path: Path) -> bytes:
+    try:
+        content = path.read_bytes()
+    except OSError as error:
+        raise CannotStart(f"pgp.{setting}: {path}: {error.strerror}") from None
+    # A file may be several files joined together, each with its own byte order mark.
+    return content.replace(codecs.BOM_UTF8 + b"-----BEGIN PGP ", b"-----BEGIN PGP ")
 
 
 def _read_passphrase(path: Path | None) -> str | None:

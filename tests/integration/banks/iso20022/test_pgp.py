@@ -3,8 +3,10 @@
 import json
 import shutil
 import subprocess
+import tempfile
 import zipfile
 from base64 import b64decode, b64encode
+from codecs import BOM_UTF8
 from contextlib import ExitStack, closing
 from datetime import UTC, datetime
 from io import BytesIO
@@ -15,15 +17,19 @@ from prometheus_client import REGISTRY
 from pydantic import ValidationError
 from structlog.testing import capture_logs
 
+from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.payments import file_store
 from banks.iso20022.profile import Pgp
 from banks.iso20022.transport.pgp import Keyring
 from banks.iso20022.watch import report_key_expiry
 from banks.startup_errors import CannotStart
 from infra import failpoints
+from tests.integration.banks.iso20022.connector_process import environment, running
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.iso_connector import Died, dying_at
 from tests.workflow_support.provider_reports import GENERIC
+
+__all__ = ["environment", "running"]
 
 PASSPHRASE = "größer als 密码"
 STATEMENT = iso.statement([iso.Entry("10.00", text=["ACME-1"])], "0.00", "10.00")
@@ -184,7 +190,7 @@ def test_nothing_is_booked_without_the_banks_signature(connector, pgp, configure
         "altered": (signed.replace(b"10.00", b"90.00"), "signature bad"),
         "appended": (signed + pgp.write(STATEMENT, to=[], by=["other"]), ""),
         "cut": (pgp.write(STATEMENT)[:-10], ""),
-        "for-somebody-else": (pgp.write(STATEMENT, to=["stranger"]), "cannot be decrypted"),
+        "for-somebody-else": (pgp.write(STATEMENT, to=["stranger"]), "which is not in pgp.key_file"),
     }
     for name, (content, _) in files.items():
         connector.receive(name, content)
@@ -249,6 +255,65 @@ def test_a_file_waits_while_the_banks_key_has_expired(connector, pgp, configure)
     connector.write()
     [sent] = connector.profile.folders.out.iterdir()
     assert b">w-1<" in pgp.read(sent)[1]
+
+
+def test_a_running_connector_survives_the_cleaning_of_the_temporary_folder(running, pgp):
+    def clean():
+        [keyring] = Path(temporary).glob("holdfast-pgp-*")
+        shutil.rmtree(keyring, ignore_errors=True)
+
+    running.configure("pgp", pgp.terms())
+    # The path of the agent's socket must be short.
+    with tempfile.TemporaryDirectory() as temporary:
+        running.start(TMPDIR=temporary)
+        clean()
+        running.pay("w-1")
+        running.settle(
+            ["w-1"],
+            running.folder,
+            read=lambda path: pgp.read(path)[1],
+            write=lambda day: clean() or pgp.write(day),
+        )
+        assert running.child.terminate() == 0
+        assert list(Path(temporary).iterdir()) == []
+
+
+def test_a_keyring_that_loses_single_files_is_restored(pgp, tmp_path):
+    (tmp_path / "day").write_bytes(pgp.write(STATEMENT))
+    with closing(Keyring(pgp.terms())) as keyring:
+        for pattern in ("pubring.kbx", "*.key"):
+            for path in list(Path(keyring._home.name).rglob(pattern)):
+                path.unlink()
+            assert keyring.decrypt(tmp_path / "day", tmp_path / "plain")
+
+
+def test_armor_may_have_a_byte_order_mark(connector, pgp, configure, tmp_path):
+    (tmp_path / "bank.asc").write_bytes(BOM_UTF8 + pgp.keys["bank"]["public"].encode())
+    configure(bank_key_file=tmp_path / "bank.asc")
+    connector.receive("1.asc", BOM_UTF8 + pgp.write(STATEMENT, form="armored").replace(b"\n", b"\r\n"))
+    assert (amounts(connector), refusals(connector)) == ([1000], {})
+
+
+def test_a_message_that_is_not_decrypted_gets_its_cause(pgp, tmp_path, monkeypatch):
+    monkeypatch.setattr("banks.iso20022.transport.pgp.MAX_FILE_BYTES", 100_000)
+    (tmp_path / "keys").write_text(pgp.keys["ours"]["private"] + pgp.keys["locked"]["private"])
+    terms = pgp.terms(key_file=tmp_path / "keys")
+    with closing(Keyring(terms)) as keyring:
+        # OpenPGP.js refuses to write one without an integrity packet.
+        old = ["--rfc2440", "--cipher-algo=AES", "--sign", "--local-user", terms.fingerprint]
+        for content, cause in (
+            (keyring._gpg.encrypt(STATEMENT, terms.fingerprint, extra_args=old).data, "no integrity packet"),
+            (
+                keyring._gpg.sign(STATEMENT, keyid=terms.fingerprint, detach=True, clearsign=False).data,
+                "detached",
+            ),
+            (pgp.write(bytes(200_000)), "past the limit"),
+            (pgp.write(STATEMENT, to=["locked"]), "does not unlock"),
+            (pgp.write(STATEMENT, to=["stranger", "ours"], by=[])[:-10], "damaged or incomplete"),
+        ):
+            (tmp_path / "day").write_bytes(content)
+            with pytest.raises(Unreadable, match=cause):
+                keyring.decrypt(tmp_path / "day", tmp_path / "plain")
 
 
 def test_a_subkey_that_expires_soon_is_reported(pgp):
