@@ -28,9 +28,9 @@ def test_an_order_is_found_and_says_where_its_money_is(ada):
 
 def test_orders_are_filtered_by_a_sellers_share(ada):
     ada.goto("/orders?seller=s-2")
-    ada.get_by_label("Their share").select_option(label="Disputed")
+    ada.get_by_label("Their share").select_option("frozen")
     ada.get_by_role("button", name="Filter").click()
-    expect(ada.get_by_role("link", name="o-")).to_have_text(["o-1001"])
+    expect(ada.get_by_role("table").get_by_role("link", name="o-")).to_have_text(["o-1001"])
     inspect(ada, "orders-by-share")
 
 

@@ -94,6 +94,8 @@ class Filter(Generic[_Record]):
     ranges: Sequence[Index]
     keep: Callable[[_Record], bool] | None = None
     values: Mapping[str, object] = field(default_factory=dict)
+    # The conditions find open rows by index. Sorting them keeps the plan from walking all rows by time.
+    sorts: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +120,8 @@ class Listing(Generic[_Record]):
         wanted, row, index = self.filter(connection, only, ""), self.row, self.index
         at, id_ = read_key(only.after, 2) if only.after else (None, None)
         conditions = [*index.bounds(only, row, continues=at is not None), *wanted.conditions]
-        order = f"{row}.{oldest}, 1" if oldest else f"{row}.{index.at} DESC, 1 DESC"
+        time = f"{row}.{index.at}" + " + interval '0'" * wanted.sorts
+        order = f"{row}.{oldest}, 1" if oldest else f"{time} DESC, 1 DESC"
         query = f"""
             SELECT {row}.{index.id} FROM {index.table} AS {row} {self.join}
             WHERE {" AND ".join(conditions) or "true"}
