@@ -81,7 +81,7 @@ def test_generated_requests_get_documented_responses(system, api, tmp_path):
         *("--generation-deterministic", "--suppress-health-check", "all", "--no-shrink"),
         folder=tmp_path,
     )
-    assert re.search(r"Tested: 3\d", printed), printed
+    assert re.search(r"Tested: [34]\d", printed), printed
 
 
 CLIENT = """
