@@ -28,6 +28,8 @@ _EFFECT: Final = (
     f"(CASE WHEN credit IN {_OWN} THEN amount_minor ELSE 0 END"
     f" - CASE WHEN debit IN {_OWN} THEN amount_minor ELSE 0 END)"
 )
+# A sale can end in escrow, so a seller may have movements in a currency without ever having a balance in it.
+_MAY_BE_LISTED: Final = f"account IN {_OWN} OR kind IN ('refund_reserved', 'held_taken_back', 'fee_taken')"
 # The most seller-visible postings per cause: a clawback, a release, or a payout that repaid a debt.
 _POSTINGS_A_CAUSE: Final = 4
 
@@ -148,8 +150,9 @@ def read_periods(
     rows = connection.execute(
         text(f"""
             WITH today AS (
-                SELECT currency, sum(net_minor) AS net FROM balance_lines
-                WHERE (shop_id, seller_id) = (:shop, :seller) AND {filter_sql(f"account IN {_OWN}")}
+                SELECT currency, coalesce(sum(net_minor) FILTER (WHERE account IN {_OWN}), 0) AS net
+                FROM balance_lines
+                WHERE (shop_id, seller_id) = (:shop, :seller) AND {filter_sql(_MAY_BE_LISTED)}
                 GROUP BY currency
             ),
             since AS (

@@ -9,6 +9,7 @@ from sqlalchemy import text
 from holdfast.gateway.problems import Problem
 from holdfast.gateway.seller_totals import SellerTotalsQuery, read_seller_totals
 from infra.postgres.roles import role_name
+from tests.integration.workers.query.query_support import query_tools, send_query
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import fresh, refund_requested
@@ -235,6 +236,16 @@ def test_refunded_orders_appear_once_on_the_pages_of_a_statement(transfers):
         "fees": 50_00,
         "net": 450_00,
     }
+
+
+def test_a_seller_who_never_had_a_balance_has_a_statement(harness, cards):
+    periods = Periods(cards)
+    refund(cards, paid(cards), 100_00)
+    asked = {"seller_id": "s-1", "from": periods.start.isoformat(), "to": periods.now().isoformat()}
+    answer = send_query(harness, query_tools(harness), cards.id, "statement.requested", **asked).data
+    [sale] = answer["neutral_movements"]
+    assert (sale["kind"], sale["price"], sale["refunds"]) == ("refunded", 100_00, 100_00)
+    assert (answer["movements"], answer["closing"]) == ([], 0)
 
 
 def test_a_wrong_period_or_cursor_is_refused(transfers):
