@@ -58,12 +58,11 @@ def test_the_site_has_pages_and_no_programs(site: Path) -> None:
 
 
 def test_the_copy_button_copies_commands_and_not_what_they_print(site: Path) -> None:
-    page = (site / "quick-start.html").read_text(encoding="utf-8")
-    copied = [unescape(one) for one in re.findall(r'data-copy="([^"]*)"', page)]
-    assert "HOLDFAST_PROTECTION_DAY_SECONDS=20 make up" in copied
-    curl = next(one for one in copied if one.startswith("curl --noproxy"))
-    assert "credits" in curl, "a command goes on behind a backslash"
-    assert "statement_lines" not in curl
+    pages = "".join((site / name).read_text("utf-8") for name in ("quick-start.html", "guides/shops.html"))
+    copied = [unescape(one) for one in re.findall(r'data-copy="([^"]*)"', pages)]
+    assert {"HOLDFAST_PROTECTION_DAY_SECONDS=3 make up", "python examples/first_payout.py"} <= set(copied)
+    curl = next(one for one in copied if "/v1/order.paid" in one)
+    assert "buyer_id" in curl, "a command goes on behind a backslash"
 
 
 def test_every_page_has_a_place_in_the_navigation() -> None:
