@@ -385,7 +385,7 @@ def lock_payments_to_fund(connection: Connection, payment_ids: Iterable[UUID]) -
     return _lock_payments(connection, f"p.payment_id = ANY({_IDS})", {"ids": uuid_array(payment_ids)})
 
 
-def _lock_payments(connection: Connection, which: str, values: Mapping[str, str]) -> list[UnfundedPayment]:
+def _lock_payments(connection: Connection, which: str, values: Mapping[str, object]) -> list[UnfundedPayment]:
     return [
         UnfundedPayment(
             payment_id=row.payment_id,
