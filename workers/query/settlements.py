@@ -79,12 +79,14 @@ def find_settlements(
                s.received_at,
                CASE WHEN {_IS_WAITING} THEN {returned_in_sql("s")} END AS returned_in,
                CASE WHEN {_IS_WAITING} THEN {_CANDIDATES} ELSE '{{}}' END AS candidates
-        FROM settlements AS s LEFT JOIN providers AS v USING (provider)
+        -- Without the fence, one settlement may be searched by walking all of them in order.
+        FROM (SELECT * FROM settlements AS s WHERE {_OF_SETTLEMENT} {FENCE if only else ""}) AS s
+        LEFT JOIN providers AS v USING (provider)
         CROSS JOIN LATERAL (
             SELECT count(*) AS lines FROM settlement_lines
             WHERE settlement_key = s.settlement_key AND {IS_OPEN_LINE}
         ) AS open_
-        WHERE {_OF_SHOP} AND {_OF_SETTLEMENT} ORDER BY s.received_at DESC, s.settlement_id LIMIT :limit
+        WHERE {_OF_SHOP} ORDER BY s.received_at DESC, s.settlement_id LIMIT :limit
     """
     provider, settlement_id = only or (None, None)
     return _read(connection, query, shop=shop_id, limit=limit, provider=provider, only=settlement_id)
