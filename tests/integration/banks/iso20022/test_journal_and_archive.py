@@ -90,7 +90,7 @@ def test_two_connectors_on_copies_of_one_folder_submit_a_payment_once(
 
     connector.pay("w-1")
     monkeypatch.setattr(failpoints, "_at_each", begin_another)
-    with suppress(CannotStart, OSError):
+    with suppress(LockTaken, OSError):
         connector.write()
     connector.kept.close()
     connector.open()
