@@ -16,8 +16,8 @@ from sqlalchemy import Connection, text
 
 from accounting.journal.balances import IS_SELLERS_POSTING, lines_at_sql
 from accounting.journal.bank_entries import find_bank_entries
+from accounting.journal.booked_postings import POSTING_COLUMNS, BookedPosting
 from accounting.journal.causes import Cause, CauseReader
-from accounting.journal.postings import POSTING_COLUMNS, BookedPosting
 from ledger.accounts import ASSET_KINDS, HOUSE, NO_SELLER, SELLER_KINDS, AccountKind
 from ledger.ids import SellerId, ShopId
 

@@ -8,7 +8,7 @@ from uuid import UUID
 from sqlalchemy import Connection, text
 
 from accounting.audit.invariants.check import derived_id, has_prefix, posting_of, prefix_of
-from accounting.journal.postings import BookedPosting
+from accounting.journal.booked_postings import BookedPosting
 from accounting.reconciliation.store import REFUND_END_TO_END_ID, REFUND_PART, RETURN_PART
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from infra.postgres.lookups import FENCE

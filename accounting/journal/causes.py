@@ -7,7 +7,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
-from accounting.journal.postings import BookedPosting
+from accounting.journal.booked_postings import BookedPosting
 from infra.postgres.lookups import FENCE
 from ledger.ids import derive_id, difference_id, match_undone_id, refund_part_id
 from ledger.postings import PostingKind

@@ -9,7 +9,7 @@ the last rollup (`seal`). See docs/ledger.md.
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
-from typing import Final, NamedTuple
+from typing import NamedTuple
 from uuid import UUID
 
 from sqlalchemy import Connection, text
@@ -28,25 +28,6 @@ _MOVES_AVAILABLE = {
     for kind, (debit, credit) in ACCOUNTS_OF.items()
     if AccountKind.AVAILABLE in (debit, credit)
 }
-
-
-class BookedPosting(NamedTuple):
-    """A stored posting. `account` is the bank account of a cash posting."""
-
-    booked_at: datetime
-    posting_id: UUID
-    kind: str
-    cause_id: UUID
-    shop_id: ShopId
-    seller_id: SellerId
-    debit: str
-    credit: str
-    amount_minor: int
-    currency: str
-    account: str | None
-
-
-POSTING_COLUMNS: Final = ", ".join(BookedPosting._fields)
 
 
 class SellerCurrency(NamedTuple):

@@ -15,7 +15,7 @@ from sqlalchemy import Connection, text
 from accounting.day_close.checks import in_order
 from accounting.journal.account_statements import final_from
 from accounting.journal.bank_entries import ENTRIES, BankEntry, find_bank_entries
-from accounting.journal.postings import POSTING_COLUMNS, BookedPosting
+from accounting.journal.booked_postings import POSTING_COLUMNS, BookedPosting
 from accounting.reconciliation.store import OperatingAccount, find_operating_accounts, find_statements
 from banks.iso20022.calendar_store import find_calendar
 from infra.postgres.engine import read_now

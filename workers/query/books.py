@@ -10,9 +10,9 @@ from sqlalchemy import Connection, text
 
 from accounting.journal.balances import lines_at_sql
 from accounting.journal.bank_entries import BankEntry, find_bank_entries
+from accounting.journal.booked_postings import POSTING_COLUMNS, BookedPosting
 from accounting.journal.causes import Cause, CauseReader
 from accounting.journal.platform_balance import IS_DEDUCTED_CHARGEBACK
-from accounting.journal.postings import POSTING_COLUMNS, BookedPosting
 from ledger.ids import ShopId
 from schemas.fields import format_rfc3339
 from workers.query.bank_day import end_of, explain_provisional, find_shifted
