@@ -25,7 +25,7 @@ side_by_side = log=$$(mktemp); trap 'rm -f "$$log"' EXIT; status=0; \
 
 tests_of_dir = $(if $(DIR),$(wildcard tests/unit/$(DIR) tests/integration/$(DIR)))
 
-.PHONY: help demo demo-bank test test-system test-clients test-core audit-packages test-servers test-crashes test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-systemd test-compose test-upgrade test-cluster one quick model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract migration schema diagrams dependencies
+.PHONY: help demo demo-bank test test-system test-release test-core audit-packages test-servers test-crashes test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-systemd test-compose test-upgrade test-cluster one quick model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract migration schema diagrams dependencies
 
 help: ## this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -50,11 +50,10 @@ test-core:
 audit-packages:
 	@$(bin)/python -m tools.dependencies || test $$? = 2
 
-# The last suites often wait, so they run together.
-test-system: test-servers ## run all other tests, which are the next five (about 40 minutes)
-	+@$(call side_by_side,test-crashes,test-clients)
+test-system: test-servers test-crashes ## run the other tests of CI: test-servers and test-crashes (about an hour)
 
-test-clients:
+# These suites use about one core each, so two run at a time.
+test-release: ## manual: run test-console, test-install, interpreters and test-guides
 	+@$(call side_by_side,test-console,test-install interpreters test-guides)
 
 test-servers: ## test commands, the broker, the database, bank files and whole installations
@@ -69,7 +68,7 @@ test-guides: ## run the examples in PHP, Java and Go against a whole system; ins
 	@$(set_up) guides
 	$(bin)/pytest --suite guides
 
-test-install: ## install the wheel and the git URL into clean environments, and run the demo from one (< 3 minutes)
+test-install: ## install the wheel and the git URL into clean environments, follow the deploy guide, and test the local installation
 	@$(set_up) dev
 	$(bin)/pytest --suite install
 

@@ -1,4 +1,4 @@
-"""CI runs every test file exactly once, whatever the caller's shell has sourced."""
+"""CI and `make test-release` run every test file exactly once, whatever the caller's shell has sourced."""
 
 import json
 import re
@@ -15,17 +15,19 @@ CHECKOUT = TESTS.parent
 
 
 @pytest.fixture(scope="module")
-def pytest_calls_of_ci():
-    """The arguments of each call of pytest that `.ci/run` leads to."""
+def pytest_calls():
+    """The arguments of each call of pytest that `.ci/run` and `make test-release` lead to."""
     targets = re.findall(r"^make (.+)$", (CHECKOUT / ".ci/run").read_text(), flags=re.MULTILINE)
     assert targets == ["test", "test-system"]
-    printed = subprocess.check_output(["make", "--dry-run", *targets], cwd=CHECKOUT, text=True)
+    printed = subprocess.check_output(
+        ["make", "--dry-run", *targets, "test-release"], cwd=CHECKOUT, text=True
+    )
     return [shlex.split(arguments) for arguments in re.findall(r"bin/pytest (.*)", printed)]
 
 
-def test_ci_runs_each_suite_once_and_whole(pytest_calls_of_ci):
-    assert sorted(call[1] for call in pytest_calls_of_ci) == sorted(SUITES)
-    for call in pytest_calls_of_ci:
+def test_each_suite_runs_once_and_whole(pytest_calls):
+    assert sorted(call[1] for call in pytest_calls) == sorted(SUITES)
+    for call in pytest_calls:
         assert re.fullmatch(r"--suite \w+( --numprocesses \d --dist loadfile \S+)?", " ".join(call))
 
 

@@ -1,7 +1,7 @@
 """
 The suite that each test file belongs to; a pytest plugin that adds `--suite NAME`.
 
-`make test` runs the suite `core`, and `make test-system` all others.
+`make test` runs `core`, `make test-system` runs `system` and `crashes`, and `make test-release` all others.
 """
 
 from pathlib import Path
@@ -27,10 +27,12 @@ _SUITE_OF = {
     "crash/test_failovers.py": "system",
     "recovery/test_lagging_standby.py": "system",
     "recovery/test_ledgers_from_dumps.py": "system",
-    # These need programs that the others do not.
+    # These need other programs, or set up installations from nothing.
     "console": "console",
     "guides": "guides",
     "install": "install",
+    "integration/deploy": "install",
+    "integration/sandbox": "install",
 }
 SUITES = frozenset({"system", *_SUITE_OF.values()})
 
