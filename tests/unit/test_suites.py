@@ -50,6 +50,8 @@ def test_no_other_file_imports_a_test_file():
 def test_the_suite_that_checks_for_unaudited_commands_has_the_tests_of_commands():
     files = [*TESTS.glob("integration/cli/test_*.py"), *TESTS.glob("integration/approvals/test_*.py")]
     files += [file for file in TESTS.glob("integration/**/test_*.py") if "cli.main(" in file.read_text()]
+    # Its commands run on an installation of its own, which the plugin does not audit.
+    files.remove(TESTS / "integration/deploy/test_install.py")
     assert {suite_of(file) for file in files} == {audited_commands.SUITE}
 
 

@@ -45,7 +45,8 @@ def test_the_table_of_commands_is_up_to_date() -> None:
 
 def test_every_writing_command_declares_its_approval_policy() -> None:
     """A command that asks who acts, or why, changes something."""
-    writing = {name for name, command in COMMANDS.items() if {"--operator", "--why"} & _options(command)}
+    options = {name: _options(command) for name, command in COMMANDS.items()}
+    writing = {name for name, given in options.items() if "--why" in given or {"--operator", "--by"} <= given}
     of_servers = {
         name
         for name, policy in BY_CURRENT_NAME.items()
