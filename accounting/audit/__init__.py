@@ -1,0 +1,39 @@
+"""
+The audit of the ledger and its safeguards.
+
+Beyond what docs/security.md lists, the database owner can do these unnoticed:
+
+- Imitate a worker, with triggers enabled. These changes are logged but need no action: pausing payouts,
+  recording and replaying a data loss, ending a replayed one, the time of a password change, a proposal's
+  state other than `approved`, and filling an empty column of a seller's destination. An invented seller or
+  destination is found only by an audit that has the encryption key.
+- Change columns that no evidence repeats: sellers' failed attempts and locks; masked account numbers;
+  `deployment.oldest_code`; most timestamps of money rows, including `withdrawals.reserved_at`, by which daily
+  limits count; the bank's answers and the paying account on transfers and refunds; the optional details of
+  bank entries; the credit that a submitted refund names; the order and name of a clawback; the advanced part
+  of a debt; the day on which a shop's credit counts; and free text.
+- Change the funding policy stored on an open hold, or delete a withdrawal whose password is not checked yet.
+  The audit reports the first once the hold is released without a credit, and the second after 15 minutes.
+
+These tables are covered only in part:
+
+- `inbox`, `signed_messages`: compared with each other and with the senders' signatures; a message that had no
+  effect can be deleted from both.
+- `settlements`, `settlement_lines`, `card_movements`, `card_adjustments`: compared with each other, with bank
+  entries, orders and postings; lines also with their signed events, until those are archived.
+- `losses`: compared with signed events or operators' actions, with their answers, and with what each seller
+  bears; a loss that is marked as waiting suspends the last comparison, and shows in `holdfast trace`.
+- `password_attempts`: accepted attempts are compared with withdrawals, schedules and password changes;
+  refused ones are not.
+- `seller_links`: compared with their signed events, and with the seller page's requests of the last 30 days;
+  ending or deleting an unused one is not noticed.
+- `verified_names`: each must decrypt for its own verdict; deleting one sends the seller's next payout to
+  review.
+- `day_records`, `chain_links`, `chain_heads`, `chain_progress`: in the hash chain, or the chain itself; only
+  exported heads show a complete rewrite.
+- `archives`: signed and in the hash chain; only `audit --archive` and `retention run` read the files, and
+  verify the signed record of a file's deletion.
+- `subtotals`, `cash_subtotals`, `seal`: recomputed from postings.
+- `bank_cursors`, `proven_marks`, `webhook_secrets`: authenticated with keys that the database does not hold.
+- `outbox`: every recent event must have passed through it; commands are not checked.
+"""

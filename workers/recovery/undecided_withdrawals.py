@@ -8,6 +8,10 @@ The lost database accepted or rejected it, depending on which came first. Only t
 - If the bank has a later request of that seller instead, it is rejected, even if there is money for both.
 - Otherwise it is decided last, once the replay has ended and the seller's releases are repeated.
 
+A withdrawal with a password that was booked in the last second before the restore point counts as new, so a
+later one may get its money. A deferred refund after release that lacks funds is decided last too, and is
+rejected if another refund of that order and seller was accepted meanwhile.
+
 This runs in the payout worker, and changes only `recovery_state`. The withdrawal's own command decides it.
 """
 
