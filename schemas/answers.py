@@ -66,7 +66,14 @@ class ReportedBalance(_Part):
 
 
 class BalanceReported(Answer):
-    """Sellers' balances. `next` is the cursor of the next page, if there is one."""
+    """
+    Sellers' balances. `next` is the cursor of the next page, if there is one.
+
+    `held_back` is the part of `available` that cannot be withdrawn. `next_release_at` is the next end of a
+    protection period, and `next_release_amount` what it releases after the fee, provided that the order is
+    funded by then. Holds that are disputed, charged back or already past their period are left out. A query
+    with `as_of` gets none of these three fields.
+    """
 
     TYPE: ClassVar[str] = "balance.reported"
     balances: tuple[ReportedBalance, ...]

@@ -98,7 +98,12 @@ class WithdrawalStatusRequested(Question):
 
 
 class EventsRequested(Question):
-    """Republish the shop's events since a given time, with unchanged ids, to recover lost ones."""
+    """
+    Republish the shop's events since a given time, with unchanged ids, to recover lost ones.
+
+    One request republishes up to 10,000, oldest first and without answers to queries. It scans at most
+    50,000, so follow `next` in `events.repeated` even if `count` is 0.
+    """
 
     TYPE: ClassVar[str] = "events.requested"
     SCOPE: ClassVar[str | None] = ANY_SCOPE

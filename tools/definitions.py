@@ -1,4 +1,12 @@
-"""`python -m tools.definitions NAME`: write the migration for edits in infra/postgres/definitions/."""
+"""
+`python -m tools.definitions NAME`: write the migration for edits in infra/postgres/definitions/.
+
+- The files are Jinja templates. They can define macros, and call `comparable_sql` and the fragments in
+  accounting/facts.py, which queries share too. The audit has its own copies.
+- Grants survive. Give a new view or function its rights in infra/postgres/roles.py.
+- A view can only gain columns, at the end. Add the table columns that it needs in an earlier migration.
+- Write `SET search_path = pg_catalog, public, pg_temp` unquoted, so that it is translated for other schemas.
+"""
 
 import re
 import sys

@@ -3,7 +3,8 @@ The hash chain over postings and other records, and its signed heads.
 
 A link hashes up to 5,000 rows and the previous link's hash, so changing, deleting or inserting a chained row
 changes every later hash. The latest hash is signed with Holdfast's own key, which the database owner does not
-have, and is exported: see `infra.crypto.chain_heads` and docs/decisions.md.
+have, and is exported: see `infra.crypto.chain_heads`. The relay builds the chain, because chaining in each
+write would serialise all writers. Per-row hashes show which row changed.
 
 Only rows below the snapshot's xmin are chained, because they are certain to be committed. Rows and links are
 matched by id, never by transaction id, which changes in a restore on another server. `chain_records`
