@@ -17,6 +17,7 @@ from audit_cost import describe_audit_cost, measure_audit_cost
 from baselines import MODULES, ORM_BASELINE, running_baseline
 from comparison import compare, resolve_commit
 from console_pages import measure_pages
+from experiments import EXPERIMENTS, Size
 from installed import KEPT_LOGS, Holdfast, running_holdfast
 from lifecycle import BATCH_SIZES, Credits, System, measure_lifecycles
 from measuring import MeasurementFailed
@@ -36,7 +37,8 @@ _OF_ONE_INSTALLATION = ("idle", "latency", "withdrawals", "lifecycle", "http")
 _USUAL = (*_OF_ONE_INSTALLATION, "orm", "statement")
 _FULL = (*_USUAL, "suspense", "scaling", "frameworks", "console", "lists", "storage", "webhooks", "payday")
 # Too long even for the full run.
-_PARTS = (*_FULL, "age")
+_PARTS = (*_FULL, *EXPERIMENTS, "age")
+_COMPARED = ("loopback", "network")
 _FEWEST_ORDERS = 1_000
 _BEGAN = time.monotonic()
 _SAVED = KEPT_LOGS / "results.md"
@@ -47,17 +49,28 @@ def _parse() -> argparse.Namespace:
     add = parser.add_argument
     add("--only", nargs="+", choices=_PARTS, metavar="PART", help=f"only these of: {', '.join(_PARTS)}")
     add("--also", nargs="+", choices=_PARTS, metavar="PART", default=[], help="add these parts")
-    add("--full", action="store_true", help="add every part but age, with Celery and DBOS")
-    add("--against", metavar="COMMIT", help="compare with this commit; other parts run only if named")
-    add("--seconds", type=float, default=30, help="length of a lifecycle measurement (%(default)s)")
+    add("--full", action="store_true", help=f"add {', '.join(_FULL[len(_USUAL) :])}")
+    add(
+        "--against",
+        metavar="COMMIT",
+        help=f"take turns with this commit in those of {', '.join(EXPERIMENTS)} that are named,"
+        " by default the first two; other parts run only if named",
+    )
+    add("--rounds", type=int, default=8, help="rounds of loopback and network (%(default)s)")
+    add("--copies", type=int, nargs="+", default=[1, 2, 4], help="workers in each pool (%(default)s)")
+    add("--seconds", type=float, default=30, help="length of a lifecycle, or of five rounds (%(default)s)")
     add("--entries", type=int, default=20_000, help="entries of the statement (%(default)s)")
     add("--large", type=int, default=100_000, help="size of scaling, suspense, webhooks, age (%(default)s)")
     add("--orders", type=int, default=1_000_000, help="orders behind pages and lists (%(default)s)")
     add("--payouts", type=int, default=10_000, help="scheduled payouts on the payday (%(default)s)")
     add("--write-docs", action="store_true", help="write the results to docs/performance.md and README.md")
     options = parser.parse_args()
-    usual = () if options.against else _USUAL
+    usual = _COMPARED if options.against else _USUAL
     options.parts = {*(options.only or (_FULL if options.full else usual)), *options.also}
+    if options.against and options.parts.isdisjoint(EXPERIMENTS):
+        options.parts.update(_COMPARED)
+    if min(options.rounds, *options.copies) < 1:
+        parser.error("--rounds and --copies must be at least 1")
     if options.against and resolve_commit(options.against) is None:
         parser.error(f"--against: this repository has no commit {options.against}")
     if options.write_docs and not options.parts >= {"lifecycle", "orm"}:
@@ -137,7 +150,7 @@ def _measure_http(holdfast: Holdfast, seconds: float, results: Results) -> None:
             measure_lifecycles(system, batch_size=1, credits_=credits_, seconds=seconds)
         )
     api = open_api(holdfast)
-    results.one_caller = measure_one_caller(api, system)
+    results.one_caller = measure_one_caller(api, system, orders=100)
     results.round_trips = asyncio.run(measure_round_trips(api, system))
     results.lifecycles.append(measure_many_callers(api, system, seconds=seconds))
 
@@ -167,9 +180,11 @@ def _measure_orders(options: argparse.Namespace, results: Results) -> None:
 
 def _measure_others(options: argparse.Namespace, results: Results) -> None:
     parts = options.parts
-    if options.against:
-        with _part(f"this checkout against {options.against}", results):
-            results.comparison = compare(options.against, seconds=options.seconds / 3)
+    size = Size(options.seconds / 5, options.rounds, options.copies, options.payouts)
+    for name in EXPERIMENTS:
+        if name in parts:
+            with _part(name, results):
+                results.comparisons.append(compare(name, size, against=options.against, say=_progress))
     if "payday" in parts:
         with _part(f"paydays of {options.payouts // 10:,} and {options.payouts:,} payouts", results):
             results.paydays = measure_paydays(sizes=(options.payouts // 10, options.payouts))

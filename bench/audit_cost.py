@@ -32,7 +32,7 @@ from infra.keys.vault import open_vault
 from infra.postgres.engine import create_database_engine, read_now
 from infra.settings import load_settings, parse_settings
 
-_README_TERMS = ("--period-starts", "funding", "--fee-bps", "250")
+_README_TERMS = ("--fee-bps", "250")
 _STOP_SECONDS, _POLL_SECONDS = 60, 0.1
 
 

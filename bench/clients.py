@@ -131,7 +131,7 @@ class Answers:
     def count(self, type_: str) -> int:
         return len(self.arrived[type_])
 
-    def wait_for(self, type_: str, count: int) -> None:
+    def wait_for(self, type_: str, count: int, *, patience_seconds: float = _STALLED_SECONDS) -> None:
         """Wait until `count` events of a type have arrived; fail on a rejection or if progress stops."""
         seen, moved_at = -1, time.monotonic()
         while (arrived := self.count(type_)) < count:
@@ -139,9 +139,9 @@ class Answers:
                 raise MeasurementFailed(f"rejected: {self._rejected[0]}")
             if arrived > seen:
                 seen, moved_at = arrived, time.monotonic()
-            elif time.monotonic() - moved_at > _STALLED_SECONDS:
+            elif time.monotonic() - moved_at > patience_seconds:
                 raise MeasurementFailed(
-                    f"{arrived:,} of {count:,} {type_}, none for {_STALLED_SECONDS:.0f} s"
+                    f"{arrived:,} of {count:,} {type_}, none for {patience_seconds:.0f} s"
                 )
             time.sleep(_POLL_SECONDS)
 

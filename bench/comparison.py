@@ -1,5 +1,5 @@
 """
-Measures this checkout and another commit with the same benchmark, one after the other.
+Runs an experiment on this checkout, alone or in turns with another commit.
 
 Each is measured by running this file with its code first on the import path, so the modules imported here
 may use only what both commits have. Both use this environment's packages.
@@ -12,28 +12,29 @@ import os
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import structlog
-from installed import clean_environment, running_holdfast
-from lifecycle import BATCH_SIZES, Credits, measure_lifecycles
+from experiments import EXPERIMENTS, Size
+from installed import clean_environment
 from measuring import MeasurementFailed
-from operation import LATENCY_ORDERS_PER_SECOND, measure_idle, measure_latency
-from over_http import CALLERS, measure_many_callers, measure_one_caller, open_api
+from paired import Samples, take_turns
 
 from holdfast.sandbox.installation import CHECKOUT, LOCAL
-
-Figures = dict[str, float]
 
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The same figures for `commit` and for this checkout, by description."""
+    """An experiment's figures for this checkout, and for `commit` if there is one."""
 
-    commit: str
-    theirs: Figures
-    ours: Figures
+    title: str
+    commit: str | None
+    ours: Samples
+    theirs: Samples | None = None
 
 
 def resolve_commit(name: str) -> str | None:
@@ -45,63 +46,76 @@ def resolve_commit(name: str) -> str | None:
     )
 
 
-def compare(name: str, *, seconds: float) -> Comparison:
-    """Measure both; `seconds` is the length of each lifecycle measurement."""
-    commit = resolve_commit(name) or name
+def compare(experiment: str, size: Size, *, against: str | None, say: Callable[[str], None]) -> Comparison:
+    """Run an experiment. Both commits' installations stay up, but only one has work at any time."""
+    commit = resolve_commit(against) if against else None
+    with ExitStack() as stack:
+        checkouts = {"this checkout": CHECKOUT}
+        if commit:
+            checkouts[commit] = stack.enter_context(_exported(commit))
+        sides = [
+            stack.enter_context(closing(_measure_in(checkout, name, experiment, size, say)))
+            for name, checkout in checkouts.items()
+        ]
+        return Comparison(EXPERIMENTS[experiment].title, commit, *take_turns(sides))
+
+
+@contextmanager
+def _exported(commit: str) -> Iterator[Path]:
     with tempfile.TemporaryDirectory(prefix="holdfast-bench-") as folder:
         archive = subprocess.check_output(["git", "archive", commit], cwd=CHECKOUT)
         subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
         # Its data goes to the same disk as ours, and where `make clean` finds it.
         LOCAL.mkdir(exist_ok=True)
         Path(folder, LOCAL.name).symlink_to(LOCAL)
-        theirs = _measure_in(Path(folder), seconds)
-    return Comparison(commit, theirs, _measure_in(CHECKOUT, seconds))
+        yield Path(folder)
 
 
-def _measure_in(checkout: Path, seconds: float) -> Figures:
+def _measure_in(
+    checkout: Path, name: str, experiment: str, size: Size, say: Callable[[str], None]
+) -> Iterator[Any]:
+    """Yield what `_serve` reports from a process that runs this checkout's code."""
     # Otherwise start-up would include compiling for only one of the two.
     for folder in checkout.glob("[!.]*/"):
         if folder.name != "tests":
             compileall.compile_dir(folder, quiet=2)
     path = os.pathsep.join(map(str, (checkout, checkout / "compat")))
-    measured = subprocess.run(
-        [sys.executable, __file__, str(seconds)],
+    with subprocess.Popen(
+        [sys.executable, __file__, experiment, json.dumps(size)],
         env=clean_environment() | {"PYTHONPATH": path},
+        stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
-        check=False,
+    ) as process:
+        for report in map(json.loads, process.stdout):
+            if isinstance(report, str):
+                step = report
+            else:
+                say(f"{name}, {step}: {'; '.join(f'{what} {value:,.1f}' for what, value in report.items())}")
+            yield report
+            print(file=process.stdin, flush=True)
+    if process.returncode != 0:
+        raise MeasurementFailed(f"{name} could not be measured")
+
+
+def _serve(experiment: str, size: Size) -> None:
+    """Print each step's name and then its figures, waiting for a line of input after each."""
+    reports, sys.stdout = sys.stdout, sys.stderr
+
+    def report(content: object) -> None:
+        print(json.dumps(content), file=reports, flush=True)
+        if not sys.stdin.readline():
+            sys.exit(1)
+
+    structlog.configure(
+        wrapper_class=structlog.make_filtering_bound_logger(logging.WARNING),
+        logger_factory=structlog.PrintLoggerFactory(sys.stderr),
     )
-    if measured.returncode != 0:
-        raise MeasurementFailed(f"the code in {checkout} could not be measured")
-    return json.loads(measured.stdout.splitlines()[-1])
-
-
-def _measure(seconds: float) -> Figures:
-    with running_holdfast() as holdfast:
-        system, api = holdfast.system, open_api(holdfast)
-        idle = measure_idle(holdfast, seconds=seconds)
-        caller = measure_one_caller(api, system)
-        latency = measure_latency(system, seconds=seconds)
-        lifecycles = {f"{CALLERS} HTTP callers": measure_many_callers(api, system, seconds=seconds)} | {
-            f"AMQP, {size} a message": measure_lifecycles(
-                system, batch_size=size, credits_=Credits.INTERLEAVED, seconds=seconds
-            )
-            for size in BATCH_SIZES
-        }
-    return {
-        "one HTTP caller: CPU an order, ms": caller.cpu_ms,
-        "one HTTP caller: median round trip, ms": caller.median_ms,
-        f"median at {LATENCY_ORDERS_PER_SECOND} orders a second, ms": latency.p50_ms,
-        **{f"lifecycle, {name}: orders/s": one.per_second for name, one in lifecycles.items()},
-        **{f"lifecycle, {name}: CPU an order, ms": one.cpu_us() / 1000 for name, one in lifecycles.items()},
-        "idle: CPU, s a minute": idle.cpu_seconds_per_minute,
-        "idle: SQL statements a second": idle.statements_per_second,
-        "idle: memory (PSS), MiB": idle.pss_mib,
-        "start-up: a first `holdfast up`, s": holdfast.start_up.seconds,
-        "start-up: until all workers are ready, s": holdfast.start_up.workers_seconds,
-    }
+    with closing(EXPERIMENTS[experiment].steps(size)) as steps:
+        for name, measure in steps:
+            report(name)
+            report(measure())
 
 
 if __name__ == "__main__":
-    structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.WARNING))
-    print(json.dumps(_measure(float(sys.argv[1]))))
+    _serve(sys.argv[1], Size(*json.loads(sys.argv[2])))

@@ -28,7 +28,11 @@ class Credits(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class System:
-    """A running system under test, Holdfast or a baseline; `catch_up` finishes its background work."""
+    """
+    A running system under test, Holdfast or a baseline; `catch_up` finishes its background work.
+
+    With `has_real_days`, no timer fires and nothing is released during the run.
+    """
 
     name: str
     shop: Sender
@@ -36,6 +40,7 @@ class System:
     answers: Answers
     pids: Mapping[str, int]
     catch_up: Callable[[], None] = lambda: None
+    has_real_days: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +64,21 @@ class Lifecycles:
         return sum(self.cpu_seconds[name] for name in names or self.cpu_seconds) / self.orders * 1e6
 
 
+@dataclass(frozen=True, slots=True)
+class Trade:
+    """A kind of order, and how the bank reports its money, given the events in a message."""
+
+    make_order: Callable[[], Order]
+    fund: Callable[[System, Sequence[Order], int], None]
+
+
+def credit(system: System, orders: Sequence[Order], batch_size: int = 1) -> None:
+    system.bank.publish("bank.credited", [credit_of(order) for order in orders], batch_size=batch_size)
+
+
+TRANSFERS = Trade(make_order, credit)
+
+
 class _Pace:
     """Flow control: limits a sender to the rate at which answers of one type arrive."""
 
@@ -79,7 +99,13 @@ class _Pace:
 
 
 def measure_lifecycles(
-    system: System, *, batch_size: int, credits_: Credits, seconds: float = 0, orders: int = 0
+    system: System,
+    *,
+    batch_size: int,
+    credits_: Credits,
+    seconds: float = 0,
+    orders: int = 0,
+    trade: Trade = TRANSFERS,
 ) -> Lifecycles:
     """
     Publish orders and credits for about `seconds`, or `orders` of them, and wait for every release.
@@ -96,15 +122,15 @@ def measure_lifecycles(
     pace = _Pace(answers, "order.funded" if interleaved else "order.held")
     while len(sent) < orders or stopwatch.seconds() < ordering_seconds:
         room = pace.room(len(sent))
-        new = [make_order() for _ in range(min(room, orders - len(sent)) if orders else room)]
+        new = [trade.make_order() for _ in range(min(room, orders - len(sent)) if orders else room)]
         system.shop.publish("order.paid", new, batch_size=batch_size)
         if interleaved:
-            _credit(system, new, batch_size)
+            trade.fund(system, new, batch_size)
         sent += new
     pace, credited = _Pace(answers, "order.funded"), len(sent) if interleaved else 0
     while credited < len(sent):
         room = pace.room(credited)
-        _credit(system, sent[credited : credited + room], batch_size)
+        trade.fund(system, sent[credited : credited + room], batch_size)
         credited += room
     await_releases(answers, sent)
     system.catch_up()
@@ -117,10 +143,6 @@ def measure_lifecycles(
         cpu_seconds=stopwatch.cpu_seconds(),
         repeated=answers.repeated.total(),
     )
-
-
-def _credit(system: System, orders: Sequence[Order], batch_size: int) -> None:
-    system.bank.publish("bank.credited", [credit_of(order) for order in orders], batch_size=batch_size)
 
 
 def await_releases(answers: Answers, orders: Sequence[Order]) -> None:

@@ -8,6 +8,8 @@ from pathlib import Path
 
 from holdfast.launcher.process_records import find_running
 
+Figures = dict[str, float]
+
 
 class MeasurementFailed(Exception):
     """The work was not completed correctly, so a figure would mean nothing."""

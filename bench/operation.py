@@ -7,7 +7,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from installed import FOLDER, Holdfast
+from installed import DATABASE_LOG, Holdfast
 from lifecycle import System, await_releases
 from measuring import Stopwatch, pid_of, pss_mib
 from sqlalchemy import text
@@ -48,13 +48,11 @@ def measure_idle(holdfast: Holdfast, *, seconds: float) -> Idle:
         before, stopwatch = connection.scalar(position), Stopwatch(holdfast.system.pids)
         time.sleep(seconds)
         wal_bytes, cpu = int(connection.scalar(position) - before), stopwatch.cpu_seconds()
-        log = FOLDER / "postgres" / "server.log"
-        start = log.stat().st_size
-        for change, pause in (("SET log_statement = 'all'", seconds / 2), ("RESET log_statement", 0)):
-            connection.execute(text(f"ALTER SYSTEM {change}"))
-            connection.execute(text("SELECT pg_reload_conf()"))
-            time.sleep(pause)
-    statements = len(re.findall(rb" LOG:  (?:statement|execute)", log.read_bytes()[start:]))
+    start = DATABASE_LOG.stat().st_size
+    holdfast.alter_system("SET log_statement = 'all'")
+    time.sleep(seconds / 2)
+    holdfast.alter_system("RESET log_statement")
+    statements = len(re.findall(rb" LOG:  (?:statement|execute)", DATABASE_LOG.read_bytes()[start:]))
     del cpu["clients"]
     return Idle(
         cpu_seconds_per_minute=sum(cpu.values()) * 60 / seconds,

@@ -1,30 +1,34 @@
 """Measures the HTTP API: one caller, the order lifecycle with many, and a round trip beside AMQP's."""
 
 import asyncio
+import itertools
 import json
 import statistics
 import threading
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import urlsplit
 
 from installed import Holdfast
-from lifecycle import Credits, Lifecycles, System, await_releases
+from lifecycle import Credits, Lifecycles, System, await_releases, credit
 from measuring import MeasurementFailed, Stopwatch
+from sqlalchemy import text
 
-from clients import SHOP, Answers, Order, credit_of, make_order
+from clients import SHOP, Answers, Order, make_order
 
 CALLERS: Final = 64
 OVER_HTTP: Final = f"Holdfast, {CALLERS} HTTP callers"
 _LONE_REQUESTS: Final = 50
 _LONE_PAUSE_SECONDS: Final = 0.05
-# One caller's orders have the longest protection period, and it stops before the first is released.
-_ONE_CALLER_DAYS: Final = 7
-_ONE_CALLER_SECONDS: Final = 5.0
-_ONE_CALLER_WARM_UP_SECONDS: Final = 1.5
+# The longest protection period, so that a caller is done before the first timer fires.
+_LONE_ORDER_DAYS: Final = 7
+_WARM_UP_ORDERS: Final = 10
+_ORDERS_PATH: Final = ("api", "payment", "escrow")
+_IS_PUBLISHING: Final = text("SELECT EXISTS (SELECT FROM outbox WHERE published_at IS NULL)")
+_PUBLISHING_SECONDS: Final = 90
 _CREDITS_SECONDS: Final = 0.2
 _FEED_PAUSE_SECONDS: Final = 0.1
 
@@ -90,47 +94,78 @@ def open_api(holdfast: Holdfast) -> Api:
     return Api(holdfast.installation.api_url or "", key)
 
 
-def measure_one_caller(api: Api, system: System) -> OneCaller:
-    """Send each order when the last is answered. Credits and releases follow after the measurement."""
+def measure_one_caller(api: Api, system: System, *, orders: int) -> OneCaller:
+    """Send each order when the last is answered."""
+    with _lone_orders(api, system) as send:
+        stopwatch = Stopwatch(system.pids)
+        seconds = send(orders)
+        cpu = stopwatch.cpu_seconds()
+    del cpu["clients"]
+    return OneCaller(statistics.median(seconds) * 1000, sum(cpu.values()) / orders * 1000)
+
+
+def count_round_trips(
+    api: Api, holdfast: Holdfast, *, orders: int, pause_seconds: float
+) -> list[dict[str, int]]:
+    """Count each order's round trips to PostgreSQL by process, until its messages are marked as published."""
+    counts = []
+    with _lone_orders(api, holdfast.system) as send:
+        _await_empty_outbox(holdfast)
+        for _ in range(orders):
+            time.sleep(pause_seconds)
+            before = holdfast.installation.database_round_trips(_ORDERS_PATH)
+            send(1)
+            _await_empty_outbox(holdfast)
+            after = holdfast.installation.database_round_trips(_ORDERS_PATH)
+            counts.append({process: after[process] - before[process] for process in _ORDERS_PATH})
+    return counts
+
+
+def _await_empty_outbox(holdfast: Holdfast) -> None:
+    deadline = time.monotonic() + _PUBLISHING_SECONDS
+    with holdfast.owner.connect() as connection:
+        while connection.scalar(_IS_PUBLISHING):
+            if time.monotonic() > deadline:
+                raise MeasurementFailed("the outbox is not being published")
+            time.sleep(0.002)
+
+
+@contextmanager
+def _lone_orders(api: Api, system: System) -> Iterator[Callable[[int], list[float]]]:
+    """Yield a function that sends orders one by one and returns their seconds; finish them afterwards."""
     system.answers.clear()
     orders: list[Order] = []
 
-    async def call(seconds: float) -> list[float]:
-        until, round_trips = time.monotonic() + seconds, []
+    async def call(count: int) -> list[float]:
+        seconds = []
         async with api.connect() as connection:
-            while (began := time.monotonic()) < until:
-                orders.append(make_order() | {"protection_days": _ONE_CALLER_DAYS})
+            for _ in range(count):
+                orders.append(make_order() | {"protection_days": _LONE_ORDER_DAYS})
+                began = time.monotonic()
                 await connection.pay(orders[-1])
-                round_trips.append(time.monotonic() - began)
-        return round_trips
+                seconds.append(time.monotonic() - began)
+        return seconds
 
-    asyncio.run(call(_ONE_CALLER_WARM_UP_SECONDS))
-    stopwatch = Stopwatch(system.pids)
-    round_trips = asyncio.run(call(_ONE_CALLER_SECONDS))
-    cpu = stopwatch.cpu_seconds()
-    del cpu["clients"]
-    _credit(system, orders)
-    await_releases(system.answers, orders)
-    return OneCaller(statistics.median(round_trips) * 1000, sum(cpu.values()) / len(round_trips) * 1000)
+    asyncio.run(call(_WARM_UP_ORDERS))
+    yield lambda count: asyncio.run(call(count))
+    if not system.has_real_days:
+        credit(system, orders)
+        await_releases(system.answers, orders)
 
 
-def measure_many_callers(api: Api, system: System, *, seconds: float) -> Lifecycles:
-    """Send orders for `seconds`, and wait for every release."""
+def measure_many_callers(api: Api, system: System, *, seconds: float = 0, orders: int = 0) -> Lifecycles:
+    """Send orders for `seconds`, or `orders` of them, and wait for every release."""
     system.answers.clear()
     # The feed may be a moment behind the queue; this waits until every earlier transaction has ended.
     system.catch_up()
     with _polling(api) as feed:
         stopwatch = Stopwatch(system.pids)
-        orders = asyncio.run(_send_orders(api, system, seconds))
-        await_releases(feed, orders)
+        sent = asyncio.run(_send_orders(api, system, seconds, orders))
+        await_releases(feed, sent)
         system.catch_up()
         measured = stopwatch.seconds(), stopwatch.cpu_seconds(), feed.repeated.total()
-    await_releases(system.answers, orders)
-    return Lifecycles(OVER_HTTP, 1, Credits.INTERLEAVED, len(orders), *measured)
-
-
-def _credit(system: System, orders: list[Order]) -> None:
-    system.bank.publish("bank.credited", [credit_of(order) for order in orders], batch_size=1)
+    await_releases(system.answers, sent)
+    return Lifecycles(OVER_HTTP, 1, Credits.INTERLEAVED, len(sent), *measured)
 
 
 async def measure_round_trips(api: Api, system: System) -> RoundTrips:
@@ -150,18 +185,19 @@ async def measure_round_trips(api: Api, system: System) -> RoundTrips:
             else:
                 await connection.pay(order)
                 http.append(time.monotonic() - began)
-    _credit(system, orders)
+    credit(system, orders)
     await_releases(answers, orders)
     return RoundTrips(statistics.median(http) * 1000, statistics.median(amqp) * 1000)
 
 
-async def _send_orders(api: Api, system: System, seconds: float) -> list[Order]:
+async def _send_orders(api: Api, system: System, seconds: float, orders: int) -> list[Order]:
     """Let each caller send its next order when the last is answered; the credits follow the answers."""
     until, held, credited = time.monotonic() + seconds, [], 0
+    begun = itertools.count()
 
     async def call() -> None:
         async with api.connect() as connection:
-            while time.monotonic() < until:
+            while next(begun) < orders or time.monotonic() < until:
                 await connection.pay(order := make_order())
                 held.append(order)
 
@@ -169,7 +205,7 @@ async def _send_orders(api: Api, system: System, seconds: float) -> list[Order]:
     while not callers.done() or credited < len(held):
         await asyncio.wait([callers], timeout=_CREDITS_SECONDS)
         new, credited = held[credited:], len(held)
-        await asyncio.to_thread(_credit, system, new)
+        await asyncio.to_thread(credit, system, new)
     await callers
     return held
 

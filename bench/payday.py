@@ -3,9 +3,11 @@
 import json
 import os
 import signal
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 from installed import Holdfast, running_holdfast
@@ -21,8 +23,10 @@ from infra.files import read_json_object
 _PASSWORD = "a seller's pass phrase"  # noqa: S105 - of invented sellers
 _ACCOUNT = {"type": "iban", "iban": "DE89370400440532013000", "holder_name": "A Seller"}
 # Preparing a seller costs two hashes. The payday itself costs none.
-_CHEAP_HASHES = {"HOLDFAST_ARGON2_MEMORY_KIB": "8", "HOLDFAST_ARGON2_ITERATIONS": "1"}
+CHEAP_HASHES = {"HOLDFAST_ARGON2_MEMORY_KIB": "8", "HOLDFAST_ARGON2_ITERATIONS": "1"}
 _AT_ONCE = 1_000
+# A worker reports nothing until a slow bank has answered its whole batch.
+_PATIENCE_SECONDS = 600
 _PAID = "SELECT sum(amount_minor) FROM withdrawals WHERE seller_id = ANY(:sellers) AND state = 'accepted'"
 
 
@@ -37,18 +41,26 @@ class Payday:
 
 def measure_paydays(*, sizes: Sequence[int]) -> list[Payday]:
     """Measure one payday of each size, each with new sellers, in one installation."""
-    with running_holdfast(**_CHEAP_HASHES) as holdfast:
-        command = holdfast.installation.run_command
-        command("shop", "page", "enable", SHOP, "--name", "Bench")
-        command("shop", "add", SHOP, "--scheduled-payouts")
-        keys = json.loads(command("keys", "public", "--json"))["keys"]
-        jwk = next(key for key in keys if key["use"] == "enc")
-        days = [[f"p{day}-{n}" for n in range(size)] for day, size in enumerate(sizes)]
-        return [_measure(holdfast, sellers, jwk) for sellers in days]
+    paydays = []
+    with running_holdfast(**CHEAP_HASHES) as holdfast:
+        offer_schedules(holdfast)
+        for day, size in enumerate(sizes):
+            with prepared_payday(holdfast, [f"p{day}-{n}" for n in range(size)]) as pay:
+                paydays.append(pay())
+    return paydays
 
 
-def _measure(holdfast: Holdfast, sellers: Sequence[str], jwk: dict[str, Any]) -> Payday:
+def offer_schedules(holdfast: Holdfast) -> None:
+    holdfast.installation.run_command("shop", "page", "enable", SHOP, "--name", "Bench")
+    holdfast.installation.run_command("shop", "add", SHOP, "--scheduled-payouts")
+
+
+@contextmanager
+def prepared_payday(holdfast: Holdfast, sellers: Sequence[str]) -> Iterator[Callable[[], Payday]]:
+    """Give new sellers money and a schedule; yield the function that starts and measures their payday."""
     system = holdfast.system
+    keys = json.loads(holdfast.installation.run_command("keys", "public", "--json"))["keys"]
+    jwk = next(key for key in keys if key["use"] == "enc")
     scheduler = read_json_object(holdfast.installation.folders.state)["processes"]["sellers.1"]["pid"]
     # A new schedule runs at once. The scheduler sleeps until all are set, and then looks without delay.
     os.kill(scheduler, signal.SIGSTOP)
@@ -59,10 +71,15 @@ def _measure(holdfast: Holdfast, sellers: Sequence[str], jwk: dict[str, Any]) ->
         )
         system.catch_up()
         system.answers.clear()
-        stopwatch = Stopwatch(system.pids)
+        yield partial(_measure, holdfast, sellers, scheduler, released_minor)
     finally:
         os.kill(scheduler, signal.SIGCONT)
-    system.answers.wait_for("payout.settled", len(sellers))
+
+
+def _measure(holdfast: Holdfast, sellers: Sequence[str], scheduler: int, released_minor: int) -> Payday:
+    stopwatch = Stopwatch(holdfast.system.pids)
+    os.kill(scheduler, signal.SIGCONT)
+    holdfast.system.answers.wait_for("payout.settled", len(sellers), patience_seconds=_PATIENCE_SECONDS)
     seconds, cpu = stopwatch.seconds(), stopwatch.cpu_seconds()
     with holdfast.owner.connect() as connection:
         paid_minor = connection.scalar(text(_PAID), {"sellers": list(sellers)})

@@ -3,6 +3,7 @@
 import os
 import platform
 import re
+import statistics
 import subprocess
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
@@ -17,6 +18,7 @@ from installed import StartUp
 from lifecycle import BATCH_SIZES, Credits, Lifecycles
 from operation import LATENCY_ORDERS_PER_SECOND, Idle, Latency, Withdrawals
 from over_http import OVER_HTTP, OneCaller, RoundTrips
+from paired import ratio_of
 from payday import Payday
 from statement import Statement
 from storage import TABLES, Storage
@@ -45,7 +47,7 @@ class Results:
     round_trips: RoundTrips | None = None
     one_caller: OneCaller | None = None
     start_up: StartUp | None = None
-    comparison: Comparison | None = None
+    comparisons: list[Comparison] = field(default_factory=list)
     withdrawals: Withdrawals | None = None
     paydays: list[Payday] = field(default_factory=list)
     idle: Idle | None = None
@@ -91,7 +93,7 @@ def render(results: Results) -> str:
         origin,
         f"Failed, and so missing below: {'; '.join(results.failed)}." if results.failed else "",
         _table("Ratios", ("ratio", "measured"), ((name, _ratio(ratio)) for name, ratio in _ratios(results))),
-        _comparison_table(results.comparison) if results.comparison else "",
+        *map(_comparison_table, results.comparisons),
         _table(
             "Order lifecycle",
             (
@@ -202,11 +204,29 @@ def _page_row(one: PageTime) -> Sequence[str]:
 
 
 def _comparison_table(one: Comparison) -> str:
-    rows = (
-        (name, f"{one.theirs[name]:,.1f}", f"{ours:,.1f}", _ratio(ours / one.theirs[name]))
-        for name, ours in one.ours.items()
-    )
-    return _table(f"Against commit `{one.commit}`", ("what", "then", "now", "now ÷ then"), rows)
+    figures = [(step, name, values) for step, named in one.ours.items() for name, values in named.items()]
+    if one.theirs is not None:
+        rows = (
+            (f"{step}: {name}", *_compared(values, one.theirs[step][name])) for step, name, values in figures
+        )
+        headings = ("what", "then", "now", "now ÷ then", "95 % interval")
+        return _table(f"{one.title}, against commit `{one.commit}`", headings, rows)
+    names, *others = {tuple(named) for named in one.ours.values()}
+    if others:
+        rows = ((f"{step}: {name}", _median(values)) for step, name, values in figures)
+        return _table(one.title, ("what", "measured"), rows)
+    rows = ((name, *(_median(named[name]) for named in one.ours.values())) for name in names)
+    return _table(one.title, ("what", *one.ours), rows)
+
+
+def _compared(ours: Sequence[float], theirs: Sequence[float]) -> Sequence[str]:
+    ratio = ratio_of(ours, theirs)
+    interval = " to ".join(map(_ratio, ratio.interval)) if ratio and ratio.interval else ""
+    return _median(theirs), _median(ours), _ratio(ratio.mean) if ratio else "", interval
+
+
+def _median(values: Sequence[float]) -> str:
+    return f"{float(f'{statistics.median(values):.3g}'):,g}"
 
 
 def _age_table(young: dict[str, float], old: dict[str, float]) -> str:

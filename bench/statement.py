@@ -1,11 +1,10 @@
 """Measures a camt.053 statement's path through the ISO 20022 connector, up to the holds' release."""
 
-import json
-import subprocess
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
+from typing import Any
 
 from installed import Holdfast, running_holdfast
 from lifecycle import await_releases
@@ -13,7 +12,6 @@ from measuring import MeasurementFailed, Stopwatch
 from sqlalchemy import text
 
 from clients import CURRENCY, Order, credit_of, make_order
-from holdfast.sandbox.env_files import programs
 from holdfast.sandbox.private_bank import BANK_ID
 from holdfast.sandbox.variables import CONNECTOR_VARIABLE
 
@@ -40,7 +38,7 @@ def measure_statement(*, entries: int, unmatched: int) -> Statement:
     with running_holdfast(**{CONNECTOR_VARIABLE: "iso20022"}) as holdfast:
         system, folder = holdfast.system, holdfast.installation.bank_folder
         _register_account(holdfast, as_of=day - timedelta(days=1))
-        _fill_suspense(holdfast, unmatched)
+        fill_suspense(holdfast, [credit_of(make_order()) for _ in range(unmatched)])
         system.answers.clear()
         orders = [make_order() for _ in range(entries)]
         system.shop.publish("order.paid", orders, batch_size=_BATCH_SIZE)
@@ -56,19 +54,15 @@ def measure_statement(*, entries: int, unmatched: int) -> Statement:
 
 
 def _register_account(holdfast: Holdfast, *, as_of: date) -> None:
-    installation = holdfast.installation
     terms = ("--currency", CURRENCY, "--purpose", "clients", "--opening=0", f"--as-of={as_of}")
-    command = ("bank", "account", "add", BANK_ID, _ACCOUNT, *terms, "--why", "benchmark", "--json")
-    proposal = json.loads(installation.run_command(*command)).get("proposal")
-    if proposal is not None:
-        approve = [programs() / "holdfast", "proposal", "approve", str(proposal)]
-        subprocess.run(approve, env=installation.second_environment(), check=True, capture_output=True)
+    holdfast.run_approved("bank", "account", "add", BANK_ID, _ACCOUNT, *terms, "--why", "benchmark")
 
 
-def _fill_suspense(holdfast: Holdfast, count: int) -> None:
+def fill_suspense(holdfast: Holdfast, unmatched: Sequence[dict[str, Any]]) -> None:
+    """Publish the installation's first credits without an order, and wait until they are booked."""
     booked = text("SELECT count(*) FROM bank_credits WHERE payment_id IS NULL")
-    for start in range(0, count, _AT_ONCE):
-        credits_ = [credit_of(make_order()) for _ in range(min(_AT_ONCE, count - start))]
+    for start in range(0, len(unmatched), _AT_ONCE):
+        credits_ = unmatched[start : start + _AT_ONCE]
         holdfast.system.bank.publish("bank.credited", credits_, batch_size=_BATCH_SIZE)
         stopwatch = Stopwatch({})
         with holdfast.owner.connect() as connection:

@@ -1,8 +1,17 @@
-"""The benchmark takes minutes and is not part of the suite, but it must keep starting."""
+"""The benchmark is not part of the suite, but it must keep starting, and its instruments must be right."""
 
+import os
+import random
+import socket
 import subprocess
 import sys
+import time
+from contextlib import contextmanager
 
+import pytest
+
+from bench.paired import ratio_of, take_turns
+from bench.proxy import Route, running_proxy
 from holdfast.sandbox.installation import CHECKOUT
 
 
@@ -11,3 +20,68 @@ def test_the_benchmark_imports_and_refuses_to_publish_without_its_baseline():
     ran = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, check=False)
     assert ran.returncode == 2, ran.stderr
     assert "--write-docs needs the parts lifecycle and orm" in ran.stderr
+
+
+def test_a_change_of_the_machines_speed_between_rounds_cancels_out():
+    mean, interval = ratio_of([8, 80, 24], [10, 100, 30])
+    assert [mean, *interval] == pytest.approx([0.8] * 3)
+
+
+@pytest.mark.parametrize("rounds", [2, 3, 8, 12])
+def test_the_interval_holds_the_true_ratio_in_95_of_100_runs(rounds):
+    noise, hits = random.Random(rounds).lognormvariate, 0  # noqa: S311 - repeatable noise
+    for _ in range(2000):
+        ours, theirs = ([speed * noise(0, 0.2) for _ in range(rounds)] for speed in (125, 100))
+        low, high = ratio_of(ours, theirs).interval
+        hits += low < 1.25 < high
+    assert hits / 2000 == pytest.approx(0.95, abs=0.015)
+
+
+def test_one_round_has_no_interval_and_a_zero_has_no_ratio():
+    assert ratio_of([3], [2]) == (pytest.approx(1.5), None)
+    assert ratio_of([0], [2]) is ratio_of([2], [0]) is None
+
+
+def test_each_step_starts_with_the_other_commit_in_its_next_round():
+    clock = iter(range(8))
+
+    def side():
+        for step in ("single", "batches") * 2:
+            yield step
+            yield {"at": next(clock)}
+
+    assert take_turns([side(), side()]) == [
+        {"single": {"at": [0, 5]}, "batches": {"at": [2, 7]}},
+        {"single": {"at": [1, 4]}, "batches": {"at": [3, 6]}},
+    ]
+
+
+@contextmanager
+def proxied(round_trip_ms):
+    """Yield a proxy and both ends of a connection through it."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        route = Route(listener.getsockname()[1], round_trip_ms)
+        with (
+            running_proxy({"used": route, "unused": route}) as proxy,
+            socket.create_connection(("127.0.0.1", proxy.ports["used"])) as client,
+            listener.accept()[0] as server,
+        ):
+            yield proxy, client, server
+
+
+def test_the_proxy_delays_both_directions_and_counts_only_waits_for_a_reply():
+    with proxied(round_trip_ms=40) as (proxy, client, server):
+        for sender in (client, server, client, client, client, server, server):
+            began = time.monotonic()
+            sender.sendall(b"x")
+            assert (server if sender is client else client).recv(1) == b"x"
+            assert time.monotonic() - began >= 0.02
+        assert proxy.round_trips() == {"used": 2}
+
+
+def test_the_proxy_delivers_everything_in_order_before_it_closes():
+    content = os.urandom(4 << 20)
+    with proxied(round_trip_ms=2) as (_, client, server), client.makefile("rb") as received:
+        server.sendall(content)
+        server.close()
+        assert received.read() == content

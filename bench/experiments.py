@@ -1,0 +1,155 @@
+"""
+The measurements that can be compared between commits, each as a sequence of named steps.
+
+A step sends a fixed number of orders, so both commits' tables have the same size at every step.
+"""
+
+import statistics
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import NamedTuple
+
+from contention import POOLS, Contention, scale_of
+from installed import REAL_DAYS, Holdfast, Network, running_holdfast
+from lifecycle import BATCH_SIZES, TRANSFERS, Credits, Lifecycles, Trade, measure_lifecycles
+from measuring import Figures
+from operation import LATENCY_ORDERS_PER_SECOND, measure_idle, measure_latency
+from over_http import CALLERS, Api, count_round_trips, measure_many_callers, measure_one_caller, open_api
+from payday import CHEAP_HASHES, offer_schedules, prepared_payday
+from trades import ONE_LARGE_SELLER, accept_cards
+
+from clients import PROTECTION_SECONDS
+
+Steps = Iterator[tuple[str, Callable[[], Figures]]]
+
+_TWO_ZONES = Network(servers_ms=2)
+_SLOW_BANK = Network(servers_ms=2, bank_ms=200)
+_SPARSE_SECONDS = 5
+
+
+class Size(NamedTuple):
+    """How much to measure; `seconds` is roughly how long a step sends orders on two cores."""
+
+    seconds: float
+    rounds: int
+    copies: list[int]
+    payouts: int
+
+    def orders(self, *, per_second: float) -> int:
+        return max(3, round(self.seconds * per_second))
+
+
+class Experiment(NamedTuple):
+    title: str
+    steps: Callable[[Size], Steps]
+
+
+def _on_loopback(size: Size) -> Steps:
+    with running_holdfast() as holdfast:
+        api = open_api(holdfast)
+        yield "a new installation", partial(_at_rest, holdfast, size)
+        for _ in range(size.rounds):
+            yield "one HTTP caller", partial(_one_caller, holdfast, api, size)
+            yield f"{LATENCY_ORDERS_PER_SECOND} orders a second", partial(_latency, holdfast, size)
+            yield f"{CALLERS} HTTP callers", partial(_many_callers, holdfast, api, size)
+            for batch_size, per_second in zip(BATCH_SIZES, (800, 1400), strict=True):
+                orders = size.orders(per_second=per_second)
+                yield f"AMQP, {batch_size} a message", partial(_over_amqp, holdfast, orders, batch_size)
+
+
+def _between_zones(size: Size) -> Steps:
+    # Earlier orders' timers would be counted as a later order's round trips.
+    with running_holdfast(network=_TWO_ZONES, **REAL_DAYS) as holdfast:
+        api = open_api(holdfast)
+        for _ in range(size.rounds):
+            yield "one HTTP caller", partial(_one_caller, holdfast, api, size)
+        count = partial(_round_trips, holdfast, api)
+        yield "orders in a row", partial(count, size.orders(per_second=10), 0)
+        yield f"orders {_SPARSE_SECONDS} s apart", partial(count, size.orders(per_second=2), _SPARSE_SECONDS)
+
+
+def _with_copies(size: Size) -> Steps:
+    for copies in size.copies:
+        # With a commission, releases add to the platform balance that pays the card fees.
+        with running_holdfast("--fee-bps", "250", network=_TWO_ZONES, **scale_of(copies)) as holdfast:
+            trades = {"transfers": TRANSFERS, "one large seller": ONE_LARGE_SELLER}
+            for name, trade in (trades | {"cards": accept_cards(holdfast)}).items():
+                yield f"{name}, {copies} of each", partial(_contended_orders, holdfast, trade, size)
+
+
+def _with_a_slow_bank(size: Size) -> Steps:
+    sellers = [f"p-{number}" for number in range(size.payouts)]
+    for copies in size.copies:
+        with running_holdfast(network=_SLOW_BANK, **scale_of(copies), **CHEAP_HASHES) as holdfast:
+            yield f"{size.payouts:,} payouts, {copies} of each", partial(_contended_payday, holdfast, sellers)
+
+
+def _at_rest(holdfast: Holdfast, size: Size) -> Figures:
+    idle = measure_idle(holdfast, seconds=2 * size.seconds)
+    return {
+        "a first `holdfast up`, s": holdfast.start_up.seconds,
+        "of which the workers, s": holdfast.start_up.workers_seconds,
+        "idle CPU, s a minute": idle.cpu_seconds_per_minute,
+        "idle SQL statements a second": idle.statements_per_second,
+        "idle memory (PSS), MiB": idle.pss_mib,
+    }
+
+
+def _one_caller(holdfast: Holdfast, api: Api, size: Size) -> Figures:
+    caller = measure_one_caller(api, holdfast.system, orders=size.orders(per_second=10))
+    return {"median, ms": caller.median_ms, "CPU an order, ms": caller.cpu_ms}
+
+
+def _latency(holdfast: Holdfast, size: Size) -> Figures:
+    return {"median, ms": measure_latency(holdfast.system, seconds=size.seconds).p50_ms}
+
+
+def _many_callers(holdfast: Holdfast, api: Api, size: Size) -> Figures:
+    return _speed(measure_many_callers(api, holdfast.system, orders=size.orders(per_second=300)))
+
+
+def _over_amqp(holdfast: Holdfast, orders: int, batch_size: int, trade: Trade = TRANSFERS) -> Figures:
+    return _speed(
+        measure_lifecycles(
+            holdfast.system, batch_size=batch_size, credits_=Credits.INTERLEAVED, orders=orders, trade=trade
+        )
+    )
+
+
+def _speed(one: Lifecycles) -> Figures:
+    # In a short round, the last order's protection period would pull every ratio towards 1.
+    return {
+        "orders/s": one.orders / (one.seconds - PROTECTION_SECONDS),
+        "CPU an order, ms": one.cpu_us() / 1000,
+    }
+
+
+def _round_trips(holdfast: Holdfast, api: Api, orders: int, pause_seconds: float) -> Figures:
+    counts = count_round_trips(api, holdfast, orders=orders, pause_seconds=pause_seconds)
+    # Periodic work and repeated polls only add, so the fewest are the order's own.
+    fewest = {process: min(one[process] for one in counts) for process in counts[0]}
+    return {
+        "round trips to PostgreSQL, median": statistics.median(sum(one.values()) for one in counts),
+        **{f"fewest in `{process}`": count for process, count in fewest.items()},
+    }
+
+
+def _contended_orders(holdfast: Holdfast, trade: Trade, size: Size) -> Figures:
+    orders = size.orders(per_second=2000)
+    contention = Contention(holdfast, [pool for pool in POOLS if pool != "payout"])
+    return _over_amqp(holdfast, orders, 1, trade) | contention.figures(per=orders)
+
+
+def _contended_payday(holdfast: Holdfast, sellers: list[str]) -> Figures:
+    offer_schedules(holdfast)
+    with prepared_payday(holdfast, sellers) as pay:
+        contention = Contention(holdfast, ["payout"])
+        return {"payouts/s": pay().per_second} | contention.figures(per=len(sellers))
+
+
+EXPERIMENTS = {
+    "loopback": Experiment("Short rounds on loopback", _on_loopback),
+    "network": Experiment(f"A lone order with {_TWO_ZONES.servers_ms} ms to the servers", _between_zones),
+    "copies": Experiment("Copies of each worker", _with_copies),
+    "slow-bank": Experiment(f"A payday with a bank that takes {_SLOW_BANK.bank_ms} ms", _with_a_slow_bank),
+}
