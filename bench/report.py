@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from operator import attrgetter
 from pathlib import Path
 
 from baselines import ORM_BASELINE
@@ -100,7 +101,7 @@ def render(results: Results) -> str:
                 *("system", "events a message", "credits", "orders", "seconds", "orders/s"),
                 *("CPU µs an order", "workers", "database", "broker", "clients", "repeated events"),
             ),
-            map(_lifecycle_row, [*results.lifecycles, *(one for pair in results.scaling for one in pair)]),
+            map(_lifecycle_row, results.lifecycles),
         ),
         _table(
             "A camt.053 statement",
@@ -144,11 +145,19 @@ def headline(results: Results) -> str:
 def write_docs(results: Results) -> None:
     """Replace the marked results in docs/performance.md and README.md."""
     # docs/retention.md states the storage figures.
-    page = render(replace(results, storage=None))
+    page = render(
+        replace(results, storage=None, pages=_slowest(results.pages), lists=_slowest(results.lists))
+    )
     for name, content in (("docs/performance.md", page), ("README.md", headline(results))):
         before, start, rest = (CHECKOUT / name).read_text(encoding="utf-8").partition("<!-- bench -->")
         _, end, after = rest.partition("<!-- /bench -->")
         (CHECKOUT / name).write_text(f"{before}{start}\n{content}\n{end}{after}", encoding="utf-8")
+
+
+def _slowest(pages: Sequence[PageTime]) -> list[PageTime]:
+    """Return the pages with the slowest first load and the slowest median."""
+    slowest = [max(pages, key=attrgetter(time), default=None) for time in ("first_ms", "median_ms")]
+    return [page for page in pages if page in slowest]
 
 
 def _table(title: str, headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
