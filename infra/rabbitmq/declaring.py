@@ -40,6 +40,7 @@ STREAM_FLAG = "stream_queue"
 _ASK_AS_OPERATOR = "connect as holdfast-operator; if you already do, restore its permissions"
 _SIZE_LIMIT = re.compile(r"larger than (?:configured )?max size (\d+)")
 _BLOCKED_SECONDS = 2.0
+_ELECTION_RETRIES = 3
 
 
 def apply(
@@ -71,6 +72,17 @@ def declare(connection_url: str, wanted: Topology) -> None:
     Raises:
         pika.exceptions.ChannelClosedByBroker, pika.exceptions.ConnectionClosedByBroker: see `apply`.
     """
+    for _ in range(_ELECTION_RETRIES):
+        try:
+            return _declare_all(connection_url, wanted)
+        except pika.exceptions.ConnectionClosedByBroker as error:
+            # A busy broker deletes a new quorum queue that has elected no leader within five seconds.
+            if "cluster_not_formed" not in error.reply_text:
+                raise
+    return _declare_all(connection_url, wanted)
+
+
+def _declare_all(connection_url: str, wanted: Topology) -> None:
     streams = {queue.name for queue in wanted.queues if queue.arguments["x-queue-type"] == "stream"}
     with _channel(connection_url) as channel:
         # Declare streams last, so that everything else is declared even if their feature flag is off.
@@ -90,8 +102,8 @@ def declare(connection_url: str, wanted: Topology) -> None:
 def declare_shop_queue(connection_url: str, shop_id: ShopId) -> str:
     """Declare and bind a shop's event queue; returns its name."""
     queue, binding = shop_queue(shop_id)
+    declare(connection_url, Topology(exchanges=(), queues=(queue,), bindings=()))
     with _channel(connection_url) as channel:
-        _declare(channel, queue)
         _bind(channel, binding)
     return queue.name
 
@@ -102,7 +114,7 @@ def restore_shop_queues(connection_url: str, shop_ids: Iterable[ShopId]) -> list
     with _channel(connection_url) as channel:
         for queue, binding in map(shop_queue, shop_ids):
             if _missing(channel.connection, queue):
-                _declare(channel, queue)
+                declare(connection_url, Topology(exchanges=(), queues=(queue,), bindings=()))
                 restored.append(queue.name)
             _bind(channel, binding)
     return restored

@@ -1,5 +1,7 @@
 import pika
 import pytest
+from pika.adapters.blocking_connection import BlockingChannel
+from pika.exceptions import ConnectionClosedByBroker
 
 from infra.rabbitmq import declaring, topology
 from infra.rabbitmq.topology import Drift
@@ -10,6 +12,27 @@ def test_applied_twice_it_is_what_verify_wants(fresh_url: str) -> None:
     declaring.apply(fresh_url, DAY_SECONDS)
     declaring.apply(fresh_url, DAY_SECONDS)
     assert declaring.verify(fresh_url, DAY_SECONDS) == []
+
+
+@pytest.mark.parametrize("failures", [1, 1000])
+def test_a_queue_that_elects_no_leader_is_declared_again_but_not_for_ever(fresh_url, monkeypatch, failures):
+    queue_declare, left = BlockingChannel.queue_declare, iter(range(1, failures + 1))
+
+    def time_out_first(*arguments, **options):
+        if next(left, None):
+            raise ConnectionClosedByBroker(541, "INTERNAL_ERROR - Cannot declare: cluster_not_formed")
+        return queue_declare(*arguments, **options)
+
+    monkeypatch.setattr(BlockingChannel, "queue_declare", time_out_first)
+    queue, _binding = topology.shop_queue("acme")
+    wanted = topology.Topology(exchanges=(), queues=(queue,), bindings=())
+    if failures > 1:
+        with pytest.raises(ConnectionClosedByBroker):
+            declaring.declare(fresh_url, wanted)
+    else:
+        declaring.declare(fresh_url, wanted)
+        with amqp(fresh_url) as channel:
+            assert channel.queue_declare(queue.name, passive=True).method.queue == queue.name
 
 
 def test_verify_finds_everything_missing_and_creates_nothing(fresh_url: str) -> None:
