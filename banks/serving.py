@@ -66,7 +66,7 @@ def serve(
         runner.announce_ready()
 
     server = _Server(_configure(address, app), on_ready)
-    runner.begin(on_stop=lambda: setattr(server, "should_exit", True))
+    runner.drain_on_signal(on_stop=lambda: setattr(server, "should_exit", True))
     try:
         server.run()
     except SystemExit as error:

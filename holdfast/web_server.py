@@ -72,7 +72,7 @@ def serve_until_stopped(
     Raises:
         SettingsError: the port is taken, or the certificate or its key cannot be loaded.
     """
-    runner.begin()
+    runner.drain_on_signal()
     try:
         url, thread = runner.resources.enter_context(server)
     except OSError as error:

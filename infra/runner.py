@@ -1,8 +1,8 @@
 """
 Runs every long-running process: its logs, health port, signals, threads and exit code.
 
-While a process starts, nothing is in flight, and SIGTERM or SIGINT ends it at once. After `Runner.begin` they
-set `stopping`, and the process drains.
+While a process starts, nothing is in flight, and SIGTERM or SIGINT ends it at once. After
+`Runner.drain_on_signal` they set `stopping`, and the process drains.
 """
 
 import os
@@ -96,7 +96,7 @@ class Runner:
             return "the process is stopping"
         return None if self._is_ready else "the process is starting; its log shows what it waits for"
 
-    def begin(self, on_stop: Callable[[], object] = lambda: None) -> None:
+    def drain_on_signal(self, on_stop: Callable[[], object] = lambda: None) -> None:
         """Drain on a stop signal from now on. `on_stop` must be safe from any thread, and more than once."""
 
         def stop(number: int) -> None:

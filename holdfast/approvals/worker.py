@@ -46,7 +46,7 @@ def _run(runner: Runner) -> None:
     engine = runner.open_database(settings)
     runner.serve_health(settings, live=overdue)
     await_deployment(engine, settings)
-    runner.begin()
+    runner.drain_on_signal()
     runner.start("executor", lambda stopping: execute_all(engine, settings, stopping))
     runner.announce_ready()
     log.info("worker_ready")

@@ -32,7 +32,7 @@ def run(runner: Runner, broker: HoldfastBroker, *, threads: int, live: Check) ->
     The process fails if a thread has died, the broker class reported a fatal error, or `live` keeps reporting
     a problem. Stopping takes at most the time to drain, plus a few seconds for closing connections.
     """
-    runner.begin(on_stop=broker.stop)
+    runner.drain_on_signal(on_stop=broker.stop)
     broker.batches_ahead = threads + 1
     broker.empty_wait_seconds = EMPTY_WAIT_SECONDS
     if broker.low_priority:

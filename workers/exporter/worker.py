@@ -55,7 +55,7 @@ def _run(runner: Runner) -> None:
         return None
 
     log.info("exporter_listening", port=runner.serve_health(settings, live=overdue, ready=ready, always=True))
-    runner.begin()
+    runner.drain_on_signal()
     _read_on(runner, runner.open_database(settings), snapshot, settings)
 
 

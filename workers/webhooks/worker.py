@@ -45,7 +45,7 @@ def _run(runner: Runner) -> None:
 
     runner.serve_health(settings, live=overdue, ready=problem)
     await_deployment(engine, settings, process=runner.name)
-    runner.begin()
+    runner.drain_on_signal()
     runner.start("sender", lambda _stopping: sender.run(), failure_event="webhook_thread_failed")
     runner.start("intake", intake.run, failure_event="webhook_thread_failed")
     while not runner.stopping.wait(_READY_POLL_SECONDS):
