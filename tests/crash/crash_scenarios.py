@@ -16,6 +16,7 @@ from tests.crash.crash_sites import DAY_SECONDS, LONG_DAY_SECONDS, Begin, Site
 from tests.crash.credit_scenarios import (
     a_credit_of_nobody_goes_back,
     a_providers_settlement_funds_an_order,
+    a_second_reference_funds_an_order,
     a_small_shortage_is_the_shops,
     an_order_that_two_credits_pay_is_refunded,
     standing_rules_return_a_surplus_and_cancel_an_order,
@@ -119,6 +120,7 @@ SCENARIOS = (
     ),
     Scenario(a_credit_of_nobody_goes_back, ("ask_credit_return",)),
     Scenario(an_order_that_two_credits_pay_is_refunded, ("split_refund",), day_seconds=LONG_DAY_SECONDS),
+    Scenario(a_second_reference_funds_an_order, ("match_other_references",)),
     # A shop bears what its fees can cover, and has some where money was released.
     Scenario(a_small_shortage_is_the_shops, ("accept_shortages",)),
     Scenario(standing_rules_return_a_surplus_and_cancel_an_order, ("return_due_credits", "expire_orders")),

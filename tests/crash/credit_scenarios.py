@@ -51,6 +51,22 @@ def an_order_that_two_credits_pay_is_refunded(site: Site, begin: Begin) -> None:
     _went_back_once(site, lines)
 
 
+def a_second_reference_funds_an_order(site: Site, begin: Begin) -> None:
+    shop, order = site.shop, order_data(splits={fresh("s"): 10_000})
+    begin()
+    shop.send_event("order.paid", order)
+    shop.wait_for_event("order.held", order_id=order["order_id"])
+    others = [order["bank_reference"].upper()]
+    site.send_bank_events("bank.credited", order, bank_reference=fresh("INVOICE"), other_references=others)
+    shop.wait_for_event("order.funded", order_id=order["order_id"])
+    site.wait_until_idle()
+    funded = (
+        "SELECT sum(c.amount_minor) FROM bank_credits c JOIN payments p USING (payment_id)"
+        " WHERE p.order_id = :order_id"
+    )
+    assert site.value(funded, **order) == 10_000
+
+
 def a_small_shortage_is_the_shops(site: Site, begin: Begin) -> None:
     """Accepted by itself within the shop's tolerance, and borne once."""
     shop, seller = site.shop, fresh("s")

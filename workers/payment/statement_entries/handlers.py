@@ -123,7 +123,7 @@ def match_credits(transactions: Transactions, commands: Sequence[MatchCredits]) 
         with_others = store.find_with_other_references(work.connection, credit_ids)
         resume_settlements(work)
     if with_others:
-        with transactions.begin("match_credits") as work:
+        with transactions.begin("match_other_references") as work:
             match_other_references(work, with_others)
     if acceptable:
         with transactions.begin("accept_shortages") as work:
