@@ -177,8 +177,8 @@ class CorrectCardOrder(Command):
     """
     Book an order that `provider overcharges` lists by its totals. Needs two operators.
 
-    Its sellers get back what they bore twice. If the shop has compensated them already, see the guide to
-    card payments first.
+    Its sellers get back what they bore twice. If the shop has compensated them already, read "Card orders
+    that were charged twice" in docs/upgrade.md first.
     """
 
     policy = Policy("provider correct", Approval.TWO, "correcting a card order")
