@@ -8,9 +8,10 @@ A message that moved to a retry lane or a dead-letter queue counts as processed:
 import os
 import socket
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
+from functools import partial
 from typing import Final
 from uuid import UUID
 
@@ -19,7 +20,7 @@ from sqlalchemy import Connection, Engine, text
 from sqlalchemy.exc import SQLAlchemyError
 
 from infra.postgres.deployment import Gate
-from infra.rabbitmq.leases import DEFAULT_REQUEUE_SECONDS, ConsumerLease, lease_seconds
+from infra.rabbitmq.leases import DEFAULT_REQUEUE_SECONDS, RETURN_SECONDS, ConsumerLease, lease_seconds
 from infra.rabbitmq.probes import ProbeReport
 
 log = structlog.get_logger(__name__)
@@ -184,29 +185,50 @@ def store_report(connection: Connection, report: ProbeReport) -> None:
 def new_lease(engine: Engine, queue: str, requeue_seconds: int) -> ConsumerLease:
     """Return a lease for a new consumer of a queue."""
 
-    def store(consumer_id: UUID) -> bool:
+    def write(change: Callable[[Connection, str, UUID], None], consumer_id: UUID) -> bool:
         try:
             with engine.begin() as connection:
-                store_lease(connection, queue, consumer_id, requeue_seconds)
+                change(connection, queue, consumer_id)
         except SQLAlchemyError as error:
             log.warning("consumer_lease_not_stored", queue=queue, error=type(error).__name__)
             return False
         return True
 
-    return ConsumerLease(store, requeue_seconds)
+    store = partial(store_lease, requeue_seconds=requeue_seconds)
+    return ConsumerLease(partial(write, store), requeue_seconds, partial(write, _shorten_lease))
+
+
+def _shorten_lease(connection: Connection, queue: str, consumer_id: UUID) -> None:
+    # The row stays: it rules out earlier probes, which may have overtaken the requeued messages.
+    connection.execute(
+        text("""
+            UPDATE consumer_leases
+            SET expires_at = least(expires_at, clock_timestamp() + make_interval(secs => :seconds))
+            WHERE queue = :queue AND consumer_id = :consumer
+        """),
+        {"queue": queue, "consumer": consumer_id, "seconds": RETURN_SECONDS},
+    )
 
 
 def store_lease(
     connection: Connection, queue: str, consumer_id: UUID, requeue_seconds: int = DEFAULT_REQUEUE_SECONDS
 ) -> None:
+    """
+    Acquire or renew a lease.
+
+    A new one inherits `acquired_at` from the queue's unexpired leases, which show that none has been lost
+    since. Otherwise replacing every consumer would look like a failover to `_leases_count`.
+    """
     connection.execute(
         text("""
             INSERT INTO consumer_leases AS old (queue, consumer_id, holder, acquired_at, expires_at)
-            VALUES (:queue, :consumer, :holder, clock_timestamp(),
+            VALUES (:queue, :consumer, :holder,
+                    (SELECT least(min(acquired_at), clock_timestamp()) FROM consumer_leases
+                     WHERE queue = :queue AND expires_at >= clock_timestamp()),
                     clock_timestamp() + make_interval(secs => :seconds))
             ON CONFLICT (queue, consumer_id) DO UPDATE SET
                 expires_at = greatest(old.expires_at, excluded.expires_at),
-                acquired_at = CASE WHEN old.expires_at < excluded.acquired_at THEN excluded.acquired_at
+                acquired_at = CASE WHEN old.expires_at < clock_timestamp() THEN excluded.acquired_at
                                    ELSE old.acquired_at END
         """),
         {

@@ -25,8 +25,8 @@ from infra.rabbitmq.availability import Availability
 from infra.rabbitmq.batches import BECOMES, Batch, BatchHandler, BatchRunner, UnknownCommand
 from infra.rabbitmq.consumer import COMMAND_BATCH_BYTES, EVENT_BATCH_BYTES, SHORT_BATCH_BYTES, QueueConsumer
 from infra.rabbitmq.leases import ConsumerLease
-from infra.rabbitmq.messages import Delivery, Failure, PublishOutcome
-from infra.rabbitmq.probes import VOID_PROBE, ProbeReport, probe_message
+from infra.rabbitmq.messages import Delivery, Failure
+from infra.rabbitmq.probes import ProbeReport
 from infra.rabbitmq.publisher import Publisher
 
 log = structlog.get_logger(__name__)
@@ -38,7 +38,6 @@ STUCK_BATCH_SECONDS = 900.0
 # Prefetch of a low-priority queue. A command names hundreds of holds, and a burst must stay in the queue,
 # where other processes can consume it and the overdue scan and the autoscaler can see it.
 SHORT_PREFETCH = 64
-_REACH_SECONDS = 2.0
 # Under a steady trickle, every queue would run tiny batches back to back and take the CPU from new orders.
 _BACKGROUND_SECONDS = 0.2
 _BACKGROUND_BURST = 10
@@ -90,7 +89,6 @@ class HoldfastBroker(Broker):
         DATABASE_AVAILABLE.set_function(lambda: float(self.availability.open))
         self.fatal_error: str | None = None
         self._broker_url = broker_url
-        self._publisher = publisher
         self._batch_bound = batch_bound
         self._prefetch = batch_bound * prefetch_batches
         self.batches_ahead = batches_ahead
@@ -245,17 +243,10 @@ class HoldfastBroker(Broker):
             on_refused=partial(self.leave, [queue_name]) if queue_name in self._borrowed else None,
             report_probe=self._report_probe,
             new_lease=partial(self._new_lease, queue_name),
-            reaches_leader=partial(self._reaches_leader, queue_name),
         )
         self._consumers[queue_name] = consumer
         CONSUMER_CONNECTED.labels(queue_name).set_function(lambda: float(consumer.connected))
         return consumer
-
-    def _reaches_leader(self, queue_name: str) -> bool:
-        """Test with a probe that proves nothing; under a resource alarm, consumers must try regardless."""
-        probe = probe_message(queue_name, VOID_PROBE)
-        [outcome] = self._publisher.publish([probe], timeout_s=_REACH_SECONDS, counted=False)
-        return outcome is not PublishOutcome.UNKNOWN or self._publisher.blocked_because is not None
 
     def _batch_bytes(self, queue_name: str) -> int:
         if queue_name in self._low_priority:

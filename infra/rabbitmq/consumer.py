@@ -37,6 +37,7 @@ from infra.rabbitmq.session import (
     SUSPECT_DELIVERY_COUNT,
     Buffered,
     LeaderSilent,
+    PublishingBlocked,
     Session,
     delivery_count,
 )
@@ -102,7 +103,6 @@ class QueueConsumer(Consumer):
         on_refused: called when RabbitMQ denies access to the queue; if None, the consumer retries.
         report_probe: called, without blocking, for each probe before which everything is finished.
         new_lease: returns the lease for a new connection, or None if this queue needs no leases.
-        reaches_leader: tests, within seconds, whether the queue's leader can be reached.
     """
 
     def __init__(
@@ -125,12 +125,10 @@ class QueueConsumer(Consumer):
         on_refused: Callable[[], None] | None = None,
         report_probe: Callable[[ProbeReport], None] = lambda _report: None,
         new_lease: Callable[[], ConsumerLease | None] = lambda: None,
-        reaches_leader: Callable[[], bool] = lambda: True,
     ) -> None:
         self._queue_name = queue_name
         self._open_session = partial(Session, broker_url, queue_name, prefetch, report_probe)
         self._new_lease = new_lease
-        self._reaches_leader = reaches_leader
         self._has_lost_leader = False
         self._choose_actor = choose_actor
         self._availability = availability
@@ -263,12 +261,8 @@ class QueueConsumer(Consumer):
                 # `wait` returns at once when the flag is set; sleep to avoid a busy loop.
                 time.sleep(0.01)
             return None
-        lease = self._new_lease()
-        # Each attempt takes a lease, and others wait for its expiry. So do not keep trying an isolated node.
-        if lease is not None and self._has_lost_leader and not self._reaches_leader():
-            raise LeaderSilent(f"the leader of {self._queue_name} is still unreachable")
+        session = self._open_session(self._new_lease(), doubts_leader=self._has_lost_leader)
         self._has_lost_leader = False
-        session = self._open_session(lease)
         self._session = session
         self._reply_code = None
         if self._failures:
@@ -279,7 +273,11 @@ class QueueConsumer(Consumer):
         session = self._session
         if session is not None and time.monotonic() - session.opened_at > STEADY_SECONDS:
             self._failures = 0
-        self._has_lost_leader |= isinstance(error, LeaderSilent)
+        if isinstance(error, LeaderSilent):
+            self._has_lost_leader = True
+        elif isinstance(error, PublishingBlocked | pika.exceptions.ChannelClosedByBroker):
+            # The leader cannot be tested, and a resource alarm may last until the queue is consumed.
+            self._has_lost_leader = False
         code = error.reply_code if isinstance(error, pika.exceptions.ChannelClosedByBroker) else None
         # Log once per state change, not once per attempt.
         is_new, self._reply_code = code != self._reply_code, code or self._reply_code

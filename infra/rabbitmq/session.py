@@ -25,7 +25,7 @@ from infra.rabbitmq.amqp import CONNECTION_ERRORS, SOCKET_TIMEOUT_SECONDS, conne
 from infra.rabbitmq.leases import RENEW_SECONDS, ConsumerLease
 from infra.rabbitmq.messages import Delivery, delivery_from_wire
 from infra.rabbitmq.pika_internals import ReadingConnection, take_all_deliveries, truncate_oversized_bodies
-from infra.rabbitmq.probes import Probe, ProbeReport, read_probe
+from infra.rabbitmq.probes import VOID_PROBE, Probe, ProbeReport, probe_message, read_probe
 
 log = structlog.get_logger(__name__)
 
@@ -45,6 +45,8 @@ LEADER_SECONDS = 8.0
 _OPEN_SECONDS = 4 * SOCKET_TIMEOUT_SECONDS
 _CLOSE_SECONDS = SOCKET_TIMEOUT_SECONDS
 _LEASE_WAIT_SECONDS = 5.0
+# For each step of testing the leader and of ending a lease.
+_REPLY_SECONDS = 3.0
 
 
 class ConsumerCancelled(Exception):
@@ -53,6 +55,10 @@ class ConsumerCancelled(Exception):
 
 class LeaderSilent(TimeoutError):
     """The connection is open, but the queue's leader does not answer."""
+
+
+class PublishingBlocked(ConnectionError):
+    """The session published during a resource alarm, so the broker no longer reads its connection."""
 
 
 LOST_SESSION: tuple[type[BaseException], ...] = (ConsumerCancelled, *CONNECTION_ERRORS)
@@ -136,7 +142,9 @@ class Session:
 
     Probes never reach an actor: `report_probe` gets each once all earlier deliveries are finished. With a
     `lease`, the session subscribes only once it holds the lease, and fails if it cannot renew it. It renews
-    the lease only while it has unfinished deliveries or has just heard from the queue's leader.
+    the lease only while it has unfinished deliveries or has just heard from the queue's leader. With
+    `doubts_leader`, it takes the lease only once the leader has answered on this connection: releases would
+    wait for a lease that was taken on an isolated node.
 
     Raises:
         pika.exceptions.AMQPError, OSError: the subscription could not be opened.
@@ -149,6 +157,8 @@ class Session:
         prefetch: int,
         report_probe: Callable[[ProbeReport], None] = lambda _report: None,
         lease: ConsumerLease | None = None,
+        *,
+        doubts_leader: bool = False,
     ) -> None:
         self._queue_name = queue_name
         self._report_probe = report_probe
@@ -191,12 +201,7 @@ class Session:
         self._loop = self._connection.ioloop
         self._loop.activate_poller()
         try:
-            self._turn(_OPEN_SECONDS, lambda: bool(self._consumers) or self._lost_because is not None)
-            self._turn(
-                LEADER_SECONDS * bool(self._consumers),
-                lambda: self._consumer_tag is not None or self._lost_because is not None,
-            )
-            self._raise_if_not_open()
+            self._open(tests_leader=doubts_leader and lease is not None)
         except BaseException:
             self.close()
             raise
@@ -260,6 +265,8 @@ class Session:
         try:
             if self._channel is not None and self._channel.is_open:
                 self._flush(patient=False)
+                if self._lease is not None and self._lease.is_usable and self._hand_back():
+                    self._lease.end(wait_seconds=_REPLY_SECONDS)
             if not (self._connection.is_closed or self._connection.is_closing):
                 self._connection.close()
             # A channel that waits for its queue's leader does not answer.
@@ -272,6 +279,71 @@ class Session:
                 self._connection.cut()
             self._loop.deactivate_poller()
             self._loop.close()
+
+    def _open(self, *, tests_leader: bool) -> None:
+        self._await(_OPEN_SECONDS, lambda: self._channel is not None)
+        if self._channel is None:
+            raise TimeoutError(f"no subscription to {self._queue_name} within {_OPEN_SECONDS:.0f} s")
+        if tests_leader:
+            # A rejection counts as an answer, because a full queue needs its consumers.
+            self._publish_void_probe(self._channel)
+        # Not earlier: a process that cannot reach the broker must not hold a lease.
+        self._keep_lease(wait_seconds=_LEASE_WAIT_SECONDS)
+        self._raise_if_lost()
+        self._subscribe(1)
+        self._await(LEADER_SECONDS, lambda: self._consumer_tag is not None)
+        if self._consumer_tag is None:
+            raise self._leader_silent(LEADER_SECONDS)
+
+    def _hand_back(self) -> bool:
+        """
+        Close the channel; return whether the queue's leader is known to get its messages back.
+
+        An isolated node confirms a close too, while the cluster keeps the messages for this consumer. So the
+        leader must confirm a publish through the same node afterwards.
+        """
+        if self._lost_because is not None or self.awaits_leader:
+            return False
+        self._stopped = True
+        self._channel.close()
+        self._await(_CLOSE_SECONDS, lambda: bool(self._channel.is_closed))
+        if not self._channel.is_closed:
+            raise self._leader_silent(_CLOSE_SECONDS)
+        channel = self._request(lambda reply: self._connection.channel(on_open_callback=reply))
+        channel.add_on_close_callback(self._on_channel_closed)
+        queue = self._request(
+            lambda reply: channel.queue_declare(self._queue_name, passive=True, callback=reply)
+        ).method
+        # The last consumer leaves a drained queue empty.
+        return bool(queue.message_count or queue.consumer_count) and self._publish_void_probe(channel)
+
+    def _publish_void_probe(self, channel: Channel) -> bool:
+        """Return whether a majority of the queue's replicas stored the probe; raise if there is no answer."""
+        probe = probe_message(self._queue_name, VOID_PROBE)
+        properties = pika.BasicProperties(type=probe.type, priority=probe.priority)
+        confirms: list[Any] = []
+        self._connection.add_on_connection_blocked_callback(lambda *_: self._lose(PublishingBlocked()))
+        self._request(lambda reply: channel.confirm_delivery(confirms.append, callback=reply))
+        channel.basic_publish(probe.exchange, probe.routing_key, probe.body, properties)
+        return isinstance(self._await_reply(confirms).method, Basic.Ack)
+
+    def _request(self, send: Callable[[Callable[[Any], None]], object]) -> Any:  # noqa: ANN401 - any frame
+        replies: list[Any] = []
+        send(replies.append)
+        return self._await_reply(replies)
+
+    def _await_reply(self, replies: list[Any]) -> Any:  # noqa: ANN401 - any frame
+        self._asked_at = time.monotonic()
+        self._await(_REPLY_SECONDS, lambda: bool(replies))
+        if not replies:
+            raise self._leader_silent(_REPLY_SECONDS)
+        self._asked_at = None
+        return replies[0]
+
+    def _await(self, seconds: float, enough: Callable[[], bool]) -> None:
+        """Like `_turn`, but raise as soon as the session is lost."""
+        self._turn(seconds, lambda: enough() or self._lost_because is not None)
+        self._raise_if_lost()
 
     def _turn(self, seconds: float, enough: Callable[[], bool]) -> None:
         """Run the I/O loop until `enough()` is true or `seconds` have passed."""
@@ -302,11 +374,11 @@ class Session:
                 self._asked_at = now
                 self._channel.basic_get(self._queue_name, self._on_polled)
         elif is_silent and now - self._asked_at > LEADER_SECONDS:
-            self._lose(self._leader_silent())
+            self._lose(self._leader_silent(LEADER_SECONDS))
         self._keep_lease(renews=not is_silent)
 
-    def _leader_silent(self) -> LeaderSilent:
-        return LeaderSilent(f"the leader of {self._queue_name} did not answer within {LEADER_SECONDS:.0f} s")
+    def _leader_silent(self, seconds: float) -> LeaderSilent:
+        return LeaderSilent(f"the leader of {self._queue_name} did not answer within {seconds:.0f} s")
 
     def _keep_lease(self, *, renews: bool = True, wait_seconds: float = 0.0) -> None:
         if self._lease is None:
@@ -315,13 +387,6 @@ class Session:
             self._lease.renew(wait_seconds=wait_seconds)
         if not self._lease.is_usable:
             self._lose(TimeoutError("the consumer's lease could not be stored in the database"))
-
-    def _raise_if_not_open(self) -> None:
-        self._raise_if_lost()
-        if self._consumer_tag is None and self._consumers:
-            raise self._leader_silent()
-        if self._consumer_tag is None:
-            raise TimeoutError(f"no subscription to {self._queue_name} within {_OPEN_SECONDS:.0f} s")
 
     def _raise_if_lost(self) -> None:
         if self._lost_because is not None:
@@ -371,14 +436,11 @@ class Session:
         channel.add_callback(self._on_answer, [Basic.GetEmpty], one_shot=False)
         channel.add_on_close_callback(self._on_channel_closed)
         channel.add_on_cancel_callback(self._on_cancelled)
-        # Not earlier: a process that cannot reach the broker must not hold a lease.
-        self._keep_lease(wait_seconds=_LEASE_WAIT_SECONDS)
-        if self._lost_because is None:
-            self._subscribe(1)
 
     def _on_channel_closed(self, _channel: Channel, reason: BaseException) -> None:
         # For instance a queue that does not exist.
-        self._lose(reason)
+        if not isinstance(reason, pika.exceptions.ChannelClosedByClient):
+            self._lose(reason)
 
     def _on_lost(self, _connection: Connection, reason: BaseException) -> None:
         self._lose(reason)
@@ -461,7 +523,9 @@ class Session:
             user_id=properties.user_id,
         )
         if (probe := read_probe(delivery)) is not None:
-            self._probes.append((tag, probe))
+            # Its report would replace one that proves something.
+            if probe != VOID_PROBE:
+                self._probes.append((tag, probe))
             self.settle([tag])
         else:
             self.delivered.append(Buffered(tag, delivery))

@@ -22,6 +22,7 @@ from infra.keys.senders import add_sender_key
 from infra.postgres.deployment import ensure_day_length
 from infra.rabbitmq import declaring, topology
 from infra.rabbitmq.messages import dead_letter_queue
+from infra.rabbitmq.probes import PROBE_TYPE
 from ledger.accounts import SELLER_KINDS
 from tests.crash.bank_at_edge import BankAtEdge
 from tests.workflow_support.books import balance, find_violations
@@ -339,14 +340,15 @@ class Site:
         assert {event.id for event in self.shop.received} <= ids()
 
     def left_in(self, queue: str) -> int:
-        """Return what a queue holds once nobody consumes it: what was unacknowledged is back in it."""
+        """Count a queue's messages, except probes, once nobody consumes it and all are back in it."""
         with _channel(self.broker_url) as channel:
 
             def state() -> Any:
                 return channel.queue_declare(queue, passive=True).method
 
             wait_until(lambda: state().consumer_count == 0, what=f"{queue} has no consumer any more")
-            return int(state().message_count)
+            # Closing the channel returns them.
+            return sum(channel.basic_get(queue)[1].type != PROBE_TYPE for _ in range(state().message_count))
 
     def depth_of(self, queues: list[str]) -> int:
         return sum(self._depths(queues).values())

@@ -167,7 +167,7 @@ consumer_leases = Table(
     metadata,
     Column("queue", Text, primary_key=True),
     Column("consumer_id", Uuid, primary_key=True),
-    # Since when the lease has been held without a gap.
+    # Since when this lease and those that it overlapped have been held without a gap.
     moment("acquired_at"),
     moment("expires_at"),
     # The process id and host, for operators; null if an earlier release holds the lease.

@@ -101,6 +101,16 @@ def test_leases_do_not_count_until_every_consumer_has_had_time_to_renew(connecti
     assert report(connection, observed(connection, 1, consumers=2), consumer=first) == NEVER
 
 
+@pytest.mark.parametrize(("old_one", "holders"), [("overlaps", {"q": 1}), ("expired", {}), ("lost", {})])
+def test_leases_keep_counting_after_a_replacement_but_not_after_a_gap(connection, old_one, holders):
+    old = lease(connection, expired_seconds_ago=1 if old_one == "expired" else -100)
+    if old_one == "lost":
+        connection.execute(text("DELETE FROM consumer_leases"))
+    store_lease(connection, "q", uuid4())
+    connection.execute(text("DELETE FROM consumer_leases WHERE consumer_id = :id"), {"id": old})
+    assert count_lease_holders(connection, 140) == holders
+
+
 def test_leases_do_not_count_while_an_earlier_release_may_consume(connection):
     alive = lease(connection)
     connection.execute(text("UPDATE deployment SET oldest_code = '0058'"))

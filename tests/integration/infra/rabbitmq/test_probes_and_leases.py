@@ -1,7 +1,7 @@
 """A consumer reports every probe, and keeps its lease only while the queue's leader answers."""
 
 import time
-from contextlib import closing
+from contextlib import ExitStack, closing, contextmanager
 from datetime import UTC, datetime
 
 import pika
@@ -19,6 +19,7 @@ from tests.integration.infra.rabbitmq.rabbitmq_support import (
     WorkerHarness,
     amqp,
     depth,
+    memory_alarm,
     send_commands,
     wait_until,
 )
@@ -98,22 +99,71 @@ def test_a_consumer_that_holds_a_message_keeps_its_lease_and_takes_no_more_by_po
         assert depth(url, QUEUE) == 1
 
 
-def test_a_consumer_that_lost_the_leader_takes_no_lease_until_a_publish_reaches_it(url):
-    stored, handled = [], []
-    with Cable(url) as cable:
-        cable.unplug()
-        harness = WorkerHarness(
-            url,
-            publisher_url=cable.url,
-            new_lease=lambda _queue: leases.ConsumerLease(lambda id_: stored.append(id_) or True),
-        ).on(QUEUE, handled.extend, actor_name="hold_funds")
-        with closing(harness.publisher), closing(harness.broker.consume(QUEUE, timeout=50)) as consumer:
-            consumer._lost(session_module.LeaderSilent())
-            wait_until(lambda: next(consumer) or consumer._failures > 1)
-            assert stored == []
-            cable.plugged = True
-            wait_until(lambda: next(consumer) or consumer.connected)
-            assert stored
+@contextmanager
+def silent_leader(node, url):
+    """Suspend the queue's process. Like an isolated node, the broker still opens and closes channels."""
+    name = f'rabbit_misc:r(<<"{pika.URLParameters(url).virtual_host}">>, queue, <<"{QUEUE}">>)'
+    leader = f"amqqueue:get_pid(element(2, rabbit_amqqueue:lookup({name})))"
+    node._evaluate(f"sys:suspend({leader}).")
+    try:
+        yield
+    finally:
+        node._evaluate(f"sys:resume({leader}).")
+
+
+@contextmanager
+def consumer_that_lost_the_leader(url, stored, **options):
+    harness = WorkerHarness(
+        url, new_lease=lambda _queue: leases.ConsumerLease(lambda id_: stored.append(id_) or True), **options
+    ).on(QUEUE, lambda _deliveries: None, actor_name="hold_funds")
+    with closing(harness.publisher), closing(harness.broker.consume(QUEUE, timeout=50)) as consumer:
+        consumer._lost(session_module.LeaderSilent())
+        yield consumer
+
+
+def test_a_consumer_that_lost_the_leader_takes_no_lease_until_its_own_connection_reaches_it(
+    url, fresh_url, test_servers, monkeypatch
+):
+    stored = []
+    # The publisher's connection gets answers throughout.
+    with amqp(fresh_url) as channel:
+        channel.exchange_declare("holdfast.deliver", "topic")
+    with consumer_that_lost_the_leader(url, stored, publisher_url=fresh_url) as consumer:
+        with silent_leader(test_servers.rabbitmq, url), monkeypatch.context() as patch:
+            patch.setattr(session_module, "_REPLY_SECONDS", 0.3)
+            wait_until(lambda: next(consumer) or consumer._failures > 2)
+        assert stored == []
+        wait_until(lambda: next(consumer) or consumer.connected)
+        assert stored
+
+
+def test_a_consumer_that_lost_the_leader_returns_during_a_resource_alarm(url, test_servers):
+    send_commands(url, b"waiting")
+    with memory_alarm(test_servers.rabbitmq), consumer_that_lost_the_leader(url, []) as consumer:
+        wait_until(lambda: next(consumer) is not None)
+
+
+def test_a_close_that_the_leader_has_not_seen_does_not_end_the_lease(url, test_servers, monkeypatch):
+    send_commands(url, b"held", b"waiting")
+    ended = []
+    lease = leases.ConsumerLease(lambda _id: True, shorten=ended.append)
+    with closing(Session(url, QUEUE, 1, lease=lease)) as session, ExitStack() as partition:
+        publish = session._publish_void_probe
+
+        def lose_the_leader_first(channel):
+            partition.enter_context(silent_leader(test_servers.rabbitmq, url))
+            monkeypatch.setattr(session_module, "_REPLY_SECONDS", 0.3)
+            return publish(channel)
+
+        # Only now: an isolated leader still reports the depth of its queue.
+        monkeypatch.setattr(session, "_publish_void_probe", lose_the_leader_first)
+        session.close()
+    assert ended == []
+
+
+def test_the_last_consumer_leaves_a_drained_queue_empty(url):
+    Session(url, QUEUE, 1, lease=leases.ConsumerLease(lambda _id: True)).close()
+    assert depth(url, QUEUE) == 0
 
 
 def test_a_publisher_that_gets_no_confirm_reconnects(url, monkeypatch):

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 from sqlalchemy import text
 from structlog.testing import capture_logs
 
+from infra.messaging import queue_progress
 from infra.messaging.queue_progress import (
     NEVER,
     advance_watermarks,
@@ -16,6 +17,7 @@ from infra.messaging.queue_progress import (
 from infra.postgres.deployment import ensure_day_length
 from infra.postgres.engine import read_now
 from infra.rabbitmq import declaring
+from infra.rabbitmq.probes import UNCOUNTED, Probe, probe_message
 from infra.rabbitmq.publisher import Publisher
 from infra.rabbitmq.session import Session
 from tests.integration.infra.rabbitmq.rabbitmq_support import broker_version, depth, send, wait_until
@@ -66,6 +68,58 @@ def test_a_watermark_advances_through_a_lasting_backlog_but_never_past_an_unfini
             session.settle([session.delivered.popleft().tag])
         wait_until(lambda: session.pump(0.05) or watermark() >= moment)
         assert depth(broker_url, QUEUE) > 20
+
+
+def test_a_replaced_consumer_is_not_awaited_but_the_dispute_that_it_requeued_is(
+    make_vhost, database_url, monkeypatch
+):
+    """The probes are those sent behind a backlog, which rely on leases alone."""
+    monkeypatch.setattr(queue_progress, "RETURN_SECONDS", 0)
+    monkeypatch.setattr("infra.rabbitmq.session._REPLY_SECONDS", 30)
+    url = make_vhost()
+    declaring.apply(url, DAY_SECONDS)
+    reports = []
+
+    def probe():
+        with engine.begin() as connection:
+            now = read_now(connection)
+        publisher.publish([probe_message(QUEUE, Probe(now, now, UNCOUNTED))], timeout_s=30)
+        return now
+
+    def watermark():
+        with engine.begin() as connection:
+            store_report(connection, reports[-1])
+            advance_watermarks(connection)
+            return find_processed_until(connection, [QUEUE])
+
+    def subscribe():
+        return closing(Session(url, QUEUE, 10, reports.append, new_lease(engine, QUEUE, 140)))
+
+    send(url, "holdfast.deliver", QUEUE, b"dispute")
+    with database_engine(database_url) as engine, closing(Publisher(url)) as publisher, subscribe() as old:
+        with engine.begin() as connection:
+            ensure_day_length(connection, DAY_SECONDS)
+            connection.execute(text("DELETE FROM consumer_leases WHERE consumer_id <> :id"), {"id": old._id})
+            connection.execute(text("UPDATE consumer_leases SET acquired_at = now() - interval '1 hour'"))
+        # Its prefetch stays at one, so every probe goes to the new consumer.
+        old._turn(30, lambda: bool(old.delivered))
+        with subscribe() as new:
+            # The first delivery widens the subscription, and may go unreported.
+            probe()
+            wait_until(lambda: new.pump(0.05) or new._consumer_tag == "holdfast-2")
+            release_at = probe()
+            wait_until(lambda: new.pump(0.05) or (reports and reports[-1].probe.observed_from == release_at))
+            old.close()
+            assert watermark() < release_at, "this probe has overtaken the dispute"
+            wait_until(lambda: new.pump(0.05) or new.delivered)
+            dispute = new.delivered.pop()
+            later = probe()
+            wait_until(lambda: new.pump(0.05) or new._probes)
+            assert watermark() < release_at
+            assert (dispute.delivery.body, dispute.delivery.redelivered) == (b"dispute", True)
+            new.settle([dispute.tag])
+            wait_until(lambda: new.pump(0.05) or reports[-1].probe.observed_from == later)
+            assert watermark() == later
 
 
 def test_probes_wait_a_bounded_time_for_quarantined_messages_to_be_recorded(
