@@ -68,6 +68,10 @@ class HighWater:
         self.gap: Gap | None = None
         """The latest period in which no relay was connected to the broker."""
 
+    def starting_problem(self) -> str | None:
+        """Check readiness: before its first checkpoint, a relay cannot replace another without an outage."""
+        return "the relay has not written its first checkpoint" if self._checked_on is None else None
+
     def compare_and_mark(self) -> bool:
         """
         Check known high-water marks against the database, then write a new one; always return False (idle).

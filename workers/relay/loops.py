@@ -84,13 +84,14 @@ class Loop(NamedTuple):
 
 
 def plan_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[Loop]:
-    """Return every loop of a relay."""
+    """Return every loop of a relay, and add their readiness check to the process."""
     settings = process.settings
     depth = QueueDepth(str(settings.broker_url))
     marks = (
         MarkStream(str(settings.broker_url)) if settings.broker_streams else MarksInMemory(process.publisher)
     )
     high_water = HighWater(process.engine, marks, interval=timedelta(seconds=settings.mark_seconds))
+    process.needs.append(high_water.starting_problem)
     deferred = deferred_work.DeferredWork(process, lambda: high_water.gap)
 
     def seal() -> bool:

@@ -2,6 +2,7 @@
 
 import gc
 import threading
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -59,6 +60,8 @@ if TYPE_CHECKING:
 log = structlog.get_logger(__name__)
 
 _READY_POLL_SECONDS = 0.1
+# After this long only `/readyz` reports an unmet need, so that a launcher starts what can work without it.
+_NEEDS_SECONDS = 15.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -204,7 +207,7 @@ def run_worker(
         threads.append(watch_clock(process.clock, broker.stopping))
         for thread in threads:
             thread.start()
-        runner.start("ready", partial(_announce_ready, runner, broker))
+        runner.start("ready", partial(_announce_ready, runner, process))
         gc.freeze()
         supervisor.run(runner, broker, threads=settings.worker_threads, live=live)
 
@@ -382,10 +385,11 @@ def assemble(
     )
 
 
-def _announce_ready(runner: Runner, broker: HoldfastBroker, stopping: threading.Event) -> None:
-    """Announce readiness once every queue is being consumed."""
+def _announce_ready(runner: Runner, process: WorkerProcess, stopping: threading.Event) -> None:
+    """Announce readiness once every queue is being consumed and the process's own checks pass."""
+    broker, deadline = process.broker, time.monotonic() + _NEEDS_SECONDS
     while not stopping.wait(_READY_POLL_SECONDS):
-        if broker.ready:
+        if broker.ready and (first_problem(process.needs) is None or time.monotonic() > deadline):
             log.info("worker_ready", queues=sorted(broker.queues))
             runner.announce_ready()
             return
