@@ -28,7 +28,7 @@ from infra.postgres.namespace import schema_of
 from infra.postgres.revisions import current_revision, pending_contraction, schema_problem
 from infra.postgres.rights_check import find_foreign_logins, find_missing_rights, may_everybody_create
 from infra.settings import PUBLIC_SCHEMA, Environment, Settings
-from workers.escrow.interruptions.store import find_interruptions
+from workers.escrow.interruptions.store import find_interruptions, find_outage_delay
 from workers.payout.pauses.store import find_pauses
 from workers.payout.withdrawals.store import count_in_review
 from workers.quarantine.store import count_open
@@ -297,7 +297,7 @@ def _payouts(connection: Connection) -> Diagnosis:
 
 
 def _releases(connection: Connection) -> Diagnosis:
-    """Warn of a pause, which may be forgotten; the wait after an interruption ends by itself."""
+    """Warn of a pause, which may be forgotten, and of outages that keep prolonging the wait."""
     found = find_interruptions(connection)
     details = [
         f"{one['shop'] or 'all shops'}: paused since {one['started_at']:%Y-%m-%d %H:%M} UTC by"
@@ -309,6 +309,10 @@ def _releases(connection: Connection) -> Diagnosis:
     ]
     is_paused = any(one["waits_until"] is None for one in found)
     remedy = "once the shop can send disputes again, run `holdfast releases resume`" if is_paused else ""
+    if delay := find_outage_delay(connection):
+        details.insert(0, str(delay))
+        if delay.needs_attention and not is_paused:
+            remedy = "check whether a relay keeps restarting or losing its connections, and run two relays"
     return Diagnosis("releases", True, "; ".join(details) or "not paused or delayed", remedy)
 
 

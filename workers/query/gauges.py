@@ -17,7 +17,7 @@ from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATOR
 from accounting.reconciliation.suspense import IS_OPEN_DEBIT
 from infra.postgres.references import comparable_sql
 from workers.escrow.holds.release_conditions_store import is_backed_sql, is_releasable_sql
-from workers.escrow.interruptions.store import due_at_sql
+from workers.escrow.interruptions.store import OUTAGE_DELAY_SQL, due_at_sql
 from workers.ordering.handlers import AWAITED_QUEUES
 
 # Counts are capped here to keep the queries cheap; a larger count shows as this value.
@@ -92,6 +92,13 @@ GAUGES = (
             WHERE {is_releasable_sql("h", "p", "s")} AND h.release_at < statement_timestamp()
             ORDER BY h.release_at LIMIT 1)), 0)
         """,
+    ),
+    Gauge(
+        "holdfast_release_delay_seconds",
+        "Total delay of releases by consecutive outages, from the start of the first to the end of the"
+        " current wait, or 0. Normal: 0.",
+        (),
+        f"SELECT coalesce(max(seconds), 0) FROM ({OUTAGE_DELAY_SQL}) AS delay",
     ),
     Gauge(
         "holdfast_release_pause_seconds",

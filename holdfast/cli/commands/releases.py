@@ -8,7 +8,7 @@ from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.cli.running import add_command
 from holdfast.environment import Environment
 from workers.escrow.interruptions.commands import EVERY_SHOP, PauseReleases, ResumeReleases
-from workers.escrow.interruptions.store import find_interruptions
+from workers.escrow.interruptions.store import find_interruptions, find_outage_delay
 
 app = typer.Typer(help="Pause and resume the release of holds.", no_args_is_help=True)
 
@@ -21,6 +21,7 @@ def status(*, json: JsonOption = False) -> None:
     """Show the pauses and outages that delay releases now, and until when."""
     with Environment(Resource.DATABASE).reading() as connection:
         found = find_interruptions(connection)
+        delay = find_outage_delay(connection)
     if json:
         print_json(found)
     elif not found:
@@ -36,3 +37,5 @@ def status(*, json: JsonOption = False) -> None:
                 for one in found
             ],
         )
+        if delay:
+            print_line(str(delay))

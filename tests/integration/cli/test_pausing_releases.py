@@ -1,7 +1,11 @@
 """`holdfast releases`, and how a pause shows to operators."""
 
+from datetime import timedelta
+
+from infra.postgres.engine import read_now
 from tests.integration.cli.command_runs import actions_on
 from tests.integration.workers.escrow.disputes.dispute_support import held_order, released_now
+from workers.escrow.interruptions.store import record_outage
 
 WHY = ("--why", "its site is down")
 
@@ -33,3 +37,16 @@ def test_a_pause_and_the_wait_after_it_show_in_status_trace_and_doctor(set_up, h
     assert traced["delayed_until"] == shown["waits_until"] == resumed["waits_until"]
     assert f"{shop}: delayed until" in doctor()
     assert [row[1] for row in actions_on(harness, shop)] == ["releases_paused", "releases_resumed"]
+
+
+def test_status_and_doctor_show_the_total_delay_by_a_relay_that_keeps_restarting(set_up, harness):
+    with harness.engine.begin() as connection:
+        now = read_now(connection)
+        for hours in (1, 2, 3):
+            record_outage(connection, now - timedelta(hours=hours), now - timedelta(hours=hours - 1))
+    try:
+        assert "total delay 4:00:00, by 3 outages" in set_up("releases", "status").out
+        [line] = [line for line in set_up("doctor").out.splitlines() if " releases  " in line]
+        assert line.split()[:5] == ["warning", "releases", "total", "delay", "4:00:00,"]
+    finally:
+        harness.execute("DELETE FROM outages")

@@ -11,6 +11,9 @@ from typing import Final, Literal
 # Stands for every shop; no shop can be called that.
 ALL_SHOPS: Final = "*"
 _SHORTEST_WAIT: Final = timedelta(minutes=1)
+# As in the alert `HoldfastReleasesDelayed`.
+_LONG_DELAY_SECONDS: Final = 900
+_MANY_OUTAGES: Final = 5
 
 Cause = Literal["outage", "pause"]
 
@@ -22,6 +25,25 @@ class Interruption:
     shop_id: str
     started_at: datetime
     ended_at: datetime | None
+
+
+@dataclass(frozen=True, slots=True)
+class OutageDelay:
+    """Outages of which each began in the wait after another; a hold due at `since` waits for `seconds`."""
+
+    since: datetime
+    seconds: int
+    outages: int
+
+    @property
+    def needs_attention(self) -> bool:
+        return self.seconds > _LONG_DELAY_SECONDS or self.outages >= _MANY_OUTAGES
+
+    def __str__(self) -> str:
+        return (
+            f"total delay {timedelta(seconds=self.seconds)}, by {self.outages}"
+            f" {'outage' if self.outages == 1 else 'outages'} since {self.since:%Y-%m-%d %H:%M:%S} UTC"
+        )
 
 
 def end_of_wait(started_at: datetime, ended_at: datetime, *, day_seconds: int) -> datetime:

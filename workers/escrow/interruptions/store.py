@@ -11,12 +11,22 @@ from infra.postgres.deployment import find_day_length
 from infra.postgres.tables import release_pauses
 from infra.settings import DAY_SECONDS
 from ledger.ids import ShopId
-from workers.escrow.interruptions.decisions import ALL_SHOPS, Interruption, end_of_wait
+from workers.escrow.interruptions.decisions import ALL_SHOPS, Interruption, OutageDelay, end_of_wait
 
 # For a row `i` of `interruptions`. One that ended while the clock was far ahead would otherwise stop releases
 # until that date.
 _IS_PLAUSIBLE: Final = "coalesce(i.ended_at < statement_timestamp() + interval '1 day', true)"
 _IS_IN_FORCE: Final = f"i.waits_until > statement_timestamp() AND {_IS_PLAUSIBLE}"
+# The `OutageDelay` in force, if any. It looks back 30 days at most.
+OUTAGE_DELAY_SQL: Final = f"""
+    WITH recent AS (
+        SELECT tstzrange(i.started_at, i.waits_until) AS wait FROM interruptions AS i
+        WHERE i.cause = 'outage' AND i.shop_id = '{ALL_SHOPS}' AND {_IS_PLAUSIBLE}
+          AND i.waits_until > statement_timestamp() - interval '30 days')
+    SELECT lower(span) AS since, CAST(extract(epoch FROM upper(span) - lower(span)) AS bigint) AS seconds,
+           (SELECT count(*) FROM recent WHERE wait && span) AS outages
+    FROM unnest((SELECT range_agg(wait) FROM recent)) AS span WHERE span @> statement_timestamp()
+"""
 
 
 def due_at_sql(hold: str) -> str:
@@ -82,6 +92,12 @@ def find_in_force(connection: Connection, *, limit: int) -> tuple[Interruption, 
         {"limit": limit},
     )
     return tuple(Interruption(**row._asdict()) for row in rows)
+
+
+def find_outage_delay(connection: Connection) -> OutageDelay | None:
+    """Return the total delay by the outages that stop releases now, and by those that they prolong."""
+    row = connection.execute(text(OUTAGE_DELAY_SQL)).one_or_none()
+    return None if row is None else OutageDelay(*row)
 
 
 def restore_lost(connection: Connection, known: Iterable[Interruption], *, now: datetime) -> None:

@@ -38,6 +38,16 @@ groups:
           summary: 'The 99th percentile of release lag is {{ $value | humanizeDuration }}'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#releases-are-late'
 
+      # Each outage prolongs the wait after the last, and no hold counts as overdue meanwhile.
+      # The gauge can be 0 between two starts of a relay, because only a relay records an outage.
+      - alert: HoldfastReleasesDelayed
+        expr: max(max_over_time(holdfast_release_delay_seconds[5m])) > 900
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Outages delay releases by {{ $value | humanizeDuration }}'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#outages-delay-releases'
+
       # A forgotten pause keeps sellers' money, and the wait after it grows as well.
       - alert: HoldfastReleasesPaused
         expr: max(holdfast_release_pause_seconds) > 4 * 3600

@@ -106,6 +106,16 @@ def test_a_hold_waits_as_long_again_as_the_outage_lasted(day, outages, due, rele
     assert release_at == day.at(due)
 
 
+def test_the_gauge_shows_the_whole_delay_by_consecutive_outages(day):
+    order = day.order_due(10)
+    for start in (1, 10, 11.5, 13):
+        day.outage(start, start + 1)
+    day.go_to(14.5)
+    assert day.gauge("holdfast_release_delay_seconds") == 5 * 3_600
+    assert day.is_released_at(10 + 5, order)
+    assert day.gauge("holdfast_release_delay_seconds") == 0
+
+
 def test_a_hold_that_was_due_before_the_outage_does_not_wait(day):
     order = day.order_due(9)
     day.outage(10, 12)

@@ -89,6 +89,32 @@ tests:
         alertname: HoldfastWorkDeferred
         exp_alerts: []
 
+  - name: HoldfastReleasesDelayed fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_release_delay_seconds{job="holdfast-exporter"}'
+        values: '0+60x16 0 0'
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: HoldfastReleasesDelayed
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: 'Outages delay releases by 16m 0s'
+              runbook_url: 'https://docs.example.com/runbook.html#outages-delay-releases'
+
+  - name: HoldfastReleasesDelayed stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_release_delay_seconds{job="holdfast-exporter"}'
+        values: '0x15 90 90 0'
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: HoldfastReleasesDelayed
+        exp_alerts: []
+
   - name: HoldfastReleasesPaused fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
