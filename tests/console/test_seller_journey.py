@@ -89,7 +89,8 @@ def test_a_seller_enrols_withdraws_and_is_then_paid_weekly(open_tab, system, pag
     assert token not in phone.tab.url
     available, held = phone.tab.locator(".hero .amount"), phone.tab.locator(".hero dd").first
     expect(available).to_have_text("€0.00")
-    expect(held).to_have_text("€1,250.00")
+    expect(held).to_have_text("€0.00")
+    expect(phone.tab.get_by_role("link", name="Unpaid orders")).to_contain_text("€1,250.00")
     system.buyers_pay(order)
     expect(available).to_have_text("€1,250.00")
     expect(held).to_have_text("€0.00")

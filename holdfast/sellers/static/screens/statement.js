@@ -34,7 +34,7 @@ export function movementRow(movement, unit) {
     title: order || kind,
     detail: [
       order ? `${day(movement.at)} · ${kind}` : day(movement.at),
-      parts.length > 1 && parts.map((part) => [h("br"), part]),
+      parts.length > 1 && parts.map((part) => [h("br"), h("span", {}, part)]),
     ],
     value: h(movement.amount > 0 ? "span.gain" : "span", {}, signedMoney(movement.amount, unit)),
     address: movement.withdrawal_id && href("/payout", { id: movement.withdrawal_id }),
