@@ -5,6 +5,7 @@ Planning only reads, and raises every refusal that it can foresee. The steps the
 to interrupt: each secret is on disk before a server learns of it, so the next run finds it and continues.
 """
 
+import base64
 import fcntl
 import os
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -51,6 +52,7 @@ from infra import production
 from infra.database_hosts import conninfo_of
 from infra.files import read_text, write_whole
 from infra.keys.own import encryption_key_problem
+from infra.keys.senders import key_fingerprint, list_sender_keys
 from infra.keys.vault import open_vault
 from infra.postgres.deployment import find_day_length
 from infra.postgres.engine import create_database_engine
@@ -71,6 +73,8 @@ from infra.settings import (
     variable_of,
 )
 from ledger.names import person
+from ledger.references import comparable
+from workers.shops.bank_accounts.store import find_bank_accounts
 
 # Where the Compose file and the Kubernetes manifests mount the certificate authority.
 CONTAINER_CA_FILE: Final = f"/etc/holdfast/{CA_FILE}"
@@ -215,16 +219,33 @@ class Installation:
         return with_login(self._admin_url, Login("NAME" + self._addresses.login_suffix, "PASSWORD"))
 
     @property
-    def bank_key(self) -> tuple[str, str] | None:
-        """The connector's bank id and public key, after the steps have run."""
+    def bank_key(self) -> str | None:
+        """The connector's public key, after the steps have run."""
         profile = self._profile
-        return None if profile is None else (profile.bank.id, make_signing_key(profile.bank.signing_key))
+        return None if profile is None else make_signing_key(profile.bank.signing_key)
 
-    @property
-    def bank_accounts(self) -> list[tuple[str, str]]:
-        """The id and currency of each account in the bank's profile."""
+    def find_bank_commands(self) -> list[str]:
+        """
+        Return the commands that register the connector's key and accounts, after the steps have run.
+
+        Those that were ever registered are left out, so that nobody is asked to restore a revoked key.
+        """
         profile = self._profile
-        return [(profile.registered_id(one), one.currency) for one in profile.accounts] if profile else []
+        if profile is None:
+            return []
+        bank, key = profile.bank.id, make_signing_key(profile.bank.signing_key)
+        with self._as_owner() as connection:
+            keys = {one["fingerprint"] for one in list_sender_keys(connection, "bank", bank)}
+            accounts = {(one["bank"], comparable(one["account"])) for one in find_bank_accounts(connection)}
+        commands = []
+        # The key comes first, because it registers the bank.
+        if key_fingerprint(base64.b64decode(key)) not in keys:
+            commands.append(f"holdfast bank key add {bank} --ed25519 {key}")
+        for account in profile.accounts:
+            if (bank, comparable(number := profile.registered_id(account))) not in accounts:
+                options = f"--currency {account.currency} --purpose clients"
+                commands.append(f"holdfast bank account add {bank} {number} {options}")
+        return commands
 
     def find_warnings(self) -> list[str]:
         """Return what is wrong with the servers' own settings, after the steps have run."""

@@ -257,7 +257,7 @@ def set_up(site):
     )
     site.start(*WORKERS)
     for command in (
-        f"bank key add hausbank --ed25519 {printed.split()[-1]}",
+        f"bank key add hausbank --ed25519 {printed.partition('--ed25519')[2].split()[0]}",
         f"bank account add hausbank {iso_files.OURS} --currency EUR --purpose clients",
         "shop add acme --protection-days 3 --fee-bps 1000 --reference-prefix ACME",
         f"shop key add acme {SCOPES} --ed25519 {key.public}",

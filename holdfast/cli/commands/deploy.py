@@ -209,7 +209,6 @@ def _install(request: Request, *, dry_run: bool, json: bool) -> None:
                 print_line(f"would {step.description}" if dry_run else step.description)
             if not dry_run:
                 step.run()
-    bank_key = None if dry_run else installation.bank_key
     problems = [] if dry_run else installation.find_warnings()
     if json:
         print_json(
@@ -218,7 +217,7 @@ def _install(request: Request, *, dry_run: bool, json: bool) -> None:
                 "steps": [step.description for step in steps],
                 "operator_database_url": installation.operator_url,
                 "database_schema": installation.schema,
-                "bank_public_key": bank_key and bank_key[1],
+                "bank_public_key": None if dry_run else installation.bank_key,
                 "warnings": problems,
             }
         )
@@ -230,14 +229,12 @@ def _install(request: Request, *, dry_run: bool, json: bool) -> None:
         print_line(
             f"for `doctor` and `topology verify`, give them copies of {SETTINGS}.env and {OPERATORS}.env"
         )
-        if bank_key is not None:
+        if commands := installation.find_bank_commands():
             print_line(
                 "they register the bank with these (--purpose own for an account with your own money):"
             )
-            for account, currency in installation.bank_accounts:
-                options = f"--currency {currency} --purpose clients"
-                print_line(f"  holdfast bank account add {bank_key[0]} {account} {options}")
-            print_line("  holdfast bank key add {} --ed25519 {}".format(*bank_key))
+            for command in commands:
+                print_line(f"  {command}")
     for problem in problems:
         print_error(f"warning: {problem}")
 

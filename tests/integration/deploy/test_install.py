@@ -188,13 +188,12 @@ def test_the_install_page_leads_to_an_order_and_a_paid_withdrawal(
         "HOLDFAST_ENVIRONMENT": "production",
         "HOLDFAST_SELLERS_URL": f"https://{HOST}",
     }
-    monkeypatch.setenv("BANK_PUBLIC_KEY", printed.split()[-1])
 
     def run_as(operator, command):
         """Run an operator's command in this process, which saves the seconds of its start."""
         login = f"{operator}:{quote(PASSWORDS[operator])}"
         monkeypatch.setenv("HOLDFAST_DATABASE_URL", operator_url.replace("NAME:PASSWORD", login))
-        exit_code = cli.main([*shlex.split(os.path.expandvars(command))[1:], "--json"])
+        exit_code = cli.main([*shlex.split(command)[1:], "--json"])
         output = capsys.readouterr()
         assert exit_code == 0, output
         return json.loads(output.out)
@@ -206,7 +205,7 @@ def test_the_install_page_leads_to_an_order_and_a_paid_withdrawal(
         secret = json.loads((tmp_path / "acme.holdfast.json").read_text())["webhook_secret"]
         assert Webhook(secret).verify(*endpoint.received[0])["type"] == "order.held"
         run_the_jobs(machine, monkeypatch, capsys)
-        for command in commands_under("Add the bank"):
+        for command in bank_commands(printed):
             run_as("ben", f"holdfast proposal approve {run_as('ada', command)['proposal']}")
         report = run_as("ada", "holdfast doctor")
         assert not_checked(report) == {"bank", "broker", "encryption"}
@@ -225,11 +224,28 @@ def test_the_install_page_leads_to_an_order_and_a_paid_withdrawal(
         with closing(outsider.Shop(url, "bolt", key, given["keys"])) as shop:
             sell_and_withdraw(servers, shop, tmp_path / "bank", late_reference=reference)
         assert_late_transfer_is_held(servers, endpoint)
+    assert_init_asks_only_for_a_new_account(machine, init)
     server_log = servers.postgres.log.read_text()
     assert "CREATE ROLE" in server_log
     stored = [read_file(path).get("HOLDFAST_DATABASE_URL", "") for path in (tmp_path / "etc").glob("*.env")]
     passwords = {*PASSWORDS.values(), *(login_of(url).password for url in stored)} - {""}
     assert [password for password in passwords if password in server_log + printed] == []
+
+
+def bank_commands(printed):
+    """Return the page's commands, of which `init` has printed the first two."""
+    key = re.search(r"--ed25519 (\S+)", printed)[1]
+    commands = [one.replace('"$BANK_PUBLIC_KEY"', key) for one in commands_under("Add the bank")]
+    assert re.findall(r"holdfast bank .+", printed) == commands[:2]
+    return commands
+
+
+def assert_init_asks_only_for_a_new_account(machine, init):
+    with (machine.folder / "bank" / "profile.toml").open("a") as profile:
+        profile.write(f'[[accounts]]\nid = "{iso_files.OURS}"\ncurrency = "USD"\nholder = "The House"\n')
+    assert re.findall(r"holdfast bank .+", machine.run(init)) == [
+        f"holdfast bank account add hausbank {iso_files.OURS}/USD --currency USD --purpose clients"
+    ]
 
 
 def run_the_jobs(machine, monkeypatch, capsys):
