@@ -1,49 +1,31 @@
 """
 The deploy guide leads to a payout with Docker and the Compose file, also after a reboot: `make test-compose`.
 
-Docker runs inside the test's machine, and no image is pulled: Holdfast's and Prometheus's are built on a
-copy of the machine's own Debian. Needs `docker-compose` 2.24 or newer on the PATH.
+Needs `docker-compose` 2.24 or newer on the PATH.
 """
 
 import json
-import re
 import shutil
-import subprocess
 
 import pytest
 
-from holdfast.deploy.manifests import DEFAULT_IMAGE
 from holdfast.deploy.processes import JOBS
 from holdfast.launcher.catalogue import PROCESSES
 from tests.integration.deploy.install_page import commands_under
+from tests.manual import images
 from tests.manual.guide_reader import HOSTS, Reader, read_example_profile
-from tests.manual.machine import ADDRESS, CHECKOUT, issuing, running_machine
+from tests.manual.machine import ADDRESS, issuing, running_machine
 
 pytestmark = pytest.mark.timeout(3600)
 
 _COMPOSE = "docker compose --project-directory deploy"
-_IMAGES = f"""
-systemctl enable --now docker
-printf '[global]\\nno-index = true\\nfind-links = /wheels\\n' > /etc/pip.conf
-: > /etc/apt/sources.list
-tar -c --exclude=usr/lib/{{erlang,postgresql,rabbitmq}} --exclude='usr/*bin/'{{docker,containerd}}'*' \\
-    -C / bin etc lib lib64 sbin usr var/lib/{{apt,dpkg}} wheels --no-recursion tmp var/cache/apt |
-    docker import - base
-printf 'FROM base\\nENTRYPOINT ["/usr/bin/prometheus"]' | docker build --tag prometheus -
-cd holdfast
-export DOCKER_BUILDKIT=1
-docker build -f holdfast/deploy/files/Dockerfile --build-arg BASE=base --tag {DEFAULT_IMAGE} .
-"""
 _INTERFACE = '[interface]\nlisten = "0.0.0.0"\ncertificate = "tls.crt"\ncertificate_key = "tls.key"\n'
 
 
 def test_all_services_pay_out_before_and_after_a_reboot(tmp_path):
     compose = shutil.which("docker-compose")
     assert compose is not None, "docker-compose is not on the PATH"
-    (tmp_path / "docker").mkdir()
-    # What an engine needs inside a container. Its overlays cannot be stored on the machine's overlay.
-    options = ["--capability=all", "--system-call-filter=add_key keyctl bpf"]
-    options += [f"--bind={tmp_path}/docker:/var/lib/docker"]
+    options = images.machine_options(tmp_path)
     options += [f"--bind-ro={compose}:/usr/local/lib/docker/cli-plugins/docker-compose"]
     with running_machine(tmp_path, *options) as machine:
         servers = dict.fromkeys(("db.example.com", "mq.example.com"), ADDRESS)
@@ -67,18 +49,15 @@ def test_all_services_pay_out_before_and_after_a_reboot(tmp_path):
 
 def install(reader):
     machine = reader.machine
-    files = subprocess.check_output(["sh", "-c", "git ls-files -z | tar -c --null -T -"], cwd=CHECKOUT)
-    machine.run("mkdir holdfast; tar -x -C holdfast", files)
-    machine.run(_IMAGES)
+    images.build(machine)
+    machine.run("docker build --tag prometheus -", b'FROM base\nENTRYPOINT ["/usr/bin/prometheus"]')
     reader.install_wheels()
-    machine.run("holdfast deploy write deploy; mkdir deploy/{bank,api,sellers,console}")
+    reader.type("holdfast deploy write deploy; mkdir deploy/{bank,api,sellers,console}")
     profile = read_example_profile().partition("[folders]")[0] + _INTERFACE
     machine.run("cat > deploy/bank/profile.toml", profile.encode())
     for name, host in (HOSTS | {"bank": "bank"}).items():
         machine.run(issuing(f"deploy/{name}/tls", host.partition(":")[0]))
-    init = re.sub(r"--(bank|api|console)-url \S+", "", commands_under("Install")[2])
-    init = init.replace("/var/lib/holdfast-bank", "deploy/bank")
-    reader.init(init.replace("--out /etc/holdfast", "--for compose --out deploy/secrets"))
+    reader.init_for_containers("--for compose --out deploy/secrets", "deploy/bank")
     for command in commands_under("Compose"):
         reader.type(f"export PROMETHEUS_IMAGE=prometheus; {command}")
 

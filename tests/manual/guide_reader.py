@@ -3,7 +3,6 @@
 import json
 import re
 import secrets
-import shlex
 import subprocess
 import sys
 from datetime import UTC, datetime, timedelta
@@ -13,8 +12,9 @@ from joserfc.jwk import OKPKey
 
 from banks.iso20022.formats.pain001 import read_payment_file
 from tests.integration.deploy.install_page import commands_under
-from tests.manual.machine import CHECKOUT, issuing
+from tests.manual.machine import CHECKOUT, PATIENCE_SECONDS, issuing
 from tests.workflow_support import iso_files
+from tests.workflow_support.child_processes import wait_until
 
 HOSTS = {
     "api": "escrow.example.com:8470",
@@ -44,11 +44,13 @@ class Reader:
         self._ours |= dict(replacements)
         self._bank_key = self._destination = None
         self._statements = 0
+        self._activate = ":"
+        self._events, self._next_page = [], ""
 
     def type(self, command, given=b""):
         for theirs, ours in self._ours.items():
             command = command.replace(theirs, ours)
-        return self.machine.run(command, given)
+        return self.machine.run(f"{self._activate}; {command}", given)
 
     def install_wheels(self):
         venv, pip, *_ = commands_under("Install")
@@ -58,11 +60,17 @@ class Reader:
         for wheel in (self._folder / "dist").glob("*.whl"):
             self.machine.run(f"cat > {wheel.name}", wheel.read_bytes())
         self.type(venv)
+        self._activate = venv.partition(" && ")[2]
         self.type(pip.replace("./holdfast ./holdfast/clients/python", "*.whl"))
 
     def init(self, command):
         printed = self.type(command, "".join(f"{one}\n{one}\n" for one in _PASSWORDS.values()).encode())
         self._bank_key = re.search(r"bank key add hausbank --ed25519 (\S+)", printed)[1]
+
+    def init_for_containers(self, options, profile_folder):
+        command = re.sub(r"--(bank|api|console)-url \S+", "", commands_under("Install")[2])
+        command = command.replace("/var/lib/holdfast-bank", profile_folder)
+        self.init(command.replace("--out /etc/holdfast", options))
 
     def operate(self, operator, command):
         url = (
@@ -74,12 +82,12 @@ class Reader:
         """Follow the page from the first order to the seller's enrolment."""
         *_, answer = map(self.type, commands_under("The first order"))
         assert json.loads(answer)["type"] == "order.held"
-        enable, instructions, _link, trace = commands_under("The first payout")
+        enable, instructions, _link = commands_under("The first payout")
         for command in (*commands_under("Add the bank"), enable):
             proposal = json.loads(self.operate("ada", f"{command} --json"))["proposal"]
             self.operate("ben", f"holdfast proposal approve {proposal}")
         assert iso_files.OURS in self.type(instructions)
-        assert "o-1" in self.operate("ada", trace)
+        assert "o-1" in self.operate("ada", "holdfast trace --shop acme --order o-1")
         account = {"type": "iban", "iban": _SELLERS_IBAN, "holder_name": "Ada Seller"}
         self._destination = self._ask_on_the_page(
             "seller.enrolled", "destination_id", {}, destination=account
@@ -94,6 +102,7 @@ class Reader:
         reference = json.loads(self.type(instructions))["reference"]
         self._deliver_statement("0.00", "12.50", "CRDT", text=[reference])
         self._wait_for_event("order.funded", order_id=order_id)
+        self._wait_for_event("hold.scheduled", order_id=order_id)
 
     def wait_for_the_day_close(self):
         self.machine.wait_for(
@@ -102,9 +111,10 @@ class Reader:
 
     def pay_out(self, order_id):
         """Release a funded order, withdraw its 12.50 on the seller page, and let the bank pay it."""
-        # Production has no short days, so backdate the hold and the enrolment. The audit then fails.
+        # Production has no short days, so backdate the order and the enrolment. The audit then fails.
         self.machine.sql(f"""
             SET session_replication_role = replica;
+            UPDATE payments SET funded_at = funded_at - interval '6 days' WHERE order_id = '{order_id}';
             UPDATE holds SET held_at = held_at - interval '6 days',
                 release_at = release_at - interval '6 days',
                 period_started_at = period_started_at - interval '6 days' WHERE order_id = '{order_id}';
@@ -147,14 +157,17 @@ class Reader:
         self.machine.run(f"cat > {self._bank}/new; mv {self._bank}/new {self._bank}/in/{number}.xml", content)
 
     def _wait_for_event(self, type_, **data):
-        [(field, value)] = data.items()
-        has_it = (
-            f"any(one['type'] == {type_!r} and one['data'].get({field!r}) == {value!r} for one in events)"
-        )
-        check = f"import json, sys; events = json.load(sys.stdin)['events']; sys.exit(not {has_it})"
-        self.machine.wait_for(
-            f"curl -sf https://{HOSTS['api']}/v1/events {_AS_THE_SHOP} | python3 -c {shlex.quote(check)}"
-        )
+        def has_come():
+            answer = self.machine.attempt(
+                f"curl -f 'https://{HOSTS['api']}/v1/events{self._next_page}' {_AS_THE_SHOP}"
+            )
+            if answer.returncode == 0:
+                page = json.loads(answer.stdout)
+                self._events += page["events"]
+                self._next_page = f"?cursor={page['next']}"
+            return any(one["type"] == type_ and data.items() <= one["data"].items() for one in self._events)
+
+        wait_until(has_come, what=type_, log=self.machine.read_log, patience=PATIENCE_SECONDS, poll_seconds=1)
 
     def _ask_on_the_page(self, type_, id_field, data, **secret):
         """Send what the page's script sends, with a new link; return the request's id."""

@@ -19,7 +19,7 @@ ADDRESS = "192.0.2.1"
 PATIENCE_SECONDS = 600
 _REBOOTED = 133
 _VARIABLES = {
-    "PATH": "/opt/holdfast/venv/bin:/usr/local/bin:/usr/sbin:/usr/bin",
+    "PATH": "/usr/local/bin:/usr/sbin:/usr/bin",
     "HOME": "/root",
     "LANG": "C.UTF-8",
     "CURL_CA_BUNDLE": "/root/ca.pem",

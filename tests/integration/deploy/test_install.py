@@ -70,7 +70,6 @@ class Machine:
         # Without root, curl is not in a system folder.
         self.variables = {"PATH": f"{BIN}:{os.environ['PATH']}", "CURL_CA_BUNDLE": str(servers.ca.file)}
         self._ours = {
-            "/opt/holdfast/venv/bin": str(BIN),
             "/etc/holdfast": str(folder / "etc"),
             "/var/lib/holdfast-bank": str(folder / "bank"),
             "postgresql://admin:PASSWORD@db.example.com:5432/holdfast": servers.database_url(),

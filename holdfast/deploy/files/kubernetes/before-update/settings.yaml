@@ -12,5 +12,5 @@ data:
   HOLDFAST_DATABASE_POOL_SIZE: "4"
   HOLDFAST_METRICS_ADDRESS: 0.0.0.0
   HOLDFAST_METRICS_PORT: "9464"
-  # For the seller page, and the links that the API creates:
+  # For the seller page, and the links that the API creates, unless `init` had --sellers-url:
   # HOLDFAST_SELLERS_URL: https://payouts.example.com
