@@ -25,7 +25,7 @@ side_by_side = log=$$(mktemp); trap 'rm -f "$$log"' EXIT; status=0; \
 
 tests_of_dir = $(if $(DIR),$(wildcard tests/unit/$(DIR) tests/integration/$(DIR)))
 
-.PHONY: help demo demo-bank test test-system test-release test-core audit-packages test-servers test-crashes test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-systemd test-compose test-upgrade test-cluster one quick model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract migration schema diagrams dependencies
+.PHONY: help demo demo-bank test test-system test-release test-core audit-packages test-servers test-crashes test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-systemd test-compose test-kubernetes test-upgrade test-cluster one quick model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract migration schema diagrams dependencies
 
 help: ## this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -100,6 +100,11 @@ test-compose: ## manual: the same with Docker and the Compose file, on images bu
 	@$(set_up) dev
 	tools/test_machine.sh .local/machine
 	$(bin)/pytest tests/manual/check_compose.py
+
+test-kubernetes: ## manual: the guide on one Kubernetes node, then scale and restart under load (also needs etcd and Kubernetes' programs)
+	@$(set_up) dev
+	tools/test_machine.sh .local/machine
+	$(bin)/pytest tests/manual/check_kubernetes.py
 
 test-upgrade: ## manual: upgrade an installation of 0.4.0 with unfinished work by the upgrade page
 	@$(set_up) dev

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes the Debian 12 root that `make test-systemd` and `make test-compose` boot: tools/test_machine.sh FOLDER
+# Makes the Debian 12 root for `make test-systemd`, `test-compose` and `test-kubernetes`: tools/test_machine.sh FOLDER
 #
 # It has systemd, PostgreSQL, RabbitMQ, Docker and Prometheus, and the wheels of Holdfast's dependencies in /wheels,
 # because the booted machine has no network. Nothing of Holdfast is installed. Needs root and debootstrap.
@@ -33,16 +33,18 @@ if [ ! -e "$root/bootstrapped" ]; then
     touch "$root/bootstrapped"
 fi
 
-if ! cmp -s requirements/production.lock "$root/wheels/production.lock"; then
+if ! cmp -s requirements/production.lock "$root/wheels/production.lock" || ! cmp -s tools/test_machine.sh "$root/made-by"; then
     install -m 644 requirements/production.lock "$root/tmp/"
     inside '
         apt-get update -qq
         apt-get install -y -qq --no-install-recommends systemd systemd-sysv dbus python3-venv python-is-python3 \
-            postgresql rabbitmq-server docker.io iptables prometheus gpg gpg-agent curl iproute2 procps
+            postgresql rabbitmq-server docker.io iptables prometheus gpg gpg-agent curl iproute2 procps \
+            containernetworking-plugins dnsmasq-base
         apt-get clean
         systemctl disable docker.service docker.socket containerd prometheus rabbitmq-server postgresql
         python3 -m venv /tmp/venv
         /tmp/venv/bin/pip download --quiet --require-hashes --no-deps -r /tmp/production.lock --dest /wheels
         rm -r /tmp/venv
         mv /tmp/production.lock /wheels/'
+    cp tools/test_machine.sh "$root/made-by"
 fi
