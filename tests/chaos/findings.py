@@ -62,7 +62,16 @@ class Inspector:
 
     interruptions = (pika.exceptions.AMQPError, OSError, OperationalError, httpx.HTTPError)
 
-    def __init__(self, engine: Engine, broker_url: str, bank_url: str, drivers: Sequence[ShopDriver]) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        broker_url: str,
+        bank_url: str,
+        drivers: Sequence[ShopDriver],
+        *,
+        day_seconds: int = DAY_SECONDS,
+    ) -> None:
+        self._day_seconds = day_seconds
         self._engine = engine
         self._broker_url = broker_url
         self._bank_url = bank_url
@@ -183,7 +192,7 @@ class Inspector:
             for event in list(driver.load_record.heard.values()):
                 if event.type == "hold.released":
                     order = driver.load_record.orders[event.data["order_id"]]
-                    not_before = order.said_at + timedelta(seconds=order.days * DAY_SECONDS)
+                    not_before = order.said_at + timedelta(seconds=order.days * self._day_seconds)
                     released_at = datetime.fromisoformat(event.data["released_at"])
                     releases.append(Release(event.data["hold_id"], not_before, released_at))
         return releases

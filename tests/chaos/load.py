@@ -91,6 +91,7 @@ class ShopDriver:
         draw: random.Random,
         *,
         default_days: int,
+        most_days: int = 7,
         is_consistent: Callable[[], bool] = lambda: False,
         withheld: AbstractSet[str] = frozenset(),
     ) -> None:
@@ -109,6 +110,7 @@ class ShopDriver:
         self._url = broker_url
         self._draw = draw
         self._default_days = default_days
+        self._most_days = most_days
         self._is_consistent = is_consistent
         self._unprocessed = withheld
         self._resent: set[str] = set()
@@ -198,7 +200,7 @@ class ShopDriver:
         order = order_data(splits={seller: self._draw.randrange(1_000, 5_000) for seller in paid_to})
         days = self._default_days
         if self._draw.random() < 0.3:
-            days = order["protection_days"] = self._draw.randint(3, 7)
+            days = order["protection_days"] = self._draw.randint(3, self._most_days)
         self.load_record.orders[order["order_id"]] = _Order(order, days, datetime.now(UTC))
         return order
 

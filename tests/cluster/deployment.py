@@ -7,10 +7,12 @@ import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
+from typing import Any, LiteralString
 from urllib.parse import urlsplit
 
 import pika
 import pika.exceptions
+import psycopg
 
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.operators import register_operators
@@ -26,6 +28,8 @@ from tests.workflow_support.system import Process, System, Terminal, forked_comm
 
 DATABASE = "holdfast"
 COPIES = 2
+# The wait after an outage is at least a minute, but at most a day. A shorter day would hide it.
+DAY_SECONDS = 60
 POOLS = tuple(name for name, process in PROCESSES.items() if not process.optional)
 # Every other setting has its default.
 _SETTINGS = {
@@ -39,6 +43,10 @@ _SETTINGS = {
 
 def _addresses(nodes) -> list[tuple[str, int]]:
     return [(url.hostname, url.port) for url in (urlsplit(node.url()) for node in nodes)]
+
+
+def stop_cleanly(process: Process) -> None:
+    assert process.stop() == 0, f"{process.name} did not stop cleanly:\n{process.log}"
 
 
 class Deployment:
@@ -63,6 +71,7 @@ class Deployment:
             broker_url=self._balancer.url(self.broker.nodes[0].url()),
             database_url=self.database.url(DATABASE),
             folder=self._folder,
+            day_seconds=DAY_SECONDS,
         )
         self._environment = self.system.environment
         for name in [name for name in self._environment if name.startswith("HOLDFAST_")]:
@@ -99,6 +108,33 @@ class Deployment:
             self.copies.append([self._start(name, number) for name in POOLS])
         for process in itertools.chain(*self.copies):
             process.wait_until_ready()
+
+    def replace_each(self, *, starts_first: bool) -> None:
+        """Replace every process in turn, and go on as soon as its successor is ready."""
+        numbers = [next(self._numbers) for _ in self.copies]
+        for index, name in enumerate(POOLS):
+            for copy, number in zip(self.copies, numbers, strict=True):
+                old = copy[index]
+                if not starts_first:
+                    stop_cleanly(old)
+                copy[index] = self._start(name, number)
+                copy[index].wait_until_ready()
+                if starts_first:
+                    stop_cleanly(old)
+
+    def count_outages(self) -> int:
+        return int(self._value("SELECT count(*) FROM outages"))
+
+    def last_lease_end(self, *, before: float) -> float:
+        """Return the latest expiry of a lease before this time; both are seconds since the epoch."""
+        query = "SELECT max(expires_at) FROM consumer_leases WHERE expires_at < to_timestamp(%s)"
+        end = self._value(query, before)
+        return end.timestamp() if end else 0
+
+    def _value(self, query: LiteralString, *values: object) -> Any:
+        with psycopg.connect(self.database.url(DATABASE)) as connection:
+            [(value,)] = connection.execute(query, values)
+        return value
 
     def _start(self, name: str, number: int) -> Process:
         environment = self._environment | {

@@ -4,8 +4,9 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from infra.rabbitmq.leases import lease_seconds
-from tests.cluster.deployment import COPIES, Deployment
+from infra.rabbitmq.leases import USABLE_SECONDS, lease_seconds
+from infra.rabbitmq.session import LEADER_SECONDS
+from tests.cluster.deployment import COPIES, DAY_SECONDS, Deployment, stop_cleanly
 from tests.cluster.pauses import Waits
 from tests.workflow_support.broker_nodes import CLUSTER_REQUEUE_SECONDS
 from tests.workflow_support.child_processes import PATIENCE_SECONDS, wait_until
@@ -20,19 +21,22 @@ class Faults:
         self._deployment = deployment
         self._database = deployment.database
         self._waits = waits
+        # Missed bounds, which fail the run without ending it.
+        self.problems: list[str] = []
 
-    def wait_for_service(self) -> None:
+    def wait_for_service(self, *, patience: float = PATIENCE_SECONDS) -> None:
         """Wait until the backlog is gone, all processes consume, and each step has succeeded once more."""
-        self._wait_for_steps()
+        self._wait_for_steps(patience=patience)
         self._deployment.wait_until_all_consume()
 
-    def _wait_for_steps(self, *, patience: float = PATIENCE_SECONDS) -> None:
+    def _wait_for_steps(self, *, patience: float) -> None:
+        """Allow a day more than `patience`, for the wait after an outage."""
         now = time.time()
         wait_until(
             lambda: not self._waits.behind(now),
             what="the shop is served",
             log=lambda: f"still waiting: {', '.join(sorted(self._waits.behind(now)))}",
-            patience=patience,
+            patience=patience + DAY_SECONDS,
             poll_seconds=0.2,
         )
 
@@ -87,14 +91,23 @@ class Faults:
         node.wait_until_ready()
 
     def partition_broker_node(self) -> None:
-        """The same for a node that stays up. A consumer that reconnects to it takes one more lease."""
+        """The same for a node that stays up. A consumer that reconnects to it must take no new lease."""
         # Consumers have moved to this node while the others were down.
         with self._deployment.partitioned(self._deployment.broker.nodes[0]):
+            cut_at = time.time()
             self._wait_for_steps(patience=_LEASE_SECONDS + 90)
+            # The wait after an outage could hide a second lease. Those in use expire later than `before`.
+            ended_at = self._deployment.last_lease_end(before=time.time() + _LEASE_SECONDS - USABLE_SECONDS)
+        # No consumer gives up on the leader, and reconnects, sooner than this.
+        if ended_at - cut_at > _LEASE_SECONDS + LEADER_SECONDS:
+            self.problems.append(f"a lease lasted until {ended_at - cut_at:.0f} s after the partition")
 
     def kill_workers(self) -> None:
         for process in self._deployment.copies.pop(0):
             process.kill()
+
+    def replace_workers(self, *, starts_first: bool) -> None:
+        self._deployment.replace_each(starts_first=starts_first)
 
     def scale_up(self) -> None:
         self._deployment.scale_up_to(COPIES + 1)
@@ -103,12 +116,14 @@ class Faults:
         """Leave only the newest process of each pool."""
         while len(self._deployment.copies) > 1:
             for process in self._deployment.copies.pop(0):
-                assert process.stop() == 0, f"{process.name} did not stop cleanly:\n{process.log}"
+                stop_cleanly(process)
 
 
 # In this order the processes that have lived through the servers' faults must then work alone.
 FAULTS: dict[str, tuple[str, Callable[[Faults], None]]] = {
     "none": ("no fault", Faults.none),
+    "replace": ("each process replaced in turn", partial(Faults.replace_workers, starts_first=True)),
+    "restart": ("each process restarted in turn", partial(Faults.replace_workers, starts_first=False)),
     "leader": ("database leader killed", Faults.kill_leader),
     "switchover": ("switchover", Faults.switch_over),
     "standby": ("synchronous standby killed", Faults.kill_synchronous_standby),
@@ -121,3 +136,6 @@ FAULTS: dict[str, tuple[str, Callable[[Faults], None]]] = {
     "up": ("each pool scaled up to three", Faults.scale_up),
     "down": ("each pool scaled down to one", Faults.scale_down),
 }
+# These must record no outage, and delay no release by more than `ROUTINE_SECONDS`.
+ROUTINE = frozenset({"replace", "restart", "up", "down"})
+ROUTINE_SECONDS = 5

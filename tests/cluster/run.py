@@ -16,8 +16,8 @@ from holdfast.sandbox.programs import versions
 from tests.chaos.accounting import Account, account_for, summary
 from tests.chaos.findings import Inspector
 from tests.chaos.load import Buyers, ShopDriver
-from tests.cluster.deployment import DATABASE, Deployment
-from tests.cluster.faults import FAULTS, Faults
+from tests.cluster.deployment import DATABASE, DAY_SECONDS, Deployment
+from tests.cluster.faults import FAULTS, ROUTINE, ROUTINE_SECONDS, Faults
 from tests.cluster.pauses import Step, pause_table
 from tests.cluster.steady_shop import SteadyShop
 from tests.workflow_support.child_processes import wait_until
@@ -29,6 +29,7 @@ _ORDERS_PER_SECOND = 3
 # Of the second shop, which also sends batches, repeats, conflicts and invalid messages.
 _MESSAGES_PER_SECOND = 0.7
 _PROTECTION_DAYS = 3
+_PROTECTION_SECONDS = _PROTECTION_DAYS * DAY_SECONDS
 _SETTLE_SECONDS = 60
 
 
@@ -71,13 +72,19 @@ class _Run:
         for shop in shops:
             # The drivers open connections of their own.
             shop.close()
-        self._steady = SteadyShop(shops[0], system.broker_url, default_days=_PROTECTION_DAYS)
-        self._mixed = ShopDriver(shops[1], system.broker_url, random.Random(0), default_days=_PROTECTION_DAYS)
+        self._steady = SteadyShop(shops[0], system.broker_url, days=_PROTECTION_DAYS)
+        self._mixed = ShopDriver(
+            shops[1],
+            system.broker_url,
+            random.Random(0),
+            default_days=_PROTECTION_DAYS,
+            most_days=_PROTECTION_DAYS,
+        )
         self._drivers = [self._steady, self._mixed]
         self._ada, self._ben = deployment.register_operators()
         self._faults = Faults(deployment, self._steady.waits)
         self._pauses: dict[str, dict[Step, float]] = {}
-        self._problems: list[str] = []
+        self._problems = self._faults.problems
 
     def execute(self, faults: Sequence[str]) -> tuple[bool, str]:
         listeners = _Threads(*(driver.listen for driver in self._drivers))
@@ -86,11 +93,13 @@ class _Run:
         shops = _Threads(
             partial(self._steady.speak, _ORDERS_PER_SECOND), partial(self._mixed.speak, _MESSAGES_PER_SECOND)
         )
-        self._faults.wait_for_service()
-        for description, inject in (FAULTS[name] for name in faults):
+        self._say("waiting for the first protection period to end")
+        self._faults.wait_for_service(patience=_PROTECTION_SECONDS + _SETTLE_SECONDS)
+        for name in faults:
+            description, inject = FAULTS[name]
             self._say(description)
             try:
-                self._survive(description, inject)
+                self._survive(description, inject, is_routine=name in ROUTINE)
             except AssertionError as error:
                 self._say(f"FAILED: {error}")
                 self._problems.append(f"{description}: {str(error).splitlines()[0]}")
@@ -99,7 +108,9 @@ class _Run:
         buyers.stop()
         self._say("waiting for all work to finish")
         with database_engine(self._deployment.database.url(DATABASE)) as engine:
-            inspector = Inspector(engine, self._system.broker_url, self._system.bank_url, self._drivers)
+            inspector = Inspector(
+                engine, self._system.broker_url, self._system.bank_url, self._drivers, day_seconds=DAY_SECONDS
+            )
             account = self._account(inspector, listeners)
         completed = self._steady.waits.completed()
         report = [
@@ -118,9 +129,9 @@ class _Run:
             what="the sellers are enrolled",
         )
 
-    def _survive(self, description: str, inject: Callable[[Faults], None]) -> None:
+    def _survive(self, description: str, inject: Callable[[Faults], None], *, is_routine: bool) -> None:
         """Inject a fault between a proposal and its approval, wait for recovery, and audit."""
-        began = time.time()
+        began, earlier_outages = time.time(), self._deployment.count_outages()
         shop = fresh("shop")
         _holdfast(self._ada, "shop", "add", shop, "--protection-days", "5", "--why", description)
         proposal = _holdfast(self._ada, "shop", "close", shop, "--why", description)["proposal"]
@@ -128,6 +139,14 @@ class _Run:
         self._deployment.database.wait_until_healthy()
         self._faults.wait_for_service()
         self._pauses[description] = self._steady.waits.longest(began, time.time())
+        outages, late = (
+            self._deployment.count_outages() - earlier_outages,
+            self._pauses[description][Step.RELEASE],
+        )
+        result = f"outages recorded: {outages}; releases up to {late:.1f} s late"
+        self._say(f"  {result}")
+        if is_routine and (outages or late > ROUTINE_SECONDS):
+            self._problems.append(f"{description}: {result}")
         _holdfast(self._ben, "proposal", "approve", str(proposal))
         states = {one["shop"]: one["state"] for one in _holdfast(self._ben, "shop", "list")}
         assert states[shop] == "closing", f"proposal {proposal} was approved but not executed"
@@ -144,7 +163,12 @@ class _Run:
             return not unfinished
 
         with suppress(AssertionError):
-            wait_until(is_finished, what="all work finishes", patience=_SETTLE_SECONDS, poll_seconds=0.5)
+            wait_until(
+                is_finished,
+                what="all work finishes",
+                patience=_PROTECTION_SECONDS + _SETTLE_SECONDS,
+                poll_seconds=0.5,
+            )
         self._problems += [f"unfinished: {count} {name}" for name, count in unfinished.items()]
         self._problems += [
             f"{name} has stalled with {count} expired messages" for name, count in self._find_stalls().items()

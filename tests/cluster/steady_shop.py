@@ -21,8 +21,8 @@ _ORDERS_PER_WITHDRAWAL = 6
 
 
 class SteadyShop(ShopDriver):
-    def __init__(self, shop: Shop, broker_url: str, *, default_days: int) -> None:
-        super().__init__(shop, broker_url, random.Random(0), default_days=default_days)
+    def __init__(self, shop: Shop, broker_url: str, *, days: int) -> None:
+        super().__init__(shop, broker_url, random.Random(0), default_days=days, most_days=days)
         self.waits = Waits()
         # Each release pays for at most one small withdrawal.
         self._released_to: list[str] = []
