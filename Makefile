@@ -178,7 +178,7 @@ interpreters: ## validate the contract's recorded messages with every installed 
 	@$(set_up) pages
 	@$(bin)/python -m tools.interpreters
 
-matrix: ## demo and tests from nothing on Debian 12, 13 and sid, and without root (root, debootstrap; 35 minutes for each)
+matrix: ## demo and tests from nothing on Debian 12, 13 and sid, and without root (root, debootstrap; over an hour for each)
 	@tools/matrix.sh $(MATRIX)
 
 drill: ## restore a database to an earlier moment beside an empty broker, and recover (a minute)

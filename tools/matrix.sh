@@ -5,18 +5,18 @@
 #
 # Needs root and debootstrap. Systems run beside each other, as many as there are pairs of processors. What each printed
 # lies in .local/matrix/SYSTEM.log; the results in docs/matrix.json, from which docs/guarantees.md gets its table. It runs what is
-# committed. MATRIX_STEPS=demo leaves the tests out, and the table then says "not run" for them.
+# committed. MATRIX_STEPS="demo test" leaves out the long suites, and the table then says "not run" for them.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 systems=("$@")
 if [ ${#systems[@]} -eq 0 ]; then systems=(bookworm trixie sid bookworm:user); fi
 folder=$PWD/.local/matrix
-steps=${MATRIX_STEPS:-demo test}
+steps=${MATRIX_STEPS:-demo test test-system}
 
 fail() { printf 'matrix: %s\n' "$*" >&2; exit 1; }
 for step in $steps; do
-    case $step in demo | test) ;; *) fail "MATRIX_STEPS takes demo and test, not $step" ;; esac
+    case $step in demo | test | test-system) ;; *) fail "MATRIX_STEPS takes demo, test and test-system, not $step" ;; esac
 done
 [ "$(id -u)" = 0 ] || fail "needs root: it makes systems of their own and changes into them"
 command -v debootstrap >/dev/null || fail "needs debootstrap (Debian package debootstrap)"
@@ -79,7 +79,7 @@ run_system() {
     for step in $steps; do
         outcome=passed
         targets=$step
-        if [ "$step" = test ]; then targets='test test-servers test-crashes test-install'; fi
+        if [ "$step" = test-system ]; then targets+=' test-install'; fi
         inside "$root" "$user" "make --keep-going $targets" || outcome=failed
         printf 'matrix: %s %s\n' "$step" "$outcome"
     done

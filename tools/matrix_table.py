@@ -16,10 +16,10 @@ CHECKOUT = Path(__file__).parent.parent
 RESULTS = CHECKOUT / "docs" / "matrix.json"
 PAGE = CHECKOUT / "docs" / "guarantees.md"
 BEGIN, END = "<!-- matrix: begin -->\n", "<!-- matrix: end -->\n"
-COLUMNS = ("system", "Python", "RabbitMQ", "PostgreSQL", "demo", "test", "date")
+COLUMNS = ("system", "Python", "RabbitMQ", "PostgreSQL", "demo", "test", "test-system", "date")
 
 _SUITES = {"bookworm": "Debian 12", "trixie": "Debian 13", "sid": "Debian sid"}
-_STEPS = ("demo", "test")
+_STEPS = ("demo", "test", "test-system")
 _UNKNOWN = "?"
 _NOT_RUN = "not run"
 _NOTHING_YET = "It has not run yet.\n"
