@@ -8,6 +8,7 @@ publishing, and the relay then publishes the rows.
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from datetime import datetime, timedelta
+from functools import partial
 from itertools import groupby
 from time import monotonic
 from typing import TypeVar
@@ -33,6 +34,7 @@ from infra.messaging.outbox import (
 )
 from infra.messaging.queue_progress import find_processed_until
 from infra.postgres.clock import CLOCK_MAX_OFFSET_SECONDS, DatabaseClock
+from infra.postgres.polling import begin_with
 from ledger.ids import ShopId
 from ledger.postings import Posting
 from schemas.told import OutgoingData
@@ -45,7 +47,7 @@ Result = TypeVar("Result")
 _PESSIMISTIC_SECONDS = 1.0
 # Handlers find rows by key. A prepared statement keeps its plan until the next ANALYZE, so a sequential scan
 # that was right for a small table would be repeated for every key of a burst.
-_BEGIN = text("SELECT clock_timestamp(), set_config('enable_seqscan', 'off', true)")
+_BEGIN = "SELECT clock_timestamp(), set_config('enable_seqscan', 'off', true)"
 _READ_SEQUENCE = text("SELECT CAST(extract(epoch FROM clock_timestamp()) * 1000000 AS bigint)")
 
 
@@ -195,6 +197,14 @@ def _type_of(event: StoredEvent) -> str:
     return event.type
 
 
+@contextmanager
+def _read_clock_in(
+    begin: Callable[[], AbstractContextManager[Connection]],
+) -> Iterator[tuple[Connection, datetime]]:
+    with begin() as connection:
+        yield connection, connection.execute(text(_BEGIN)).scalar_one()
+
+
 class Transactions:
     """
     Opens units of work on one engine and passes their outbox rows to `after_commit`.
@@ -213,7 +223,9 @@ class Transactions:
         watermarks: FindProcessedUntil = find_processed_until,
     ) -> None:
         """Pass `begin` to open transactions another way, such as savepoints in a longer transaction."""
-        self._begin_transaction = begin or engine.begin
+        self._begin_transaction = (
+            partial(_read_clock_in, begin) if begin else partial(begin_with, engine, _BEGIN)
+        )
         self._clock = clock or DatabaseClock(engine, max_offset_seconds=CLOCK_MAX_OFFSET_SECONDS)
         self._after_commit = after_commit
         self._watermarks = watermarks
@@ -256,9 +268,8 @@ class Transactions:
     @contextmanager
     def _open(self, name: str, *, optimistic: bool) -> Iterator[UnitOfWork]:
         failpoint(f"{name}: before begin")
-        with self._begin_transaction() as connection:
-            began = self._clock.begin_look()
-            now: datetime = connection.execute(_BEGIN).scalar_one()
+        began = self._clock.begin_look()
+        with self._begin_transaction() as (connection, now):
             self._clock.end_look(now, began)
             work = UnitOfWork(
                 connection,

@@ -16,6 +16,8 @@ import re
 import threading
 import time
 import weakref
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, Self, TypeVar
 
 import psycopg
@@ -37,7 +39,7 @@ _ALIVE_SECONDS = 5
 # Psycopg looks for interrupts that often while it waits.
 _INTERVAL_SECONDS = 0.1
 
-# `wait`, its time-out and `_exec_command` are private parts of psycopg. pyproject.toml has the same bounds.
+# `BoundedConnection` uses and overrides private parts of psycopg. pyproject.toml has the same bounds.
 OLDEST_VERSION = "3.3.6"
 FIRST_UNTRIED_VERSION = "3.4"
 
@@ -72,6 +74,7 @@ class BoundedConnection(psycopg.Connection[Any]):
     """Whether statements may run without a deadline, as long as the server is alive."""
     keeps_prepared = False
     """Whether prepared statements outlive the rollback of a transaction that has not failed."""
+    _caller_begins = False
     _waits_since: float | None = None
     _waits_at_most = 0.0
 
@@ -104,6 +107,20 @@ class BoundedConnection(psycopg.Connection[Any]):
             raise self._given_up(seconds) from None
         finally:
             self._waits_since = None
+
+    @contextmanager
+    def beginning(self) -> Iterator[str]:
+        """Yield the BEGIN that psycopg would send, for the caller to send within the ping's deadline."""
+        usual_seconds = self.answer_seconds
+        self._caller_begins, self.answer_seconds = True, PING_SECONDS
+        try:
+            yield self._get_tx_start_command().decode()
+        finally:
+            self._caller_begins, self.answer_seconds = False, usual_seconds
+
+    def _start_query(self) -> PQGen[None]:
+        if not self._caller_begins:
+            yield from super()._start_query()
 
     def commit(self) -> None:
         """

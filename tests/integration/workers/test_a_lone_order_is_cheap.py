@@ -1,7 +1,7 @@
 """
-The statements of one order, counted on the wire, with pings, BEGIN and COMMIT.
+The round trips of one order, counted on the wire, with pings, BEGIN and COMMIT.
 
-Each is a round trip while the buyer waits. Raise a number here only for a statement that cannot join another.
+The buyer waits for most of them. Raise a number here only for a statement that cannot join another.
 """
 
 import re
@@ -31,8 +31,8 @@ from workers.payment.orders.handlers import receive_orders
 
 
 @contextmanager
-def statements_of(engine):
-    """Yield a list that gets an entry for each statement which the engine's only session sends meanwhile."""
+def round_trips_of(engine):
+    """Yield a list that gets an entry for each round trip that the engine's only session makes meanwhile."""
     with engine.connect() as connection:
         pgconn = connection.connection.driver_connection.pgconn
     sent = []
@@ -44,7 +44,7 @@ def statements_of(engine):
         finally:
             pgconn.untrace()
         trace.seek(0)
-        sent += re.findall(r"^B\t\d+\t(?:CommandComplete|EmptyQueryResponse)(.*)", trace.read(), re.MULTILINE)
+        sent += re.findall(r"([^\t]*)\nB\t\d+\tReadyForQuery", trace.read())
 
 
 @pytest.fixture
@@ -63,7 +63,7 @@ def lookups(database_url):
     engine.dispose()
 
 
-def test_a_lone_order_takes_a_fixed_number_of_statements(harness, worker, lookups):
+def test_a_lone_order_takes_a_fixed_number_of_round_trips(harness, worker, lookups):
     with harness.engine.begin() as connection:
         ensure_own_keys(connection, harness.vault)
     published = []
@@ -85,21 +85,21 @@ def test_a_lone_order_takes_a_fixed_number_of_statements(harness, worker, lookup
     order = order_paid(shop, order_data(bank_reference="LONE-1"))
     answers = Answers(lookups)
 
-    with statements_of(lookups) as before_publishing:
+    with round_trips_of(lookups) as before_publishing:
         answers._read([[sent_of(order)]])
-    with statements_of(worker) as payment:
+    with round_trips_of(worker) as payment:
         receive_orders(transactions, [order])
     [command] = published
-    with statements_of(worker) as escrow:
+    with round_trips_of(worker) as escrow:
         hold_funds(transactions, [HoldFunds.model_validate_json(command.body)], day_seconds=DAY_SECONDS)
-    with statements_of(lookups) as last_poll:
+    with round_trips_of(lookups) as last_poll:
         [[progress]] = answers._read([[sent_of(order)]])
 
     assert [answer.type for answer in progress.answers] == ["order.held"]
     assert harness.value("SELECT count(*) FROM outbox WHERE published_at IS NULL") == 0
     assert len(before_publishing + last_poll) == 3, last_poll
-    assert len(payment) == 12, payment
-    assert len(escrow) == 10, escrow
+    assert len(payment) == 10, payment
+    assert len(escrow) == 8, escrow
 
 
 def test_marking_rows_as_published_leaves_the_sessions_next_commit_durable(worker):
