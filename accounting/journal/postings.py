@@ -15,7 +15,7 @@ from uuid import UUID
 from sqlalchemy import Connection, text
 
 from infra.postgres.arrays import array_of, text_array, uuid_array
-from infra.postgres.bulk import columns_of, insert_unless_known
+from infra.postgres.bulk import JoinedInserts, columns_of, insert_unless_known
 from infra.postgres.tables import postings as postings_table
 from ledger.accounts import AccountKind
 from ledger.errors import ConflictingPosting, InvalidPosting
@@ -39,14 +39,19 @@ class SellerCurrency(NamedTuple):
 
 
 def record_postings(
-    connection: Connection, postings: Sequence[Posting], *, booked_at: datetime, optimistic: bool = False
+    connection: Connection,
+    postings: Sequence[Posting],
+    *,
+    booked_at: datetime,
+    optimistic: bool = False,
+    joined: JoinedInserts | None = None,
 ) -> None:
     """
     Write postings in the caller's transaction and update the withdrawable balances.
 
     A duplicate posting (same id and content, stored or in this batch) has no effect. Balance rows are locked
     in key order, so two calls cannot deadlock. Amounts are minor units. With `optimistic` an existing id
-    fails the transaction, see `Steps.run`.
+    fails the transaction, see `Transactions.run`; postings that move no balance can then wait in `joined`.
 
     Raises:
         ConflictingPosting: an id is known with other content. The transaction must be rolled back.
@@ -56,6 +61,9 @@ def record_postings(
     if not postings:
         return
     ids, ordered = _each_once(postings)
+    if joined is not None and any(posting.kind in _MOVES_AVAILABLE for posting in ordered):
+        # A duplicate must fail on its id, before it can overdraw a balance.
+        joined = None
     left_out = {
         row.posting_id
         for row in insert_unless_known(
@@ -64,6 +72,7 @@ def record_postings(
             {"posting_id": ids, **_columns(ordered, booked_at)},
             key=("posting_id",),
             optimistic=optimistic,
+            joined=joined,
             often_equal=(
                 "kind",
                 "shop_id",

@@ -33,6 +33,7 @@ from infra.messaging.outbox import (
     write_outbox,
 )
 from infra.messaging.queue_progress import find_processed_until
+from infra.postgres.bulk import JoinedInserts
 from infra.postgres.clock import CLOCK_MAX_OFFSET_SECONDS, DatabaseClock
 from infra.postgres.polling import begin_with
 from ledger.ids import ShopId
@@ -103,7 +104,12 @@ class UnitOfWork:
 
     def book_postings(self) -> None:
         """Book the postings so far at once, so that the balances read next include them."""
-        record_postings(self.connection, self._postings, booked_at=self.now, optimistic=self.optimistic)
+        self._book_postings(None)
+
+    def _book_postings(self, joined: JoinedInserts | None) -> None:
+        record_postings(
+            self.connection, self._postings, booked_at=self.now, optimistic=self.optimistic, joined=joined
+        )
         self._postings = []
 
     def emit(self, event_id: UUID, shop_id: ShopId, data: OutgoingData) -> None:
@@ -156,10 +162,16 @@ class UnitOfWork:
 
     def finish(self, *, grace_seconds: float) -> list[OutboxRow]:
         """Write the collected postings, events and outbox rows; call once, just before the commit."""
-        self.book_postings()
+        # Inserts can wait for the outbox's statement if there will be one, and nothing reads them before it.
+        joined = (
+            JoinedInserts()
+            if (self._events or self._commands) and not (self._again or self._asked_again)
+            else None
+        )
+        self._book_postings(None if self._unnumbered else joined)
         self._number_events()
         new = list({event.event_id.int: event for event in self._events}.values())
-        known = write_events(self.connection, new, optimistic=self.optimistic)
+        known = write_events(self.connection, new, optimistic=self.optimistic, joined=joined)
         # Publish the stored event, not this transaction's version: the content under an id never changes.
         again = find_events(self.connection, known.union(self._again))
         if known:
@@ -175,7 +187,7 @@ class UnitOfWork:
             *(row for _, run in groupby(self._repeated, _type_of) for row in group_events(run)),
             *group_events([*new, *again]),
         ]
-        return write_outbox(self.connection, rows, now=self.now, grace_seconds=grace_seconds)
+        return write_outbox(self.connection, rows, now=self.now, grace_seconds=grace_seconds, joined=joined)
 
     def _number_events(self) -> None:
         """

@@ -17,7 +17,7 @@ from msgspec import Struct
 from sqlalchemy import Connection, text
 
 from infra.postgres.arrays import array_of, json_array, text_array, uuid_array
-from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
+from infra.postgres.bulk import JoinedInserts, columns_of, insert_unless_known, sorted_by
 from infra.postgres.tables import IS_ANSWER
 from infra.postgres.tables import events as events_table
 from ledger.ids import ShopId
@@ -66,7 +66,11 @@ OutboxRow = CommandRow | EventsRow
 
 
 def write_events(
-    connection: Connection, events: Sequence[StoredEvent], *, optimistic: bool = False
+    connection: Connection,
+    events: Sequence[StoredEvent],
+    *,
+    optimistic: bool = False,
+    joined: JoinedInserts | None = None,
 ) -> set[UUID]:
     """
     Store events with distinct ids; return the ids that already exist, whose rows stay unchanged.
@@ -80,6 +84,7 @@ def write_events(
         columns_of(StoredEvent, ordered),
         key=("event_id",),
         optimistic=optimistic,
+        joined=joined,
         often_equal=("shop_id", "type", "occurred_at"),
     )
     return {row.event_id for row in left_out}
@@ -121,52 +126,62 @@ def group_events(events: Iterable[StoredEvent]) -> Iterator[EventsRow]:
 
 
 def write_outbox(
-    connection: Connection, rows: Sequence[OutboxRow], *, now: datetime, grace_seconds: float
+    connection: Connection,
+    rows: Sequence[OutboxRow],
+    *,
+    now: datetime,
+    grace_seconds: float,
+    joined: JoinedInserts | None = None,
 ) -> list[OutboxRow]:
     """
-    Write rows in the caller's transaction and return them with their ids.
+    Write rows in the caller's transaction and return them with their ids. `joined` needs at least one row.
 
     The relay ignores them for `grace_seconds`, while the caller publishes them itself. The grace period
-    starts at this statement, not at `now`: a long transaction would otherwise use it up before it commits.
+    starts at this insert, not at `now`: a long transaction would otherwise use it up before it commits.
     """
     if not rows:
         return []
     commands = [row if isinstance(row, CommandRow) else None for row in rows]
     told = [row if isinstance(row, EventsRow) else None for row in rows]
-    written = connection.scalars(
-        _WRITE_OUTBOX,
-        {
-            "queues": text_array([one.queue if one else None for one in commands]),
-            "commands": text_array([one.command if one else None for one in commands]),
-            "arguments": json_array([one.arguments if one else None for one in commands]),
-            "delays": array_of([one.delay_ms if one else 0 for one in commands]),
-            "shops": text_array([one.shop_id if one else None for one in told]),
-            "types": text_array([one.type if one else None for one in told]),
-            "counts": array_of([len(one.events) if one else None for one in told]),
-            "lasts": array_of(list(accumulate(len(one.events) if one else 0 for one in told))),
-            "event_ids": uuid_array([event.event_id for one in told if one for event in one.events]),
-            "now": now,
-            "grace": grace_seconds,
-        },
+    written = (
+        (joined or JoinedInserts())
+        .execute(
+            connection,
+            _WRITE_OUTBOX,
+            {
+                "queues": text_array([one.queue if one else None for one in commands]),
+                "commands": text_array([one.command if one else None for one in commands]),
+                "arguments": json_array([one.arguments if one else None for one in commands]),
+                "delays": array_of([one.delay_ms if one else 0 for one in commands]),
+                "shops": text_array([one.shop_id if one else None for one in told]),
+                "types": text_array([one.type if one else None for one in told]),
+                "counts": array_of([len(one.events) if one else None for one in told]),
+                "lasts": array_of(list(accumulate(len(one.events) if one else 0 for one in told))),
+                "event_ids": uuid_array([event.event_id for one in told if one for event in one.events]),
+                "now": now,
+                "grace": grace_seconds,
+            },
+            returning="outbox_id",
+        )
+        .scalars()
     )
     return [replace(row, outbox_id=outbox_id) for row, outbox_id in zip(rows, written, strict=True)]
 
 
 # An array of arrays must be rectangular, so the event ids are sent as one array and each row takes a slice.
-_WRITE_OUTBOX = text("""
+_WRITE_OUTBOX = """
     INSERT INTO outbox (queue, command, arguments, delay_ms, shop_id, type, event_ids, created_at,
                         next_attempt_at)
     SELECT queue, command, arguments, delay_ms, shop_id, type,
            (CAST(:event_ids AS uuid[]))[last - events + 1 : last], :now,
-           statement_timestamp() + make_interval(secs => :grace)
+           (SELECT clock_timestamp()) + make_interval(secs => :grace)
     FROM (
         SELECT unnest(CAST(:queues AS text[])) AS queue, unnest(CAST(:commands AS text[])) AS command,
                unnest(CAST(:arguments AS json[])) AS arguments, unnest(CAST(:delays AS bigint[])) AS delay_ms,
                unnest(CAST(:shops AS text[])) AS shop_id, unnest(CAST(:types AS text[])) AS type,
                unnest(CAST(:counts AS integer[])) AS events, unnest(CAST(:lasts AS integer[])) AS last
     ) AS given
-    RETURNING outbox_id
-""")
+"""
 
 
 def bring_near(connection: Connection, *, longest_seconds: float, limit: int) -> int:

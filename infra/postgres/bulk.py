@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 from msgspec import Struct
 from msgspec.structs import astuple
-from sqlalchemy import Connection, Table, TextClause, Uuid, text
+from sqlalchemy import Connection, CursorResult, Table, TextClause, Uuid, text
 from sqlalchemy.dialects import postgresql
 from sqlalchemy.dialects.postgresql import ARRAY, JSON
 
@@ -16,6 +16,30 @@ from infra.postgres.arrays import array_of, json_array, uuid_array_of_bytes
 Row = TypeVar("Row")
 
 _DIALECT = postgresql.dialect()  # type: ignore[no-untyped-call]  # SQLAlchemy ships it untyped
+
+
+class JoinedInserts:
+    """
+    Optimistic inserts into different tables that wait for one last insert, and share its statement.
+
+    They run in the order in which they were added, so they take their locks as separate statements would. But
+    none sees the rows of another.
+    """
+
+    def __init__(self) -> None:
+        self._inserts: list[str] = []
+        self._values: dict[str, object] = {}
+
+    def add(self, table: Table, values: Mapping[str, object], single: tuple[str, ...]) -> None:
+        prefix = f"{table.name}_"
+        self._inserts.append(_insert_new(table, tuple(values), single, prefix).text)
+        self._values |= {prefix + name: value for name, value in values.items()}
+
+    def execute(
+        self, connection: Connection, last: str, values: Mapping[str, object], *, returning: str
+    ) -> CursorResult[Any]:
+        """Run the inserts and then `last`, an `INSERT … SELECT` to which a WHERE clause can be appended."""
+        return connection.execute(_join(tuple(self._inserts), last, returning), {**self._values, **values})
 
 
 def insert_rows(
@@ -52,6 +76,7 @@ def insert_unless_known(
     key: Sequence[str],
     optimistic: bool = False,
     often_equal: Sequence[str] = (),
+    joined: JoinedInserts | None = None,
 ) -> list[Any]:
     """
     Insert rows given as columns, skipping unique-key conflicts; return the `key` of each skipped row.
@@ -61,7 +86,8 @@ def insert_unless_known(
 
     `optimistic` omits ON CONFLICT, which is much cheaper for PostgreSQL; a conflict then fails the
     transaction. In this mode an `often_equal` column is sent as one value if all its values are equal. Each
-    such column may double the number of prepared statements, so list only those that often are.
+    such column may double the number of prepared statements, so list only those that often are. An
+    optimistic insert is only added to `joined`, if that is given.
 
     Raises:
         sqlalchemy.exc.IntegrityError: with `optimistic`, a key is known.
@@ -74,13 +100,14 @@ def insert_unless_known(
             connection.execute(statement, {name: _packed(table, name, columns[name]) for name in columns})
         )
     single = tuple(name for name in often_equal if _all_equal(columns[name]))
-    connection.execute(
-        _insert_new(table, tuple(columns), single),
-        {
-            name: values[0] if name in single else _packed(table, name, values)
-            for name, values in columns.items()
-        },
-    )
+    packed = {
+        name: values[0] if name in single else _packed(table, name, values)
+        for name, values in columns.items()
+    }
+    if joined is None:
+        connection.execute(_insert_new(table, tuple(columns), single), packed)
+    else:
+        joined.add(table, packed, single)
     return []
 
 
@@ -128,7 +155,9 @@ def _insert(
 
 
 @lru_cache(maxsize=256)
-def _insert_new(table: Table, names: tuple[str, ...], single: tuple[str, ...]) -> TextClause:
+def _insert_new(
+    table: Table, names: tuple[str, ...], single: tuple[str, ...], prefix: str = ""
+) -> TextClause:
     """
     Build the optimistic insert, without ON CONFLICT or RETURNING.
 
@@ -136,10 +165,21 @@ def _insert_new(table: Table, names: tuple[str, ...], single: tuple[str, ...]) -
     materialise, sort and re-read them. PostgreSQL keeps the order.
     """
     values = ", ".join(
-        f"CAST(:{name} AS {_type(table, name)})" if name in single else _unnested(table, name)
+        f"CAST(:{prefix}{name} AS {_type(table, name)})" if name in single else _unnested(table, name, prefix)
         for name in names
     )
     return text(f"INSERT INTO {table.name} ({', '.join(names)}) SELECT {values}")
+
+
+@lru_cache(maxsize=256)
+def _join(inserts: tuple[str, ...], last: str, returning: str) -> TextClause:
+    # PostgreSQL runs the parts of a WITH in any order, unless each reads the result of the one before.
+    parts, after = [], ""
+    for number, insert in enumerate(inserts):
+        parts.append(f"written_{number} AS ({insert}{after} RETURNING 1)")
+        after = f" WHERE (SELECT count(*) FROM written_{number}) >= 0"
+    first = f"WITH {', '.join(parts)}" if parts else ""
+    return text(f"{first}{last}{after} RETURNING {returning}")
 
 
 @lru_cache(maxsize=256)
@@ -163,8 +203,8 @@ def _insert_from(table: Table, names: tuple[str, ...], source: str) -> str:
     return f"INSERT INTO {table.name} ({', '.join(names)}) SELECT {values} FROM {source} ORDER BY position"
 
 
-def _unnested(table: Table, name: str) -> str:
-    return _of_its_type(table, name, f"unnest(CAST(:{name} AS {_array_type(table, name)}[]))")
+def _unnested(table: Table, name: str, prefix: str) -> str:
+    return _of_its_type(table, name, f"unnest(CAST(:{prefix}{name} AS {_array_type(table, name)}[]))")
 
 
 def _of_its_type(table: Table, name: str, value: str) -> str:

@@ -98,8 +98,8 @@ def test_a_lone_order_takes_a_fixed_number_of_round_trips(harness, worker, looku
     assert [answer.type for answer in progress.answers] == ["order.held"]
     assert harness.value("SELECT count(*) FROM outbox WHERE published_at IS NULL") == 0
     assert len(before_publishing + last_poll) == 3, last_poll
-    assert len(payment) == 10, payment
-    assert len(escrow) == 8, escrow
+    assert len(payment) == 9, payment
+    assert len(escrow) == 6, escrow
 
 
 def test_marking_rows_as_published_leaves_the_sessions_next_commit_durable(worker):
