@@ -97,14 +97,16 @@ def _declare_all(connection_url: str, wanted: Topology) -> None:
                 for binding in wanted.bindings:
                     if binding.source == exchange.name and (binding.destination in streams) is are_streams:
                         _bind(channel, binding)
+        declared = {exchange.name for exchange in wanted.exchanges}
+        for binding in wanted.bindings:
+            if binding.source not in declared:
+                _bind(channel, binding)
 
 
 def declare_shop_queue(connection_url: str, shop_id: ShopId) -> str:
     """Declare and bind a shop's event queue; returns its name."""
     queue, binding = shop_queue(shop_id)
-    declare(connection_url, Topology(exchanges=(), queues=(queue,), bindings=()))
-    with _channel(connection_url) as channel:
-        _bind(channel, binding)
+    declare(connection_url, Topology(exchanges=(), queues=(queue,), bindings=(binding,)))
     return queue.name
 
 
@@ -112,11 +114,12 @@ def restore_shop_queues(connection_url: str, shop_ids: Iterable[ShopId]) -> list
     """Declare these shops' event queues where they are missing, and bind all; return the new queues."""
     restored = []
     with _channel(connection_url) as channel:
-        for queue, binding in map(shop_queue, shop_ids):
+        for shop_id in shop_ids:
+            queue, binding = shop_queue(shop_id)
             if _missing(channel.connection, queue):
-                declare(connection_url, Topology(exchanges=(), queues=(queue,), bindings=()))
-                restored.append(queue.name)
-            _bind(channel, binding)
+                restored.append(declare_shop_queue(connection_url, shop_id))
+            else:
+                _bind(channel, binding)
     return restored
 
 
