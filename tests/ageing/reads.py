@@ -31,7 +31,7 @@ from workers.payout.schedules.planning import Planner
 from workers.query.gauges import GAUGES
 from workers.query.snapshots import Snapshots
 from workers.query.tasks import Overdue, TaskKind, find_cases
-from workers.relay.loops import plan_loops
+from workers.relay.loops import create_high_water, plan_loops
 from workers.relay.reconciler import JOBS, RECONCILED_QUEUES, Round
 from workers.runtime.process import assemble
 
@@ -162,7 +162,7 @@ class Reads:
     def periodic(self, engine):
         with closing(Publisher(str(self._settings.broker_url), name="ageing")) as publisher:
             process = assemble(self._settings, engine, publisher)
-            for loop in plan_loops(process, threading.Event()):
+            for loop in plan_loops(process, create_high_water(process), threading.Event()):
                 while loop.act():
                     pass
                 yield f"loop {loop.name}", loop.act

@@ -83,15 +83,18 @@ class Loop(NamedTuple):
     pause_seconds: float
 
 
-def plan_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[Loop]:
-    """Return every loop of a relay, and add their readiness check to the process."""
+def create_high_water(process: WorkerProcess) -> HighWater:
     settings = process.settings
-    depth = QueueDepth(str(settings.broker_url))
     marks = (
         MarkStream(str(settings.broker_url)) if settings.broker_streams else MarksInMemory(process.publisher)
     )
-    high_water = HighWater(process.engine, marks, interval=timedelta(seconds=settings.mark_seconds))
-    process.needs.append(high_water.starting_problem)
+    return HighWater(process.engine, marks, interval=timedelta(seconds=settings.mark_seconds))
+
+
+def plan_loops(process: WorkerProcess, high_water: HighWater, stopping: threading.Event) -> Sequence[Loop]:
+    """Return every loop of a relay."""
+    settings = process.settings
+    depth = QueueDepth(str(settings.broker_url))
     deferred = deferred_work.DeferredWork(process, lambda: high_water.gap)
 
     def seal() -> bool:
@@ -137,6 +140,8 @@ def plan_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[Lo
 
 def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[threading.Thread]:
     """Return the relay's threads; each runs until the process stops, through any outage."""
+    high_water = create_high_water(process)
+    process.needs.append(high_water.starting_problem)
     # A loop's suspension lasts until its next call returns. One call runs a whole replay, which waits for
     # this process's consumers to record refused messages, so that loop must never suspend them.
     return [
@@ -146,7 +151,7 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
             name=name,
             daemon=True,
         )
-        for name, act, pause in plan_loops(process, stopping)
+        for name, act, pause in plan_loops(process, high_water, stopping)
     ]
 
 
