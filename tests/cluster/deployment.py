@@ -102,12 +102,18 @@ class Deployment:
         ]
 
     def scale_up_to(self, count: int) -> None:
-        """Start processes until every pool has this many, and wait until they are ready."""
-        while len(self.copies) < count:
-            number = next(self._numbers)
-            self.copies.append([self._start(name, number) for name in POOLS])
-        for process in itertools.chain(*self.copies):
-            process.wait_until_ready()
+        """
+        Scale one pool after another to this many processes, and wait until they are ready.
+
+        New processes share the servers' cores here, so starting all pools at once would starve the servers.
+        """
+        new = {next(self._numbers): [] for _ in range(count - len(self.copies))}
+        self.copies += new.values()
+        for name in POOLS:
+            for number, copy in new.items():
+                copy.append(self._start(name, number))
+            for copy in new.values():
+                copy[-1].wait_until_ready()
 
     def replace_each(self, *, starts_first: bool) -> None:
         """Replace every process in turn, and go on as soon as its successor is ready."""
