@@ -106,7 +106,7 @@ test-kubernetes: ## manual: the guide on one Kubernetes node, then scale and res
 	tools/test_machine.sh .local/machine
 	$(bin)/pytest tests/manual/check_kubernetes.py
 
-test-upgrade: ## manual: upgrade an installation of 0.4.0 with unfinished work by the upgrade page
+test-upgrade: ## manual: upgrade installations of 0.4.0 and 0.5.1 with unfinished work by the upgrade page
 	@$(set_up) dev
 	$(bin)/pytest -rP --show-capture=stdout tests/manual/check_upgrade.py
 

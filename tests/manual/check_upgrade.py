@@ -1,5 +1,5 @@
 """
-Release 0.4.0 with unfinished work upgrades by docs/upgrade.md: `make test-upgrade`.
+Earlier releases with unfinished work upgrade by docs/upgrade.md: `make test-upgrade`.
 
 Needs the git history and the package index. The file's name keeps it out of other runs. A protection day
 lasts seconds, so that the old release's timers end during the check. That rules out the production checks;
@@ -31,7 +31,11 @@ from tests.workflow_support.http_api import HttpShop
 from tests.workflow_support.iso_files import Entry
 from tests.workflow_support.provider_reports import generic
 
-RELEASE = "aa16b67c"
+# The commit and the lock file of each.
+OLD_RELEASES = {
+    "0.4.0": ("aa16b67c", "requirements-production.lock"),
+    "0.5.1": ("fd30212f", "requirements/production.lock"),
+}
 DAY_SECONDS = 4
 TODAY = datetime.now(UTC).date()
 # In the order in which the page replaces them.
@@ -63,13 +67,13 @@ class Release:
         self.launcher = Launcher(python, source)
 
 
-def install_old_release(folder):
-    run("git", "archive", f"--output={folder}/source.tar", RELEASE, cwd=CHECKOUT)
+def install_old_release(folder, commit, lock_file):
+    run("git", "archive", f"--output={folder}/source.tar", commit, cwd=CHECKOUT)
     run("tar", "--extract", "--file=source.tar", cwd=folder)
     run(sys.executable, "-m", "hatchling", "build", "-t", "wheel", cwd=folder)
     run(sys.executable, "-m", "venv", "--without-pip", "venv", cwd=folder)
     pip = (sys.executable, "-m", "pip", "--python=venv/bin/python", "install", "--no-user", "--no-compile")
-    run(*pip, "--no-deps", "--requirement=requirements-production.lock", cwd=folder)
+    run(*pip, "--no-deps", f"--requirement={lock_file}", cwd=folder)
     run(*pip, "--no-deps", *folder.glob("dist/*.whl"), cwd=folder)
     return Release(folder / "venv/bin/python", folder)
 
@@ -355,6 +359,7 @@ def upgrade(site, shop, new):
 
     site.release = new
     site.check_logins()
+    site.as_owner("safeguarding")
     for group in (WORKERS[:1], WORKERS[1:-2], ["bank"], ["relay"]):
         site.stop(*(name for name in group if name in site.workers))
         site.start(*group)
@@ -385,11 +390,11 @@ def finish(site, shop, proposals):
         shop.wait_for_events(lambda event, type_=type_: event.type == type_, count)
 
 
-@pytest.fixture
-def site(tmp_path_factory):
+@pytest.fixture(params=OLD_RELEASES)
+def site(request, tmp_path_factory):
     servers = PlainServers(tmp_path_factory.mktemp("servers"))
     with ThreadPoolExecutor() as pool:
-        old = pool.submit(install_old_release, tmp_path_factory.mktemp("old"))
+        old = pool.submit(install_old_release, tmp_path_factory.mktemp("old"), *OLD_RELEASES[request.param])
         with servers.running():
             made = Site(servers, tmp_path_factory.mktemp("site"), old.result())
             yield made
