@@ -29,6 +29,7 @@ from infra.keys.own import NoOwnKey, find_own_keys
 from infra.postgres.arrays import text_array
 from infra.postgres.bulk import insert_rows
 from infra.postgres.namespace import lock_seed, schema_of
+from infra.postgres.polling import poll
 from infra.postgres.tables import sender_keys
 from ledger.ids import new_id
 from schemas.event_data import AGENT_SCOPE
@@ -143,9 +144,7 @@ class KeyStore:
     def _read(self, missing: Sequence[tuple[str, str]]) -> dict[tuple[str, str], SenderRecord]:
         # Timestamp before the query, so that a revocation that it just misses is bounded by the cache time.
         asked_at = time.monotonic()
-        # Committed although it only reads: at a rollback psycopg forgets the session's prepared statements.
-        with self._engine.begin() as connection:
-            records = find_senders(connection, self._vault, missing)
+        records = poll(self._engine, lambda connection: find_senders(connection, self._vault, missing))
         with self._lock:
             for name in missing:
                 self._senders.pop(name, None)
@@ -165,8 +164,7 @@ class KeyStore:
         return self._opener.get(lambda: Opener([key.private_jwk for key in self._own_keys(KeyUse.SEAL)]))
 
     def _own_keys(self, use: KeyUse) -> list[OwnKey]:
-        with self._engine.begin() as connection:
-            keys = find_own_keys(connection, self._vault, use)
+        keys = poll(self._engine, lambda connection: find_own_keys(connection, self._vault, use))
         if not keys:
             raise NoOwnKey(f"Holdfast has no key for '{use.value}': run `holdfast migrate`")
         return keys

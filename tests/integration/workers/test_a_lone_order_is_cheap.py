@@ -17,6 +17,7 @@ from sqlalchemy import text
 from accounting.journal.unit_of_work import Transactions
 from holdfast.gateway.answers import Answers, sent_of
 from infra.keys.own import ensure_own_keys
+from infra.keys.senders import KeyStore
 from infra.messaging.outbox import mark_published
 from infra.messaging.outbox_publisher import OutboxPublisher
 from infra.postgres.engine import create_lookup_engine
@@ -100,6 +101,19 @@ def test_a_lone_order_takes_a_fixed_number_of_round_trips(harness, worker, looku
     assert len(before_publishing + last_poll) == 3, last_poll
     assert len(payment) == 9, payment
     assert len(escrow) == 6, escrow
+
+
+def test_refreshing_cached_keys_takes_one_round_trip_each(harness, worker):
+    """Orders that are seconds apart find the cache expired every time."""
+    with harness.engine.begin() as connection:
+        ensure_own_keys(connection, harness.vault)
+    keys = KeyStore(worker, harness.vault, cache_seconds=0)
+
+    with round_trips_of(worker) as sent:
+        keys.sender("shop", "acme")
+        keys.signer()
+
+    assert len(sent) == 2, sent
 
 
 def test_marking_rows_as_published_leaves_the_sessions_next_commit_durable(worker):
