@@ -25,6 +25,7 @@ Steps = Iterator[tuple[str, Callable[[], Figures]]]
 _TWO_ZONES = Network(servers_ms=2)
 _SLOW_BANK = Network(servers_ms=2, bank_ms=200)
 _SPARSE_SECONDS = 5
+_ORDER_POOLS = [pool for pool in POOLS if pool != "payout"]
 
 
 class Size(NamedTuple):
@@ -66,6 +67,11 @@ def _between_zones(size: Size) -> Steps:
         count = partial(_round_trips, holdfast, api)
         yield "orders in a row", partial(count, size.orders(per_second=10), 0)
         yield f"orders {_SPARSE_SECONDS} s apart", partial(count, size.orders(per_second=2), _SPARSE_SECONDS)
+
+
+def _at_a_steady_rate(size: Size) -> Steps:
+    with running_holdfast(network=_TWO_ZONES) as holdfast:
+        yield f"{LATENCY_ORDERS_PER_SECOND} orders a second", partial(_steady_orders, holdfast, size)
 
 
 def _with_copies(size: Size) -> Steps:
@@ -134,9 +140,17 @@ def _round_trips(holdfast: Holdfast, api: Api, orders: int, pause_seconds: float
     }
 
 
+def _steady_orders(holdfast: Holdfast, size: Size) -> Figures:
+    """Measure below saturation, where batches are smaller and so each order costs more."""
+    seconds = 15 * size.seconds
+    contention = Contention(holdfast, [*_ORDER_POOLS, "relay"])
+    median_ms = measure_latency(holdfast.system, seconds=seconds).p50_ms
+    return {"median, ms": median_ms} | contention.figures(per=int(seconds * LATENCY_ORDERS_PER_SECOND))
+
+
 def _contended_orders(holdfast: Holdfast, trade: Trade, size: Size) -> Figures:
     orders = size.orders(per_second=2000)
-    contention = Contention(holdfast, [pool for pool in POOLS if pool != "payout"])
+    contention = Contention(holdfast, _ORDER_POOLS)
     return _over_amqp(holdfast, orders, 1, trade) | contention.figures(per=orders)
 
 
@@ -150,6 +164,7 @@ def _contended_payday(holdfast: Holdfast, sellers: list[str]) -> Figures:
 EXPERIMENTS = {
     "loopback": Experiment("Short rounds on loopback", _on_loopback),
     "network": Experiment(f"A lone order with {_TWO_ZONES.servers_ms} ms to the servers", _between_zones),
+    "steady": Experiment("Each pool's cost for an order", _at_a_steady_rate),
     "copies": Experiment("Copies of each worker", _with_copies),
     "slow-bank": Experiment(f"A payday with a bank that takes {_SLOW_BANK.bank_ms} ms", _with_a_slow_bank),
 }
