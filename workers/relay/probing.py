@@ -2,9 +2,10 @@
 
 import math
 import time
+from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 
 import structlog
 from sqlalchemy import Connection
@@ -24,6 +25,11 @@ _BACKLOG_PROBE_SECONDS = 2.0
 STALLED_SECONDS = 30.0
 # How long probes wait for the quarantine to be recorded. Bounded, so that junk cannot stop all work.
 _QUARANTINE_SECONDS = 10.0
+# A queue is left to the relay whose probe set its watermark, until that watermark is this old. Otherwise
+# probes and reports would grow with the number of relays times the number of consumers.
+_TAKE_OVER_AFTER = timedelta(seconds=2)
+# More than a relay can make in that time.
+_ROUNDS_REMEMBERED = 100
 
 
 @dataclass(slots=True)
@@ -40,14 +46,25 @@ class Prober:
         self._process = process
         self._queues = QueueDepth(str(process.settings.broker_url))
         self._waits: dict[str, _Wait] = {}
+        self._own_rounds: deque[datetime] = deque(maxlen=_ROUNDS_REMEMBERED)
         self._awaits_quarantine_until = math.inf
 
     def probe(self, watermarks: Mapping[str, datetime]) -> bool:
         """Probe these queues, given with their watermarks; return whether any probe was sent."""
         settings = self._process.settings
-        dead_letters = [dead_letter_queue(queue) for queue in watermarks]
         with self._connect() as connection:
             observed_from = read_now(connection)
+        watermarks = {
+            queue: watermark
+            for queue, watermark in watermarks.items()
+            if watermark in self._own_rounds or observed_from - watermark >= _TAKE_OVER_AFTER
+        }
+        if not watermarks:
+            # The quarantine goes unobserved meanwhile, so its next message gets the whole wait.
+            self._awaits_quarantine_until = math.inf
+            return False
+        self._own_rounds.append(observed_from)
+        dead_letters = [dead_letter_queue(queue) for queue in watermarks]
         looks = self._queues.look([*watermarks, *dead_letters, QUARANTINE_QUEUE], poll=dead_letters)
         seen = {one.queue: one for one in looks}
         if self._awaits_quarantine(seen.get(QUARANTINE_QUEUE)):

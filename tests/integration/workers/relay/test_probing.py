@@ -1,6 +1,7 @@
 """Work waits only for what arrived before its moment, even if a queue is never empty."""
 
 from contextlib import closing
+from datetime import timedelta
 from types import SimpleNamespace
 
 from sqlalchemy import text
@@ -140,3 +141,31 @@ def test_probes_wait_a_bounded_time_for_quarantined_messages_to_be_recorded(
         assert not prober.probe({QUEUE: NEVER})
         monkeypatch.setattr(probing, "_QUARANTINE_SECONDS", 0)
         assert prober.probe({QUEUE: NEVER})
+
+        monkeypatch.setattr(probing, "_QUARANTINE_SECONDS", 3600)
+        monkeypatch.setattr(probing, "_TAKE_OVER_AFTER", timedelta(hours=1))
+        with engine.begin() as connection:
+            assert not prober.probe({QUEUE: read_now(connection)}), "another relay has taken over"
+        assert not prober.probe({QUEUE: NEVER}), "the message may be a new one"
+
+
+def test_one_relay_probes_a_queue_until_its_watermark_stops(make_vhost, database_url, monkeypatch):
+    url = make_vhost()
+    declaring.apply(url, DAY_SECONDS)
+    settings = SimpleNamespace(broker_url=url, broker_requeue_seconds=140, publish_timeout_seconds=30)
+    reports = []
+    with (
+        database_engine(database_url) as engine,
+        closing(Publisher(url)) as publisher,
+        closing(Session(url, QUEUE, 100, reports.append, new_lease(engine, QUEUE, 140))) as session,
+    ):
+        process = SimpleNamespace(settings=settings, engine=engine, publisher=publisher)
+        first, second = probing.Prober(process), probing.Prober(process)
+        wait_until(lambda: session.pump(0.05) or (first.probe({QUEUE: NEVER}) and reports))
+        watermarks = {QUEUE: reports[-1].probe.observed_from}
+
+        with monkeypatch.context() as patch:
+            patch.setattr(probing, "_TAKE_OVER_AFTER", timedelta(hours=1))
+            assert not second.probe(watermarks)
+            wait_until(lambda: session.pump(0.05) or first.probe(watermarks))
+        wait_until(lambda: session.pump(0.05) or second.probe(watermarks))
