@@ -34,7 +34,9 @@ class ReplayRecovery:
         began = time.monotonic()
         try:
             _await(lambda: bool(self._losses()), "a relay detects the data loss")
-            _await(self._is_replayed, "the replay finishes")
+            # Its length depends on the backlog and on how often its relay is killed, so only a stall fails.
+            while not self._is_replayed():
+                _await(partial(self._has_advanced, self._position()), "the replay advances")
             replayed = time.monotonic()
             gap = self._find_gap()
             then(gap)
@@ -82,6 +84,15 @@ class ReplayRecovery:
             """).fetchone()
             return row is not None and row[0] is True
         return False
+
+    def _position(self):
+        with contextlib.suppress(psycopg.OperationalError), psycopg.connect(self._url) as connection:
+            query = "SELECT state, next_offset, reached_at FROM replays ORDER BY replay_id"
+            return connection.execute(query).fetchall()
+        return None
+
+    def _has_advanced(self, earlier) -> bool:
+        return self._is_replayed() or self._position() not in (earlier, None)
 
     def _may_resume(self) -> bool:
         emitted = self._report()
