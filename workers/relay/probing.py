@@ -25,6 +25,8 @@ _BACKLOG_PROBE_SECONDS = 2.0
 STALLED_SECONDS = 30.0
 # How long probes wait for the quarantine to be recorded. Bounded, so that junk cannot stop all work.
 _QUARANTINE_SECONDS = 10.0
+# After a longer pause between two rounds, a quarantined message counts as a new one.
+_PAUSE_SECONDS = 5.0
 # A queue is left to the relay whose probe set its watermark, until that watermark is this old. Otherwise
 # probes and reports would grow with the number of relays times the number of consumers.
 _TAKE_OVER_AFTER = timedelta(seconds=2)
@@ -48,6 +50,7 @@ class Prober:
         self._waits: dict[str, _Wait] = {}
         self._own_rounds: deque[datetime] = deque(maxlen=_ROUNDS_REMEMBERED)
         self._awaits_quarantine_until = math.inf
+        self._quarantine_seen_at = -math.inf
 
     def probe(self, watermarks: Mapping[str, datetime]) -> bool:
         """Probe these queues, given with their watermarks; return whether any probe was sent."""
@@ -59,9 +62,10 @@ class Prober:
             for queue, watermark in watermarks.items()
             if watermark in self._own_rounds or observed_from - watermark >= _TAKE_OVER_AFTER
         }
-        if not watermarks:
-            # The quarantine goes unobserved meanwhile, so its next message gets the whole wait.
+        if not watermarks or time.monotonic() - self._quarantine_seen_at > _PAUSE_SECONDS:
+            # The quarantine can empty while it goes unobserved, so its next message gets the whole wait.
             self._awaits_quarantine_until = math.inf
+        if not watermarks:
             return False
         self._own_rounds.append(observed_from)
         dead_letters = [dead_letter_queue(queue) for queue in watermarks]
@@ -92,7 +96,7 @@ class Prober:
         if quarantine is None or not quarantine.messages:
             self._awaits_quarantine_until = math.inf
             return False
-        now = time.monotonic()
+        now = self._quarantine_seen_at = time.monotonic()
         self._awaits_quarantine_until = min(self._awaits_quarantine_until, now + _QUARANTINE_SECONDS)
         return now < self._awaits_quarantine_until
 

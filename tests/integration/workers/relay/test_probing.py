@@ -149,6 +149,28 @@ def test_probes_wait_a_bounded_time_for_quarantined_messages_to_be_recorded(
         assert not prober.probe({QUEUE: NEVER}), "the message may be a new one"
 
 
+def test_the_wait_for_the_quarantine_starts_again_after_a_pause(make_vhost, database_url, monkeypatch):
+    url = make_vhost()
+    declaring.apply(url, DAY_SECONDS)
+    settings = SimpleNamespace(broker_url=url, broker_requeue_seconds=140, publish_timeout_seconds=30)
+    send(url, "holdfast.unrouted", "dispute.opened", b"not recorded yet")
+    wait_until(lambda: depth(url, "quarantine") == 1)
+
+    def probes_at(second):
+        monkeypatch.setattr(probing, "time", SimpleNamespace(monotonic=lambda: second))
+        return prober.probe({QUEUE: NEVER})
+
+    with (
+        database_engine(database_url) as engine,
+        closing(Publisher(url)) as publisher,
+        closing(Session(url, QUEUE, 100, lambda _report: None, new_lease(engine, QUEUE, 140))),
+    ):
+        prober = probing.Prober(SimpleNamespace(settings=settings, engine=engine, publisher=publisher))
+        assert not probes_at(0)
+        assert [*map(probes_at, (60, 64, 68, 72))] == [False, False, False, True]
+        assert not probes_at(120)
+
+
 def test_one_relay_probes_a_queue_until_its_watermark_stops(make_vhost, database_url, monkeypatch):
     url = make_vhost()
     declaring.apply(url, DAY_SECONDS)
