@@ -15,6 +15,7 @@ from tests.workflow_support.system import System, Terminal
 
 # Each look opens a session or runs a command. Asked without a pause, that takes a processor from the replay.
 _await = partial(eventually, poll_seconds=1.0)
+_REPLAY_SECONDS = 900
 
 
 class ReplayRecovery:
@@ -34,8 +35,9 @@ class ReplayRecovery:
         began = time.monotonic()
         try:
             _await(lambda: bool(self._losses()), "a relay detects the data loss")
-            # Its length depends on the backlog and on how often its relay is killed, so only a stall fails.
+            # Its length depends on the backlog and on how often its relay is killed, so each step has its limit.
             while not self._is_replayed():
+                assert time.monotonic() - began < _REPLAY_SECONDS, "the replay advances, but does not end"
                 _await(partial(self._has_advanced, self._position()), "the replay advances")
             replayed = time.monotonic()
             gap = self._find_gap()
