@@ -261,6 +261,23 @@ class Site:
             for queue in queues:
                 channel.queue_purge(queue)
 
+    def lose_messages(self, queues: list[str], *, count: int, naming: Collection[str]) -> None:
+        """
+        Empty these queues until `count` messages that contain one of these names are gone.
+
+        Their depth cannot show that: the process of the site's last scenario may have left probes in them.
+        """
+        bodies: list[bytes] = []
+        with _channel(self.broker_url) as channel:
+
+            def are_gone() -> bool:
+                for queue in queues:
+                    while (body := channel.basic_get(queue, auto_ack=True)[2]) is not None:
+                        bodies.append(body)
+                return sum(any(name.encode() in body for name in naming) for body in bodies) == count
+
+            wait_until(are_gone, what=f"{count} messages are lost", log=lambda: bodies)
+
     # What became of it.
 
     def rows(self, statement: str, **values: object) -> list[Any]:

@@ -21,8 +21,7 @@ def lost_messages_are_replayed(site: Site, begin: Begin) -> None:
     site.credits(order)
     withdrawal = shop.withdraws(seller, 4_000, destination_id=destination)
     queues = [name for name, types in WORK_QUEUES.items() if types]
-    wait_until(lambda: site.depth_of(queues) == 5, what="all of it has come")
-    site.purge(*queues)
+    site.lose_messages(queues, count=5, naming=(seller, order["bank_reference"]))
     with site.engine.begin() as connection:
         now = connection.execute(text("SELECT clock_timestamp()")).scalar_one()
         assert ask_for_replay(connection, since=now, asked_by="ada", why="restored")
