@@ -35,7 +35,7 @@ class ReplayRecovery:
         began = time.monotonic()
         try:
             _await(lambda: bool(self._losses()), "a relay detects the data loss")
-            # Its length depends on the backlog and on how often its relay is killed, so each step has its limit.
+            # Its length depends on the backlog and on how often its relay is killed. A stall fails sooner.
             while not self._is_replayed():
                 assert time.monotonic() - began < _REPLAY_SECONDS, "the replay advances, but does not end"
                 _await(partial(self._has_advanced, self._position()), "the replay advances")
