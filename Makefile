@@ -39,7 +39,7 @@ demo-bank: ## simulate two days of ISO 20022 files: credits, payouts and reconci
 	@$(set_up) runtime
 	@$(bin)/holdfast demo --bank-files
 
-test: ## set up, then run the static checks, the unit tests and the money rules on real services (< 10 minutes)
+test: ## set up, then run the static checks, the unit tests and the money rules on real services (10 to 15 minutes)
 	@$(set_up) dev
 	+@$(call side_by_side,test-core,static audit-packages)
 
