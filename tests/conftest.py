@@ -36,7 +36,9 @@ pytest_plugins = [
 
 shortcuts.cache_setup_work()
 schemas.give_private_servers_the_search_path()
-pytest.register_assert_rewrite("tests.workflow_support.example_clients")
+pytest.register_assert_rewrite(
+    "tests.integration.command_support.fixtures", "tests.workflow_support.example_clients"
+)
 
 CHECKOUT = Path(__file__).parent.parent
 LOCAL = CHECKOUT / ".local"

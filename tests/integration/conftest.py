@@ -6,6 +6,7 @@ from contextlib import ExitStack
 import pytest
 from sqlalchemy import Engine
 
+from tests.integration.command_support.fixtures import *  # noqa: F403 - every subject has commands
 from tests.workflow_support.banks import ScriptedBank
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings

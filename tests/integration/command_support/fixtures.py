@@ -1,4 +1,4 @@
-"""The `holdfast` command on real services."""
+"""Fixtures that run the `holdfast` command on real services."""
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
